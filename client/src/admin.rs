@@ -42,16 +42,17 @@ use crate::model::config::Config;
 use crate::model::error::{Error, Fault};
 use status::{DetailedStatus, MemberStatus};
 
-/// A member that does not answer by then is reported as such.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The time after which a member that has not replied is reported as unresponsive.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// The wait for a reply before the client checks whether the host accepts connections.
 const CHECK_HOST_AFTER: Duration = Duration::from_millis(500);
 
-/// How long a change of the members may take.
-pub(crate) const CHANGE: Duration = Duration::from_secs(15);
-/// A leader is elected within this time, if it can be.
-const ELECTION: Duration = Duration::from_secs(5);
-/// Between two attempts to make one.
-pub(crate) const PAUSE: Duration = Duration::from_millis(100);
+/// The default timeout of a request to the leader, including retries. It covers a membership change.
+pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(15);
+/// The time within which a cluster with a majority elects a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause between two attempts of a request to the leader.
+pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The administration API of a cluster, created by [`Client::admin`] or [`Admin::unconnected`].
 ///
@@ -67,9 +68,9 @@ pub(crate) const PAUSE: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone)]
 pub struct Admin {
     config: Config,
-    /// Knows the leader, when there is one.
+    /// The connected client, if any, which tracks the current leader.
     client: Option<Client>,
-    /// Who asks, for people.
+    /// The human-readable operator name that is recorded with changes.
     by: String,
     connector: NamenodeConnector,
 }
@@ -77,7 +78,7 @@ pub struct Admin {
 impl Admin {
     pub(crate) fn new(client: Client) -> Self {
         let config = client.0.config.clone();
-        let by = user(&config);
+        let by = default_operator(&config);
         let connector = client.0.metadata.connector().clone();
         Self { config, client: Some(client), by, connector }
     }
@@ -86,14 +87,14 @@ impl Admin {
     ///
     /// It needs no connection to a leader, so it also works while there is none.
     pub fn unconnected(config: &Config) -> Self {
-        let by = user(config);
+        let by = default_operator(config);
         let connector = NamenodeConnector::of_process();
         Self { config: config.clone(), client: None, by, connector }
     }
 
     /// Sets the operator name that is recorded with jobs and other changes. Defaults to the configured uid.
-    pub fn on_behalf_of(self, who: impl Into<String>) -> Self {
-        Self { by: who.into(), ..self }
+    pub fn on_behalf_of(self, operator: impl Into<String>) -> Self {
+        Self { by: operator.into(), ..self }
     }
 
     pub(crate) fn by(&self) -> &str {
@@ -102,53 +103,54 @@ impl Admin {
 
     /// Returns the address of each configured namenode, with its status or the error of the request.
     pub async fn status(&self) -> Vec<(String, Result<MemberStatus, Error>)> {
-        let answers = self.detailed_status().await.into_iter();
-        answers.map(|(address, status)| (address, status.map(|status| status.member))).collect()
+        let replies = self.detailed_status().await.into_iter();
+        replies.map(|(address, status)| (address, status.map(|status| status.member))).collect()
     }
 
     #[boxed]
     async fn detailed_status(&self) -> Vec<(String, Result<DetailedStatus, Error>)> {
-        let asked = self.config.namenodes.iter().map(|address| async move {
-            let answer = within(self.patience(), while_reachable(address, self.member_status(address))).await;
-            (address.clone(), answer.map_err(|fault| Error::new("get the status of", address, fault)))
+        let requests = self.config.namenodes.iter().map(|address| async move {
+            let reply =
+                with_timeout(self.request_timeout(), while_reachable(address, self.member_status(address))).await;
+            (address.clone(), reply.map_err(|fault| Error::new("get the status of", address, fault)))
         });
-        join_all(asked).await
+        join_all(requests).await
     }
 
-    /// As [`Self::status`], including the members that are not configured.
+    /// Returns the status of each member like [`Self::status`], including members missing from the configuration.
     pub(crate) async fn status_of_all_members(&self) -> Vec<(String, Result<DetailedStatus, Error>)> {
-        let mut answers = self.detailed_status().await;
-        // Members that the configuration does not list are known to those it does.
+        let mut replies = self.detailed_status().await;
+        // The configured members report the addresses of the others.
         let known =
-            answers.iter().filter_map(|(_, status)| status.as_ref().ok()).flat_map(|status| &status.member.members);
+            replies.iter().filter_map(|(_, status)| status.as_ref().ok()).flat_map(|status| &status.member.members);
         let mut others: Vec<_> = known.map(|member| member.address.clone()).collect();
-        // Of a member that has just been added, others may not know the address yet.
+        // The address of a newly added member may still be empty.
         others.retain(|address| !address.is_empty() && !self.config.namenodes.contains(address));
         others.sort();
         others.dedup();
         if !others.is_empty() {
-            answers.extend(
+            replies.extend(
                 Admin::unconnected(&Config { namenodes: others, ..self.config.clone() }).detailed_status().await,
             );
         }
-        answers
+        replies
     }
 
-    /// Asks one namenode.
-    pub(crate) async fn ask_one<T, F>(
+    /// Sends a request to the namenode at `address`, without retries.
+    pub(crate) async fn call_member<T, F>(
         &self,
         address: &str,
-        question: impl FnOnce(AdminClient<Channel>) -> F,
+        call: impl FnOnce(AdminClient<Channel>) -> F,
     ) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, tonic::Status>>,
     {
-        let asked = async { question(self.dial(address).await?).await.map_err(|status| failed(&status)) };
-        within(self.patience(), while_reachable(address, asked)).await
+        let attempt = async { call(self.dial(address).await?).await.map_err(|status| fault_from_status(&status)) };
+        with_timeout(self.request_timeout(), while_reachable(address, attempt)).await
     }
 
-    /// Asks the leader if it is known, and the others in their order as long as none answers.
-    pub(crate) async fn ask_leader_first<T, F>(&self, question: impl Fn(AdminClient<Channel>) -> F) -> Result<T, Fault>
+    /// Sends a request to each namenode in turn, the known leader first. Returns the first success or the last error.
+    pub(crate) async fn call_leader_first<T, F>(&self, call: impl Fn(AdminClient<Channel>) -> F) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, tonic::Status>>,
     {
@@ -157,14 +159,14 @@ impl Admin {
             addresses.retain(|address| *address != leader);
             addresses.insert(0, leader);
         }
-        let mut unanswered = Fault::Configuration("no namenode is configured".to_owned());
+        let mut last_fault = Fault::Configuration("no namenode is configured".to_owned());
         for address in addresses {
-            match self.ask_one(&address, &question).await {
-                Ok(answer) => return Ok(answer),
-                Err(fault) => unanswered = fault,
+            match self.call_member(&address, &call).await {
+                Ok(reply) => return Ok(reply),
+                Err(fault) => last_fault = fault,
             }
         }
-        Err(unanswered)
+        Err(last_fault)
     }
 
     /// Transfers leadership to `node`, or with `None` to the member with the most complete log.
@@ -174,14 +176,14 @@ impl Admin {
         let statuses = self.status().await;
         let known = statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
         let leading = known.filter(|status| status.leader == Some(status.node)).max_by_key(|status| status.term);
-        let answer = match leading.and_then(|leader| leader.members.iter().find(|member| member.node == leader.node)) {
-            Some(leader) => within(self.patience(), self.transfer_from(&leader.address, node)).await,
+        let reply = match leading.and_then(|leader| leader.members.iter().find(|member| member.node == leader.node)) {
+            Some(leader) => with_timeout(self.request_timeout(), self.transfer_from(&leader.address, node)).await,
             None => {
                 let message = "no namenode leads; see the status".to_owned();
                 Err(Fault::refused(Code::NotLeader, message))
             }
         };
-        answer.map_err(|fault| Error::new("transfer", "leadership", fault))
+        reply.map_err(|fault| Error::new("transfer", "leadership", fault))
     }
 
     /// Adds the running namenode at `address` as a member and returns its node id.
@@ -189,12 +191,12 @@ impl Admin {
     /// It starts as a learner and becomes a voter once it has caught up with the log; see [`status`](Self::status).
     pub async fn add_member(&self, address: &str) -> Result<NodeId, Error> {
         let request = v1::RaftAddRequest { address: address.to_owned() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.raft_add(request).await }
         });
-        let answer = answer.await.map_err(|fault| Error::new("add", address, fault))?;
-        Ok(NodeId::new(answer.into_inner().node))
+        let reply = reply.await.map_err(|fault| Error::new("add", address, fault))?;
+        Ok(NodeId::new(reply.into_inner().node))
     }
 
     /// Permanently removes a member. If it is the leader, leadership is transferred first.
@@ -204,8 +206,8 @@ impl Admin {
             self.transfer(None).await?;
         }
         let request = v1::RaftRemoveRequest { node: node.get() };
-        let answer = self.ask_leader(|mut leader| async move { leader.raft_remove(request).await });
-        answer.await.map(drop).map_err(|fault| Error::new("remove", format!("namenode {}", node.get()), fault))
+        let reply = self.call_leader(|mut leader| async move { leader.raft_remove(request).await });
+        reply.await.map(drop).map_err(|fault| Error::new("remove", format!("namenode {}", node.get()), fault))
     }
 
     /// Starts a scrub of the datanode `node`, or of all datanodes with `None`, and returns their ids.
@@ -214,22 +216,23 @@ impl Admin {
     /// previously unused number, and repeating a request with the same number is safe.
     pub async fn scrub(&self, node: Option<NodeId>, pass: u64) -> Result<Vec<NodeId>, Error> {
         let request = v1::ScrubRequest { node: node.map_or(0, NodeId::get), pass, by: self.by.clone() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.scrub(request).await }
         });
-        let answer = answer.await.map_err(|fault| Error::new("scrub", "the datanodes", fault))?;
-        Ok(answer.into_inner().nodes.into_iter().map(NodeId::new).collect())
+        let reply = reply.await.map_err(|fault| Error::new("scrub", "the datanodes", fault))?;
+        Ok(reply.into_inner().nodes.into_iter().map(NodeId::new).collect())
     }
 
     /// Makes the namenode at `address` persist its state and truncate its log, and returns the log index of that state.
     pub async fn snapshot_member(&self, address: &str) -> Result<u64, Error> {
-        let asked = async {
+        let attempt = async {
             let request = v1::RaftSnapshotRequest {};
-            let answer = self.dial(address).await?.raft_snapshot(request).await.map_err(|status| failed(&status))?;
-            Ok(answer.into_inner().index)
+            let reply =
+                self.dial(address).await?.raft_snapshot(request).await.map_err(|status| fault_from_status(&status))?;
+            Ok(reply.into_inner().index)
         };
-        within(CHANGE, asked).await.map_err(|fault| Error::new("make a snapshot of", address, fault))
+        with_timeout(LEADER_TIMEOUT, attempt).await.map_err(|fault| Error::new("make a snapshot of", address, fault))
     }
 
     /// Starts decommissioning a datanode: it receives no new blocks, and its replicas are copied to others.
@@ -250,11 +253,11 @@ impl Admin {
     /// Removes a stopped, decommissioned datanode from the cluster's records. Requires cluster level 2.
     pub async fn forget(&self, node: NodeId) -> Result<(), Error> {
         let request = v1::ForgetDatanodeRequest { node: node.get(), by: self.by.clone() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.forget_datanode(request).await }
         });
-        answer.await.map(drop).map_err(|fault| Error::new("forget", format!("datanode {}", node.get()), fault))
+        reply.await.map(drop).map_err(|fault| Error::new("forget", format!("datanode {}", node.get()), fault))
     }
 
     /// Puts a datanode into maintenance for the given time, at most 30 days.
@@ -268,7 +271,7 @@ impl Admin {
     async fn set_service(&self, node: NodeId, service: v1::Service, time: Duration) -> Result<(), Fault> {
         let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let request = v1::SetServiceRequest { node: node.get(), service: service.into(), for_ms, by: self.by.clone() };
-        self.ask_leader(|mut leader| {
+        self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.set_service(request).await }
         })
@@ -276,58 +279,61 @@ impl Admin {
         .map(drop)
     }
 
-    /// Asks the leader. While another change is under way, or the leader is new, it says so and is asked again; when the
-    /// leader has just died, the next one is waited for.
-    pub(crate) async fn ask_leader<T, F>(&self, question: impl Fn(AdminClient<Channel>) -> F) -> Result<T, Fault>
+    /// Sends a request to the leader.
+    ///
+    /// It retries while the leader is new or busy with another change, and waits for an election if there is no leader.
+    pub(crate) async fn call_leader<T, F>(&self, call: impl Fn(AdminClient<Channel>) -> F) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, tonic::Status>>,
     {
-        self.ask_leader_within(CHANGE, question).await
+        self.call_leader_within(LEADER_TIMEOUT, call).await
     }
 
-    pub(crate) async fn ask_leader_within<T, F>(
+    pub(crate) async fn call_leader_within<T, F>(
         &self,
-        patience: Duration,
-        question: impl Fn(AdminClient<Channel>) -> F,
+        timeout: Duration,
+        call: impl Fn(AdminClient<Channel>) -> F,
     ) -> Result<T, Fault>
     where
         F: Future<Output = Result<T, tonic::Status>>,
     {
-        let begun = Instant::now();
-        let asked = async {
+        let started = Instant::now();
+        let attempt = async {
             loop {
                 let leader = match self.leader().await? {
                     Ok(leader) => self.dial(&leader).await,
-                    Err(none) => Err(none),
+                    Err(no_leader) => Err(no_leader),
                 };
                 match leader {
-                    Ok(leader) => match question(leader).await {
+                    Ok(leader) => match call(leader).await {
                         Err(status) if status.code() == tonic::Code::Aborted => {}
-                        answer => return answer.map_err(|status| failed(&status)),
+                        reply => return reply.map_err(|status| fault_from_status(&status)),
                     },
-                    // Nothing was asked yet.
-                    Err(fault) if begun.elapsed() >= ELECTION => return Err(fault),
+                    // The request has not been sent, so it is safe to retry until an election should have ended.
+                    Err(fault) if started.elapsed() >= ELECTION_TIMEOUT => return Err(fault),
                     Err(_) => {}
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_INTERVAL).await;
             }
         };
-        within(patience, asked).await
+        with_timeout(timeout, attempt).await
     }
 
-    /// Where the leader listens, by what the namenodes say; or that none leads. Fails if none of them says anything.
+    /// Returns the leader's address as the namenodes report it.
+    ///
+    /// The inner error means that there is no leader, and the outer error that no namenode replied.
     #[boxed]
     async fn leader(&self) -> Result<Result<String, Fault>, Fault> {
         let statuses = self.status().await;
         let known = || statuses.iter().filter_map(|(_, status)| status.as_ref().ok());
         if known().next().is_none() {
-            let why = statuses.iter().find_map(|(_, status)| status.as_ref().err());
-            let why = why.map_or_else(|| "none is configured".to_owned(), ToString::to_string);
-            return Err(Fault::refused(Code::Io, format!("no namenode answers: {why}")));
+            let cause = statuses.iter().find_map(|(_, status)| status.as_ref().err());
+            let cause = cause.map_or_else(|| "none is configured".to_owned(), ToString::to_string);
+            return Err(Fault::refused(Code::Io, format!("no namenode answers: {cause}")));
         }
-        // One that the configuration does not list is known to those that it does.
-        let told = known().filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
-        let leader = told.and_then(|told| told.members.iter().find(|member| Some(member.node) == told.leader));
+        // The member list has the leader's address even if the configuration lacks it.
+        let newest = known().filter(|status| status.leader.is_some()).max_by_key(|status| status.term);
+        let leader = newest.and_then(|newest| newest.members.iter().find(|member| Some(member.node) == newest.leader));
         Ok(leader.map(|leader| leader.address.clone()).ok_or_else(|| {
             let message = "no namenode leads; see the status".to_owned();
             Fault::refused(Code::NotLeader, message)
@@ -345,17 +351,17 @@ impl Admin {
 
     #[boxed]
     pub(crate) async fn dial(&self, address: &str) -> Result<AdminClient<Channel>, Fault> {
-        let channel = open(&self.connector, address).await?;
+        let channel = open_channel(&self.connector, address).await?;
         Ok(AdminClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE))
     }
 
     async fn member_status(&self, address: &str) -> Result<DetailedStatus, Fault> {
-        let asked = async {
-            let answer = self.dial(address).await?.status(v1::StatusRequest {}).await;
-            answer.map_err(|status| failed(&status))
+        let attempt = async {
+            let reply = self.dial(address).await?.status(v1::StatusRequest {}).await;
+            reply.map_err(|status| fault_from_status(&status))
         };
-        let answer = match asked.await {
-            Ok(answer) => answer,
+        let reply = match attempt.await {
+            Ok(reply) => reply,
             Err(fault) => {
                 return Err(match other_server::recognize(address, self.connector.has_key()).await {
                     Some(server) => Fault::refused(Code::Incompatible, format!("it is {server}")),
@@ -363,18 +369,23 @@ impl Admin {
                 });
             }
         };
-        status::detailed(answer.into_inner())
+        status::detailed(reply.into_inner())
     }
 
     async fn transfer_from(&self, address: &str, node: Option<NodeId>) -> Result<(NodeId, u64), Fault> {
         let request = v1::RaftTransferRequest { node: node.map_or(0, NodeId::get) };
-        let answer =
-            self.dial(address).await?.raft_transfer(request).await.map_err(|status| failed(&status))?.into_inner();
-        Ok((NodeId::new(answer.leader), answer.term))
+        let reply = self
+            .dial(address)
+            .await?
+            .raft_transfer(request)
+            .await
+            .map_err(|status| fault_from_status(&status))?
+            .into_inner();
+        Ok((NodeId::new(reply.leader), reply.term))
     }
 
-    pub(crate) fn patience(&self) -> Duration {
-        self.config.op_timeout.min(PATIENCE)
+    pub(crate) fn request_timeout(&self) -> Duration {
+        self.config.op_timeout.min(REQUEST_TIMEOUT)
     }
 }
 
@@ -397,7 +408,7 @@ async fn while_reachable<T>(address: &str, request: impl Future<Output = Result<
 
 /// Connects to a namenode.
 #[boxed]
-pub(crate) async fn open(connector: &NamenodeConnector, address: &str) -> Result<Channel, Fault> {
+pub(crate) async fn open_channel(connector: &NamenodeConnector, address: &str) -> Result<Channel, Fault> {
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
         .map_err(|error| Fault::Configuration(format!("{address:?} is not an address: {error}")))?;
     let connected = connector.connect(&endpoint).await;
@@ -409,22 +420,22 @@ fn connection_failure(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(error.source(), |cause| cause.source());
     match causes.filter_map(|cause| cause.downcast_ref::<io::Error>()).find(|cause| cause.raw_os_error().is_some()) {
         Some(cause) => types::text::io_reason(cause),
-        None => crate::metadata::chain(error.source().unwrap_or(error)),
+        None => crate::metadata::error_chain(error.source().unwrap_or(error)),
     }
 }
 
-pub(crate) async fn within<T>(
-    patience: Duration,
-    question: impl Future<Output = Result<T, Fault>>,
+pub(crate) async fn with_timeout<T>(
+    timeout: Duration,
+    call: impl Future<Output = Result<T, Fault>>,
 ) -> Result<T, Fault> {
-    match tokio::time::timeout(patience, question).await {
-        Ok(answer) => answer,
-        Err(_) => Err(Fault::NoAnswer { after: patience, reason: "it is silent".to_owned() }),
+    match tokio::time::timeout(timeout, call).await {
+        Ok(reply) => reply,
+        Err(_) => Err(Fault::NoAnswer { after: timeout, reason: "it is silent".to_owned() }),
     }
 }
 
 /// Converts the status of a failed request. Every release sends the same status codes, so no message is interpreted.
-pub(crate) fn failed(status: &tonic::Status) -> Fault {
+pub(crate) fn fault_from_status(status: &tonic::Status) -> Fault {
     use tonic::Code as Status;
     let reason = match status.code() {
         Status::Unimplemented => {
@@ -440,7 +451,7 @@ pub(crate) fn failed(status: &tonic::Status) -> Fault {
     Fault::refused(ErrorClass::new(Code::Io, reason), status.message())
 }
 
-fn user(config: &Config) -> String {
+fn default_operator(config: &Config) -> String {
     format!("uid {}", config.user.uid)
 }
 

@@ -11,10 +11,10 @@ use transfer::Buffers;
 use transfer::frame::MAX_DATA;
 use types::SessionId;
 
-use crate::blocks::datanode::Pool;
-use crate::blocks::memory::Budget;
-use crate::blocks::policy_cache::Remembered;
-use crate::blocks::preallocated::Spares;
+use crate::blocks::datanode::DatanodePool;
+use crate::blocks::memory::SharedMemoryLimit;
+use crate::blocks::policy_cache::DirectoryPolicyCache;
+use crate::blocks::preallocated::SpareBlockPool;
 use crate::boxed;
 use crate::metadata::Metadata;
 use crate::metadata::credentials::NamenodeConnector;
@@ -23,11 +23,11 @@ use crate::model::config::{Config, User};
 use crate::model::error::Error;
 use crate::model::wire;
 
-/// Buffers of a packet's size that are kept for the next writer.
-const KEPT_BUFFERS: usize = 32;
+/// The number of packet buffers that are retained for reuse.
+const POOLED_BUFFERS: usize = 32;
 
 /// The time that `close` waits for dropped writers.
-const GIVING_UP: Duration = Duration::from_secs(5);
+const WRITER_ABORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A connection to a cluster.
 ///
@@ -56,18 +56,19 @@ pub struct Client(pub(crate) Arc<ClientState>);
 pub(crate) struct ClientState {
     pub(crate) config: Config,
     pub(crate) metadata: Metadata,
-    pub(crate) datanodes: Arc<Pool>,
-    /// What is written, and what is read, may hold so much.
-    pub(crate) write_memory: Budget,
-    pub(crate) read_memory: Budget,
-    /// For packets of writers.
+    pub(crate) datanodes: Arc<DatanodePool>,
+    /// The memory limit for the unacknowledged data of all writers.
+    pub(crate) write_memory: SharedMemoryLimit,
+    /// The memory limit for the read-ahead of all readers.
+    pub(crate) read_memory: SharedMemoryLimit,
+    /// The pool of packet buffers for writers.
     pub(crate) buffers: Buffers,
-    /// Blocks taken in advance.
-    pub(crate) spares: Arc<Spares>,
-    pub(crate) remembered: Arc<Remembered>,
+    /// The pool of preallocated blocks.
+    pub(crate) spares: Arc<SpareBlockPool>,
+    pub(crate) policy_cache: Arc<DirectoryPolicyCache>,
     /// The class of everything that this handle creates; `None` leaves it to the directory.
     pub(crate) storage_class: Option<Arc<str>>,
-    /// The writers' tasks: each ends soon after its handle, in order.
+    /// The tasks of the writers. Each shuts down cleanly soon after its handle is dropped.
     pub(crate) tasks: TaskTracker,
 }
 
@@ -103,7 +104,7 @@ impl Client {
     /// # }
     /// ```
     pub async fn connect(config: Config) -> Result<Self, Error> {
-        Self::connect_by(config, NamenodeConnector::of_process()).await
+        Self::connect_through(config, NamenodeConnector::of_process()).await
     }
 
     /// Connects to a cluster with the given credentials instead of those of the process.
@@ -112,19 +113,19 @@ impl Client {
     ///
     /// Returns the same errors as [`Self::connect`].
     pub async fn connect_with(config: Config, credentials: &Credentials) -> Result<Self, Error> {
-        Self::connect_by(config, NamenodeConnector::new(credentials)).await
+        Self::connect_through(config, NamenodeConnector::new(credentials)).await
     }
 
     #[boxed(Sync)]
-    async fn connect_by(config: Config, connector: NamenodeConnector) -> Result<Self, Error> {
+    async fn connect_through(config: Config, connector: NamenodeConnector) -> Result<Self, Error> {
         let subject = config.namenodes.join(",");
         let metadata = Metadata::connect(&config, connector)
             .await
             .map_err(|fault| Error::new("connect to", format!("[{subject}]"), fault))?;
-        let datanodes = Arc::new(Pool::new(&config, metadata.cluster()));
-        let buffers = Buffers::new(MAX_DATA, KEPT_BUFFERS);
-        let write_memory = Budget::new(config.write_memory);
-        let read_memory = Budget::new(config.read_memory);
+        let datanodes = Arc::new(DatanodePool::new(&config, metadata.cluster()));
+        let buffers = Buffers::new(MAX_DATA, POOLED_BUFFERS);
+        let write_memory = SharedMemoryLimit::new(config.write_memory);
+        let read_memory = SharedMemoryLimit::new(config.read_memory);
         Ok(Self(Arc::new(ClientState {
             config,
             metadata,
@@ -133,7 +134,7 @@ impl Client {
             read_memory,
             buffers,
             spares: Arc::default(),
-            remembered: Arc::default(),
+            policy_cache: Arc::default(),
             storage_class: None,
             tasks: TaskTracker::new(),
         })))
@@ -154,16 +155,16 @@ impl Client {
         self.0.metadata.cluster()
     }
 
-    /// The same connection and session, on behalf of another user.
-    pub(crate) fn speaking_for(&self, user: User) -> Self {
+    /// Returns a client that shares this connection and session and acts on behalf of another user.
+    pub(crate) fn acting_for(&self, user: User) -> Self {
         self.with_principal(wire::principal(&user), user)
     }
 
     pub(crate) fn with_principal(&self, principal: proto::v1::Principal, user: User) -> Self {
-        self.sharing(self.0.metadata.speaking_for(principal), Config { user, ..self.0.config.clone() })
+        self.sharing(self.0.metadata.acting_for(principal), Config { user, ..self.0.config.clone() })
     }
 
-    /// The same connection and session, for the updates of a gateway's client.
+    /// Returns a client that shares this connection and session and relays the updates of a gateway's client.
     pub(crate) fn relaying(&self, relay: Option<proto::v1::Relay>) -> Self {
         self.sharing(self.0.metadata.relaying(relay), self.0.config.clone())
     }
@@ -201,14 +202,14 @@ impl Client {
     }
 
     fn shared_state(&self, metadata: Metadata, config: Config) -> ClientState {
-        let ClientState { datanodes, write_memory, read_memory, buffers, spares, remembered, tasks, .. } = &*self.0;
+        let ClientState { datanodes, write_memory, read_memory, buffers, spares, policy_cache, tasks, .. } = &*self.0;
         let datanodes = Arc::clone(datanodes);
         let buffers = buffers.clone();
         let tasks = tasks.clone();
         let write_memory = write_memory.clone();
         let read_memory = read_memory.clone();
         let spares = Arc::clone(spares);
-        let remembered = Arc::clone(remembered);
+        let policy_cache = Arc::clone(policy_cache);
         ClientState {
             config,
             metadata,
@@ -217,7 +218,7 @@ impl Client {
             read_memory,
             buffers,
             spares,
-            remembered,
+            policy_cache,
             storage_class: self.0.storage_class.clone(),
             tasks,
         }
@@ -233,9 +234,9 @@ impl Client {
     /// - `Code::TimedOut` if the leader does not reply in time. The client is closed anyway, and the session expires
     ///   after its timeout.
     pub async fn close(&self) -> Result<(), Error> {
-        // Writers that were dropped give their files up first; those still open at the deadline lose their lease.
+        // Dropped writers abort their files first. Writers that are still open at the deadline lose their lease.
         self.0.tasks.close();
-        tokio::time::timeout(self.0.config.op_timeout.min(GIVING_UP), self.0.tasks.wait()).await.ok();
+        tokio::time::timeout(self.0.config.op_timeout.min(WRITER_ABORT_TIMEOUT), self.0.tasks.wait()).await.ok();
         self.0.metadata.close().await.map_err(|fault| Error::new("close", "the session", fault))
     }
 

@@ -11,7 +11,7 @@ mod media;
 mod occupancy;
 mod overview;
 mod probe;
-/// For the tests of whatever shows a cluster.
+/// Sample data for the tests of interfaces that display a cluster.
 #[doc(hidden)]
 pub mod sample;
 mod stop_check;
@@ -120,7 +120,7 @@ impl fmt::Display for SafeMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("safe mode is on")?;
         if let Some(since) = self.since {
-            write!(f, " since {}", moment(since))?;
+            write!(f, " since {}", format_time(since))?;
         }
         match &self.by {
             Some(by) => write!(f, ", by {by}"),
@@ -129,8 +129,8 @@ impl fmt::Display for SafeMode {
     }
 }
 
-/// `2026-05-14 09:30:21 UTC`
-fn moment(time: Timestamp) -> String {
+/// Formats a time like `2026-05-14 09:30:21 UTC`.
+fn format_time(time: Timestamp) -> String {
     let text = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_nanos(time.nanos())).to_string();
     text.replace('T', " ").replace('Z', " UTC")
 }

@@ -118,7 +118,7 @@ pub use replication::mirror::{Mirror, MirrorOptions, MirrorRound};
 pub use replication::progress::TransferProgress;
 pub use replication::verify::MirrorMismatch;
 
-// What the signatures of this crate need.
+// Types of other crates that appear in this crate's API.
 pub use bytes::Bytes;
 pub use tls::{Credentials, KeyPair, PublicKey};
 pub use types::acl::Acl;

@@ -1,5 +1,5 @@
-//! The metadata side: operations go to one task, which owns the stream to the leader. Queries may go to another, with a
-//! stream to any member.
+//! The client of the namenodes. Operations go to a task that owns the stream to the leader. Queries may go to a second
+//! task, whose stream leads to any member.
 
 mod classes;
 pub(crate) mod close_grace;
@@ -32,58 +32,60 @@ use crate::model::config::{Config, ReadFrom};
 use crate::model::error::Fault;
 use crate::model::wire;
 use classes::ClassState;
-use connection::{Connection, Lead, Welcome};
+use connection::{ClusterHandshake, LeaderChannels, NamenodeConnection};
 use credentials::NamenodeConnector;
 use deferred::Deferral;
-pub(crate) use dial::chain;
+pub(crate) use dial::error_chain;
 use operations::LatestIndex;
 use snapshots::SnapshotInodes;
-use watching::Watching;
+use watching::ClientWatches;
 
-/// Operations that wait to be taken up by the task.
-const QUEUE: usize = 1024;
+/// The maximum number of operations that are queued for the task.
+const QUEUE_CAPACITY: usize = 1024;
 
-/// Longer than anything waits.
+/// A timeout that never expires in practice.
 const NO_DEADLINE: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
-/// A client that ends waits no longer for the namenodes, which may be stopping, too: its session ends by itself.
-const LEAVING: Duration = Duration::from_secs(5);
+/// The timeout of closing a session. It is short because the namenodes may be stopping too, and the session expires
+/// anyway.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What an operation needs of the session.
+/// The session that an operation requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// None: it reads, and may be sent any number of times.
+    /// A query, which needs no session and may be sent any number of times.
     Read,
-    /// A session, so that it is applied once; any will do.
+    /// An update, which needs some session so that it is applied exactly once.
     Update,
-    /// A session, and no answer until there is one: it is not missed meanwhile, and sent again on another stream.
+    /// A blocking request under a session. Its pending reply does not time out the stream, and it is resent on a new
+    /// stream.
     Wait,
-    /// This very session, which holds a lease.
+    /// An update that requires this specific session, which holds a lease.
     Lease(SessionId),
-    /// Ends the session, if there is one.
-    Leave,
+    /// A request that closes the session, if there is one.
+    CloseSession,
 }
 
-/// An answer, and the session under which it was obtained.
-pub(crate) type Answer = (v1::reply::Result, SessionId);
+/// A reply, and the session under which it was obtained.
+pub(crate) type SessionReply = (v1::reply::Result, SessionId);
 
-/// An operation on its way to the task.
+/// An operation that is queued for the connection task.
 #[derive(Debug)]
-pub(crate) struct Request {
+pub(crate) struct MetadataRequest {
     op: v1::op::Kind,
     scope: Scope,
-    /// On whose behalf, if not that of the stream.
+    /// The principal of the operation; `None` means that of the stream.
     principal: Option<Arc<v1::Principal>>,
     relay: Option<v1::Relay>,
     deadline: Instant,
-    answer: oneshot::Sender<Result<Answer, Fault>>,
+    reply_sender: oneshot::Sender<Result<SessionReply, Fault>>,
 }
 
-/// The handle: it sends operations and waits for answers.
+/// A handle that sends operations to the connection tasks and waits for the replies.
 #[derive(Debug, Clone)]
 pub(crate) struct Metadata {
-    requests: mpsc::Sender<Request>,
-    /// To the task that asks any member.
-    reads: Option<mpsc::Sender<Request>>,
+    requests: mpsc::Sender<MetadataRequest>,
+    /// The queue of the task that sends queries to any member, if that is configured.
+    reads: Option<mpsc::Sender<MetadataRequest>>,
     op_timeout: Duration,
     cluster: ClusterId,
     defaults: Defaults,
@@ -93,10 +95,10 @@ pub(crate) struct Metadata {
     stop: CancellationToken,
     tasks: Arc<Mutex<Vec<AbortOnDropHandle<()>>>>,
     principal: Option<Arc<v1::Principal>>,
-    /// Changes are made under this session or not at all.
+    /// The only session under which changes may be made, if the handle is bound to one.
     session: Option<SessionId>,
     relay: Option<Arc<v1::Relay>>,
-    watching: Arc<Watching>,
+    watching: Arc<ClientWatches>,
     deferral: Arc<OnceLock<Arc<Deferral>>>,
     connector: NamenodeConnector,
     snapshot_inodes: Arc<SnapshotInodes>,
@@ -108,24 +110,35 @@ impl Metadata {
         if config.namenodes.is_empty() {
             return Err(Fault::Configuration("no namenode address is configured".to_owned()));
         }
-        let (requests, receiver) = mpsc::channel(QUEUE);
-        let (say_leader, leader) = watch::channel(None);
-        let (say_session, open_session) = watch::channel(None);
-        let (say_welcome, welcome) = oneshot::channel();
+        let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let (leader_sender, leader) = watch::channel(None);
+        let (session_sender, open_session) = watch::channel(None);
+        let (handshake_sender, welcome) = oneshot::channel();
         let stop = CancellationToken::new();
-        let watching = Arc::<Watching>::default();
+        let watching = Arc::<ClientWatches>::default();
         let newest = Arc::<LatestIndex>::default();
-        let lead = Lead { say_leader, say_session, say_welcome: Some(say_welcome), watching: watching.clone() };
-        let connection =
-            Connection::new((config.clone(), connector.clone()), receiver, Some(lead), stop.clone(), newest.clone());
+        let lead = LeaderChannels {
+            leader_sender,
+            session_sender,
+            handshake_sender: Some(handshake_sender),
+            watching: watching.clone(),
+        };
+        let connection = NamenodeConnection::new(
+            (config.clone(), connector.clone()),
+            receiver,
+            Some(lead),
+            stop.clone(),
+            newest.clone(),
+        );
         let mut tasks = vec![AbortOnDropHandle::new(tokio::spawn(connection.run()))];
-        let Welcome { cluster, defaults, acts_for, level } = welcome.await.map_err(|_| Fault::Closed)??;
+        let ClusterHandshake { cluster, defaults, acts_for, level } = welcome.await.map_err(|_| Fault::Closed)??;
         let classes = Arc::<ClassState>::default();
         classes.record_level(level);
         let reads = (config.read_from == ReadFrom::Any).then(|| {
-            let (reads, receiver) = mpsc::channel(QUEUE);
+            let (reads, receiver) = mpsc::channel(QUEUE_CAPACITY);
             let connection =
-                Connection::new((config.clone(), connector.clone()), receiver, None, stop.clone(), newest).of(cluster);
+                NamenodeConnection::new((config.clone(), connector.clone()), receiver, None, stop.clone(), newest)
+                    .of(cluster);
             tasks.push(AbortOnDropHandle::new(tokio::spawn(connection.run())));
             reads
         });
@@ -154,22 +167,22 @@ impl Metadata {
         })
     }
 
-    /// The same task, asked on behalf of another.
-    pub(crate) fn speaking_for(&self, principal: v1::Principal) -> Self {
+    /// Returns a handle that sends operations on behalf of another principal.
+    pub(crate) fn acting_for(&self, principal: v1::Principal) -> Self {
         Self { principal: Some(Arc::new(principal)), ..self.clone() }
     }
 
-    /// The same task, with another time for each operation.
+    /// Returns a handle with a different operation timeout.
     pub(crate) fn with_op_timeout(&self, op_timeout: Duration) -> Self {
         Self { op_timeout, ..self.clone() }
     }
 
-    /// The same task, for changes that are to be made under this session or not at all.
+    /// Returns a handle that makes changes only under the given session.
     pub(crate) fn under_session(&self, session: SessionId) -> Self {
         Self { session: Some(session), ..self.clone() }
     }
 
-    /// The same task, for the updates of a gateway's client.
+    /// Returns a handle that relays the updates of a gateway's client.
     pub(crate) fn relaying(&self, relay: Option<v1::Relay>) -> Self {
         Self { relay: relay.map(Arc::new), ..self.clone() }
     }
@@ -195,7 +208,7 @@ impl Metadata {
         Some(v1::Relay { call: relay.call.clone().filter(|_| has_call), ..relay.clone() })
     }
 
-    /// Has all handles defer changes from now on. `principal` is that of the stream.
+    /// Enables deferred changes for all handles. `principal` is that of the stream.
     pub(crate) fn defer_changes(&self, principal: v1::Principal) {
         self.deferral.get_or_init(|| {
             let deferral = Arc::new(Deferral::new(principal));
@@ -211,7 +224,7 @@ impl Metadata {
         self.deferral.get().map(Arc::as_ref)
     }
 
-    /// Whether changes may be made under this session.
+    /// Returns whether this handle may make changes under `session`.
     pub(crate) fn may_use(&self, session: SessionId) -> bool {
         self.session.is_none_or(|own| own == session)
     }
@@ -228,7 +241,7 @@ impl Metadata {
         &self.acts_for
     }
 
-    pub(crate) fn watching(&self) -> &Watching {
+    pub(crate) fn watching(&self) -> &ClientWatches {
         &self.watching
     }
 
@@ -262,7 +275,7 @@ impl Metadata {
         let cluster = self.cluster.as_bytes().to_vec();
         let level = ClusterLevel::HIGHEST.get();
         let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, level, ..v1::Hello::default() };
-        let (_, stream) = dial::dial(self.connector.clone(), self.leader()?, hello, LEAVING).await;
+        let (_, stream) = dial::dial(self.connector.clone(), self.leader()?, hello, CLOSE_TIMEOUT).await;
         Some(stream.ok()?.welcome.level)
     }
 
@@ -270,7 +283,7 @@ impl Metadata {
         &self.connector
     }
 
-    /// Until the client is closed.
+    /// Waits until the client is closed.
     pub(crate) async fn closed(&self) {
         self.stop.cancelled().await;
     }
@@ -285,13 +298,14 @@ impl Metadata {
     /// Closes the session of another client, on a stream of its own to the current leader.
     #[boxed]
     pub(crate) async fn close_abandoned(&self, session: SessionId) -> Result<(), Fault> {
-        let no_answer = |reason: &str| Fault::NoAnswer { after: LEAVING, reason: reason.to_owned() };
+        let no_answer = |reason: &str| Fault::NoAnswer { after: CLOSE_TIMEOUT, reason: reason.to_owned() };
         let leader = self.leader().ok_or_else(|| no_answer("there is no leader"))?;
         let cluster = self.cluster.as_bytes().to_vec();
         let session = session.get();
         let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, session, ..v1::Hello::default() };
         let close = v1::op::Kind::CloseSession(v1::CloseSession {});
-        let reply = tokio::time::timeout(LEAVING, dial::call_once(self.connector.clone(), leader, hello, close)).await;
+        let reply =
+            tokio::time::timeout(CLOSE_TIMEOUT, dial::call_once(self.connector.clone(), leader, hello, close)).await;
         match reply.ok().flatten().ok_or_else(|| no_answer("the leader did not reply"))? {
             v1::reply::Result::Error(error) if error.typed_code() != Code::SessionExpired => Err(Fault::from(&error)),
             _ => Ok(()),
@@ -300,33 +314,33 @@ impl Metadata {
 
     /// Resolves when a session is known to have ended.
     pub(crate) async fn session_ended(&self, session: SessionId) {
-        // Without its task, the client has none.
+        // An error means that the task has ended, and the session with it.
         self.open_session.clone().wait_for(|open| *open != Some(session)).await.map(drop).ok();
     }
 
     /// Fails with [`Fault::SessionLost`] if a session has ended, and otherwise restarts its timeout.
     pub(crate) async fn confirm_session(&self, session: SessionId) -> Result<(), Fault> {
-        let nothing = v1::op::Kind::CloseHandles(v1::CloseHandles { closed: Vec::new() });
-        self.call(nothing, Scope::Lease(session)).await.map(drop)
+        let no_op = v1::op::Kind::CloseHandles(v1::CloseHandles { closed: Vec::new() });
+        self.call(no_op, Scope::Lease(session)).await.map(drop)
     }
 
-    /// The address of the leader, while connected to it.
+    /// Returns the address of the leader, or `None` while disconnected.
     pub(crate) fn leader(&self) -> Option<String> {
         self.leader.borrow().clone()
     }
 
-    /// Sends one operation and waits for its answer, as [`Self::ask`] does. Symbolic links on the way are followed.
+    /// Sends one operation and waits for its reply. Symbolic links in its paths are followed.
     #[boxed(Sync)]
-    pub(crate) async fn call(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
-        let answer = if close_grace::applies_to(&op) {
+    pub(crate) async fn call(&self, op: v1::op::Kind, scope: Scope) -> Result<SessionReply, Fault> {
+        let result = if close_grace::applies_to(&op) {
             Box::pin(close_grace::retry(|| follow::call(self, op.clone(), scope))).await
         } else {
             follow::call(self, op, scope).await
         };
-        answer.inspect(|(reply, _)| self.classes.record_reply(reply))
+        result.inspect(|(reply, _)| self.classes.record_reply(reply))
     }
 
-    /// What is at a place in the end, if that is a symbolic link.
+    /// Returns the attributes at a place, following a final symbolic link.
     pub(crate) async fn stat(&self, place: v1::Where) -> Result<Attributes, Fault> {
         wire::attributes(self.wire_stat(place).await?)
     }
@@ -336,22 +350,23 @@ impl Metadata {
         follow::stat(self, place).await
     }
 
-    /// Reads what only the leader has: locks, watches and reports of replicas. Nothing of it has a path.
+    /// Sends a query about state that only the leader has: locks, watches and replica reports. Such queries have no
+    /// path.
     #[boxed(Sync)]
-    pub(crate) async fn ask_leader(&self, op: v1::op::Kind) -> Result<Answer, Fault> {
-        Self { reads: None, ..self.clone() }.ask(op, Scope::Read).await
+    pub(crate) async fn call_leader(&self, op: v1::op::Kind) -> Result<SessionReply, Fault> {
+        Self { reads: None, ..self.clone() }.call_unresolved(op, Scope::Read).await
     }
 
-    /// Sends one operation and waits for its answer.
-    async fn ask(&self, mut op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+    /// Sends one operation and waits for its reply, without following symbolic links.
+    async fn call_unresolved(&self, mut op: v1::op::Kind, scope: Scope) -> Result<SessionReply, Fault> {
         match snapshots::is_involved(&mut op) {
             true => Box::pin(snapshots::call(self, op, scope)).await,
-            false => self.ask_present(op, scope).await,
+            false => self.call_untranslated(op, scope).await,
         }
     }
 
     /// Sends an operation whose places need no translation.
-    async fn ask_present(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+    async fn call_untranslated(&self, op: v1::op::Kind, scope: Scope) -> Result<SessionReply, Fault> {
         let scope = match (self.session, scope) {
             (Some(session), Scope::Update) => Scope::Lease(session),
             (Some(session), Scope::Lease(other)) if other != session => return Err(Fault::SessionLost),
@@ -363,25 +378,31 @@ impl Metadata {
         }
     }
 
-    /// Has a namenode answer an operation. With `read_from = "any"`, any member answers queries.
-    async fn send(&self, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+    /// Sends an operation to a namenode. With `read_from = "any"`, queries go to any member.
+    async fn send(&self, op: v1::op::Kind, scope: Scope) -> Result<SessionReply, Fault> {
         if let Some(reads) = self.reads.as_ref().filter(|_| scope == Scope::Read) {
             match self.send_to(reads, op.clone(), scope).await {
                 Err(Fault::Delegated) => {}
-                answer => return answer,
+                result => return result,
             }
         }
         self.send_to(&self.requests, op, scope).await
     }
 
-    /// Waits for the answer through any number of lost connections and leaders, until `op_timeout`.
-    async fn send_to(&self, requests: &mpsc::Sender<Request>, op: v1::op::Kind, scope: Scope) -> Result<Answer, Fault> {
+    /// Queues an operation for a task and waits up to `op_timeout` for the reply, across reconnections and changes of
+    /// leader.
+    async fn send_to(
+        &self,
+        requests: &mpsc::Sender<MetadataRequest>,
+        op: v1::op::Kind,
+        scope: Scope,
+    ) -> Result<SessionReply, Fault> {
         let deadline = Instant::now() + self.op_timeout;
-        let (answer, answered) = oneshot::channel();
+        let (reply_sender, reply_receiver) = oneshot::channel();
         let relay = self.relay_of(&op, scope);
-        let request = Request { op, scope, principal: self.principal.clone(), relay, deadline, answer };
+        let request = MetadataRequest { op, scope, principal: self.principal.clone(), relay, deadline, reply_sender };
         match tokio::time::timeout_at(deadline, requests.send(request)).await {
-            Ok(Ok(())) => answered.await.unwrap_or(Err(Fault::Closed)),
+            Ok(Ok(())) => reply_receiver.await.unwrap_or(Err(Fault::Closed)),
             Ok(Err(_)) => Err(Fault::Closed),
             Err(_) => {
                 Err(Fault::NoAnswer { after: self.op_timeout, reason: "too many operations are waiting".to_owned() })
@@ -389,23 +410,23 @@ impl Metadata {
         }
     }
 
-    /// Sends one operation that is answered when its time has come, however long that takes.
+    /// Sends a blocking operation, such as a lock wait, and waits for its reply without a timeout.
     #[boxed(Sync)]
-    pub(crate) async fn wait(&self, op: v1::op::Kind) -> Result<Answer, Fault> {
-        let (answer, answered) = oneshot::channel();
-        let request = Request {
+    pub(crate) async fn wait(&self, op: v1::op::Kind) -> Result<SessionReply, Fault> {
+        let (reply_sender, reply_receiver) = oneshot::channel();
+        let request = MetadataRequest {
             op,
             scope: Scope::Wait,
             deadline: Instant::now() + NO_DEADLINE,
             principal: self.principal.clone(),
             relay: None,
-            answer,
+            reply_sender,
         };
         self.requests.send(request).await.map_err(|_| Fault::Closed)?;
-        answered.await.unwrap_or(Err(Fault::Closed))
+        reply_receiver.await.unwrap_or(Err(Fault::Closed))
     }
 
-    /// [`Self::call`] for an operation that answers with attributes.
+    /// Sends an operation like [`Self::call`], and decodes the attributes in its reply.
     pub(crate) async fn attributes(&self, op: v1::op::Kind, scope: Scope) -> Result<Attributes, Fault> {
         match self.call(op, scope).await?.0 {
             v1::reply::Result::Attributes(attributes) => wire::attributes(attributes),
@@ -413,8 +434,8 @@ impl Metadata {
         }
     }
 
-    pub(crate) fn unexpected(answer: &v1::reply::Result) -> Fault {
-        let name = match answer {
+    pub(crate) fn unexpected(reply: &v1::reply::Result) -> Fault {
+        let name = match reply {
             v1::reply::Result::Error(_) => "error",
             v1::reply::Result::Done(_) => "done",
             v1::reply::Result::Session(_) => "session",
@@ -464,9 +485,9 @@ impl Metadata {
     /// Ends the session and the task.
     #[boxed(Sync)]
     pub(crate) async fn close(&self) -> Result<(), Fault> {
-        let leaving = self.call(v1::op::Kind::CloseSession(v1::CloseSession {}), Scope::Leave);
-        let after = self.op_timeout.min(LEAVING);
-        let left = tokio::time::timeout(after, leaving).await.unwrap_or_else(|_| {
+        let closing = self.call(v1::op::Kind::CloseSession(v1::CloseSession {}), Scope::CloseSession);
+        let after = self.op_timeout.min(CLOSE_TIMEOUT);
+        let closed = tokio::time::timeout(after, closing).await.unwrap_or_else(|_| {
             Err(Fault::NoAnswer { after, reason: "the session was not closed and will expire".to_owned() })
         });
         self.stop.cancel();
@@ -475,8 +496,8 @@ impl Metadata {
             // Only a panic of the task is an error here; it has been reported by the runtime.
             task.await.ok();
         }
-        match left {
-            // An expired session is a closed one.
+        match closed {
+            // An expired session counts as closed.
             Ok(_) | Err(Fault::SessionLost | Fault::Closed) => Ok(()),
             Err(fault) => Err(fault),
         }

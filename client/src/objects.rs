@@ -51,8 +51,8 @@ pub const MAX_KEYS: u32 = 1000;
 ///
 /// It may be set through [`PutOptions::attributes`].
 pub const TAGS: &[u8] = b"user.s3.tags";
-/// How often an object that changes meanwhile is looked at anew.
-const ATTEMPTS: usize = 8;
+/// The maximum number of retries if an object is replaced during an operation.
+const MAX_ATTEMPTS: usize = 8;
 
 /// The object API of a cluster, created by [`Client::objects`].
 ///
@@ -222,7 +222,7 @@ impl Client {
     /// This requires a client of uid 0, or a key that may act for that user; see [`Client::acts_for`].
     #[must_use]
     pub fn as_user(&self, user: User) -> Self {
-        self.speaking_for(user)
+        self.acting_for(user)
     }
 
     /// Returns the object API.
@@ -248,8 +248,8 @@ impl Objects {
     pub async fn create_bucket(&self, bucket: &str, place: &Path, mode: u32) -> Result<Attributes, Error> {
         let ownership = Some(wire::ownership(&self.0.0.config.user, mode, None, None));
         let op = v1::CreateBucket { bucket: bucket.to_owned(), place: Some(wire::place(&place.into())), ownership };
-        let made = self.0.0.metadata.attributes(Op::CreateBucket(op), Scope::Update).await;
-        made.map_err(|fault| Error::new("create bucket", bucket, fault))
+        let created = self.0.0.metadata.attributes(Op::CreateBucket(op), Scope::Update).await;
+        created.map_err(|fault| Error::new("create bucket", bucket, fault))
     }
 
     /// Deletes an empty bucket and its directory.
@@ -260,8 +260,8 @@ impl Objects {
     /// - [`Code::NotEmpty`] if the bucket contains objects.
     pub async fn delete_bucket(&self, bucket: &str) -> Result<(), Error> {
         let op = Op::DeleteBucket(v1::DeleteBucket { bucket: bucket.to_owned() });
-        let done = self.0.0.metadata.call(op, Scope::Update).await;
-        done.map(|_| ()).map_err(|fault| Error::new("delete bucket", bucket, fault))
+        let result = self.0.0.metadata.call(op, Scope::Update).await;
+        result.map(|_| ()).map_err(|fault| Error::new("delete bucket", bucket, fault))
     }
 
     /// Stores a bucket setting of at most 64 KiB, or removes it with `None`. Requires ownership of the bucket.
@@ -272,8 +272,8 @@ impl Objects {
         value: Option<Vec<u8>>,
     ) -> Result<(), Error> {
         let op = v1::SetBucketSetting { bucket: bucket.to_owned(), kind: setting.kind().into(), value };
-        let done = self.0.0.metadata.call(Op::SetBucketSetting(op), Scope::Update).await;
-        done.map(|_| ()).map_err(|fault| Error::new("change the settings of bucket", bucket, fault))
+        let result = self.0.0.metadata.call(Op::SetBucketSetting(op), Scope::Update).await;
+        result.map(|_| ()).map_err(|fault| Error::new("change the settings of bucket", bucket, fault))
     }
 
     /// Returns the metadata of a bucket.
@@ -348,7 +348,9 @@ impl Objects {
             let ownership = wire::ownership(&self.0.0.config.user, writer::DIRECTORY_MODE, None, None);
             let publish = writer::publish(bucket, key, Some(v1::publish::Content::Directory(ownership)), options);
             let stored = writer::stored(&self.0, Op::Publish(publish), ObjectLock::default()).await;
-            return stored.map(|stored| stored.value).map_err(|fault| Error::new("put", show(bucket, key), fault));
+            return stored
+                .map(|stored| stored.value)
+                .map_err(|fault| Error::new("put", display_name(bucket, key), fault));
         }
         let mut writer = self.writer(bucket, key, Some(content.len() as u64)).await?;
         writer.write(content).await?;
@@ -393,7 +395,7 @@ impl Objects {
         let stored =
             writer::stored(&self.0, Op::Publish(v1::Publish { lock: versions::wire_lock(lock), ..publish }), lock)
                 .await;
-        stored.map_err(|fault| Error::new("copy to", show(bucket, key), fault))
+        stored.map_err(|fault| Error::new("copy to", display_name(bucket, key), fault))
     }
 
     /// Atomically stores a copy of an object together with its etag, properties and tags.
@@ -411,7 +413,7 @@ impl Objects {
             let (source, options) = found.into_copy(from_bucket, from);
             let options = PutOptions { condition: condition.clone(), ..options };
             match self.copy(&source, bucket, key, options).await {
-                Err(error) if error.code() == Code::SourceChanged && attempts < ATTEMPTS => attempts += 1,
+                Err(error) if error.code() == Code::SourceChanged && attempts < MAX_ATTEMPTS => attempts += 1,
                 stored => return stored,
             }
         }
@@ -460,17 +462,17 @@ impl Objects {
     ///
     /// Returns the same errors as [`Self::open`].
     pub async fn head(&self, bucket: &str, key: &[u8]) -> Result<Found, Error> {
-        self.look(bucket, key, false).await
+        self.look_up(bucket, key, false).await
     }
 
     /// Returns the metadata of an object like [`Self::head`], including [`Found::part_list`].
     pub async fn head_with_parts(&self, bucket: &str, key: &[u8]) -> Result<Found, Error> {
-        self.look(bucket, key, true).await
+        self.look_up(bucket, key, true).await
     }
 
-    async fn look(&self, bucket: &str, key: &[u8], with_parts: bool) -> Result<Found, Error> {
-        let found = reader::ask(&self.0, bucket, key, (0, with_parts)).await.map(|(found, _)| found);
-        found.map_err(|fault| Error::new("look up", show(bucket, key), fault))
+    async fn look_up(&self, bucket: &str, key: &[u8], with_parts: bool) -> Result<Found, Error> {
+        let found = reader::fetch_object(&self.0, bucket, key, (0, with_parts)).await.map(|(found, _)| found);
+        found.map_err(|fault| Error::new("look up", display_name(bucket, key), fault))
     }
 
     /// Deletes an object. A missing key is not an error unless the condition requires an object.
@@ -507,8 +509,8 @@ impl Objects {
             from_condition: from_condition.map(Condition::into_wire),
             to_condition: to_condition.map(Condition::into_wire),
         };
-        let done = self.0.0.metadata.call(Op::RenameKey(op), Scope::Update).await;
-        done.map(|_| ()).map_err(|fault| Error::new("rename", show(bucket, from), fault))
+        let result = self.0.0.metadata.call(Op::RenameKey(op), Scope::Update).await;
+        result.map(|_| ()).map_err(|fault| Error::new("rename", display_name(bucket, from), fault))
     }
 
     /// Stores an access key for a fixed principal, with the encrypted secret `sealed`. Requires the superuser.
@@ -527,15 +529,15 @@ impl Objects {
     async fn put_key(&self, key: v1::AccessKey) -> Result<(), Error> {
         let id = key.id.clone();
         let put = Op::PutAccessKey(v1::PutAccessKey { key: Some(key) });
-        let done = self.0.0.metadata.call(put, Scope::Update).await;
-        done.map(|_| ()).map_err(|fault| Error::new("store access key", id, fault))
+        let result = self.0.0.metadata.call(put, Scope::Update).await;
+        result.map(|_| ()).map_err(|fault| Error::new("store access key", id, fault))
     }
 
     /// Removes an access key. Requires the superuser.
     pub async fn remove_access_key(&self, id: &str) -> Result<(), Error> {
         let op = Op::RemoveAccessKey(v1::RemoveAccessKey { id: id.to_owned() });
-        let done = self.0.0.metadata.call(op, Scope::Update).await;
-        done.map(|_| ()).map_err(|fault| Error::new("remove access key", id, fault))
+        let result = self.0.0.metadata.call(op, Scope::Update).await;
+        result.map(|_| ()).map_err(|fault| Error::new("remove access key", id, fault))
     }
 
     /// Returns an access key by its id.
@@ -545,7 +547,7 @@ impl Objects {
     /// - [`Code::NotFound`] if the key does not exist.
     pub async fn access_key(&self, id: &str) -> Result<AccessKey, Error> {
         let found = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| error::broken("the reply lacks the requested access key"))
+            found.into_iter().next().ok_or_else(|| error::protocol_fault("the reply lacks the requested access key"))
         });
         found.map_err(|fault| Error::new("look up access key", id, fault))
     }
@@ -574,9 +576,9 @@ impl Objects {
 }
 
 fn bucket(wire: v1::Bucket) -> Result<Bucket, Fault> {
-    let attributes = wire.attributes.ok_or_else(|| error::broken("a bucket has no attributes"))?;
+    let attributes = wire.attributes.ok_or_else(|| error::protocol_fault("a bucket has no attributes"))?;
     let created = Timestamp::from_nanos(wire.created);
-    // A kind of a later version is not for this one.
+    // Settings of a kind from a newer version are skipped.
     let setting = |setting: v1::BucketSetting| Some((BucketSetting::of(setting.kind())?, setting.value));
     let settings = wire.settings.into_iter().filter_map(setting).collect();
     Ok(Bucket { name: wire.name, created, attributes: wire::attributes(attributes)?, settings })
@@ -584,13 +586,13 @@ fn bucket(wire: v1::Bucket) -> Result<Bucket, Fault> {
 
 fn access_key(wire: v1::AccessKey) -> Result<AccessKey, Fault> {
     let v1::Principal { uid, gid, groups, .. } =
-        wire.principal.ok_or_else(|| error::broken("an access key has no principal"))?;
+        wire.principal.ok_or_else(|| error::protocol_fault("an access key has no principal"))?;
     let created = Timestamp::from_nanos(wire.created);
     let name = Some(wire.user).filter(|name| !name.is_empty());
     let user = User { uid, gid, groups };
     Ok(AccessKey { id: wire.id, user, name, disabled: wire.disabled, sealed: wire.sealed, created })
 }
 
-fn show(bucket: &str, key: &[u8]) -> String {
+fn display_name(bucket: &str, key: &[u8]) -> String {
     format!("{bucket}/{}", String::from_utf8_lossy(key))
 }

@@ -8,12 +8,14 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use client::{Client, CreateOptions};
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use transfer::message::Ack;
 use transfer::{Control, Failed, Flags, Frame};
 use types::{ByteSize, Code};
 
-use cluster::{Act, Datanode, Namenode, Peer, connect, content, done, file, location, path, storage};
+use cluster::{
+    MockAction, MockDataConnection, MockDatanode, MockNamenode, connect, content, done, file, location, path, storage,
+};
 
 /// The reaction of the datanode to the second setup on a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +28,7 @@ enum Reuse {
 }
 
 #[derive(Debug, Default)]
-struct Counts {
+struct ConnectionCounts {
     connections: AtomicU32,
     blocks: AtomicU32,
     /// The number of the block that was begun on a connection that was then closed.
@@ -34,7 +36,7 @@ struct Counts {
 }
 
 /// Answers Ready only after the first packet, so a client that waits for Ready fails.
-async fn serve(mut peer: Peer, reuse: Reuse, counts: Arc<Counts>) {
+async fn serve(mut peer: MockDataConnection, reuse: Reuse, counts: Arc<ConnectionCounts>) {
     counts.connections.fetch_add(1, Ordering::Relaxed);
     let mut is_reused = false;
     while let Some(Frame::Control(Control::Setup(setup))) = peer.receive().await {
@@ -45,20 +47,20 @@ async fn serve(mut peer: Peer, reuse: Reuse, counts: Arc<Counts>) {
             return counts.begun.store(number, Ordering::Relaxed);
         }
         if reuse == Reuse::BeginAndClose && counts.begun.load(Ordering::Relaxed) == number {
-            return peer.say(Control::Failed(Failed::new(storage(1), Code::StaleGeneration, "exists"))).await;
+            return peer.send_control(Control::Failed(Failed::new(storage(1), Code::StaleGeneration, "exists"))).await;
         }
         counts.blocks.fetch_add(1, Ordering::Relaxed);
-        peer.say(Control::Ready).await;
-        peer.say(Control::Ack(Ack { sequence: packet.sequence, length: ByteSize::new(packet.end()) })).await;
+        peer.send_control(Control::Ready).await;
+        peer.send_control(Control::Ack(Ack { sequence: packet.sequence, length: ByteSize::new(packet.end()) })).await;
         is_reused = true;
     }
 }
 
 /// Stores small files. Returns the number of connections, and the number of blocks that were given back meanwhile.
 async fn put_files(files: u32, reuse: Reuse) -> (u32, usize) {
-    let counts = Arc::new(Counts::default());
+    let counts = Arc::new(ConnectionCounts::default());
     let shared = Arc::clone(&counts);
-    let datanode = Datanode::start(move |peer| serve(peer, reuse, Arc::clone(&shared))).await;
+    let datanode = MockDatanode::start(move |peer| serve(peer, reuse, Arc::clone(&shared))).await;
     let target = location(1, datanode.address);
     let next = AtomicU32::new(1);
     let new_block = move || v1::NewBlock {
@@ -68,12 +70,14 @@ async fn put_files(files: u32, reuse: Reuse) -> (u32, usize) {
         token: Some(v1::Token { bytes: vec![1] }),
         read_token: None,
     };
-    let namenode = Namenode::lead(move |arrived| match &arrived.op {
-        Op::AllocateBlocks(ask) => {
-            assert!(ask.exclude.is_empty(), "the datanode is not blamed");
-            Act::Answer(Answer::Blocks(v1::NewBlocks { blocks: (0..ask.count).map(|_| new_block()).collect() }))
+    let namenode = MockNamenode::lead(move |received| match &received.op {
+        Op::AllocateBlocks(request) => {
+            assert!(request.exclude.is_empty(), "the datanode is not blamed");
+            MockAction::Reply(Reply::Blocks(v1::NewBlocks {
+                blocks: (0..request.count).map(|_| new_block()).collect(),
+            }))
         }
-        Op::PutBlocks(_) => Act::Answer(Answer::Attributes(file(1))),
+        Op::PutBlocks(_) => MockAction::Reply(Reply::Attributes(file(1))),
         _ => done(),
     })
     .await;
@@ -82,7 +86,7 @@ async fn put_files(files: u32, reuse: Reuse) -> (u32, usize) {
         client.put(&path("/file"), content(20_000), CreateOptions::default()).await.expect("stored");
     }
     assert_eq!(counts.blocks.load(Ordering::Relaxed), files);
-    let released = namenode.arrived().iter().filter(|arrived| matches!(arrived.op, Op::ReleaseBlocks(_))).count();
+    let released = namenode.received().iter().filter(|received| matches!(received.op, Op::ReleaseBlocks(_))).count();
     (counts.connections.load(Ordering::Relaxed), released)
 }
 

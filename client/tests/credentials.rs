@@ -5,24 +5,24 @@ mod cluster;
 use std::time::Duration;
 
 use client::{Client, Config, Credentials, KeyPair};
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use tls::{Acceptor, Refusal};
 
-use cluster::{Act, Namenode, config, file, path};
+use cluster::{MockAction, MockNamenode, config, file, path};
 
-/// A namenode that knows one user's key, with the credentials of this user.
-async fn namenode() -> (Namenode, Credentials) {
+/// Starts a namenode that accepts one user's key, and returns it with that user's credentials.
+async fn namenode() -> (MockNamenode, Credentials) {
     let cluster = KeyPair::generate();
     let alice = KeyPair::generate();
     let known = alice.public();
     let admit = move |key| if key == known { Ok(()) } else { Err(Refusal::Revoked) };
-    let script = |_: &_| Act::Answer(Answer::Attributes(file(5)));
-    let namenode = Namenode::lead_with(Acceptor::new(&cluster, admit), script).await;
+    let script = |_: &_| MockAction::Reply(Reply::Attributes(file(5)));
+    let namenode = MockNamenode::lead_with(Acceptor::new(&cluster, admit), script).await;
     (namenode, Credentials { cluster_key: cluster.public(), key_pair: alice })
 }
 
 #[tokio::test]
-async fn a_client_with_credentials_reaches_its_cluster_and_so_does_its_admin() {
+async fn credentials_apply_to_client_and_admin() {
     let (namenode, credentials) = namenode().await;
     let config = config(&[&namenode.address]);
     let client = Client::connect_with(config, &credentials).await.expect("the key is known");
@@ -34,16 +34,16 @@ async fn a_client_with_credentials_reaches_its_cluster_and_so_does_its_admin() {
 }
 
 #[tokio::test]
-async fn a_refused_client_learns_why() {
+async fn refused_client_gets_the_reason() {
     let (namenode, credentials) = namenode().await;
     let config = Config { op_timeout: Duration::from_millis(300), ..config(&[&namenode.address]) };
-    let stranger = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
-    let revoked = Client::connect_with(config.clone(), &stranger).await.expect_err("refused").to_string();
-    assert!(revoked.contains(&format!("the key {} has been revoked", stranger.key_pair.public())), "{revoked}");
+    let unknown_user = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
+    let revoked = Client::connect_with(config.clone(), &unknown_user).await.expect_err("refused").to_string();
+    assert!(revoked.contains(&format!("the key {} has been revoked", unknown_user.key_pair.public())), "{revoked}");
 
-    let elsewhere = Credentials { cluster_key: KeyPair::generate().public(), ..credentials };
-    let wrong = Client::connect_with(config.clone(), &elsewhere).await.expect_err("another cluster").to_string();
+    let other_cluster = Credentials { cluster_key: KeyPair::generate().public(), ..credentials };
+    let wrong = Client::connect_with(config.clone(), &other_cluster).await.expect_err("another cluster").to_string();
     assert!(wrong.contains("belongs to another cluster"), "{wrong}");
     assert!(Client::connect(config).await.is_err(), "without credentials");
-    assert_eq!(namenode.arrived(), []);
+    assert_eq!(namenode.received(), []);
 }

@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use client::{Client, Config};
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
@@ -25,7 +25,9 @@ use transfer::{Control, Failed, Frame, OpenLocal, OpenedLocal, Piece, ReadReply}
 use types::checksum::{CHUNK, append_words};
 use types::{BlockId, BlockOffset, ByteSize, Code, InodeId};
 
-use cluster::{Act, Datanode, Namenode, Peer, config, content, done, file, location, path, storage};
+use cluster::{
+    MockAction, MockDataConnection, MockDatanode, MockNamenode, config, content, done, file, location, path, storage,
+};
 
 const LENGTH: usize = 3_000_000;
 const PIECE: usize = 1 << 20;
@@ -35,38 +37,38 @@ fn block() -> BlockId {
     BlockId::new(InodeId::new(9), 0)
 }
 
-/// What the local socket does wrong, or the file that it hands out.
+/// A fault of the local socket, or of the file that it passes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Flaw {
+enum LocalReadFault {
     None,
-    /// One bit of the byte at this offset.
+    /// One bit of the byte at this offset is flipped.
     Flips(usize),
     /// The file ends too early.
-    Cut,
+    Truncated,
     Refuses(Code),
     Silent,
     NoDescriptor,
-    Rubbish,
+    InvalidFrame,
     NoSocket,
-    /// The namenode tells of another machine.
+    /// The namenode reports the boot id of another machine.
     AnotherMachine,
 }
 
-/// A replica as a datanode keeps it: words, then data, at places that only it knows.
-fn replica(directory: &TempDir, content: &Bytes, flaw: Flaw) -> (File, OpenedLocal) {
+/// Writes a replica file with checksums and then data, at offsets that only the returned reply reveals.
+fn replica(directory: &TempDir, content: &Bytes, fault: LocalReadFault) -> (File, OpenedLocal) {
     let mut words = Vec::new();
     append_words(block(), 0, content, &mut words);
     let mut data = content.to_vec();
-    match flaw {
-        Flaw::Flips(place) => data[place] ^= 4,
-        Flaw::Cut => data.truncate(LENGTH - 1),
-        Flaw::None
-        | Flaw::Refuses(_)
-        | Flaw::Silent
-        | Flaw::NoDescriptor
-        | Flaw::Rubbish
-        | Flaw::NoSocket
-        | Flaw::AnotherMachine => {}
+    match fault {
+        LocalReadFault::Flips(place) => data[place] ^= 4,
+        LocalReadFault::Truncated => data.truncate(LENGTH - 1),
+        LocalReadFault::None
+        | LocalReadFault::Refuses(_)
+        | LocalReadFault::Silent
+        | LocalReadFault::NoDescriptor
+        | LocalReadFault::InvalidFrame
+        | LocalReadFault::NoSocket
+        | LocalReadFault::AnotherMachine => {}
     }
     let path = directory.path().join("replica");
     let mut file = File::create(&path).expect("a file");
@@ -79,51 +81,51 @@ fn replica(directory: &TempDir, content: &Bytes, flaw: Flaw) -> (File, OpenedLoc
     (File::open(path).expect("opens"), opened)
 }
 
-async fn hand_out(mut stream: UnixStream, file: Arc<File>, opened: OpenedLocal, flaw: Flaw) {
+async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: OpenedLocal, fault: LocalReadFault) {
     let mut received = BytesMut::new();
-    let mut asked = Vec::new();
-    while asked.len() < 2 {
+    let mut frames = Vec::new();
+    while frames.len() < 2 {
         match transfer::frame::decode(&mut received).expect("the client sends frames") {
-            Some(Frame::Control(control)) => asked.push(control),
+            Some(Frame::Control(control)) => frames.push(control),
             Some(other) => panic!("only control frames are sent here, not {other:?}"),
             None => assert!(stream.read_buf(&mut received).await.expect("reads") > 0, "two frames come"),
         }
     }
-    assert!(matches!(&asked[0], Control::Hello(hello) if hello.check(cluster::CLUSTER).is_ok()));
-    let Control::OpenLocal(OpenLocal { block: asked, storage: of, token, .. }) = &asked[1] else {
-        panic!("a file is asked for, not {:?}", asked[1])
+    assert!(matches!(&frames[0], Control::Hello(hello) if hello.check(cluster::CLUSTER).is_ok()));
+    let Control::OpenLocal(OpenLocal { block: requested, storage: storage_id, token, .. }) = &frames[1] else {
+        panic!("a file is asked for, not {:?}", frames[1])
     };
-    assert_eq!((*asked, *of, token.as_bytes()), (block(), storage(1), TOKEN));
+    assert_eq!((*requested, *storage_id, token.as_bytes()), (block(), storage(1), TOKEN));
     let ack = Control::HelloAck(HelloAck { version: transfer::message::VERSION }).to_frame();
     stream.write_all(&ack).await.expect("sends");
-    let answer = match flaw {
-        Flaw::Refuses(code) => Control::Failed(Failed::new(storage(1), code, "no")).to_frame(),
-        Flaw::Silent => return std::future::pending().await,
-        Flaw::Rubbish => Bytes::from_static(b"GET / HTTP/1.1\r\n\r\n"),
+    let reply = match fault {
+        LocalReadFault::Refuses(code) => Control::Failed(Failed::new(storage(1), code, "no")).to_frame(),
+        LocalReadFault::Silent => return std::future::pending().await,
+        LocalReadFault::InvalidFrame => Bytes::from_static(b"GET / HTTP/1.1\r\n\r\n"),
         _ => Control::OpenedLocal(opened).to_frame(),
     };
     let fds = [file.as_fd()];
     let sent = stream.async_io(Interest::WRITABLE, || {
         let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
         let mut ancillary = SendAncillaryBuffer::new(&mut space);
-        if !matches!(flaw, Flaw::NoDescriptor | Flaw::Refuses(_) | Flaw::Rubbish) {
+        if !matches!(fault, LocalReadFault::NoDescriptor | LocalReadFault::Refuses(_) | LocalReadFault::InvalidFrame) {
             assert!(ancillary.push(SendAncillaryMessage::ScmRights(&fds)));
         }
-        Ok(sendmsg(&stream, &[IoSlice::new(&answer)], &mut ancillary, SendFlags::NOSIGNAL)?)
+        Ok(sendmsg(&stream, &[IoSlice::new(&reply)], &mut ancillary, SendFlags::NOSIGNAL)?)
     });
-    assert_eq!(sent.await.expect("sends"), answer.len());
+    assert_eq!(sent.await.expect("sends"), reply.len());
 }
 
-/// Serves whole chunks of the block over the network, and counts what is asked.
-async fn serve(mut peer: Peer, content: Bytes, asked: Arc<AtomicUsize>) {
+/// Serves whole chunks of the block over the network, and counts the requests.
+async fn serve(mut peer: MockDataConnection, content: Bytes, network_reads: Arc<AtomicUsize>) {
     while let Some(Frame::Control(Control::Read(read))) = peer.receive().await {
-        asked.fetch_add(1, Ordering::Relaxed);
+        network_reads.fetch_add(1, Ordering::Relaxed);
         let first = read.offset.get() as usize / CHUNK * CHUNK;
         let end = ((read.offset.get() + read.length.get()) as usize).next_multiple_of(CHUNK).min(content.len());
         let offset = BlockOffset::new(first as u64);
         let length = ByteSize::new((end - first) as u64);
         let total = ByteSize::new(content.len() as u64);
-        peer.say(Control::ReadReply(ReadReply { offset, length, total, complete: true })).await;
+        peer.send_control(Control::ReadReply(ReadReply { offset, length, total, complete: true })).await;
         for at in (first..end).step_by(PIECE) {
             let data = &content[at..end.min(at + PIECE)];
             let mut words = Vec::new();
@@ -134,46 +136,46 @@ async fn serve(mut peer: Peer, content: Bytes, asked: Arc<AtomicUsize>) {
     }
 }
 
-struct Cluster {
+struct LocalReadFixture {
     client: Client,
-    namenode: Namenode,
-    /// Files that were handed out, and reads over the network.
-    handed_out: Arc<AtomicUsize>,
-    asked: Arc<AtomicUsize>,
-    _datanode: Datanode,
+    namenode: MockNamenode,
+    /// The number of requests for a file descriptor.
+    local_opens: Arc<AtomicUsize>,
+    network_reads: Arc<AtomicUsize>,
+    _datanode: MockDatanode,
     _directory: TempDir,
 }
 
-impl Cluster {
-    async fn start(content: &Bytes, flaw: Flaw, configure: fn(Config) -> Config) -> Self {
+impl LocalReadFixture {
+    async fn start(content: &Bytes, fault: LocalReadFault, configure: fn(Config) -> Config) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        // Longer than the name of a socket may be.
-        let below = directory.path().join("d".repeat(120));
-        std::fs::create_dir(&below).expect("a directory");
-        let handed_out = Arc::new(AtomicUsize::new(0));
-        let asked = Arc::new(AtomicUsize::new(0));
-        let (file_of, opened) = replica(&directory, content, flaw);
-        let socket: PathBuf = below.join("local.sock");
-        if flaw != Flaw::NoSocket {
-            // Bound where the name is short enough.
-            let near = directory.path().join("s");
-            let listener = UnixListener::bind(&near).expect("binds");
-            std::fs::rename(&near, &socket).expect("renames");
-            let file_of = Arc::new(file_of);
-            let count = Arc::clone(&handed_out);
+        // This path exceeds the length limit of a socket address.
+        let long_directory = directory.path().join("d".repeat(120));
+        std::fs::create_dir(&long_directory).expect("a directory");
+        let local_opens = Arc::new(AtomicUsize::new(0));
+        let network_reads = Arc::new(AtomicUsize::new(0));
+        let (replica_file, opened) = replica(&directory, content, fault);
+        let socket: PathBuf = long_directory.join("local.sock");
+        if fault != LocalReadFault::NoSocket {
+            // Bind at a short path, and then move the socket.
+            let short_path = directory.path().join("s");
+            let listener = UnixListener::bind(&short_path).expect("binds");
+            std::fs::rename(&short_path, &socket).expect("renames");
+            let replica_file = Arc::new(replica_file);
+            let count = Arc::clone(&local_opens);
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     count.fetch_add(1, Ordering::Relaxed);
-                    tokio::spawn(hand_out(stream, Arc::clone(&file_of), opened, flaw));
+                    tokio::spawn(pass_descriptor(stream, Arc::clone(&replica_file), opened, fault));
                 }
             });
         }
-        let counted = Arc::clone(&asked);
+        let counted = Arc::clone(&network_reads);
         let whole = content.clone();
-        let datanode = Datanode::start(move |peer| serve(peer, whole.clone(), Arc::clone(&counted))).await;
+        let datanode = MockDatanode::start(move |peer| serve(peer, whole.clone(), Arc::clone(&counted))).await;
         let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").expect("this is Linux");
         let mut boot = hex(boot.trim());
-        if flaw == Flaw::AnotherMachine {
+        if fault == LocalReadFault::AnotherMachine {
             boot[0] ^= 1;
         }
         let local = Some(v1::LocalSocket { boot, path: socket.into_os_string().into_encoded_bytes() });
@@ -188,8 +190,8 @@ impl Cluster {
             replicas: vec![place],
             token: Some(v1::Token { bytes: TOKEN.to_vec() }),
         };
-        let namenode = Namenode::lead(move |arrived| match &arrived.op {
-            Op::Open(_) => Act::Answer(Answer::Opened(v1::Opened {
+        let namenode = MockNamenode::lead(move |received| match &received.op {
+            Op::Open(_) => MockAction::Reply(Reply::Opened(v1::Opened {
                 attributes: Some(file(LENGTH as u64)),
                 inline: None,
                 blocks: vec![located.clone()],
@@ -197,45 +199,45 @@ impl Cluster {
                 ..Default::default()
             })),
             Op::ReportBadReplica(_) => done(),
-            _ => Act::Refuse(Code::NotSupported),
+            _ => MockAction::Refuse(Code::NotSupported),
         })
         .await;
         let client = Client::connect(configure(config(&[&namenode.address]))).await.expect("the namenode answers");
-        Self { client, namenode, handed_out, asked, _datanode: datanode, _directory: directory }
+        Self { client, namenode, local_opens, network_reads, _datanode: datanode, _directory: directory }
     }
 
     async fn read_all(&self) -> Result<Vec<u8>, client::Error> {
         let mut reader = self.client.open(&path("/file")).await?;
-        let mut got = Vec::new();
+        let mut data = Vec::new();
         while let Some(chunk) = reader.next_chunk().await? {
-            got.extend_from_slice(&chunk);
+            data.extend_from_slice(&chunk);
         }
-        Ok(got)
+        Ok(data)
     }
 
     fn counts(&self) -> (usize, usize) {
-        (self.handed_out.load(Ordering::Relaxed), self.asked.load(Ordering::Relaxed))
+        (self.local_opens.load(Ordering::Relaxed), self.network_reads.load(Ordering::Relaxed))
     }
 
     fn reported(&self) -> usize {
-        self.namenode.arrived().iter().filter(|arrived| matches!(arrived.op, Op::ReportBadReplica(_))).count()
+        self.namenode.received().iter().filter(|received| matches!(received.op, Op::ReportBadReplica(_))).count()
     }
 }
 
-/// The bytes of a UUID.
+/// Parses a UUID into its bytes.
 fn hex(text: &str) -> Vec<u8> {
     let digits: String = text.chars().filter(char::is_ascii_hexdigit).collect();
     u128::from_str_radix(&digits, 16).expect("hexadecimal digits").to_be_bytes().to_vec()
 }
 
-fn as_given(config: Config) -> Config {
+fn unchanged(config: Config) -> Config {
     config
 }
 
 #[tokio::test]
-async fn a_replica_on_this_machine_is_read_without_its_datanode() {
+async fn local_replica_is_read_without_network() {
     let content = content(LENGTH);
-    let cluster = Cluster::start(&content, Flaw::None, as_given).await;
+    let cluster = LocalReadFixture::start(&content, LocalReadFault::None, unchanged).await;
     assert!(cluster.read_all().await.expect("reads") == content);
     let reader = cluster.client.open(&path("/file")).await.expect("opens");
     for (offset, length) in
@@ -246,39 +248,39 @@ async fn a_replica_on_this_machine_is_read_without_its_datanode() {
         assert!(buffer == content[offset..offset + length], "{offset}+{length}");
         assert!(reader.bytes_at(offset as u64, length).await.expect("reads") == buffer, "{offset}+{length}");
     }
-    let (handed_out, asked) = cluster.counts();
-    assert!((2..10).contains(&handed_out), "once for each open file, or a few times when parts begin at once");
-    assert_eq!(asked, 0);
+    let (local_opens, network_reads) = cluster.counts();
+    assert!((2..10).contains(&local_opens), "once for each open file, or a few times when parts begin at once");
+    assert_eq!(network_reads, 0);
 }
 
-/// Whatever the datanode says to those on its machine: the bytes come over the network.
+/// No failure of the local socket or file fails the read, or is reported as damage.
 #[tokio::test]
-async fn without_the_file_a_replica_is_read_over_the_network_and_nobody_is_blamed() {
-    let brief = |config| Config { connect_timeout: std::time::Duration::from_millis(200), ..config };
+async fn failed_local_read_falls_back_to_network() {
+    let short_timeout = |config| Config { connect_timeout: std::time::Duration::from_millis(200), ..config };
     let content = content(LENGTH);
-    for flaw in [
-        Flaw::Refuses(Code::Busy),
-        Flaw::Refuses(Code::Denied),
-        Flaw::Silent,
-        Flaw::NoDescriptor,
-        Flaw::Rubbish,
-        Flaw::NoSocket,
-        Flaw::AnotherMachine,
-        Flaw::Cut,
+    for fault in [
+        LocalReadFault::Refuses(Code::Busy),
+        LocalReadFault::Refuses(Code::Denied),
+        LocalReadFault::Silent,
+        LocalReadFault::NoDescriptor,
+        LocalReadFault::InvalidFrame,
+        LocalReadFault::NoSocket,
+        LocalReadFault::AnotherMachine,
+        LocalReadFault::Truncated,
     ] {
-        let cluster = Cluster::start(&content, flaw, brief).await;
-        assert!(cluster.read_all().await.expect("reads") == content, "{flaw:?}");
-        assert!(cluster.counts().1 > 0, "{flaw:?}");
-        assert_eq!(cluster.reported(), 0, "{flaw:?}");
+        let cluster = LocalReadFixture::start(&content, fault, short_timeout).await;
+        assert!(cluster.read_all().await.expect("reads") == content, "{fault:?}");
+        assert!(cluster.counts().1 > 0, "{fault:?}");
+        assert_eq!(cluster.reported(), 0, "{fault:?}");
     }
 }
 
-/// The only replica is damaged: a byte that is not what was written is never given.
+/// The file of the only replica is damaged, and the reader must never return its wrong bytes.
 #[tokio::test]
-async fn a_damaged_file_is_reported_and_its_bytes_are_not_given() {
+async fn damaged_local_file_is_reported_and_not_returned() {
     let content = content(LENGTH);
-    let cluster = Cluster::start(&content, Flaw::Flips(1_500_000), as_given).await;
-    // What the network gives is good: it is read there once the map was asked for again.
+    let cluster = LocalReadFixture::start(&content, LocalReadFault::Flips(1_500_000), unchanged).await;
+    // The mock serves correct data over the network, which the reader uses after refreshing the block map.
     assert!(cluster.read_all().await.expect("reads") == content);
     assert!(cluster.reported() > 0);
     let reader = cluster.client.open(&path("/file")).await.expect("opens");
@@ -288,9 +290,10 @@ async fn a_damaged_file_is_reported_and_its_bytes_are_not_given() {
 }
 
 #[tokio::test]
-async fn a_client_that_is_told_so_reads_over_the_network_alone() {
+async fn local_reads_can_be_disabled() {
     let content = content(LENGTH);
-    let cluster = Cluster::start(&content, Flaw::None, |config| Config { local_reads: false, ..config }).await;
+    let cluster =
+        LocalReadFixture::start(&content, LocalReadFault::None, |config| Config { local_reads: false, ..config }).await;
     assert!(cluster.read_all().await.expect("reads") == content);
     assert_eq!(cluster.counts().0, 0);
 }

@@ -1,4 +1,4 @@
-//! Reading from replicas that fail, are slow, or say nothing: invariants 3 and 4 of the crate.
+//! Reads from replicas that fail, are slow or do not respond: invariants 3 and 4 of the crate.
 
 mod cluster;
 
@@ -11,108 +11,129 @@ use client::{Client, Config, FileReader};
 use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use tokio::sync::watch;
 use transfer::{Control, Failed, Frame, Piece, Read, ReadReply};
 use types::checksum::{CHUNK, append_words};
 use types::{BlockOffset, ByteSize, Code};
 
-use cluster::{Act, Datanode, Namenode, Peer, config, content, done, file, location, path, storage};
+use cluster::{
+    MockAction, MockDataConnection, MockDatanode, MockNamenode, config, content, done, file, location, path, storage,
+};
 
 const BLOCK: usize = 4 << 20;
 const PIECE: usize = 1 << 20;
 
-/// What a datanode does wrong.
+/// A fault of a mock datanode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Flaw {
+enum RemoteReadFault {
     None,
-    /// One bit of the byte at this offset of every block.
+    /// Flips one bit of the byte at this offset of every block.
     Flips(usize),
     /// Closes the connection before the piece at this offset.
     BreaksAt(usize),
     Refuses(Code),
     Silent,
-    /// Has so many bytes only.
+    /// Has only this many bytes of each block.
     Short(usize),
-    /// Takes so long before it says anything.
+    /// Delays each reply by this time.
     Slow(Duration),
-    /// Reads that do not begin at the start of the file wait until there are reads of two places at once, from whomever.
+    /// Delays reads past the start of the file until two offsets are being read, on any datanodes.
     WaitsForAnother,
 }
 
-/// How long a test waits for what must happen.
-const SOON: Duration = Duration::from_secs(20);
+/// The timeout of a wait for an expected event.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What the datanodes of a cluster see.
+/// The requests and disconnections that one datanode has observed.
 #[derive(Debug)]
-struct Seen {
-    asked: Mutex<Vec<Read>>,
-    /// Connections that the client closed.
+struct DatanodeReadLog {
+    reads: Mutex<Vec<Read>>,
+    /// The number of connections that the client has closed.
     closed: watch::Sender<usize>,
 }
 
-impl Seen {
+impl DatanodeReadLog {
     fn new() -> Arc<Self> {
-        Arc::new(Self { asked: Mutex::default(), closed: watch::Sender::new(0) })
+        Arc::new(Self { reads: Mutex::default(), closed: watch::Sender::new(0) })
     }
 
-    fn asked(&self) -> Vec<Read> {
-        self.asked.lock().clone()
+    fn reads(&self) -> Vec<Read> {
+        self.reads.lock().clone()
     }
 }
 
-/// The places that are being read, in all datanodes.
-type Places = watch::Sender<BTreeSet<(u32, u64)>>;
+/// The block numbers and offsets that are being read on all datanodes.
+type ActiveOffsets = watch::Sender<BTreeSet<(u32, u64)>>;
 
-/// Serves blocks of `content`, and notes what was asked.
-async fn replica(content: Bytes, flaw: Flaw, seen: Arc<Seen>, places: Arc<Places>) -> Datanode {
-    Datanode::start(move |peer| serve(peer, content.clone(), flaw, Arc::clone(&seen), Arc::clone(&places))).await
+/// Starts a datanode that serves the blocks of `content` and logs the requests.
+async fn replica(
+    content: Bytes,
+    fault: RemoteReadFault,
+    log: Arc<DatanodeReadLog>,
+    active: Arc<ActiveOffsets>,
+) -> MockDatanode {
+    MockDatanode::start(move |peer| serve(peer, content.clone(), fault, Arc::clone(&log), Arc::clone(&active))).await
 }
 
-async fn serve(mut peer: Peer, content: Bytes, flaw: Flaw, seen: Arc<Seen>, places: Arc<Places>) {
+async fn serve(
+    mut peer: MockDataConnection,
+    content: Bytes,
+    fault: RemoteReadFault,
+    log: Arc<DatanodeReadLog>,
+    active: Arc<ActiveOffsets>,
+) {
     while let Some(Frame::Control(Control::Read(read))) = peer.receive().await {
         assert_eq!(read.token.as_bytes(), b"to read", "what the namenode gave");
-        seen.asked.lock().push(read.clone());
+        log.reads.lock().push(read.clone());
         let start = read.block.number() as usize * BLOCK;
         let block = content.slice(start..content.len().min(start + BLOCK));
-        let total = if let Flaw::Short(length) = flaw { length } else { block.len() };
-        match flaw {
-            Flaw::Silent => {
+        let total = if let RemoteReadFault::Short(length) = fault { length } else { block.len() };
+        match fault {
+            RemoteReadFault::Silent => {
                 assert_eq!(peer.receive().await, None, "nothing is sent on a connection that owes an answer");
-                seen.closed.send_modify(|closed| *closed += 1);
+                log.closed.send_modify(|closed| *closed += 1);
                 return;
             }
-            Flaw::Slow(time) => tokio::time::sleep(time).await,
-            Flaw::WaitsForAnother if read.block.number() == 0 && read.offset.get() == 0 => {}
-            Flaw::WaitsForAnother => {
+            RemoteReadFault::Slow(time) => tokio::time::sleep(time).await,
+            RemoteReadFault::WaitsForAnother if read.block.number() == 0 && read.offset.get() == 0 => {}
+            RemoteReadFault::WaitsForAnother => {
                 let place = (read.block.number(), read.offset.get());
-                places.send_modify(|places| {
-                    places.insert(place);
+                active.send_modify(|active| {
+                    active.insert(place);
                 });
-                let mut seen = places.subscribe();
-                let two = tokio::time::timeout(SOON, seen.wait_for(|places| places.len() >= 2)).await;
+                let mut offsets = active.subscribe();
+                let two = tokio::time::timeout(TIMEOUT, offsets.wait_for(|active| active.len() >= 2)).await;
                 drop(two.expect("another part is read at the same time").expect("the test holds the sender"));
             }
-            Flaw::Refuses(code) => {
-                peer.say(Control::Failed(Failed::new(read.storage, code, "no"))).await;
+            RemoteReadFault::Refuses(code) => {
+                peer.send_control(Control::Failed(Failed::new(read.storage, code, "no"))).await;
                 continue;
             }
-            Flaw::None | Flaw::Flips(_) | Flaw::BreaksAt(_) | Flaw::Short(_) => {}
+            RemoteReadFault::None
+            | RemoteReadFault::Flips(_)
+            | RemoteReadFault::BreaksAt(_)
+            | RemoteReadFault::Short(_) => {}
         }
         let first = read.offset.get() as usize / CHUNK * CHUNK;
         let end = ((read.offset.get() + read.length.get()) as usize).next_multiple_of(CHUNK).min(total);
         let offset = BlockOffset::new(first as u64);
         let length = ByteSize::new(end.saturating_sub(first) as u64);
-        peer.say(Control::ReadReply(ReadReply { offset, length, total: ByteSize::new(total as u64), complete: true }))
-            .await;
+        peer.send_control(Control::ReadReply(ReadReply {
+            offset,
+            length,
+            total: ByteSize::new(total as u64),
+            complete: true,
+        }))
+        .await;
         for at in (first..end).step_by(PIECE) {
-            if matches!(flaw, Flaw::BreaksAt(place) if place <= at) {
+            if matches!(fault, RemoteReadFault::BreaksAt(place) if place <= at) {
                 return;
             }
             let mut data = block[at..end.min(at + PIECE)].to_vec();
             let mut words = Vec::new();
             append_words(read.block, (at / CHUNK) as u64, &data, &mut words);
-            if let Flaw::Flips(place) = flaw
+            if let RemoteReadFault::Flips(place) = fault
                 && (at..at + data.len()).contains(&place)
             {
                 data[place - at] ^= 4;
@@ -123,37 +144,42 @@ async fn serve(mut peer: Peer, content: Bytes, flaw: Flaw, seen: Arc<Seen>, plac
     }
 }
 
-struct Cluster {
-    namenode: Namenode,
+struct ReaderFixture {
+    namenode: MockNamenode,
     client: Client,
-    seen: Vec<Arc<Seen>>,
-    _datanodes: Vec<Datanode>,
+    logs: Vec<Arc<DatanodeReadLog>>,
+    _datanodes: Vec<MockDatanode>,
 }
 
-/// What a file has one block after the other makes of.
-type Map = fn(Vec<v1::LocatedBlock>) -> Vec<v1::LocatedBlock>;
+/// A transformation of the file's block map, which initially has consecutive whole blocks.
+type BlockMapEdit = fn(Vec<v1::LocatedBlock>) -> Vec<v1::LocatedBlock>;
 
-impl Cluster {
-    async fn start(content: &Bytes, flaws: &[Flaw]) -> Self {
-        Self::with(content, flaws, |blocks| blocks, |config| config).await
+impl ReaderFixture {
+    async fn start(content: &Bytes, faults: &[RemoteReadFault]) -> Self {
+        Self::with(content, faults, |blocks| blocks, |config| config).await
     }
 
-    /// The file has what `map` makes of one block after the other.
-    async fn with(content: &Bytes, flaws: &[Flaw], map: Map, configure: fn(Config) -> Config) -> Self {
+    /// Starts one datanode for each fault, and a namenode that returns the block map transformed by `map`.
+    async fn with(
+        content: &Bytes,
+        faults: &[RemoteReadFault],
+        map: BlockMapEdit,
+        configure: fn(Config) -> Config,
+    ) -> Self {
         let mut datanodes = Vec::new();
         let mut replicas = Vec::new();
-        let mut seen = Vec::new();
-        let places = Arc::new(Places::new(BTreeSet::new()));
-        for (number, flaw) in (1..).zip(flaws) {
-            let sees = Seen::new();
-            let datanode = replica(content.clone(), *flaw, Arc::clone(&sees), Arc::clone(&places)).await;
+        let mut logs = Vec::new();
+        let active = Arc::new(ActiveOffsets::new(BTreeSet::new()));
+        for (number, fault) in (1..).zip(faults) {
+            let log = DatanodeReadLog::new();
+            let datanode = replica(content.clone(), *fault, Arc::clone(&log), Arc::clone(&active)).await;
             replicas.push(location(number, datanode.address));
             datanodes.push(datanode);
-            seen.push(sees);
+            logs.push(log);
         }
         let length = content.len();
-        let namenode = Namenode::lead(move |arrived| match &arrived.op {
-            Op::Open(open) => Act::Answer(Answer::Opened(v1::Opened {
+        let namenode = MockNamenode::lead(move |received| match &received.op {
+            Op::Open(open) => MockAction::Reply(Reply::Opened(v1::Opened {
                 attributes: Some(file(length as u64)),
                 inline: None,
                 blocks: map((0..length.div_ceil(BLOCK)).map(|number| block(number, length, &replicas, open)).collect()),
@@ -161,21 +187,21 @@ impl Cluster {
                 ..Default::default()
             })),
             Op::ReportBadReplica(_) => done(),
-            _ => Act::Refuse(Code::NotSupported),
+            _ => MockAction::Refuse(Code::NotSupported),
         })
         .await;
         let config = configure(config(&[&namenode.address]));
         let client = Client::connect(config).await.expect("the namenode answers");
-        Self { namenode, client, seen, _datanodes: datanodes }
+        Self { namenode, client, logs, _datanodes: datanodes }
     }
 
-    /// Everything that was asked of any datanode, in the order of the file.
-    fn asked(&self) -> Vec<(u64, u64)> {
-        let asked = self.seen.iter().flat_map(|seen| seen.asked());
+    /// Returns the file offset and length of every read on any datanode, in file order.
+    fn reads(&self) -> Vec<(u64, u64)> {
+        let reads = self.logs.iter().flat_map(|log| log.reads());
         let place = |read: Read| (read.block.number() as u64 * BLOCK as u64 + read.offset.get(), read.length.get());
-        let mut asked: Vec<_> = asked.map(place).collect();
-        asked.sort_unstable();
-        asked
+        let mut reads: Vec<_> = reads.map(place).collect();
+        reads.sort_unstable();
+        reads
     }
 
     async fn open(&self) -> FileReader {
@@ -183,7 +209,7 @@ impl Cluster {
     }
 
     fn reported(&self) -> Vec<Vec<u8>> {
-        let reports = self.namenode.arrived().into_iter().filter_map(|arrived| match arrived.op {
+        let reports = self.namenode.received().into_iter().filter_map(|received| match received.op {
             Op::ReportBadReplica(report) => Some(report.storage),
             _ => None,
         });
@@ -191,11 +217,11 @@ impl Cluster {
     }
 
     fn opens(&self) -> usize {
-        self.namenode.arrived().iter().filter(|arrived| matches!(arrived.op, Op::Open(_))).count()
+        self.namenode.received().iter().filter(|received| matches!(received.op, Op::Open(_))).count()
     }
 }
 
-fn block(number: usize, length: usize, replicas: &[v1::Location], _asked: &v1::Open) -> v1::LocatedBlock {
+fn block(number: usize, length: usize, replicas: &[v1::Location], _request: &v1::Open) -> v1::LocatedBlock {
     let offset = number * BLOCK;
     v1::LocatedBlock {
         block: Some(v1::BlockId { inode: 9, number: number as u32 }),
@@ -210,23 +236,23 @@ fn block(number: usize, length: usize, replicas: &[v1::Location], _asked: &v1::O
 }
 
 async fn read_all(reader: &mut FileReader) -> Vec<u8> {
-    let mut got = Vec::new();
+    let mut data = Vec::new();
     while let Some(chunk) = reader.next_chunk().await.expect("reads") {
         assert!(!chunk.is_empty() && chunk.len() <= 1 << 20);
-        got.extend_from_slice(&chunk);
+        data.extend_from_slice(&chunk);
     }
-    got
+    data
 }
 
 #[tokio::test]
-async fn a_file_of_several_blocks_is_read_whole_and_every_byte_is_asked_for_once() {
+async fn sequential_read_requests_each_byte_once() {
     let content = content(2 * BLOCK + 12_345);
-    let cluster = Cluster::start(&content, &[Flaw::None]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::None]).await;
     let mut reader = cluster.open().await;
     assert_eq!(read_all(&mut reader).await, content);
     assert_eq!(reader.position(), content.len() as u64);
     let mut position = 0;
-    for (offset, length) in cluster.asked() {
+    for (offset, length) in cluster.reads() {
         assert_eq!(offset, position);
         position += length;
     }
@@ -235,17 +261,17 @@ async fn a_file_of_several_blocks_is_read_whole_and_every_byte_is_asked_for_once
 }
 
 #[tokio::test]
-async fn several_parts_of_a_large_file_are_read_at_once() {
+async fn large_file_is_read_in_concurrent_parts() {
     let content = content(3 * BLOCK);
-    let cluster = Cluster::start(&content, &[Flaw::WaitsForAnother; 3]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::WaitsForAnother; 3]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
 }
 
 /// A small read from the middle of a block costs the chunks that it touches and nothing else.
 #[tokio::test]
-async fn positional_reads_drag_no_more_than_the_chunks_they_touch() {
+async fn positional_read_fetches_only_its_chunks() {
     let content = content(BLOCK);
-    let cluster = Cluster::start(&content, &[Flaw::None]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::None]).await;
     let reader = cluster.open().await;
     let mut buffer = [0; CHUNK];
     for offset in [0, 5 * CHUNK, BLOCK - CHUNK] {
@@ -253,13 +279,13 @@ async fn positional_reads_drag_no_more_than_the_chunks_they_touch() {
         assert_eq!(buffer, content[offset..offset + CHUNK]);
     }
     let chunk = CHUNK as u64;
-    assert_eq!(cluster.asked(), [(0, chunk), (5 * chunk, chunk), (BLOCK as u64 - chunk, chunk)]);
+    assert_eq!(cluster.reads(), [(0, chunk), (5 * chunk, chunk), (BLOCK as u64 - chunk, chunk)]);
 }
 
 #[tokio::test]
-async fn any_place_can_be_read() {
+async fn reads_work_at_any_offset() {
     let content = content(BLOCK + 12_345);
-    let cluster = Cluster::start(&content, &[Flaw::None]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::None]).await;
     let mut reader = cluster.open().await;
     for (offset, length) in
         [(0, 1), (4095, 2), (BLOCK - 3, 7), (BLOCK + 12_000, 1000), (BLOCK + 12_345, 5), (1 << 40, 5)]
@@ -290,7 +316,7 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
         blocks[1].length -= 777;
         blocks
     };
-    let cluster = Cluster::with(&content, &[Flaw::None], map, |config| config).await;
+    let cluster = ReaderFixture::with(&content, &[RemoteReadFault::None], map, |config| config).await;
     let mut expected = vec![0; content.len()];
     expected[..5000].copy_from_slice(&content[..5000]);
     expected[BLOCK + 9..2 * BLOCK + 9 - 777].copy_from_slice(&content[BLOCK + 777..2 * BLOCK]);
@@ -305,102 +331,114 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
     assert_eq!(cluster.opens(), 1, "a hole that is known is not asked for");
 }
 
-/// Invariants 3 and 4.
+/// Checks invariants 3 and 4.
 #[tokio::test]
-async fn a_damaged_replica_is_left_for_another_and_reported() {
+async fn damaged_replica_is_skipped_and_reported() {
     let content = content(2 * BLOCK);
-    let cluster = Cluster::start(&content, &[Flaw::Flips(3_000_000), Flaw::None]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::Flips(3_000_000), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
     let bad = storage(1).as_bytes().to_vec();
     assert_eq!(cluster.reported(), [bad.clone(), bad]);
-    // What was good of the first is not asked for again.
-    let second = cluster.seen[1].asked();
+    // The intact prefix from the first replica is not read again.
+    let second = cluster.logs[1].reads();
     assert!(second.iter().all(|read| read.offset.get() >= 2 << 20), "{second:?}");
 }
 
 #[tokio::test]
-async fn a_connection_that_breaks_is_continued_elsewhere_and_nothing_is_reported() {
+async fn broken_connection_fails_over_without_report() {
     let content = content(BLOCK);
-    let cluster = Cluster::start(&content, &[Flaw::BreaksAt(2 << 20), Flaw::None]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::BreaksAt(2 << 20), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
     assert_eq!(cluster.reported(), Vec::<Vec<u8>>::new());
-    let second = cluster.seen[1].asked();
+    let second = cluster.logs[1].reads();
     assert_eq!(second.iter().map(|read| read.offset.get()).min(), Some(2 << 20));
 }
 
 #[tokio::test]
-async fn a_silent_or_refusing_datanode_is_left_for_another() {
+async fn read_fails_over_from_silent_or_refusing_datanode() {
     let content = content(100_000);
-    for flaw in [Flaw::Silent, Flaw::Refuses(Code::StaleGeneration), Flaw::Refuses(Code::NoSuchBlock)] {
-        let cluster = Cluster::start(&content, &[flaw, Flaw::None]).await;
+    for fault in [
+        RemoteReadFault::Silent,
+        RemoteReadFault::Refuses(Code::StaleGeneration),
+        RemoteReadFault::Refuses(Code::NoSuchBlock),
+    ] {
+        let cluster = ReaderFixture::start(&content, &[fault, RemoteReadFault::None]).await;
         assert_eq!(read_all(&mut cluster.open().await).await, content);
-        assert_eq!(cluster.reported(), Vec::<Vec<u8>>::new(), "{flaw:?}");
+        assert_eq!(cluster.reported(), Vec::<Vec<u8>>::new(), "{fault:?}");
     }
 }
 
-/// Leaves its time to nobody but the race.
-fn patient(config: Config) -> Config {
+/// Makes the read timeout so long that only a hedged read can switch replicas.
+fn without_read_timeout(config: Config) -> Config {
     Config { read_timeout: Duration::from_secs(3600), ..config }
 }
 
-/// The second request goes out long before the first one is given up, and the connection of the first, over which an
-/// answer might still come, is closed.
+/// The hedged read starts long before the first request times out. The first connection is closed, because a reply
+/// might still arrive on it.
 #[tokio::test]
-async fn a_silent_datanode_is_overtaken_by_another_and_its_connection_closed() {
+async fn hedged_read_overtakes_silent_datanode() {
     let content = content(100_000);
-    let cluster = Cluster::with(&content, &[Flaw::Silent, Flaw::None], |blocks| blocks, patient).await;
-    let read = tokio::time::timeout(SOON, async { read_all(&mut cluster.open().await).await });
+    let cluster = ReaderFixture::with(
+        &content,
+        &[RemoteReadFault::Silent, RemoteReadFault::None],
+        |blocks| blocks,
+        without_read_timeout,
+    )
+    .await;
+    let read = tokio::time::timeout(TIMEOUT, async { read_all(&mut cluster.open().await).await });
     assert_eq!(read.await.expect("the second answers at once"), content);
-    let mut closed = cluster.seen[0].closed.subscribe();
-    let closed = tokio::time::timeout(SOON, closed.wait_for(|closed| *closed == 1)).await;
+    let mut closed = cluster.logs[0].closed.subscribe();
+    let closed = tokio::time::timeout(TIMEOUT, closed.wait_for(|closed| *closed == 1)).await;
     assert_eq!(*closed.expect("it is closed").expect("the test holds the sender"), 1);
     assert_eq!(cluster.reported(), Vec::<Vec<u8>>::new());
 }
 
 #[tokio::test]
-async fn when_all_are_silent_the_read_ends_with_an_error_that_names_them() {
+async fn read_error_lists_all_silent_replicas() {
     let content = content(100_000);
-    let brief = |config| Config { read_timeout: Duration::from_millis(50), ..config };
-    let cluster = Cluster::with(&content, &[Flaw::Silent; 2], |blocks| blocks, brief).await;
+    let short_timeout = |config| Config { read_timeout: Duration::from_millis(50), ..config };
+    let cluster = ReaderFixture::with(&content, &[RemoteReadFault::Silent; 2], |blocks| blocks, short_timeout).await;
     let error = cluster.open().await.next_chunk().await.expect_err("nobody answers");
     let text = error.to_string();
     assert!(text.contains("/file") && text.matches("silent for 50ms").count() == 2, "{text}");
 }
 
-/// Both are away; the first is slow, though never late enough for a second request.
+/// Both replicas are remote. The first is slow, but not slow enough to trigger a hedged read.
 #[tokio::test]
-async fn a_slow_datanode_is_asked_less_once_it_is_known() {
+async fn slow_datanode_gets_fewer_reads() {
     const READS: usize = 20;
-    let away = |mut blocks: Vec<v1::LocatedBlock>| {
+    let all_remote = |mut blocks: Vec<v1::LocatedBlock>| {
         blocks.iter_mut().flat_map(|block| &mut block.replicas).for_each(|replica| replica.distance = 4);
         blocks
     };
     let content = content(BLOCK);
-    let slow = Flaw::Slow(Duration::from_millis(60));
-    let cluster = Cluster::with(&content, &[slow, Flaw::None], away, patient).await;
+    let slow = RemoteReadFault::Slow(Duration::from_millis(60));
+    let cluster = ReaderFixture::with(&content, &[slow, RemoteReadFault::None], all_remote, without_read_timeout).await;
     let reader = cluster.open().await;
     let mut buffer = [0; CHUNK];
-    let began = Instant::now();
+    let started = Instant::now();
     for offset in 0..READS {
         reader.read_at((offset * CHUNK) as u64, &mut buffer).await.expect("reads");
     }
-    let [first, second] = [0, 1].map(|node| cluster.seen[node].asked().len());
-    assert!(first >= 1 && second > READS / 2, "{first} and {second} reads in {:?}", began.elapsed());
+    let [first, second] = [0, 1].map(|node| cluster.logs[node].reads().len());
+    assert!(first >= 1 && second > READS / 2, "{first} and {second} reads in {:?}", started.elapsed());
 }
 
-/// Invariant 4: not a byte less than the namenode says there is.
+/// Checks invariant 4: a read returns the full length that the namenode reports.
 #[tokio::test]
-async fn a_replica_that_is_too_short_is_reported_and_never_a_short_read() {
+async fn short_replica_is_skipped_and_reported() {
     let content = content(100_000);
-    let cluster = Cluster::start(&content, &[Flaw::Short(50_000), Flaw::None]).await;
+    let cluster = ReaderFixture::start(&content, &[RemoteReadFault::Short(50_000), RemoteReadFault::None]).await;
     assert_eq!(read_all(&mut cluster.open().await).await, content);
     assert_eq!(cluster.reported(), [storage(1).as_bytes().to_vec()]);
 }
 
 #[tokio::test]
-async fn without_a_good_replica_the_error_says_what_was_tried_after_the_map_was_asked_for_again() {
+async fn read_fails_with_reasons_after_map_refresh() {
     let content = content(100_000);
-    let cluster = Cluster::start(&content, &[Flaw::Flips(77), Flaw::Refuses(Code::NoSuchBlock)]).await;
+    let cluster =
+        ReaderFixture::start(&content, &[RemoteReadFault::Flips(77), RemoteReadFault::Refuses(Code::NoSuchBlock)])
+            .await;
     let error = cluster.open().await.next_chunk().await.expect_err("nothing good is left");
     assert_eq!(error.code(), Code::Corrupt);
     let text = error.to_string();
@@ -409,10 +447,10 @@ async fn without_a_good_replica_the_error_says_what_was_tried_after_the_map_was_
 }
 
 #[tokio::test]
-async fn a_small_file_comes_with_the_answer() {
-    let namenode = Namenode::lead(|_| {
+async fn inline_file_needs_no_datanode() {
+    let namenode = MockNamenode::lead(|_| {
         let opened = v1::Opened { attributes: Some(file(5)), inline: Some(b"hello".to_vec()), ..Default::default() };
-        Act::Answer(Answer::Opened(opened))
+        MockAction::Reply(Reply::Opened(opened))
     })
     .await;
     let client = cluster::connect(&namenode).await;

@@ -1,4 +1,4 @@
-//! Being told of changes, through streams that come and go: invariants 1 and 2 of the watcher.
+//! Change notifications across reconnections: invariants 1 and 2 of the watcher.
 
 mod cluster;
 
@@ -8,15 +8,15 @@ use proto::v1::change::What;
 use proto::v1::op::Kind as Op;
 use types::{Code, InodeId};
 
-use cluster::{Act, Namenode, connect, done, path};
+use cluster::{MockAction, MockNamenode, connect, done, path};
 
 const DIRECTORY: InodeId = InodeId::new(7);
 const GONE: InodeId = InodeId::new(8);
 
-fn tell(name: &str) -> Act {
+fn notify(name: &str) -> MockAction {
     let change = |what| v1::Change { inode: DIRECTORY.get(), what: Some(what) };
     let changes = vec![change(What::Name(name.as_bytes().to_vec())), change(What::Attributes(true))];
-    Act::Tell(v1::Changes { changes, everything: false, ..Default::default() })
+    MockAction::Notify(v1::Changes { changes, everything: false, ..Default::default() })
 }
 
 fn changed(name: &str) -> Option<Event> {
@@ -25,13 +25,13 @@ fn changed(name: &str) -> Option<Event> {
 }
 
 #[tokio::test]
-async fn what_is_watched_is_watched_again_on_the_next_stream_and_everything_is_in_doubt() {
-    let namenode = Namenode::lead(|arrived| match &arrived.op {
-        Op::Watch(watch) if watch.inode == GONE.get() && arrived.stream > 0 => Act::Refuse(Code::NotFound),
+async fn reconnect_restores_watches_and_reports_everything() {
+    let namenode = MockNamenode::lead(|received| match &received.op {
+        Op::Watch(watch) if watch.inode == GONE.get() && received.stream > 0 => MockAction::Refuse(Code::NotFound),
         Op::Watch(_) => done(),
-        Op::Delete(_) => tell(&format!("on stream {}", arrived.stream)),
-        Op::Mkdir(_) => Act::Tell(v1::Changes { changes: vec![], everything: true, ..Default::default() }),
-        Op::Rename(_) if arrived.stream == 0 => Act::Break,
+        Op::Delete(_) => notify(&format!("on stream {}", received.stream)),
+        Op::Mkdir(_) => MockAction::Notify(v1::Changes { changes: vec![], everything: true, ..Default::default() }),
+        Op::Rename(_) if received.stream == 0 => MockAction::CloseStream,
         _ => done(),
     })
     .await;
@@ -51,27 +51,27 @@ async fn what_is_watched_is_watched_again_on_the_next_stream_and_everything_is_i
 
     watcher.unwatch(GONE).await.expect("it is not watched any more, and nobody is asked");
     watcher.unwatch(DIRECTORY).await.expect("unwatched");
-    let asked: Vec<_> = namenode
-        .arrived()
+    let requests: Vec<_> = namenode
+        .received()
         .into_iter()
-        .filter_map(|arrived| match arrived.op {
-            Op::Watch(watch) => Some((arrived.stream, true, watch.inode)),
-            Op::Unwatch(unwatch) => Some((arrived.stream, false, unwatch.inode)),
+        .filter_map(|received| match received.op {
+            Op::Watch(watch) => Some((received.stream, true, watch.inode)),
+            Op::Unwatch(unwatch) => Some((received.stream, false, unwatch.inode)),
             _ => None,
         })
         .collect();
-    assert_eq!(asked, [(0, true, 7), (0, true, 8), (1, true, 7), (1, true, 8), (1, false, 7)]);
+    assert_eq!(requests, [(0, true, 7), (0, true, 8), (1, true, 7), (1, true, 8), (1, false, 7)]);
     client.close().await.expect("closed");
     assert_eq!(watcher.next().await, None);
     assert_eq!(watcher.watch(DIRECTORY).await.expect_err("closed").code(), Code::Io);
 }
 
 #[tokio::test]
-async fn an_inode_that_cannot_be_watched_is_refused_and_not_kept() {
-    let namenode = Namenode::lead(|_| Act::Refuse(Code::NoSpace)).await;
+async fn refused_watch_is_not_registered() {
+    let namenode = MockNamenode::lead(|_| MockAction::Refuse(Code::NoSpace)).await;
     let client = connect(&namenode).await;
     let watcher = client.watcher();
     assert_eq!(watcher.watch(DIRECTORY).await.expect_err("too many").code(), Code::NoSpace);
     watcher.unwatch(DIRECTORY).await.expect("nobody is asked");
-    assert_eq!(namenode.arrived().len(), 1);
+    assert_eq!(namenode.received().len(), 1);
 }

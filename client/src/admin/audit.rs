@@ -1,4 +1,4 @@
-//! What the namenodes remember of who did what.
+//! Reads the audit logs of the namenodes.
 
 use futures::future::join_all;
 use proto::v1;
@@ -34,12 +34,12 @@ pub struct AuditEntry {
     pub to: Vec<u8>,
 }
 
-fn code_name<S: Serializer>(code: &Option<Code>, to: S) -> Result<S::Ok, S::Error> {
-    code.map(Code::name).serialize(to)
+fn code_name<S: Serializer>(code: &Option<Code>, serializer: S) -> Result<S::Ok, S::Error> {
+    code.map(Code::name).serialize(serializer)
 }
 
-fn text<S: Serializer>(bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
-    to.serialize_str(&String::from_utf8_lossy(bytes))
+fn text<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&String::from_utf8_lossy(bytes))
 }
 
 impl From<v1::AuditEntry> for AuditEntry {
@@ -48,7 +48,7 @@ impl From<v1::AuditEntry> for AuditEntry {
         Self {
             time: Timestamp::from_nanos(wire.time),
             operation: wire.operation,
-            // A code of a later version is told as one that this version has no name for.
+            // A code from a newer version is reported as `Unknown`.
             refused: (wire.code != 0).then(|| Code::from_number(wire.code).unwrap_or(Code::Unknown)),
             uid,
             gid,
@@ -61,36 +61,38 @@ impl From<v1::AuditEntry> for AuditEntry {
 }
 
 impl Admin {
-    /// Returns up to `most` audit entries, newest first.
+    /// Returns up to `limit` audit entries, newest first.
     ///
     /// An operation is logged by the member that led at the time, so this merges the entries of all members that reply,
     /// including those missing from the configuration. It fails only if no member replies.
-    pub async fn recent_audit(&self, most: usize) -> Result<Vec<AuditEntry>, Error> {
-        let limit = u32::try_from(most).unwrap_or(u32::MAX);
+    pub async fn recent_audit(&self, limit: usize) -> Result<Vec<AuditEntry>, Error> {
+        let wire_limit = u32::try_from(limit).unwrap_or(u32::MAX);
         let namenodes = self.status_of_all_members().await;
-        let asked = namenodes.iter().map(|(address, _)| admin::within(self.patience(), self.audit_of(address, limit)));
+        let requests = namenodes
+            .iter()
+            .map(|(address, _)| admin::with_timeout(self.request_timeout(), self.audit_of(address, wire_limit)));
         let mut entries = Vec::new();
-        let mut failed = None;
-        let mut answered = false;
-        for answer in join_all(asked).await {
-            match answer {
-                Ok(of_one) => {
-                    answered = true;
-                    entries.extend(of_one.into_iter().map(AuditEntry::from));
+        let mut last_fault = None;
+        let mut has_reply = false;
+        for reply in join_all(requests).await {
+            match reply {
+                Ok(member_entries) => {
+                    has_reply = true;
+                    entries.extend(member_entries.into_iter().map(AuditEntry::from));
                 }
-                Err(fault) => failed = Some(fault),
+                Err(fault) => last_fault = Some(fault),
             }
         }
-        if let Some(fault) = failed.filter(|_| !answered) {
+        if let Some(fault) = last_fault.filter(|_| !has_reply) {
             return Err(Error::new("get the audit log of", "the namenodes", fault));
         }
         entries.sort_by_key(|entry| std::cmp::Reverse(entry.time));
-        entries.truncate(most);
+        entries.truncate(limit);
         Ok(entries)
     }
 
     async fn audit_of(&self, address: &str, limit: u32) -> Result<Vec<v1::AuditEntry>, Fault> {
-        let answer = self.dial(address).await?.audit(v1::AuditRequest { limit }).await;
-        Ok(answer.map_err(|status| admin::failed(&status))?.into_inner().entries)
+        let reply = self.dial(address).await?.audit(v1::AuditRequest { limit }).await;
+        Ok(reply.map_err(|status| admin::fault_from_status(&status))?.into_inner().entries)
     }
 }

@@ -6,11 +6,11 @@ use proto::v1;
 use tonic::Streaming;
 use types::Code;
 
-use crate::admin::{Admin, failed};
+use crate::admin::{Admin, fault_from_status};
 use crate::model::error::{Error, Fault};
 
-/// The leader reads its whole state before it sends the first byte.
-const SILENCE: Duration = Duration::from_secs(600);
+/// The timeout of each chunk. It is long because the leader reads its whole state before it sends the first byte.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// The stream of a metadata backup, created by [`Admin::backup`].
 #[derive(Debug)]
@@ -22,11 +22,11 @@ impl Admin {
     /// The backup reflects a single point in time, no earlier than this call.
     pub async fn backup(&self) -> Result<Backup, Error> {
         let request = v1::BackupRequest { by: self.by().to_owned(), any_member: false };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.backup(request).await }
         });
-        answer.await.map(|stream| Backup(stream.into_inner())).map_err(error)
+        reply.await.map(|stream| Backup(stream.into_inner())).map_err(error)
     }
 
     /// Starts a backup from the namenode that has applied the most log entries.
@@ -39,8 +39,8 @@ impl Admin {
             return Err(error(Fault::refused(Code::Io, "no namenode answers")));
         };
         let request = v1::BackupRequest { by: self.by().to_owned(), any_member: true };
-        let asked = self.ask_one(&address, |mut member| async move { member.backup(request).await });
-        asked.await.map(|stream| Backup(stream.into_inner())).map_err(error)
+        let reply = self.call_member(&address, |mut member| async move { member.backup(request).await });
+        reply.await.map(|stream| Backup(stream.into_inner())).map_err(error)
     }
 }
 
@@ -52,11 +52,12 @@ impl Backup {
     /// Returns [`Code::Io`] or [`Code::TimedOut`] if the namenode fails or stops. The data received so far is
     /// incomplete.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, Error> {
-        let chunk = match tokio::time::timeout(SILENCE, self.0.message()).await {
-            Ok(chunk) => chunk.map_err(|status| failed(&status)),
-            Err(_) => {
-                Err(Fault::NoAnswer { after: SILENCE, reason: "the namenode stopped sending the backup".to_owned() })
-            }
+        let chunk = match tokio::time::timeout(CHUNK_TIMEOUT, self.0.message()).await {
+            Ok(chunk) => chunk.map_err(|status| fault_from_status(&status)),
+            Err(_) => Err(Fault::NoAnswer {
+                after: CHUNK_TIMEOUT,
+                reason: "the namenode stopped sending the backup".to_owned(),
+            }),
         };
         chunk.map(|chunk| chunk.map(|chunk| chunk.data)).map_err(error)
     }

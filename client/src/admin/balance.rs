@@ -1,4 +1,4 @@
-//! Evening out how full the datanodes are.
+//! Plans and starts a balance, which evens out the usage of the volumes.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 use types::{ByteSize, JobId, NodeId, StorageId};
 
 use crate::admin::Admin;
-use crate::model::error::broken;
+use crate::model::error::protocol_fault;
 use crate::model::error::{Error, Fault};
 
 /// The threshold and the bandwidth limit of a balance.
@@ -60,17 +60,18 @@ pub struct BalanceVolume {
 impl Admin {
     /// Returns the plan that [`balance`](Self::balance) would follow now, without moving anything.
     pub async fn plan_balance(&self, options: BalanceOptions) -> Result<BalanceOutline, Error> {
-        let answer = self.ask_balance(self.balance_request(options, true, 0)).await;
-        let read = answer.and_then(|reply| outline(reply.outline.ok_or_else(|| broken("a plan is missing"))?));
-        read.map_err(|fault| Error::new("plan", "a balance", fault))
+        let reply = self.call_balance(self.balance_request(options, true, 0)).await;
+        let decoded =
+            reply.and_then(|reply| outline(reply.outline.ok_or_else(|| protocol_fault("a plan is missing"))?));
+        decoded.map_err(|fault| Error::new("plan", "a balance", fault))
     }
 
     /// Starts a job that moves replicas until every volume is within the threshold of the mean usage.
     ///
     /// `token` must be a previously unused number. Repeating a request with the same token yields the same job.
     pub async fn balance(&self, options: BalanceOptions, token: u64) -> Result<JobId, Error> {
-        let answer = self.ask_balance(self.balance_request(options, false, token)).await;
-        answer.map(|reply| JobId::new(reply.job)).map_err(|fault| Error::new("start", "a balance", fault))
+        let reply = self.call_balance(self.balance_request(options, false, token)).await;
+        reply.map(|reply| JobId::new(reply.job)).map_err(|fault| Error::new("start", "a balance", fault))
     }
 
     fn balance_request(&self, options: BalanceOptions, dry_run: bool, token: u64) -> v1::BalanceRequest {
@@ -78,14 +79,14 @@ impl Admin {
         v1::BalanceRequest { threshold_permille, bandwidth: bandwidth.get(), dry_run, by: self.by().to_owned(), token }
     }
 
-    async fn ask_balance(&self, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Fault> {
-        let answer = self
-            .ask_leader(|mut leader| {
+    async fn call_balance(&self, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Fault> {
+        let reply = self
+            .call_leader(|mut leader| {
                 let request = request.clone();
                 async move { leader.balance(request).await }
             })
             .await?;
-        Ok(answer.into_inner())
+        Ok(reply.into_inner())
     }
 }
 

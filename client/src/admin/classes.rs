@@ -7,7 +7,7 @@ use types::Code;
 use types::storage_class::StorageClass;
 
 use crate::admin::Admin;
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::storage_class::{ClassCatalog, normalize};
 
 /// The blocks of one class.
@@ -98,8 +98,8 @@ impl Admin {
     }
 
     async fn class_page(&self, request: v1::ClassesRequest) -> Result<v1::ClassesReply, Fault> {
-        let asked = |mut member: AdminClient<_>| async move { member.classes(request).await };
-        Ok(self.ask_leader_first(asked).await?.into_inner())
+        let call = |mut member: AdminClient<_>| async move { member.classes(request).await };
+        Ok(self.call_leader_first(call).await?.into_inner())
     }
 
     /// Defines a storage class, or redefines the one with its name. Existing blocks follow the new definition in the background.
@@ -115,11 +115,11 @@ impl Admin {
         let invalid = |message| failed(Fault::refused(Code::InvalidArgument, message));
         class.validate().map_err(|error| invalid(error.to_string()))?;
         let request = v1::DefineClassRequest { class: Some(class.into()), by: self.by().to_owned() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.define_class(request).await }
         });
-        answer.await.map(drop).map_err(failed)
+        reply.await.map(drop).map_err(failed)
     }
 
     /// Sets the class of all files that name none, including existing ones. `None` selects `STANDARD`. Requires cluster level 3.
@@ -127,16 +127,16 @@ impl Admin {
         let failed = |fault| Error::new("set", "default class", fault);
         let name = class.map(normalize).transpose().map_err(failed)?.unwrap_or_default();
         let request = v1::SetDefaultClassRequest { name, by: self.by().to_owned() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.set_default_class(request).await }
         });
-        answer.await.map(drop).map_err(failed)
+        reply.await.map(drop).map_err(failed)
     }
 }
 
 fn definition(wire: Option<v1::StorageClass>) -> Result<StorageClass, Fault> {
-    Ok(wire.ok_or_else(|| broken("a storage class has no definition"))?.try_into()?)
+    Ok(wire.ok_or_else(|| protocol_fault("a storage class has no definition"))?.try_into()?)
 }
 
 /// Adds one page of a scan. A class may be defined or redefined between two pages; the last definition is kept.

@@ -1,4 +1,4 @@
-//! Signs of trouble that members see, for a doctor.
+//! Collects the diagnostics of the namenodes for `ashlar admin doctor`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -94,17 +94,17 @@ pub(crate) struct Examination {
     pub(crate) examined: Examined,
     pub(crate) links: Vec<BrokenLink>,
     pub(crate) incidents: Vec<Incident>,
-    /// The reasons, by IP address.
+    /// The reason why each host was refused, keyed by IP address.
     pub(crate) refused_hosts: BTreeMap<String, String>,
 }
 
 /// Returns the datanodes to which this machine cannot connect.
 #[boxed]
 pub(crate) async fn links_from_here(datanodes: &[SocketAddr]) -> Vec<BrokenLink> {
-    /// Half of the usual limit of open files.
-    const CONNECTIONS: usize = 512;
+    /// The maximum number of concurrent connections: half of the usual limit of open files.
+    const MAX_CONNECTIONS: usize = 512;
     let mut links = Vec::new();
-    for addresses in datanodes.chunks(CONNECTIONS) {
+    for addresses in datanodes.chunks(MAX_CONNECTIONS) {
         let attempts = addresses.iter().map(|address| async move {
             let reason = tls::reachability::check(*address).await.err()?.to_string();
             Some(BrokenLink::new(None, *address, reason))
@@ -127,9 +127,9 @@ impl Admin {
     /// The result has the failures between datanodes that a namenode knows of, and those from this machine to the
     /// addresses in `datanodes`.
     pub async fn broken_links(&self, datanodes: &[SocketAddr]) -> Result<Vec<BrokenLink>, Error> {
-        let question =
+        let call =
             |mut member: v1::admin_client::AdminClient<_>| async move { member.examine(v1::ExamineRequest {}).await };
-        let (reply, from_here) = tokio::join!(self.ask_leader_first(question), links_from_here(datanodes));
+        let (reply, from_here) = tokio::join!(self.call_leader_first(call), links_from_here(datanodes));
         let reply = reply.map_err(|fault| Error::new("examine", "the datanodes", fault))?.into_inner();
         Ok([links(reply.broken_links), from_here].concat())
     }
@@ -137,27 +137,27 @@ impl Admin {
     /// Returns the address of each configured namenode, with its diagnostics or the error of the request.
     pub async fn examine(&self) -> Vec<(String, Result<Examined, Error>)> {
         let examinations = self.examinations().await.into_iter();
-        examinations.map(|(address, answer)| (address, answer.map(|answer| answer.examined))).collect()
+        examinations.map(|(address, result)| (address, result.map(|result| result.examined))).collect()
     }
 
     #[boxed]
     pub(crate) async fn examinations(&self) -> Vec<(String, Result<Examination, Error>)> {
-        let asked = self.namenodes().iter().map(|address| async move {
+        let requests = self.namenodes().iter().map(|address| async move {
             let before = now();
-            let question = |mut member: v1::admin_client::AdminClient<_>| async move {
+            let call = |mut member: v1::admin_client::AdminClient<_>| async move {
                 member.examine(v1::ExamineRequest {}).await
             };
-            let answer = self.ask_one(address, question).await;
+            let result = self.call_member(address, call).await;
             let after = now();
-            let read = answer.map(tonic::Response::into_inner).map(|mut reply| Examination {
+            let examination = result.map(tonic::Response::into_inner).map(|mut reply| Examination {
                 links: links(std::mem::take(&mut reply.broken_links)),
                 incidents: incidents::from_wire(std::mem::take(&mut reply.incidents)),
                 refused_hosts: reply.refused.drain(..).map(|refused| (refused.host, refused.reason)).collect(),
                 examined: examined(reply, before, after),
             });
-            (address.clone(), read.map_err(|fault| Error::new("examine", address, fault)))
+            (address.clone(), examination.map_err(|fault| Error::new("examine", address, fault)))
         });
-        join_all(asked).await
+        join_all(requests).await
     }
 }
 
@@ -169,9 +169,9 @@ fn now() -> u64 {
 fn examined(wire: v1::ExamineReply, before: u64, after: u64) -> Examined {
     let took = after.saturating_sub(before);
     let middle = before.saturating_add(took / 2);
-    let apart = i64::try_from(wire.clock.abs_diff(middle)).unwrap_or(i64::MAX);
+    let distance = i64::try_from(wire.clock.abs_diff(middle)).unwrap_or(i64::MAX);
     Examined {
-        skew: if wire.clock < middle { -apart } else { apart },
+        skew: if wire.clock < middle { -distance } else { distance },
         took: Duration::from_nanos(took),
         version: wire.version,
         datanodes: wire
@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_clock_is_compared_with_the_middle_of_the_question() {
+    fn skew_is_measured_at_midpoint_of_request() {
         let skew = |clock| examined(v1::ExamineReply { clock, ..Default::default() }, 1000, 1200).skew;
         assert_eq!((skew(1100), skew(1000), skew(5000)), (0, -100, 3900));
         assert_eq!((skew(0), skew(u64::MAX)), (-1100, i64::MAX));

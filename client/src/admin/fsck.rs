@@ -1,4 +1,4 @@
-//! The check of a tree, as the leader tells it.
+//! Runs a file system check on the leader and streams its findings.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use types::{BlockId, ByteSize, GenStamp, InodeId, NodeId, Path, StripeId};
 
 use crate::admin::Admin;
 use crate::admin::protection::{self, Margin};
-use crate::model::error::broken;
+use crate::model::error::protocol_fault;
 use crate::model::error::{Error, Fault};
 
-/// The leader tells how far it is several times a second; one that is silent for so long is gone.
-const SILENCE: Duration = Duration::from_secs(30);
+/// The timeout of each batch. A healthy leader reports its progress several times a second.
+const BATCH_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One result of a file system check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -64,7 +64,7 @@ pub struct CheckedBlock {
     pub unverified: Vec<ReplicaPlace>,
 }
 
-/// The stripe of an erasure-coded block. Such a block wants one replica.
+/// The stripe of an erasure-coded block. The replication target of such a block is one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct CheckedStripe {
@@ -171,7 +171,8 @@ impl Fsck {
     /// incomplete.
     pub async fn next(&mut self) -> Result<Option<(Vec<Finding>, Looked)>, Error> {
         let batch = self.next_detailed().await?;
-        Ok(batch.map(|(findings, looked)| (findings.into_iter().map(|detailed| detailed.finding).collect(), looked)))
+        Ok(batch
+            .map(|(findings, progress)| (findings.into_iter().map(|detailed| detailed.finding).collect(), progress)))
     }
 
     /// Returns the same as [`Self::next`], with the stripe of each erasure-coded block.
@@ -183,18 +184,19 @@ impl Fsck {
         if self.done {
             return Ok(None);
         }
-        let batch = match tokio::time::timeout(SILENCE, self.stream.message()).await {
-            Ok(Ok(Some(batch))) => self.understand(batch),
-            Ok(Ok(None)) => Err(broken("the fsck stream ended before the check was complete")),
-            Ok(Err(status)) => Err(crate::admin::failed(&status)),
-            Err(_) => {
-                Err(Fault::NoAnswer { after: SILENCE, reason: "the leader stopped reporting progress".to_owned() })
-            }
+        let batch = match tokio::time::timeout(BATCH_TIMEOUT, self.stream.message()).await {
+            Ok(Ok(Some(batch))) => self.decode_batch(batch),
+            Ok(Ok(None)) => Err(protocol_fault("the fsck stream ended before the check was complete")),
+            Ok(Err(status)) => Err(crate::admin::fault_from_status(&status)),
+            Err(_) => Err(Fault::NoAnswer {
+                after: BATCH_TIMEOUT,
+                reason: "the leader stopped reporting progress".to_owned(),
+            }),
         };
         batch.map(Some).map_err(|fault| Error::new("check", &self.path, fault))
     }
 
-    fn understand(&mut self, batch: v1::FsckBatch) -> Result<(Vec<DetailedFinding>, Looked), Fault> {
+    fn decode_batch(&mut self, batch: v1::FsckBatch) -> Result<(Vec<DetailedFinding>, Looked), Fault> {
         self.done = batch.done;
         let v1::FsckLooked { files, directories, blocks, bytes } = batch.looked.unwrap_or_default();
         let findings = batch.told.into_iter().map(finding).collect::<Result<_, _>>()?;
@@ -225,7 +227,7 @@ fn finding(wire: v1::FsckTold) -> Result<DetailedFinding, Fault> {
             found_bad: block.found_bad.into_iter().map(place).collect(),
             unverified: block.unverified.into_iter().map(place).collect(),
         }),
-        None => return Err(broken("fsck reply without a finding")),
+        None => return Err(protocol_fault("fsck reply without a finding")),
     };
     let inode = (wire.inode != 0).then(|| InodeId::new(wire.inode));
     Ok(DetailedFinding { finding: Finding { path: wire.path, inode, what }, stripe, margin, is_exposed })
@@ -246,11 +248,11 @@ impl Admin {
     /// replica, and any damage they find is repaired. The check changes nothing else and sees one consistent state.
     pub async fn fsck(&self, path: &Path, blocks: bool, verify: bool) -> Result<Fsck, Error> {
         let request = v1::FsckRequest { path: path.to_bytes(), blocks, verify };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.fsck(request).await }
         });
-        let stream = answer.await.map_err(|fault| Error::new("check", path, fault))?;
+        let stream = reply.await.map_err(|fault| Error::new("check", path, fault))?;
         Ok(Fsck::new(path.clone(), stream.into_inner()))
     }
 }

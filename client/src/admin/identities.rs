@@ -20,8 +20,8 @@ use crate::model::config::User;
 use crate::model::error::{Error, Fault};
 use crate::model::wire;
 
-/// The leader looks at all blocks before it expels a node.
-const EXPULSION: Duration = Duration::from_secs(600);
+/// The timeout of an expulsion. It is long because the leader scans all blocks first.
+const EXPEL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A single-use permission to register the key of a node, valid for one day.
 ///
@@ -66,22 +66,22 @@ impl Invitation {
         let Self { cluster_key, key_pair } = self.clone();
         let connector = NamenodeConnector::new(&Credentials { cluster_key, key_pair });
         let request = v1::JoinNodeRequest { key: key.as_bytes().to_vec() };
-        let asked = async {
+        let attempt = async {
             let mut address = seed.to_owned();
             loop {
-                let mut namenode = DatanodesClient::new(admin::open(&connector, &address).await?);
+                let mut namenode = DatanodesClient::new(admin::open_channel(&connector, &address).await?);
                 match namenode.join(request.clone()).await.map(Response::into_inner) {
                     Ok(v1::JoinNodeReply { node: Some(node), .. }) => return joined(node),
-                    // An election may be under way.
+                    // An election may be in progress.
                     Ok(v1::JoinNodeReply { leader, .. }) if leader.is_empty() => {}
                     Ok(v1::JoinNodeReply { leader, .. }) => address = leader,
                     Err(status) if status.code() == Code::Aborted => {}
-                    Err(status) => return Err(admin::failed(&status)),
+                    Err(status) => return Err(admin::fault_from_status(&status)),
                 }
-                tokio::time::sleep(admin::PAUSE).await;
+                tokio::time::sleep(admin::RETRY_INTERVAL).await;
             }
         };
-        admin::within(admin::CHANGE, asked).await.map_err(|fault| Error::new("join", seed, fault))
+        admin::with_timeout(admin::LEADER_TIMEOUT, attempt).await.map_err(|fault| Error::new("join", seed, fault))
     }
 }
 
@@ -157,8 +157,8 @@ impl Client {
             ..Default::default()
         };
         let put = Op::PutAccessKey(v1::PutAccessKey { key: Some(key) });
-        let done = self.0.metadata.call(put, Scope::Update).await;
-        done.map(drop).map_err(|fault| Error::new("store access key", id, fault))
+        let result = self.0.metadata.call(put, Scope::Update).await;
+        result.map(drop).map_err(|fault| Error::new("store access key", id, fault))
     }
 }
 
@@ -170,11 +170,11 @@ impl Admin {
     pub async fn invite_node(&self, name: &str, invitation: &Invitation, replace: bool) -> Result<Timestamp, Error> {
         let key = invitation.key_pair.public().as_bytes().to_vec();
         let request = v1::InviteNodeRequest { name: name.to_owned(), key, replace, by: self.by().to_owned() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.invite_node(request).await }
         });
-        let reply = answer.await.map_err(|fault| Error::new("invite", name, fault))?;
+        let reply = reply.await.map_err(|fault| Error::new("invite", name, fault))?;
         Ok(Timestamp::from_nanos(reply.into_inner().expires))
     }
 
@@ -184,12 +184,12 @@ impl Admin {
     /// block is not expelled.
     pub async fn expel_node(&self, node: &str, force: bool) -> Result<ExpelledNode, Error> {
         let request = v1::ExpelNodeRequest { name: node.to_owned(), force, by: self.by().to_owned() };
-        let answer = self.ask_leader_within(EXPULSION, |mut leader| {
+        let reply = self.call_leader_within(EXPEL_TIMEOUT, |mut leader| {
             let request = request.clone();
             async move { leader.expel_node(request).await }
         });
         let v1::ExpelNodeReply { name, datanode } =
-            answer.await.map_err(|fault| Error::new("expel", node, fault))?.into_inner();
+            reply.await.map_err(|fault| Error::new("expel", node, fault))?.into_inner();
         Ok(ExpelledNode { name, datanode: (datanode != 0).then(|| NodeId::new(datanode)) })
     }
 }
@@ -199,12 +199,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_invitation_parses_what_it_prints_and_repeats_no_rubbish() {
+    fn invitation_round_trips_and_rejects_malformed_text() {
         let invitation = Invitation { cluster_key: KeyPair::generate().public(), key_pair: KeyPair::generate() };
         let text = invitation.to_text();
         assert_eq!((text.len(), format!(" {text}\r\n").parse()), (117, Ok(invitation.clone())));
-        for wrong in ["", ".", "secret", &text[1..], &text[..116], &text.replace('.', ""), &format!("{text}.")] {
-            assert_eq!(wrong.parse::<Invitation>(), Err(ParseInvitationError), "{wrong}");
+        for invalid in ["", ".", "secret", &text[1..], &text[..116], &text.replace('.', ""), &format!("{text}.")] {
+            assert_eq!(invalid.parse::<Invitation>(), Err(ParseInvitationError), "{invalid}");
         }
         assert!(!format!("{invitation:?}").contains(&text[77..]), "a secret is in no debug output");
     }

@@ -56,7 +56,7 @@ pub(crate) fn from_wire(incidents: Vec<v1::Incident>) -> Vec<Incident> {
 impl Admin {
     /// Returns the unacknowledged incidents, ordered by their latest event.
     pub async fn incidents(&self) -> Result<Vec<Incident>, Error> {
-        let reply = self.ask_leader(|mut leader| async move { leader.examine(v1::ExamineRequest {}).await }).await;
+        let reply = self.call_leader(|mut leader| async move { leader.examine(v1::ExamineRequest {}).await }).await;
         reply
             .map(|reply| from_wire(reply.into_inner().incidents))
             .map_err(|fault| Error::new("list", "the incidents", fault))
@@ -65,7 +65,7 @@ impl Admin {
     /// Acknowledges and removes the incidents that have no event after `until`.
     pub async fn acknowledge(&self, until: Timestamp) -> Result<(), Error> {
         let request = v1::AcknowledgeRequest { until: until.nanos(), by: self.by().to_owned() };
-        let reply = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.acknowledge(request).await }
         });
@@ -76,7 +76,7 @@ impl Admin {
     pub async fn report_lost_writes(&self, client: &str, count: u64, inodes: &[InodeId]) -> Result<(), Error> {
         let inodes = inodes.iter().map(|inode| inode.get()).collect();
         let request = v1::ReportLostWritesRequest { client: client.to_owned(), count, inodes };
-        let reply = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.report_lost_writes(request).await }
         });

@@ -1,4 +1,4 @@
-//! Background work that somebody asked for, as an administrator sees it.
+//! Lists and controls jobs and the leader's background tasks.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 use types::{BlockId, ByteSize, Code, JobId, NodeId, SessionId, Timestamp};
 
 use crate::admin::Admin;
-use crate::model::error::broken;
+use crate::model::error::protocol_fault;
 use crate::model::error::{Error, Fault};
 
 /// The kind and parameters of a job.
@@ -176,7 +176,7 @@ impl HoldReason {
 impl HeldBlock {
     /// Returns a human-readable explanation of the delay and its remedy.
     pub fn why(&self) -> String {
-        let mut why = match self.reason {
+        let mut text = match self.reason {
             HoldReason::Written => match self.session {
                 Some(session) => {
                     let client = self.client.as_ref().map(|client| format!(" ({client})")).unwrap_or_default();
@@ -201,9 +201,9 @@ impl HeldBlock {
             }
         };
         if self.last {
-            why.push_str("; the last good copy is here");
+            text.push_str("; the last good copy is here");
         }
-        why
+        text
     }
 
     /// Returns the block id for display, with the path of its file if it has one.
@@ -307,7 +307,7 @@ impl Admin {
     ///
     /// - [`Code::NotFound`] if no retained job has this id.
     pub async fn job(&self, job: JobId) -> Result<Job, Error> {
-        let found = self.jobs().await?.into_iter().find(|known| known.id == job);
+        let found = self.jobs().await?.into_iter().find(|candidate| candidate.id == job);
         found.ok_or_else(|| {
             let message = format!("there is no {job}; see ashlar admin job ls");
             Error::new("show", job, Fault::refused(Code::NotFound, message))
@@ -317,17 +317,17 @@ impl Admin {
     /// Returns the condition of the cluster that stops a job, such as safe mode, with the command that ends it.
     pub async fn job_blocker(&self, job: JobId) -> Result<Option<String>, Error> {
         let reply = self.jobs_reply().await.map_err(|fault| Error::new("show", job, fault))?;
-        Ok(reply.jobs.iter().find(|known| known.id == job.get()).and_then(v1::Job::blocker).map(str::to_owned))
+        Ok(reply.jobs.iter().find(|candidate| candidate.id == job.get()).and_then(v1::Job::blocker).map(str::to_owned))
     }
 
     /// Pauses, resumes or cancels a job.
     pub async fn control_job(&self, job: JobId, action: JobAction) -> Result<(), Error> {
-        let (action, what) = match action {
+        let (action, verb) = match action {
             JobAction::Pause => (v1::JobAction::Pause, "pause"),
             JobAction::Resume => (v1::JobAction::Resume, "resume"),
             JobAction::Cancel => (v1::JobAction::Cancel, "cancel"),
         };
-        self.control(job.get(), String::new(), action).await.map_err(|fault| Error::new(what, job, fault))
+        self.control(job.get(), String::new(), action).await.map_err(|fault| Error::new(verb, job, fault))
     }
 
     /// Returns the period that the counters cover, and the background tasks.
@@ -351,13 +351,13 @@ impl Admin {
 
     /// Pauses or resumes a background task. A pause persists across changes of leader.
     pub async fn pause_task(&self, name: &str, pause: bool) -> Result<(), Error> {
-        let (action, what) = if pause { (v1::JobAction::Pause, "pause") } else { (v1::JobAction::Resume, "resume") };
-        self.control(0, name.to_owned(), action).await.map_err(|fault| Error::new(what, name, fault))
+        let (action, verb) = if pause { (v1::JobAction::Pause, "pause") } else { (v1::JobAction::Resume, "resume") };
+        self.control(0, name.to_owned(), action).await.map_err(|fault| Error::new(verb, name, fault))
     }
 
     async fn control(&self, job: u64, task: String, action: v1::JobAction) -> Result<(), Fault> {
         let request = v1::ControlJobRequest { job, action: action.into(), by: self.by().to_owned(), task };
-        let reply = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.control_job(request).await }
         });
@@ -365,8 +365,8 @@ impl Admin {
     }
 
     async fn jobs_reply(&self) -> Result<v1::JobsReply, Fault> {
-        let asked = |mut member: v1::admin_client::AdminClient<_>| async move { member.jobs(v1::JobsRequest {}).await };
-        Ok(self.ask_leader_first(asked).await?.into_inner())
+        let call = |mut member: v1::admin_client::AdminClient<_>| async move { member.jobs(v1::JobsRequest {}).await };
+        Ok(self.call_leader_first(call).await?.into_inner())
     }
 }
 
@@ -390,7 +390,9 @@ fn held(wire: v1::HeldBlock) -> Result<HeldBlock, Fault> {
         v1::HoldReason::NoHost => HoldReason::NoHost,
         v1::HoldReason::NoRoom => HoldReason::NoRoom,
         v1::HoldReason::NoSource => HoldReason::NoSource,
-        v1::HoldReason::Unspecified => return Err(broken("a block that delays a decommission has no reason code")),
+        v1::HoldReason::Unspecified => {
+            return Err(protocol_fault("a block that delays a decommission has no reason code"));
+        }
     };
     Ok(HeldBlock {
         block: proto::block_id(wire.block, "HeldBlock.block")?,
@@ -411,10 +413,10 @@ fn job(wire: v1::Job) -> Result<Job, Fault> {
         v1::JobState::Done => JobState::Done,
         v1::JobState::Failed => JobState::Failed,
         v1::JobState::Cancelled => JobState::Cancelled,
-        v1::JobState::Unspecified => return Err(broken("a job has no state")),
+        v1::JobState::Unspecified => return Err(protocol_fault("a job has no state")),
     };
     let node = |node| (node != 0).then(|| NodeId::new(node));
-    let plan = match wire.plan.ok_or_else(|| broken("a job is of an unknown kind"))? {
+    let plan = match wire.plan.ok_or_else(|| protocol_fault("a job is of an unknown kind"))? {
         v1::job::Plan::Balance(v1::BalancePlan { threshold_permille, bandwidth }) => {
             JobPlan::Balance { threshold_permille, bandwidth: ByteSize::new(bandwidth) }
         }
@@ -422,7 +424,7 @@ fn job(wire: v1::Job) -> Result<Job, Fault> {
         v1::job::Plan::Maintenance(v1::MaintenancePlan { node, until }) => {
             JobPlan::Maintenance { node: NodeId::new(node), until: Timestamp::from_nanos(until) }
         }
-        v1::job::Plan::Scrub(v1::ScrubPlan { node: of, pass }) => JobPlan::Scrub { node: node(of), pass },
+        v1::job::Plan::Scrub(v1::ScrubPlan { node: id, pass }) => JobPlan::Scrub { node: node(id), pass },
     };
     Ok(Job {
         id: JobId::new(wire.id),
@@ -452,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_holds_a_datanode_back_says_why_and_what_helps() {
+    fn held_block_explains_cause_and_remedy() {
         let wire = |reason: v1::HoldReason| v1::HeldBlock {
             block: Some(v1::BlockId { inode: 17, number: 2 }),
             path: b"/a/b".to_vec(),
@@ -477,10 +479,10 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_makes_no_sense_is_refused() {
-        let read = job(wire()).expect("it makes sense");
-        assert_eq!((read.id, read.plan), (JobId::new(3), JobPlan::Scrub { node: None, pass: 7 }));
-        assert_eq!((read.eta, read.result), (Some(Duration::from_millis(1500)), None));
+    fn malformed_job_is_rejected() {
+        let decoded = job(wire()).expect("it makes sense");
+        assert_eq!((decoded.id, decoded.plan), (JobId::new(3), JobPlan::Scrub { node: None, pass: 7 }));
+        assert_eq!((decoded.eta, decoded.result), (Some(Duration::from_millis(1500)), None));
         assert!(job(v1::Job { plan: None, ..wire() }).is_err());
         assert!(job(v1::Job { state: 0, ..wire() }).is_err());
         assert!(job(v1::Job { state: 99, ..wire() }).is_err(), "of a later version");

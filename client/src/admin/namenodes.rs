@@ -1,4 +1,4 @@
-//! What namenodes say of themselves besides their status.
+//! The details that namenodes report in addition to their status.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -59,11 +59,11 @@ impl Admin {
     ///
     /// Namenodes before version 0.2.0 do not support this request.
     pub async fn describe(&self) -> Vec<(String, Result<NamenodeDetails, Error>)> {
-        let asked = self.namenodes().iter().map(|address| async move {
-            let question = |mut member: v1::admin_client::AdminClient<_>| async move {
+        let requests = self.namenodes().iter().map(|address| async move {
+            let call = |mut member: v1::admin_client::AdminClient<_>| async move {
                 member.describe(v1::DescribeRequest {}).await
             };
-            let answer = self.ask_one(address, question).await.map(|reply| {
+            let details = self.call_member(address, call).await.map(|reply| {
                 let v1::DescribeReply {
                     settings,
                     capacity,
@@ -94,8 +94,8 @@ impl Admin {
                     level: (level > 0).then(|| ClusterLevel::reported(level)),
                 }
             });
-            (address.clone(), answer.map_err(|fault| Error::new("get the details of", address, fault)))
+            (address.clone(), details.map_err(|fault| Error::new("get the details of", address, fault)))
         });
-        join_all(asked).await
+        join_all(requests).await
     }
 }

@@ -98,14 +98,14 @@ impl Admin {
         self.network_reports(false).await
     }
 
-    /// With `passive`, the namenodes do not try to connect to each other.
+    /// Requests the network report of each namenode. With `passive`, they do not probe each other.
     #[boxed]
     pub(crate) async fn network_reports(&self, passive: bool) -> Vec<(String, Result<NetworkReport, Error>)> {
         let reports = self.namenodes().iter().map(|address| async move {
             let call = |mut member: AdminClient<_>| async move {
                 member.examine_network(v1::ExamineNetworkRequest { passive }).await
             };
-            let reply = self.ask_one(address, call).await.map_err(|fault| Error::new("examine", address, fault));
+            let reply = self.call_member(address, call).await.map_err(|fault| Error::new("examine", address, fault));
             (address.clone(), reply.map(|reply| report(reply.into_inner())))
         });
         join_all(reports).await
@@ -128,7 +128,7 @@ impl Admin {
             let report = v1::ServerReport { server: server.to_owned(), problem, remedy: remedy.map(str::to_owned) };
             async move { member.report_gateway(report).await }
         };
-        self.ask_leader_first(call).await.map(drop).map_err(|fault| Error::new("register", server, fault))
+        self.call_leader_first(call).await.map(drop).map_err(|fault| Error::new("register", server, fault))
     }
 
     /// Reports the written data that `client` keeps in memory because the cluster refuses it. A namenode keeps the report for 15 seconds.
@@ -143,7 +143,7 @@ impl Admin {
             };
             async move { member.report_kept_writes(report).await }
         };
-        self.ask_leader_first(call).await.map(drop).map_err(|fault| Error::new("report", "kept writes", fault))
+        self.call_leader_first(call).await.map(drop).map_err(|fault| Error::new("report", "kept writes", fault))
     }
 
     /// Reports a problem with the certificate of a node or a gateway. A namenode keeps it for 15 seconds.
@@ -152,7 +152,7 @@ impl Admin {
             let warning = v1::ServerReport { server: server.to_owned(), problem: problem.to_owned(), remedy: None };
             async move { member.report_certificate(warning).await }
         };
-        self.ask_leader_first(call)
+        self.call_leader_first(call)
             .await
             .map(drop)
             .map_err(|fault| Error::new("report the certificate of", server, fault))

@@ -1,4 +1,4 @@
-//! Values for the whole cluster.
+//! Reads and sets cluster-wide policies.
 
 use proto::v1;
 use serde::Serialize;
@@ -22,10 +22,10 @@ pub struct PolicyState {
 impl Admin {
     /// Returns all cluster-wide policies.
     pub async fn policies(&self) -> Result<Vec<PolicyState>, Error> {
-        let asked =
+        let call =
             |mut member: v1::admin_client::AdminClient<_>| async move { member.policies(v1::PoliciesRequest {}).await };
-        let answer = self.ask_leader_first(asked).await.map_err(|fault| Error::new("list", "the policies", fault))?;
-        let policies = answer.into_inner().policies.into_iter();
+        let reply = self.call_leader_first(call).await.map_err(|fault| Error::new("list", "the policies", fault))?;
+        let policies = reply.into_inner().policies.into_iter();
         Ok(policies.map(|v1::PolicyState { name, set, configured }| PolicyState { name, set, configured }).collect())
     }
 
@@ -34,10 +34,10 @@ impl Admin {
     /// `None` clears it, so that the leader's configuration applies.
     pub async fn set_policy(&self, name: &str, value: Option<u64>) -> Result<(), Error> {
         let request = v1::SetPolicyRequest { name: name.to_owned(), value, by: self.by().to_owned() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.set_policy(request).await }
         });
-        answer.await.map(drop).map_err(|fault| Error::new("set", name, fault))
+        reply.await.map(drop).map_err(|fault| Error::new("set", name, fault))
     }
 }

@@ -38,7 +38,7 @@ impl fmt::Display for Margin {
 
 /// The parts of the leader's counts that [`Redundancy`](crate::Redundancy) has no fields for.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Protection {
+pub(crate) struct ProtectionSummary {
     pub(crate) margin: Option<Margin>,
     pub(crate) unreconciled_volumes: u64,
     /// Set while the counts do not include the latest loss.
@@ -61,7 +61,7 @@ pub(crate) const fn margin(v1::Margin { hosts, racks }: v1::Margin) -> Margin {
     Margin { hosts, racks }
 }
 
-pub(crate) fn read(wire: &v1::Redundancy) -> Protection {
+pub(crate) fn read(wire: &v1::Redundancy) -> ProtectionSummary {
     let absent = |volume: &v1::AbsentVolume| {
         Some(AbsentVolume {
             node: NodeId::new(volume.node),
@@ -70,7 +70,7 @@ pub(crate) fn read(wire: &v1::Redundancy) -> Protection {
             replicas: volume.replicas,
         })
     };
-    Protection {
+    ProtectionSummary {
         margin: wire.margin.map(margin),
         unreconciled_volumes: wire.unreconciled_volumes,
         is_counting: wire.counting,

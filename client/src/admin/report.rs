@@ -27,14 +27,14 @@ pub struct Duplicate {
     pub address: String,
 }
 
-/// Why a datanode is not alive.
+/// The known reason why a datanode is not alive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Absence {
     Stopped,
     Refused(String),
 }
 
-/// The datanodes, with what [`DatanodeReport`] has no fields for.
+/// The reports on all datanodes, with the details that [`DatanodeReport`] has no fields for.
 #[derive(Debug, Default)]
 pub(crate) struct DetailedReport {
     pub(crate) datanodes: Vec<DatanodeReport>,
@@ -62,7 +62,7 @@ impl Admin {
             let request = |mut member: AdminClient<_>| async move {
                 member.report(v1::ReportRequest { after: Some(after) }).await
             };
-            let mut page = self.ask_leader_first(request).await?.into_inner();
+            let mut page = self.call_leader_first(request).await?.into_inner();
             report.removed = report.removed.or(page.removed.map(space::removed));
             // An older namenode returns all datanodes.
             page.datanodes.retain(|datanode| datanode.node > after);

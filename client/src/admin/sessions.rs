@@ -34,7 +34,7 @@ impl Admin {
         let mut all: Vec<ClientSession> = Vec::new();
         loop {
             let request = v1::ListSessionsRequest { after: all.last().map_or(0, |last| last.id.get()) };
-            let reply = self.ask_leader(|mut leader| async move { leader.list_sessions(request).await }).await;
+            let reply = self.call_leader(|mut leader| async move { leader.list_sessions(request).await }).await;
             let page = reply.map_err(|fault| Error::new("list", "the sessions", fault))?.into_inner().sessions;
             if page.last().is_none_or(|last| last.session <= request.after) {
                 return Ok(all);
@@ -56,7 +56,7 @@ impl Admin {
     /// A client that is still running loses its uncommitted changes.
     pub async fn end_session(&self, session: SessionId) -> Result<(), Error> {
         let request = v1::EndSessionRequest { session: session.get(), by: self.by().to_owned() };
-        let reply = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.end_session(request).await }
         });

@@ -1,4 +1,4 @@
-//! Space that removed files still take, and how to have it at once.
+//! Reports and reclaims the space that removed files still occupy.
 
 use std::time::Duration;
 
@@ -59,12 +59,12 @@ impl Admin {
     /// poll the progress.
     pub async fn reclaim(&self, last: Option<Reclaimed>) -> Result<Reclaimed, Error> {
         let request = v1::ReclaimRequest { until: last.map_or(0, |last| last.until), by: self.by().to_owned() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.reclaim(request).await }
         });
-        let answer = answer.await.map_err(|fault| Error::new("reclaim", "the space of removed files", fault))?;
-        let v1::ReclaimReply { until, left, wait_ms, deleted, bytes, rewriting } = answer.into_inner();
+        let reply = reply.await.map_err(|fault| Error::new("reclaim", "the space of removed files", fault))?;
+        let v1::ReclaimReply { until, left, wait_ms, deleted, bytes, rewriting } = reply.into_inner();
         Ok(Reclaimed {
             left,
             pause: Duration::from_millis(wait_ms),

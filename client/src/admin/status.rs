@@ -6,10 +6,10 @@ use proto::v1;
 use serde::Serialize;
 use types::{ByteSize, ClusterId, DiskId, NodeId, StorageId, Timestamp};
 
-use crate::admin::protection::{self, Protection};
+use crate::admin::protection::{self, ProtectionSummary};
 use crate::admin::stripes::{self, StripeSummary};
 use crate::model::error::Fault;
-use crate::model::error::broken;
+use crate::model::error::protocol_fault;
 
 /// The status that one namenode reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -67,7 +67,7 @@ pub struct MemberStatus {
 pub(crate) struct DetailedStatus {
     pub(crate) member: MemberStatus,
     pub(crate) stripes: Option<StripeSummary>,
-    pub(crate) protection: Protection,
+    pub(crate) protection: ProtectionSummary,
 }
 
 /// The details of safe mode, in which an operator has made the cluster read-only.
@@ -248,7 +248,7 @@ pub struct ScrubPass {
 }
 
 pub(crate) fn disk_id(bytes: &[u8]) -> Result<DiskId, Fault> {
-    let bytes = bytes.try_into().map_err(|_| broken("a disk id does not have 16 bytes"))?;
+    let bytes = bytes.try_into().map_err(|_| protocol_fault("a disk id does not have 16 bytes"))?;
     Ok(DiskId::from_bytes(bytes))
 }
 
@@ -319,9 +319,10 @@ pub(crate) fn datanode(wire: v1::DatanodeReport) -> Result<DatanodeReport, Fault
         v1::Liveness::Alive => Liveness::Alive,
         v1::Liveness::Suspect => Liveness::Suspect,
         v1::Liveness::Dead => Liveness::Dead,
-        v1::Liveness::Unspecified => return Err(broken("a datanode report has no liveness")),
+        v1::Liveness::Unspecified => return Err(protocol_fault("a datanode report has no liveness")),
     };
-    let service = v1::Service::try_from(wire.service).map_err(|_| broken("a datanode has an unknown service state"))?;
+    let service =
+        v1::Service::try_from(wire.service).map_err(|_| protocol_fault("a datanode has an unknown service state"))?;
     let storages = wire.storages.into_iter().map(storage).collect::<Result<_, _>>()?;
     Ok(DatanodeReport {
         node: NodeId::new(wire.node),

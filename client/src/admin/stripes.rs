@@ -106,7 +106,7 @@ impl Admin {
     /// A request that is repeated with the same nonzero `token` returns the same job.
     pub async fn scrub_stripes(&self, token: u64) -> Result<JobId, Error> {
         let request = v1::ScrubStripesRequest { token, by: self.by().to_owned() };
-        let reply = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.scrub_stripes(request).await }
         });

@@ -1,4 +1,4 @@
-//! The level of the cluster, and the end of an upgrade.
+//! Reports the cluster level and finalizes an upgrade.
 
 use proto::v1;
 use types::{ClusterLevel, NodeId};
@@ -46,9 +46,9 @@ impl UpgradeStatus {
 impl Admin {
     /// Returns the cluster level and the levels of all nodes, as the leader sees them.
     pub async fn upgrade(&self) -> Result<UpgradeStatus, Error> {
-        let answer = self.ask_leader(|mut leader| async move { leader.upgrade(v1::UpgradeRequest {}).await });
-        let answer = answer.await.map_err(|fault| Error::new("get the level of", "the cluster", fault))?;
-        let v1::UpgradeReply { level, highest, nodes, .. } = answer.into_inner();
+        let reply = self.call_leader(|mut leader| async move { leader.upgrade(v1::UpgradeRequest {}).await });
+        let reply = reply.await.map_err(|fault| Error::new("get the level of", "the cluster", fault))?;
+        let v1::UpgradeReply { level, highest, nodes, .. } = reply.into_inner();
         let nodes = nodes.into_iter().map(|node| NodeLevel {
             node: NodeId::new(node.node),
             is_datanode: node.is_datanode,
@@ -68,11 +68,11 @@ impl Admin {
     /// has no effect.
     pub async fn finalize_upgrade(&self) -> Result<ClusterLevel, Error> {
         let request = v1::FinalizeUpgradeRequest { by: self.by().to_owned() };
-        let answer = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.finalize_upgrade(request).await }
         });
-        let answer = answer.await.map_err(|fault| Error::new("finalize", "the upgrade", fault))?;
-        Ok(ClusterLevel::reported(answer.into_inner().level))
+        let reply = reply.await.map_err(|fault| Error::new("finalize", "the upgrade", fault))?;
+        Ok(ClusterLevel::reported(reply.into_inner().level))
     }
 }

@@ -41,7 +41,7 @@ pub struct UserChange {
 impl Client {
     /// Adds a user, whose uid must be unique. Requires the superuser.
     pub async fn add_user(&self, name: &str, user: &User) -> Result<(), Error> {
-        self.order("add user", name, v1::change_user::Order::Add(wire::principal(user))).await
+        self.send_user_change("add user", name, v1::change_user::Order::Add(wire::principal(user))).await
     }
 
     /// Changes a user. The change applies to its access keys immediately. Requires the superuser.
@@ -49,7 +49,7 @@ impl Client {
         let UserChange { uid, gid, groups, disabled } = change;
         let groups = groups.map(|groups| v1::change_user::Groups { groups });
         let change = v1::change_user::Change { uid, gid, groups, disabled };
-        self.order("change user", name, v1::change_user::Order::Change(change)).await
+        self.send_user_change("change user", name, v1::change_user::Order::Change(change)).await
     }
 
     /// Removes a user, and with `with_keys` also its access keys. Requires the superuser.
@@ -58,13 +58,23 @@ impl Client {
     ///
     /// - [`Code::NotEmpty`] if the user has access keys and `with_keys` is not set.
     pub async fn remove_user(&self, name: &str, with_keys: bool) -> Result<(), Error> {
-        self.order("remove user", name, v1::change_user::Order::Remove(v1::change_user::Remove { with_keys })).await
+        self.send_user_change(
+            "remove user",
+            name,
+            v1::change_user::Order::Remove(v1::change_user::Remove { with_keys }),
+        )
+        .await
     }
 
-    async fn order(&self, doing: &'static str, name: &str, order: v1::change_user::Order) -> Result<(), Error> {
+    async fn send_user_change(
+        &self,
+        operation: &'static str,
+        name: &str,
+        order: v1::change_user::Order,
+    ) -> Result<(), Error> {
         let op = Op::ChangeUser(v1::ChangeUser { name: name.to_owned(), order: Some(order) });
-        let done = self.0.metadata.call(op, Scope::Update).await;
-        done.map(drop).map_err(|fault| Error::new(doing, name, fault))
+        let result = self.0.metadata.call(op, Scope::Update).await;
+        result.map(drop).map_err(|fault| Error::new(operation, name, fault))
     }
 
     /// Returns the user with this name, or `None` if there is none.
@@ -105,7 +115,7 @@ impl Client {
 
 fn named(wire: v1::User) -> Result<NamedUser, Fault> {
     let v1::Principal { uid, gid, groups, .. } =
-        wire.principal.ok_or_else(|| error::broken("a user has no principal"))?;
+        wire.principal.ok_or_else(|| error::protocol_fault("a user has no principal"))?;
     let created = Timestamp::from_nanos(wire.created);
     Ok(NamedUser { name: wire.name, user: User { uid, gid, groups }, disabled: wire.disabled, created })
 }

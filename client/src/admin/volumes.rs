@@ -1,4 +1,4 @@
-//! The volumes of datanodes as operators know them: by their directories.
+//! Describes and drains the volumes of datanodes.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
@@ -55,7 +55,7 @@ impl Admin {
     /// level 3.
     pub async fn drain_volume(&self, storage: StorageId, drain: bool) -> Result<(), Error> {
         let request = v1::DrainVolumeRequest { storage: storage.as_bytes().to_vec(), drain, by: self.by().to_owned() };
-        let reply = self.ask_leader(|mut leader| {
+        let reply = self.call_leader(|mut leader| {
             let request = request.clone();
             async move { leader.drain_volume(request).await }
         });

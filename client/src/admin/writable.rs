@@ -46,7 +46,7 @@ impl Admin {
     /// was created from a [`Client`](crate::Client).
     pub async fn writable(&self, replication: Option<u8>) -> Result<Writable, Error> {
         let request = v1::WritableRequest { replication: replication.map_or(0, u32::from) };
-        let reply = self.ask_leader_first(|mut member| async move { member.writable(request).await }).await;
+        let reply = self.call_leader_first(|mut member| async move { member.writable(request).await }).await;
         let writable = match (reply, self.defaults()) {
             (Err(fault), Some(defaults)) if fault.code() == Code::NotSupported => {
                 self.report_with_details().await.map(|report| estimate(&report.datanodes, defaults, replication))
@@ -68,7 +68,7 @@ fn from_wire(reply: v1::WritableReply) -> Writable {
     }
 }
 
-/// For namenodes before version 0.3.0, which report only the volumes.
+/// Estimates the writable space for namenodes before version 0.3.0, which report only the volumes.
 fn estimate(datanodes: &[DatanodeReport], defaults: &Defaults, replication: Option<u8>) -> Writable {
     let replication = replication.unwrap_or(defaults.replication).max(1);
     let least = usize::from(defaults.min_replicas.clamp(1, replication));

@@ -1,4 +1,4 @@
-//! Connections to the transfer servers of datanodes: dialled, greeted, kept while idle, and used again.
+//! A pool of connections to the transfer servers of datanodes.
 
 mod record;
 
@@ -18,25 +18,25 @@ use transfer::message::Hello;
 use transfer::{Buffers, Control, Failed, Frame, FrameError, Hop};
 use types::{ClusterId, Code};
 
-pub(crate) use record::{Class, DatanodeEstimate};
+pub(crate) use record::{DatanodeEstimate, ReadSizeClass};
 
-use record::Records;
+use record::DatanodeStatsTracker;
 
-use crate::blocks::local::PIECE;
+use crate::blocks::local::LOCAL_PIECE_BYTES;
 use crate::model::config::Config;
 
-/// An idle connection is closed after this long; datanodes wait longer.
-const IDLE: Duration = Duration::from_secs(20);
-/// No more connections are kept.
-const KEPT: usize = 256;
-/// Bytes read with a header: a short answer comes in one go, a long one costs little copying.
-const FIRST_READ: usize = 8 << 10;
-/// Bodies from this size on are read into buffers that are used again.
-const LARGE: usize = 64 << 10;
-/// Large buffers kept.
-const KEPT_BUFFERS: usize = 16;
+/// The time after which an idle connection is closed. The idle timeout of datanodes is longer.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(20);
+/// The maximum number of idle connections to all datanodes together.
+const MAX_IDLE_CONNECTIONS: usize = 256;
+/// The number of bytes read along with a header. A short reply takes one read, and little of a long one is copied.
+const HEADER_READ_BYTES: usize = 8 << 10;
+/// The minimum size in bytes of a body that is read into a pooled buffer.
+const LARGE_BODY_BYTES: usize = 64 << 10;
+/// The number of buffers that each buffer pool retains.
+const POOLED_BUFFERS: usize = 16;
 
-/// Why a connection is of no further use.
+/// An error that makes a data connection unusable.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum LinkError {
     #[error("cannot connect: {0}")]
@@ -50,47 +50,52 @@ pub(crate) enum LinkError {
     #[error("refused: {0}")]
     Refused(Failed),
     #[error("unexpected reply to the handshake")]
-    Greeting,
+    Handshake,
 }
 
 impl LinkError {
-    /// What a writer is to make of it.
+    /// Returns the error code that a writer reports for this failure.
     pub(crate) fn code(&self) -> Code {
         match self {
             Self::Frame(error) => error.code(),
             Self::Silent(_) => Code::TimedOut,
             Self::Refused(failed) => failed.code,
-            Self::Greeting => Code::Incompatible,
+            Self::Handshake => Code::Incompatible,
             Self::Connect(_) | Self::Lost(_) => Code::Io,
         }
     }
 }
 
-/// One connection, greeted.
+/// A connection to a datanode that has completed the handshake.
 #[derive(Debug)]
 pub(crate) struct DataConnection {
     address: SocketAddr,
     key: Option<PublicKey>,
     stream: DataStream,
-    /// Received and not yet part of a frame.
-    carry: BytesMut,
-    large: Buffers,
-    /// Whether it has served before: the peer may have closed it meanwhile.
+    /// The bytes that were received but not decoded yet.
+    undecoded: BytesMut,
+    large_buffers: Buffers,
+    /// Whether the connection came from the pool, in which case the peer may have closed it.
     pub(crate) reused: bool,
 }
 
 impl DataConnection {
-    async fn dial(connector: &Connector, hop: &Hop, cluster: ClusterId, large: Buffers) -> Result<Self, LinkError> {
+    async fn dial(
+        connector: &Connector,
+        hop: &Hop,
+        cluster: ClusterId,
+        large_buffers: Buffers,
+    ) -> Result<Self, LinkError> {
         let address = hop.address;
         let key = key_of(hop);
         let connected = connector.connect_to_datanode(address, key).await;
         let stream = connected.map_err(|error| LinkError::Connect(error.to_string()))?;
-        let mut connection = Self { address, key, stream, carry: BytesMut::new(), large, reused: false };
+        let mut connection = Self { address, key, stream, undecoded: BytesMut::new(), large_buffers, reused: false };
         connection.send(&Control::Hello(Hello::new(cluster)).to_frame()).await?;
         match connection.frame().await? {
             Frame::Control(Control::HelloAck(_)) => Ok(connection),
             Frame::Control(Control::Failed(failed)) => Err(LinkError::Refused(failed)),
-            Frame::Control(_) | Frame::Packet(_) | Frame::Piece(_) => Err(LinkError::Greeting),
+            Frame::Control(_) | Frame::Packet(_) | Frame::Piece(_) => Err(LinkError::Handshake),
         }
     }
 
@@ -99,45 +104,45 @@ impl DataConnection {
         self.stream.flush().await.map_err(lost)
     }
 
-    /// The next frame. Not to be used after this was given up half-way.
+    /// Reads the next frame. It is not cancel safe: after a cancelled call, the connection must be dropped.
     pub(crate) async fn frame(&mut self) -> Result<Frame, LinkError> {
-        while self.carry.len() < HEADER {
-            self.carry.reserve(FIRST_READ);
-            let read = self.stream.read_buf(&mut (&mut self.carry).limit(FIRST_READ)).await.map_err(lost)?;
+        while self.undecoded.len() < HEADER {
+            self.undecoded.reserve(HEADER_READ_BYTES);
+            let read = self.stream.read_buf(&mut (&mut self.undecoded).limit(HEADER_READ_BYTES)).await.map_err(lost)?;
             if read == 0 {
                 return Err(LinkError::Lost("closed by the datanode".to_owned()));
             }
         }
-        let header = Header::decode(self.carry[..HEADER].try_into().expect("just read"))?;
+        let header = Header::decode(self.undecoded[..HEADER].try_into().expect("just read"))?;
         let body = self.body(header.length).await?;
         Ok(decode_body(header, body)?)
     }
 
-    /// Reads a body that is within the limits of the protocol, and not a byte more.
+    /// Reads exactly `length` bytes of body. Decoding the header has checked `length` against the protocol's limit.
     async fn body(&mut self, length: usize) -> Result<Bytes, LinkError> {
-        let mut carry = self.carry.split_to(self.carry.len().min(HEADER + length)).split_off(HEADER);
-        if carry.len() == length {
-            return Ok(carry.freeze());
+        let mut undecoded = self.undecoded.split_to(self.undecoded.len().min(HEADER + length)).split_off(HEADER);
+        if undecoded.len() == length {
+            return Ok(undecoded.freeze());
         }
-        if length < LARGE {
-            carry.reserve(length - carry.len());
-            fill(&mut self.stream, &mut carry, length).await?;
-            return Ok(carry.freeze());
+        if length < LARGE_BODY_BYTES {
+            undecoded.reserve(length - undecoded.len());
+            fill(&mut self.stream, &mut undecoded, length).await?;
+            return Ok(undecoded.freeze());
         }
-        let mut buffer = self.large.take_for(length);
-        buffer.bytes_mut().extend_from_slice(&carry);
+        let mut buffer = self.large_buffers.take_for(length);
+        buffer.bytes_mut().extend_from_slice(&undecoded);
         fill(&mut self.stream, buffer.bytes_mut(), length).await?;
         Ok(buffer.freeze())
     }
 
-    /// Whether nothing arrived since the last operation ended: neither bytes nor the end.
+    /// Returns whether neither data nor an end of stream has arrived since the last operation.
     fn is_quiet(&mut self) -> bool {
-        self.carry.is_empty() && self.stream.read(&mut [0]).now_or_never().is_none()
+        self.undecoded.is_empty() && self.stream.read(&mut [0]).now_or_never().is_none()
     }
 
     /// Returns the stream, and the buffer of the bytes that were received and not yet decoded.
     pub(crate) fn parts(&mut self) -> (&mut DataStream, &mut BytesMut) {
-        (&mut self.stream, &mut self.carry)
+        (&mut self.stream, &mut self.undecoded)
     }
 }
 
@@ -164,56 +169,66 @@ async fn fill<B: BufMut + AsRef<[u8]>>(
     Ok(())
 }
 
-/// Idle connections, and what is known of the datanodes.
+/// The idle connections to datanodes, with the latency and failure statistics of each datanode.
 #[derive(Debug)]
-pub(crate) struct Pool {
+pub(crate) struct DatanodePool {
     connector: Connector,
     cluster: ClusterId,
-    keep: usize,
-    patience: Duration,
-    large: Buffers,
-    near: Buffers,
-    began: Instant,
+    max_idle_per_node: usize,
+    connect_timeout: Duration,
+    large_buffers: Buffers,
+    local_buffers: Buffers,
+    created: Instant,
     idle: Mutex<HashMap<SocketAddr, Vec<(Instant, DataConnection)>>>,
-    records: Mutex<Records>,
+    stats: Mutex<DatanodeStatsTracker>,
 }
 
-/// A read that is under way counts as load of its datanode.
+/// A guard that counts a read toward the load of its datanode until it is dropped.
 #[derive(Debug)]
-pub(crate) struct UnderWay {
-    pool: Arc<Pool>,
+pub(crate) struct ReadLoadGuard {
+    pool: Arc<DatanodePool>,
     address: SocketAddr,
-    class: Class,
+    class: ReadSizeClass,
     since: Instant,
 }
 
-impl UnderWay {
-    /// The first bytes are there.
-    pub(crate) fn answered(&self) {
+impl ReadLoadGuard {
+    /// Records the latency of the first bytes.
+    pub(crate) fn record_reply(&self) {
         let now = self.pool.now();
-        self.pool.records().answered(self.address, self.class, self.since.elapsed(), now);
+        self.pool.stats().record_reply(self.address, self.class, self.since.elapsed(), now);
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for ReadLoadGuard {
     fn drop(&mut self) {
-        self.pool.records().ended(self.address);
+        self.pool.stats().record_end(self.address);
     }
 }
 
-impl Pool {
+impl DatanodePool {
     pub(crate) fn new(config: &Config, cluster: ClusterId) -> Self {
-        let large = Buffers::new(MAX_BODY, KEPT_BUFFERS);
-        let near = Buffers::new(PIECE, KEPT_BUFFERS);
-        let keep = config.idle_connections;
-        let patience = config.connect_timeout;
+        let large_buffers = Buffers::new(MAX_BODY, POOLED_BUFFERS);
+        let local_buffers = Buffers::new(LOCAL_PIECE_BYTES, POOLED_BUFFERS);
+        let max_idle_per_node = config.idle_connections;
+        let connect_timeout = config.connect_timeout;
         let idle = Mutex::default();
-        let records = Mutex::default();
+        let stats = Mutex::default();
         let connector = Connector::anonymous();
-        Self { connector, cluster, keep, patience, large, near, began: Instant::now(), idle, records }
+        Self {
+            connector,
+            cluster,
+            max_idle_per_node,
+            connect_timeout,
+            large_buffers,
+            local_buffers,
+            created: Instant::now(),
+            idle,
+            stats,
+        }
     }
 
-    /// An idle connection, or a new one.
+    /// Returns an idle connection to `hop`, or opens a new one.
     pub(crate) async fn connection(&self, hop: &Hop) -> Result<DataConnection, LinkError> {
         match self.take_idle(hop) {
             Some(connection) => Ok(connection),
@@ -221,93 +236,93 @@ impl Pool {
         }
     }
 
-    /// A new connection.
+    /// Opens a new connection, bypassing the pool.
     pub(crate) async fn fresh(&self, hop: &Hop) -> Result<DataConnection, LinkError> {
-        let dialled = DataConnection::dial(&self.connector, hop, self.cluster, self.large.clone());
-        tokio::time::timeout(self.patience, dialled).await.unwrap_or(Err(LinkError::Silent(self.patience)))
+        let dial = DataConnection::dial(&self.connector, hop, self.cluster, self.large_buffers.clone());
+        tokio::time::timeout(self.connect_timeout, dial).await.unwrap_or(Err(LinkError::Silent(self.connect_timeout)))
     }
 
-    /// Keeps a connection on which no operation is under way.
-    pub(crate) fn put_back(&self, mut connection: DataConnection) {
+    /// Returns a connection to the pool, or closes it if the pool is full. It must have no operation in flight.
+    pub(crate) fn release(&self, mut connection: DataConnection) {
         connection.reused = true;
         let now = Instant::now();
         let mut idle = self.idle();
-        idle.retain(|_, kept| {
-            kept.retain(|(since, _)| now.duration_since(*since) < IDLE);
-            !kept.is_empty()
+        idle.retain(|_, connections| {
+            connections.retain(|(since, _)| now.duration_since(*since) < IDLE_TIMEOUT);
+            !connections.is_empty()
         });
-        let kept = idle.values().map(Vec::len).sum::<usize>();
-        let of_node = idle.entry(connection.address).or_default();
-        if of_node.len() < self.keep && kept < KEPT {
-            of_node.push((now, connection));
+        let total = idle.values().map(Vec::len).sum::<usize>();
+        let node_connections = idle.entry(connection.address).or_default();
+        if node_connections.len() < self.max_idle_per_node && total < MAX_IDLE_CONNECTIONS {
+            node_connections.push((now, connection));
         }
     }
 
     fn take_idle(&self, hop: &Hop) -> Option<DataConnection> {
         let now = Instant::now();
         let mut idle = self.idle();
-        let kept = idle.get_mut(&hop.address)?;
-        while let Some((since, mut connection)) = kept.pop() {
-            // Another node may have the address now.
-            if now.duration_since(since) < IDLE && connection.key == key_of(hop) && connection.is_quiet() {
+        let connections = idle.get_mut(&hop.address)?;
+        while let Some((since, mut connection)) = connections.pop() {
+            // The key is compared because another node may have taken over the address.
+            if now.duration_since(since) < IDLE_TIMEOUT && connection.key == key_of(hop) && connection.is_quiet() {
                 return Some(connection);
             }
         }
         None
     }
 
-    /// Notes that a datanode failed: others are asked first for a while.
+    /// Records a failure of a datanode and closes its idle connections. Reads prefer other datanodes for a while.
     pub(crate) fn suspect(&self, address: SocketAddr) {
         self.idle().remove(&address);
         let now = self.now();
-        self.records().failed(address, now);
+        self.stats().record_failure(address, now);
     }
 
     pub(crate) fn is_suspect(&self, address: SocketAddr) -> bool {
         let now = self.now();
-        self.records().is_suspect(address, now)
+        self.stats().is_suspect(address, now)
     }
 
-    /// Notes that a read begins, until what this returns is dropped.
-    pub(crate) fn under_way(self: &Arc<Self>, address: SocketAddr, class: Class) -> UnderWay {
+    /// Records the start of a read, which lasts until the returned guard is dropped.
+    pub(crate) fn begin_read(self: &Arc<Self>, address: SocketAddr, class: ReadSizeClass) -> ReadLoadGuard {
         let now = self.now();
-        self.records().began(address, now);
-        UnderWay { pool: Arc::clone(self), address, class, since: Instant::now() }
+        self.stats().record_start(address, now);
+        ReadLoadGuard { pool: Arc::clone(self), address, class, since: Instant::now() }
     }
 
-    /// Notes that a datanode was left after so long because another was faster.
-    pub(crate) fn overtaken(&self, address: SocketAddr, class: Class, after: Duration) {
+    /// Records that a read was abandoned after the time `after`, because a hedged read was faster.
+    pub(crate) fn record_overtaken(&self, address: SocketAddr, class: ReadSizeClass, after: Duration) {
         let now = self.now();
-        self.records().overtaken(address, class, after, now);
+        self.stats().record_overtaken(address, class, after, now);
     }
 
-    /// What to expect of each of these datanodes, and how long to wait for the first before a second one is asked.
-    pub(crate) fn outlook(&self, addresses: &[SocketAddr], class: Class) -> (Vec<DatanodeEstimate>, Duration) {
+    /// Returns an estimate for each datanode, and the delay before a hedged read is sent.
+    pub(crate) fn estimate(&self, addresses: &[SocketAddr], class: ReadSizeClass) -> (Vec<DatanodeEstimate>, Duration) {
         let now = self.now();
-        let mut records = self.records();
-        let outlook = addresses.iter().map(|address| records.outlook(*address, class, now)).collect();
-        (outlook, records.hedge_after(addresses.iter().copied(), class))
+        let mut stats = self.stats();
+        let estimates = addresses.iter().map(|address| stats.estimate(*address, class, now)).collect();
+        (estimates, stats.hedge_after(addresses.iter().copied(), class))
     }
 
     /// Returns the buffers for a piece of a replica on this machine.
     pub(crate) fn buffers_for(&self, length: u64) -> &Buffers {
-        if length <= PIECE as u64 { &self.near } else { &self.large }
+        if length <= LOCAL_PIECE_BYTES as u64 { &self.local_buffers } else { &self.large_buffers }
     }
 
-    /// Whether a second request may go out now, which it then does.
+    /// Takes one hedged read from the budget. Returns `false` if the budget is exhausted.
     pub(crate) fn may_hedge(&self) -> bool {
-        self.records().may_hedge()
+        self.stats().may_hedge()
     }
 
     fn now(&self) -> Duration {
-        self.began.elapsed()
+        self.created.elapsed()
     }
 
     fn idle(&self) -> MutexGuard<'_, HashMap<SocketAddr, Vec<(Instant, DataConnection)>>> {
         self.idle.lock()
     }
 
-    fn records(&self) -> MutexGuard<'_, Records> {
-        self.records.lock()
+    fn stats(&self) -> MutexGuard<'_, DatanodeStatsTracker> {
+        self.stats.lock()
     }
 }

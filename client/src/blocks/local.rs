@@ -1,7 +1,7 @@
-//! Replicas on this machine, read from their files: a datanode hands out the descriptor, and is out of the way then.
+//! Reads replicas on this machine directly from their files. The datanode only passes the file descriptor.
 //!
-//! 1. Every byte is checked against its word before it is given, as one that comes over the network.
-//! 2. Whatever is not as expected sends the reader to the network. What is wrong with the bytes themselves is damage.
+//! 1. Every byte is verified against its checksum before it is returned, as in a read over the network.
+//! 2. Any failure makes the reader fall back to the network. Only wrong or missing bytes count as damage.
 
 use std::fs::File;
 use std::io;
@@ -23,14 +23,15 @@ use transfer::{Buffers, Control, Failed, Frame, OpenLocal, OpenedLocal};
 use types::checksum::{self, CHUNK, Mismatch, chunks_in};
 use types::{BlockId, ClusterId};
 
-/// Reads up to this length are tried at once, and by another thread only if the bytes are not in memory.
-const SHORT: u64 = 64 << 10;
-/// What is read and checked at once: it stays in the processor's cache.
-pub(crate) const PIECE: usize = 512 << 10;
-/// Nothing that a datanode says here is longer.
-const MOST: usize = 4 << 10;
+/// The maximum length of a read that is first tried without a pooled buffer. It uses a blocking thread only on a page
+/// cache miss.
+const MAX_SHORT_READ: u64 = 64 << 10;
+/// The number of bytes that are read and verified at a time, chosen to fit in the CPU cache.
+pub(crate) const LOCAL_PIECE_BYTES: usize = 512 << 10;
+/// The maximum length of a reply on the local socket.
+const MAX_REPLY_BYTES: usize = 4 << 10;
 
-/// Why a replica is not read from its file.
+/// The reason why a replica cannot be read from its file.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LocalError {
     #[error("cannot use the local socket of the datanode: {0}")]
@@ -54,58 +55,58 @@ pub(crate) enum LocalError {
 pub(crate) struct LocalReplica {
     file: File,
     block: BlockId,
-    at: OpenedLocal,
-    /// Those of a read that does not wait for a disk.
+    layout: OpenedLocal,
+    /// The flags for a read that does not wait for the disk.
     flags: ReadWriteFlags,
 }
 
-/// Asks a datanode for the file of a replica.
+/// Requests the file descriptor of a replica from its datanode.
 pub(crate) async fn open(
     socket: &Path,
     cluster: ClusterId,
     request: OpenLocal,
-    patience: Duration,
+    timeout: Duration,
 ) -> Result<LocalReplica, LocalError> {
     let block = request.block;
-    let asked = async {
+    let exchange = async {
         let mut stream = connect(socket).await.map_err(LocalError::Socket)?;
         let hello = Control::Hello(Hello::new(cluster)).to_frame();
-        let question = [hello, Control::OpenLocal(request).to_frame()].concat();
-        stream.write_all(&question).await.map_err(LocalError::Socket)?;
-        answer(&stream, block).await
+        let frames = [hello, Control::OpenLocal(request).to_frame()].concat();
+        stream.write_all(&frames).await.map_err(LocalError::Socket)?;
+        receive_reply(&stream, block).await
     };
-    tokio::time::timeout(patience, asked).await.unwrap_or(Err(LocalError::Silent(patience)))
+    tokio::time::timeout(timeout, exchange).await.unwrap_or(Err(LocalError::Silent(timeout)))
 }
 
 async fn connect(socket: &Path) -> io::Result<UnixStream> {
-    // The name of a socket has 107 bytes at most, a path more: hence by way of the directory.
+    // A socket address has at most 107 bytes, so a longer path is reached through a descriptor of its directory.
     let directory = socket.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let directory = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let name = socket.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     UnixStream::connect(Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name)).await
 }
 
-/// What the datanode says, and the descriptor that comes with it.
-async fn answer(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, LocalError> {
+/// Receives the datanode's reply and the file descriptor attached to it.
+async fn receive_reply(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, LocalError> {
     let mut received = BytesMut::new();
     let mut descriptor = None;
     loop {
         match transfer::frame::decode(&mut received) {
             Ok(Some(Frame::Control(Control::HelloAck(_)))) => continue,
             Ok(Some(Frame::Control(Control::Failed(failed)))) => return Err(LocalError::Refused(failed)),
-            Ok(Some(Frame::Control(Control::OpenedLocal(at)))) => {
+            Ok(Some(Frame::Control(Control::OpenedLocal(layout)))) => {
                 let descriptor: OwnedFd = descriptor.ok_or(LocalError::Protocol("the reply has no file descriptor"))?;
-                let end = at.data.checked_add(at.length.get());
-                if end.is_none_or(|end| end > i64::MAX as u64) || at.words > i64::MAX as u64 / 2 {
+                let end = layout.data.checked_add(layout.length.get());
+                if end.is_none_or(|end| end > i64::MAX as u64) || layout.words > i64::MAX as u64 / 2 {
                     return Err(LocalError::Protocol("the replica ends beyond the maximum offset"));
                 }
                 // Only files in memory have seals, as the copy of a record in a container does. They refuse the flag.
                 let is_in_memory = rustix::fs::fcntl_get_seals(&descriptor).is_ok();
                 let flags = if is_in_memory { ReadWriteFlags::empty() } else { ReadWriteFlags::NOWAIT };
-                return Ok(LocalReplica { file: descriptor.into(), block, at, flags });
+                return Ok(LocalReplica { file: descriptor.into(), block, layout, flags });
             }
             Ok(Some(_)) => return Err(LocalError::Protocol("unexpected reply")),
-            Ok(None) if received.len() > MOST => return Err(LocalError::Protocol("the reply is too long")),
+            Ok(None) if received.len() > MAX_REPLY_BYTES => return Err(LocalError::Protocol("the reply is too long")),
             Ok(None) => {}
             Err(_) => return Err(LocalError::Protocol("the reply is not a valid frame")),
         }
@@ -117,26 +118,26 @@ async fn answer(stream: &UnixStream, block: BlockId) -> Result<LocalReplica, Loc
 
 async fn receive(stream: &UnixStream, into: &mut BytesMut, descriptor: &mut Option<OwnedFd>) -> io::Result<usize> {
     let mut bytes = [0; 1 << 10];
-    let (count, came) = stream
+    let (count, passed) = stream
         .async_io(Interest::READABLE, || {
             let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
             let mut ancillary = RecvAncillaryBuffer::new(&mut space);
             let flags = RecvFlags::CMSG_CLOEXEC | RecvFlags::DONTWAIT;
             let message = recvmsg(stream, &mut [io::IoSliceMut::new(&mut bytes)], &mut ancillary, flags)?;
-            let came = ancillary.drain().find_map(|message| match message {
+            let passed = ancillary.drain().find_map(|message| match message {
                 RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
                 _ => None,
             });
-            Ok((message.bytes, came))
+            Ok((message.bytes, passed))
         })
         .await?;
     into.extend_from_slice(&bytes[..count]);
-    *descriptor = came.or(descriptor.take());
+    *descriptor = passed.or(descriptor.take());
     Ok(count)
 }
 
 impl LocalReplica {
-    /// Reads and checks bytes of the block, which must be there.
+    /// Reads and verifies a range of the block. Fails if the range extends beyond the replica.
     pub(crate) async fn read(
         self: &Arc<Self>,
         offset: u64,
@@ -144,75 +145,77 @@ impl LocalReplica {
         buffers: &Buffers,
     ) -> Result<Bytes, LocalError> {
         let wanted = offset.saturating_add(length);
-        let has = self.at.length.get();
-        if wanted > has {
-            return Err(LocalError::Short { wanted, length: has });
+        let available = self.layout.length.get();
+        if wanted > available {
+            return Err(LocalError::Short { wanted, length: available });
         }
-        if length <= SHORT
-            && let Some(bytes) = self.read_if_there(offset, length)?
+        if length <= MAX_SHORT_READ
+            && let Some(bytes) = self.read_cached(offset, length)?
         {
             return Ok(bytes);
         }
-        let (first, end) = self.chunks(offset, length);
+        let (first, end) = self.chunk_bounds(offset, length);
         let mut buffer = buffers.take_filled((end - first) as usize);
         let mut words = vec![0; 4 * chunks_in(end - first) as usize];
-        // What is in memory is had in less time than another thread takes to wake.
-        let there =
-            self.fill_now(&mut words, self.word(first))? && self.fill_now(buffer.as_mut(), self.at.data + first)?;
+        // Reading from the page cache is faster than waking another thread.
+        let is_cached = self.fill_from_cache(&mut words, self.checksum_offset(first))?
+            && self.fill_from_cache(buffer.as_mut(), self.layout.data + first)?;
         let replica = Arc::clone(self);
         let finish = move || {
-            if !there {
-                replica.file.read_exact_at(&mut words, replica.word(first)).map_err(LocalError::Read)?;
-                replica.file.read_exact_at(buffer.as_mut(), replica.at.data + first).map_err(LocalError::Read)?;
+            if !is_cached {
+                replica.file.read_exact_at(&mut words, replica.checksum_offset(first)).map_err(LocalError::Read)?;
+                replica.file.read_exact_at(buffer.as_mut(), replica.layout.data + first).map_err(LocalError::Read)?;
             }
             checksum::verify(replica.block, first / CHUNK as u64, buffer.as_ref(), &words)
                 .map_err(LocalError::Corrupt)?;
             Ok(buffer.freeze().slice((offset - first) as usize..(offset - first + length) as usize))
         };
-        if there {
+        if is_cached {
             return finish();
         }
         match tokio::task::spawn_blocking(finish).await {
             Ok(read) => read,
-            // The runtime is shutting down, and drops this as well.
+            // The runtime is shutting down, and will drop this future too.
             Err(error) if error.is_cancelled() => std::future::pending().await,
             Err(error) => std::panic::resume_unwind(error.into_panic()),
         }
     }
 
-    /// The same without waiting for the disk; none if that would be necessary.
-    fn read_if_there(&self, offset: u64, length: u64) -> Result<Option<Bytes>, LocalError> {
-        let (first, end) = self.chunks(offset, length);
-        let mut words = [0; 4 * (SHORT as usize / CHUNK + 2)];
+    /// Reads and verifies a short range from the page cache. Returns `None` if it would have to wait for the disk.
+    fn read_cached(&self, offset: u64, length: u64) -> Result<Option<Bytes>, LocalError> {
+        let (first, end) = self.chunk_bounds(offset, length);
+        let mut words = [0; 4 * (MAX_SHORT_READ as usize / CHUNK + 2)];
         let words = &mut words[..4 * chunks_in(end - first) as usize];
         let mut data = vec![0; (end - first) as usize];
-        if !self.fill_now(words, self.word(first))? || !self.fill_now(&mut data, self.at.data + first)? {
+        if !self.fill_from_cache(words, self.checksum_offset(first))?
+            || !self.fill_from_cache(&mut data, self.layout.data + first)?
+        {
             return Ok(None);
         }
         checksum::verify(self.block, first / CHUNK as u64, &data, words).map_err(LocalError::Corrupt)?;
         Ok(Some(Bytes::from(data).slice((offset - first) as usize..(offset - first + length) as usize)))
     }
 
-    /// Fills a buffer from what is in memory. False: not all of it is.
-    fn fill_now(&self, buffer: &mut [u8], at: u64) -> Result<bool, LocalError> {
+    /// Fills a buffer from the page cache. Returns `false` if some of the bytes are not cached.
+    fn fill_from_cache(&self, buffer: &mut [u8], offset: u64) -> Result<bool, LocalError> {
         let length = buffer.len();
-        let read = rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], at, self.flags);
+        let read = rustix::io::preadv2(&self.file, &mut [io::IoSliceMut::new(buffer)], offset, self.flags);
         match read {
             Ok(count) => Ok(count == length),
-            // Some file systems know no such reads.
+            // Some file systems do not support non-blocking reads.
             Err(rustix::io::Errno::AGAIN | rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::INTR) => Ok(false),
             Err(errno) => Err(LocalError::Read(errno.into())),
         }
     }
 
-    /// The chunks that hold a range: from where to where.
-    fn chunks(&self, offset: u64, length: u64) -> (u64, u64) {
+    /// Returns the start and end offsets of the chunks that cover a range.
+    fn chunk_bounds(&self, offset: u64, length: u64) -> (u64, u64) {
         let chunk = CHUNK as u64;
-        (offset - offset % chunk, (offset + length).next_multiple_of(chunk).min(self.at.length.get()))
+        (offset - offset % chunk, (offset + length).next_multiple_of(chunk).min(self.layout.length.get()))
     }
 
-    /// Where in the file the word of the chunk at `offset` is.
-    fn word(&self, offset: u64) -> u64 {
-        self.at.words + 4 * (offset / CHUNK as u64)
+    /// Returns the file offset of the checksum of the chunk at `offset`.
+    fn checksum_offset(&self, offset: u64) -> u64 {
+        self.layout.words + 4 * (offset / CHUNK as u64)
     }
 }

@@ -1,4 +1,4 @@
-//! Memory for data on its way, shared by all who write or read with a client: with many of them, each makes do with less.
+//! Divides the memory for data in flight equally among the readers or the writers of a client.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -7,55 +7,60 @@ use transfer::frame::MAX_DATA;
 use types::ByteSize;
 use types::checksum::CHUNK;
 
-/// Pieces that the part of a taker has room for.
-const PIECES: usize = 4;
-/// Shorter pieces cost more than they save.
+/// The number of pieces that fit in one share.
+const PIECES_PER_SHARE: usize = 4;
+/// The minimum size of a piece in bytes. Smaller pieces cost more in overhead than they save in memory.
 const MIN_PIECE: usize = 64 << 10;
 
-/// So many bytes for whoever takes part. Clones share them.
+/// A memory limit that is divided equally among its users. Clones refer to the same limit.
 #[derive(Debug, Clone)]
-pub(crate) struct Budget(Arc<State>);
+pub(crate) struct SharedMemoryLimit(Arc<SharedMemoryState>);
 
 #[derive(Debug)]
-struct State {
+struct SharedMemoryState {
     bytes: usize,
-    takers: AtomicUsize,
+    users: AtomicUsize,
 }
 
-/// The part of one taker, who ends with it.
+/// One user's share of a [`SharedMemoryLimit`]. Dropping it enlarges the other shares.
 #[derive(Debug)]
-pub(crate) struct Part(Budget);
+pub(crate) struct MemoryShare(SharedMemoryLimit);
 
-impl Budget {
+impl SharedMemoryLimit {
     pub(crate) fn new(bytes: ByteSize) -> Self {
-        Self(Arc::new(State { bytes: usize::try_from(bytes.get()).unwrap_or(usize::MAX), takers: AtomicUsize::new(0) }))
+        Self(Arc::new(SharedMemoryState {
+            bytes: usize::try_from(bytes.get()).unwrap_or(usize::MAX),
+            users: AtomicUsize::new(0),
+        }))
     }
 
-    pub(crate) fn join(&self) -> Part {
-        self.0.takers.fetch_add(1, Ordering::Relaxed);
-        Part(self.clone())
+    pub(crate) fn join(&self) -> MemoryShare {
+        self.0.users.fetch_add(1, Ordering::Relaxed);
+        MemoryShare(self.clone())
     }
 }
 
-impl Part {
-    /// How much this taker may hold now. Less when others come: what it holds beyond that, it gives up in time.
+impl MemoryShare {
+    /// Returns the current size of the share in bytes. It shrinks when others join, and the user then drains its
+    /// excess.
     pub(crate) fn bytes(&self) -> usize {
-        let State { bytes, takers } = &*self.0.0;
-        bytes / takers.load(Ordering::Relaxed).max(1)
+        let SharedMemoryState { bytes, users } = &*self.0.0;
+        bytes / users.load(Ordering::Relaxed).max(1)
     }
 }
 
-impl Part {
-    /// What is well collected before it is passed on: whole chunks, and not all that this taker may hold, so that some is on its way
-    /// meanwhile.
+impl MemoryShare {
+    /// Returns the number of bytes to buffer before sending.
+    ///
+    /// It is a whole number of chunks and only part of the share, so that other pieces can be in flight.
     pub(crate) fn piece(&self) -> usize {
-        (self.bytes() / PIECES / CHUNK * CHUNK).clamp(MIN_PIECE, MAX_DATA)
+        (self.bytes() / PIECES_PER_SHARE / CHUNK * CHUNK).clamp(MIN_PIECE, MAX_DATA)
     }
 }
 
-impl Drop for Part {
+impl Drop for MemoryShare {
     fn drop(&mut self) {
-        self.0.0.takers.fetch_sub(1, Ordering::Relaxed);
+        self.0.0.users.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
@@ -64,8 +69,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_has_an_equal_part_and_leaves_it_to_the_others() {
-        let budget = Budget::new(ByteSize::new(100));
+    fn shares_are_equal_and_grow_when_users_leave() {
+        let budget = SharedMemoryLimit::new(ByteSize::new(100));
         let first = budget.join();
         assert_eq!(first.bytes(), 100);
         let others = [budget.join(), budget.clone().join()];
@@ -75,8 +80,8 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_whole_chunks_neither_long_nor_short() {
-        let piece = |bytes| Budget::new(ByteSize::new(bytes)).join().piece();
+    fn piece_size_is_chunk_aligned_and_clamped() {
+        let piece = |bytes| SharedMemoryLimit::new(ByteSize::new(bytes)).join().piece();
         assert_eq!(piece(64 << 20), MAX_DATA);
         assert_eq!(piece((1 << 20) + 5), 256 << 10);
         assert_eq!(piece(0), MIN_PIECE);

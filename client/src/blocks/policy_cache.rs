@@ -9,27 +9,29 @@ use types::InodeId;
 use crate::model::place::Place;
 use crate::model::placement::Copies;
 
-/// Directories that are remembered.
-pub(crate) const REMEMBERED: usize = 1024;
+/// The maximum number of directories in each cache.
+pub(crate) const MAX_DIRECTORIES: usize = 1024;
 
-/// What files of whole blocks turned out to get in directories, where that is not what the cluster does. Their blocks are
-/// written before the namenode says what the file gets: the next ones are written so at once, and the leader puts the first
-/// right. What is remembered may be out of date, and then is again put right, and remembered.
+/// The non-default policies that the last file in each directory received.
+///
+/// The blocks of an atomic write are stored before the namenode reports the file's policy. The leader corrects the
+/// first file, and this cache lets later files use the right policy from the start. A stale entry is corrected and
+/// replaced in the same way.
 #[derive(Debug, Default)]
-pub(crate) struct Remembered {
+pub(crate) struct DirectoryPolicyCache {
     copies: DirectoryCache<Copies>,
     classes: DirectoryCache<Arc<str>>,
 }
 
-impl Remembered {
+impl DirectoryPolicyCache {
     /// Returns the copies that a file at `place` is expected to get, unless they are the default.
-    pub(crate) fn at(&self, place: &Place) -> Option<Copies> {
+    pub(crate) fn copies_at(&self, place: &Place) -> Option<Copies> {
         self.copies.get(place)
     }
 
     /// Records the copies that the file at `place` got.
-    pub(crate) fn note(&self, place: &Place, got: Copies, default: Copies) {
-        self.copies.set(place, (got != default).then_some(got));
+    pub(crate) fn record_copies(&self, place: &Place, actual: Copies, default: Copies) {
+        self.copies.set(place, (actual != default).then_some(actual));
     }
 
     /// Returns the storage class that a file at `place` is expected to get, unless it is the default.
@@ -38,8 +40,8 @@ impl Remembered {
     }
 
     /// Records the storage class that the file at `place` got.
-    pub(crate) fn note_class(&self, place: &Place, got: Option<Arc<str>>) {
-        self.classes.set(place, got);
+    pub(crate) fn record_class(&self, place: &Place, actual: Option<Arc<str>>) {
+        self.classes.set(place, actual);
     }
 }
 
@@ -69,7 +71,7 @@ impl<T: Clone> DirectoryCache<T> {
             map.remove(&directory);
             return;
         };
-        if map.len() >= REMEMBERED && !map.contains_key(&directory) {
+        if map.len() >= MAX_DIRECTORIES && !map.contains_key(&directory) {
             map.clear();
         }
         map.insert(directory, value);
@@ -88,22 +90,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_remembered_is_bounded_and_forgotten_when_it_is_the_default() {
+    fn cache_is_bounded_and_omits_defaults() {
         let place = |text: &str| Place::from(Path::parse(text.as_bytes()).expect("a path"));
         let default = Copies { replication: 3, spread: None };
         let two = Copies { replication: 2, spread: None };
-        let remembered = Remembered::default();
-        remembered.note(&place("/d/f"), default, default);
-        assert_eq!(remembered.at(&place("/d/f")), None);
-        remembered.note(&place("/d/f"), two, default);
-        assert_eq!(remembered.at(&place("/d/g")), Some(two));
-        assert_eq!((remembered.at(&place("/d/in/g")), remembered.at(&place("/g"))), (None, None));
-        assert_eq!(remembered.at(&Place::from(InodeId::ROOT)), None);
-        remembered.note(&place("/d/g"), default, default);
-        assert_eq!(remembered.at(&place("/d/f")), None);
-        for number in 0..3 * REMEMBERED {
-            remembered.note(&place(&format!("/{number}/f")), two, default);
-            assert!(remembered.copies.map().len() <= REMEMBERED);
+        let cache = DirectoryPolicyCache::default();
+        cache.record_copies(&place("/d/f"), default, default);
+        assert_eq!(cache.copies_at(&place("/d/f")), None);
+        cache.record_copies(&place("/d/f"), two, default);
+        assert_eq!(cache.copies_at(&place("/d/g")), Some(two));
+        assert_eq!((cache.copies_at(&place("/d/in/g")), cache.copies_at(&place("/g"))), (None, None));
+        assert_eq!(cache.copies_at(&Place::from(InodeId::ROOT)), None);
+        cache.record_copies(&place("/d/g"), default, default);
+        assert_eq!(cache.copies_at(&place("/d/f")), None);
+        for number in 0..3 * MAX_DIRECTORIES {
+            cache.record_copies(&place(&format!("/{number}/f")), two, default);
+            assert!(cache.copies.map().len() <= MAX_DIRECTORIES);
         }
     }
 }

@@ -15,19 +15,20 @@ use crate::model::wire::NewBlock;
 /// write may need a second block to convert an inline file.
 const MAX_RESERVED: usize = 384;
 
+/// The preallocated blocks of a client, and the limit on the uncommitted blocks of its atomic writes.
 #[derive(Debug)]
-pub(crate) struct Spares {
-    pub(crate) state: Mutex<State>,
+pub(crate) struct SpareBlockPool {
+    pub(crate) state: Mutex<SparePoolState>,
     reserved: Semaphore,
 }
 
-impl Default for Spares {
+impl Default for SpareBlockPool {
     fn default() -> Self {
         Self { state: Mutex::default(), reserved: Semaphore::new(MAX_RESERVED) }
     }
 }
 
-impl Spares {
+impl SpareBlockPool {
     /// Waits until the session has room for the blocks of an atomic write. A write that needs more than all the room runs alone.
     pub(crate) async fn reserve(&self, blocks: usize) -> SemaphorePermit<'_> {
         let permits = u32::try_from(blocks.min(MAX_RESERVED)).expect("the maximum is small");
@@ -36,16 +37,17 @@ impl Spares {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct State {
-    pub(crate) ready: VecDeque<Spare>,
-    pub(crate) asked: usize,
+pub(crate) struct SparePoolState {
+    pub(crate) ready: VecDeque<SpareBlock>,
+    /// The number of blocks in allocation requests that are in flight.
+    pub(crate) requested: usize,
     /// The number of blocks in the last allocation request.
     pub(crate) batch: usize,
 }
 
-/// Without the client, which holds this one.
+/// A preallocated block in the pool. It has no reference to the client, which owns the pool.
 #[derive(Debug)]
-pub(crate) struct Spare {
+pub(crate) struct SpareBlock {
     pub(crate) new: NewBlock,
     pub(crate) session: SessionId,
     pub(crate) copies: Copies,

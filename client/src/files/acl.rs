@@ -68,7 +68,7 @@ impl Client {
     /// Replaces the supergroup, or clears it with `None`. Requires the superuser.
     pub async fn set_supergroup(&self, gid: Option<u32>) -> Result<(), Error> {
         let op = Op::SetSupergroup(v1::SetSupergroup { gid });
-        let answer = self.0.metadata.call(op, Scope::Update).await;
-        answer.map(|_| ()).map_err(|fault| Error::new("set", "the supergroup", fault))
+        let reply = self.0.metadata.call(op, Scope::Update).await;
+        reply.map(|_| ()).map_err(|fault| Error::new("set", "the supergroup", fault))
     }
 }

@@ -1,7 +1,7 @@
-//! What files contain, changed anywhere and without a lease: a block is stored, and then put in its place by one commit.
+//! Changes the content of a file at any offset without a lease: blocks are stored first, and one commit adds them.
 //!
-//! Short files live with their inode. There they are changed by bytes; what does not fit there any more is turned into a
-//! block first, unless it was changed meanwhile (then it is looked at again).
+//! Small files are stored inline and edited as bytes. Inline content that outgrows the limit is first converted to a
+//! block. If the file changes during the conversion, the operation is retried.
 
 use bytes::Bytes;
 use proto::v1;
@@ -21,8 +21,8 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-/// How often a file is looked at again that changes its form under our hands.
-const ATTEMPTS: usize = 8;
+/// The maximum number of attempts for a file whose inline content other clients change concurrently.
+const MAX_ATTEMPTS: usize = 8;
 /// The limit of the namenode on the blocks of one commit.
 const MAX_COMMIT_BLOCKS: usize = 1024;
 
@@ -71,9 +71,9 @@ pub struct ExtentMap {
     pub more: bool,
 }
 
-/// Where data goes.
+/// The position in a file at which data is written.
 #[derive(Debug, Clone, Copy)]
-enum Position {
+enum WritePosition {
     At(u64),
     End,
 }
@@ -155,7 +155,7 @@ impl Client {
         options: ContentOptions,
     ) -> Result<Written, Error> {
         let at = &at.into();
-        let written = self.put_in(at, Position::At(offset), data, options).await;
+        let written = self.write_atomically(at, WritePosition::At(offset), data, options).await;
         written.map_err(|fault| Error::new("write", at, fault))
     }
 
@@ -173,7 +173,9 @@ impl Client {
         options: ContentOptions,
     ) -> Result<Written, Error> {
         let at = &at.into();
-        self.put_in(at, Position::End, data, options).await.map_err(|fault| Error::new("append to", at, fault))
+        self.write_atomically(at, WritePosition::End, data, options)
+            .await
+            .map_err(|fault| Error::new("append to", at, fault))
     }
 
     /// Sets the length of a file, discarding the bytes beyond it or extending the file with zeros.
@@ -222,17 +224,17 @@ impl Client {
             Op::Concat(v1::Concat { to: Some(wire::place(to)), from, terms: Some(terms(options)) })
         };
         let concat = async {
-            for _ in 0..ATTEMPTS {
-                match self.written(op(), Scope::Update).await {
+            for _ in 0..MAX_ATTEMPTS {
+                match self.send_write(op(), Scope::Update).await {
                     Err(fault) if fault.code() == Code::StoredOtherwise => {
                         for place in std::iter::once(to).chain(from) {
-                            self.convert(place, options).await?;
+                            self.convert_to_blocks(place, options).await?;
                         }
                     }
-                    done => return done.map(|(written, _)| written.attributes),
+                    result => return result.map(|(written, _)| written.attributes),
                 }
             }
-            Err(unsettled())
+            Err(contention_fault())
         };
         concat.await.map_err(|fault| Error::new("append files to", to, fault))
     }
@@ -254,14 +256,15 @@ impl Client {
         map.map_err(|fault| Error::new("map", at, fault))
     }
 
-    /// As [`Self::truncate`].
+    /// Sets the length of a file like [`Self::truncate`], but returns the bare fault.
     pub(crate) async fn truncate_to(&self, at: &Place, length: u64, options: ContentOptions) -> Result<Written, Fault> {
         let terms = Some(terms(options));
         self.in_steps(at, options, |at, _| Op::Truncate(v1::Truncate { place: Some(wire::place(at)), length, terms }))
             .await
     }
 
-    /// Repeats an operation until it says that it is done. What is stored inline in its way becomes a block.
+    /// Repeats an operation until the namenode reports completion. Inline content that prevents it is converted to
+    /// blocks.
     ///
     /// Only the first step resolves the path, so the others cannot reach a file that has replaced it.
     pub(super) async fn in_steps(
@@ -274,12 +277,12 @@ impl Client {
         let mut next = None;
         let mut attempts = 0;
         loop {
-            match self.written(op(&at, next), Scope::Update).await {
+            match self.send_write(op(&at, next), Scope::Update).await {
                 Ok((written, None)) => return Ok(written),
                 Ok((written, more)) => (at, next) = (written.attributes.inode.into(), more),
-                Err(fault) if fault.code() == Code::StoredOtherwise && attempts < ATTEMPTS => {
+                Err(fault) if fault.code() == Code::StoredOtherwise && attempts < MAX_ATTEMPTS => {
                     attempts += 1;
-                    self.convert(&at, options).await?;
+                    self.convert_to_blocks(&at, options).await?;
                 }
                 Err(fault) => return Err(fault),
             }
@@ -293,21 +296,21 @@ impl Client {
         data: Bytes,
         options: ContentOptions,
     ) -> Result<Written, Fault> {
-        self.put_in(at, Position::At(offset), data, options).await
+        self.write_atomically(at, WritePosition::At(offset), data, options).await
     }
 
     #[boxed]
-    async fn put_in(
+    async fn write_atomically(
         &self,
         at: &Place,
-        position: Position,
+        position: WritePosition,
         data: Bytes,
         options: ContentOptions,
     ) -> Result<Written, Fault> {
-        let (file, inline) = self.look(at).await?;
+        let (file, inline) = self.fetch_inline(at).await?;
         let (offset, append) = match position {
-            Position::At(offset) => (offset, false),
-            Position::End => (0, true),
+            WritePosition::At(offset) => (offset, false),
+            WritePosition::End => (0, true),
         };
         if data.is_empty() {
             let offset = if append { file.length.get() } else { offset };
@@ -318,7 +321,7 @@ impl Client {
             let edit = Edit::Bytes { offset, content: data.clone() };
             match self.try_commit(at, &[], &[edit], append, None, options).await {
                 Err(fault) if matches!(fault.code(), Code::StoredOtherwise | Code::TooLarge) => {}
-                done => return done,
+                result => return result,
             }
         }
         let count = data.len().div_ceil(longest_block(&file));
@@ -332,7 +335,7 @@ impl Client {
         self.commit_blocks(at, blocks, &edits, append, options).await
     }
 
-    /// Commits edits; a file that lives with its inode, where they bring blocks, is turned into blocks before.
+    /// Commits edits. If they include blocks and the file is inline, the file is converted to blocks first.
     #[boxed]
     async fn commit_blocks(
         &self,
@@ -342,27 +345,28 @@ impl Client {
         append: bool,
         options: ContentOptions,
     ) -> Result<Written, Fault> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_ATTEMPTS {
             match self.try_commit(at, &blocks, edits, append, None, options).await {
                 Err(fault) if fault.code() == Code::StoredOtherwise && !blocks.is_empty() => {
-                    self.convert(at, options).await?;
+                    self.convert_to_blocks(at, options).await?;
                 }
                 Err(fault) => {
                     if let (Fault::SessionLost, Some(block)) = (&fault, blocks.first()) {
-                        self.0.spares.forget(block.taken.session);
+                        self.0.spares.forget(block.allocation.session);
                     }
                     return Err(fault);
                 }
                 Ok(written) => {
-                    blocks.into_iter().for_each(|block| block.taken.used());
+                    blocks.into_iter().for_each(|block| block.allocation.mark_committed());
                     return Ok(written);
                 }
             }
         }
-        Err(unsettled())
+        Err(contention_fault())
     }
 
-    /// Stores data as blocks that the file may have, to be put at `offset`.
+    /// Stores data in blocks of at most the file's block size, and returns them with the edits that place them at
+    /// `offset`.
     async fn store_pieces(
         &self,
         file: &Attributes,
@@ -385,19 +389,19 @@ impl Client {
         Ok((blocks, edits))
     }
 
-    /// Turns what a file holds inline into blocks, unless it holds something else by then.
+    /// Converts the inline content of a file to blocks. Does nothing if the content changes concurrently.
     #[boxed]
-    async fn convert(&self, at: &Place, options: ContentOptions) -> Result<(), Fault> {
-        let (file, inline) = self.look(at).await?;
+    async fn convert_to_blocks(&self, at: &Place, options: ContentOptions) -> Result<(), Fault> {
+        let (file, inline) = self.fetch_inline(at).await?;
         let Some(content) = inline.filter(|content| !content.is_empty()) else { return Ok(()) };
         let (blocks, edits) = self.store_pieces(&file, 0, content.clone(), options).await?;
-        let kept = ContentOptions { mtime: Some(file.mtime), ..options };
-        match self.try_commit(at, &blocks, &edits, false, Some(content), kept).await {
+        let keep_mtime = ContentOptions { mtime: Some(file.mtime), ..options };
+        match self.try_commit(at, &blocks, &edits, false, Some(content), keep_mtime).await {
             Ok(_) => {
-                blocks.into_iter().for_each(|block| block.taken.used());
+                blocks.into_iter().for_each(|block| block.allocation.mark_committed());
                 Ok(())
             }
-            // It was changed meanwhile: the caller looks again.
+            // The content has changed concurrently, and the caller retries.
             Err(fault) if fault.code() == Code::StoredOtherwise => Ok(()),
             Err(fault) => Err(fault),
         }
@@ -413,17 +417,17 @@ impl Client {
         changes.map_err(|fault| Error::new("open", inode, fault))
     }
 
-    /// The attributes of a file, and its content if that lives with the inode.
+    /// Returns the attributes of a file, and its content if it is inline.
     #[boxed(Sync)]
-    async fn look(&self, at: &Place) -> Result<(Attributes, Option<Bytes>), Fault> {
+    async fn fetch_inline(&self, at: &Place) -> Result<(Attributes, Option<Bytes>), Fault> {
         let open = v1::Open { place: Some(wire::place(at)), offset: 0, length: 0, ..Default::default() };
         match self.0.metadata.call(Op::Open(open), Scope::Read).await {
             Ok((v1::reply::Result::Opened(opened), _)) => {
-                let attributes = opened.attributes.ok_or_else(|| broken("an open file has no attributes"))?;
+                let attributes = opened.attributes.ok_or_else(|| protocol_fault("an open file has no attributes"))?;
                 Ok((wire::attributes(attributes)?, opened.inline.map(Bytes::from)))
             }
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
-            // Who may write but not read cannot be told what is there, and needs not be while it is in blocks.
+            // A user with only write permission cannot fetch inline content, which a file in blocks does not need.
             Err(fault) if fault.code() == Code::Denied => {
                 let stat = Op::Stat(v1::Stat { place: Some(wire::place(at)), with_writers: false });
                 let attributes = self.0.metadata.attributes(stat, Scope::Read).await?;
@@ -448,21 +452,21 @@ impl Client {
     ) -> Result<Written, Fault> {
         let scope = match blocks {
             [] => Scope::Update,
-            [first, rest @ ..] if rest.iter().all(|block| block.taken.session == first.taken.session) => {
-                Scope::Lease(first.taken.session)
+            [first, rest @ ..] if rest.iter().all(|block| block.allocation.session == first.allocation.session) => {
+                Scope::Lease(first.allocation.session)
             }
             [..] => return Err(Fault::SessionLost),
         };
         let write =
             v1::WriteExtents { append, inline: inline.map(Vec::from), ..write_extents(at, blocks, edits, options)? };
-        self.written(Op::WriteExtents(write), scope).await.map(|(written, _)| written)
+        self.send_write(Op::WriteExtents(write), scope).await.map(|(written, _)| written)
     }
 
-    async fn written(&self, op: Op, scope: Scope) -> Result<(Written, Option<u64>), Fault> {
+    async fn send_write(&self, op: Op, scope: Scope) -> Result<(Written, Option<u64>), Fault> {
         match self.0.metadata.call(op, scope).await?.0 {
             v1::reply::Result::Written(v1::Written { attributes, offset, next }) => {
                 let attributes =
-                    wire::attributes(attributes.ok_or_else(|| broken("a written file has no attributes"))?)?;
+                    wire::attributes(attributes.ok_or_else(|| protocol_fault("a written file has no attributes"))?)?;
                 Ok((Written { attributes, offset }, next))
             }
             other => Err(Metadata::unexpected(&other)),
@@ -508,15 +512,15 @@ pub(super) fn terms(options: ContentOptions) -> v1::ContentTerms {
 }
 
 fn extent_map(wire: v1::ExtentMap) -> Result<ExtentMap, Fault> {
-    let attributes = wire::attributes(wire.attributes.ok_or_else(|| broken("a map has no attributes"))?)?;
+    let attributes = wire::attributes(wire.attributes.ok_or_else(|| protocol_fault("a map has no attributes"))?)?;
     let mut end = 0;
     let mut data = Vec::with_capacity(wire.data.len());
     for v1::DataRange { offset, length } in wire.data {
         let next = offset.checked_add(length).filter(|_| offset >= end && length > 0);
-        end = next.ok_or_else(|| broken("the ranges of a map are out of order"))?;
+        end = next.ok_or_else(|| protocol_fault("the ranges of a map are out of order"))?;
         data.push((offset, length));
     }
-    // A page that is empty and promises more would be asked for again and again.
+    // An empty page with `more` set would make the caller loop forever.
     let more = wire.more && !data.is_empty();
     Ok(ExtentMap { attributes, data, count: wire.count, more })
 }
@@ -525,11 +529,11 @@ pub(crate) fn longest_block(file: &Attributes) -> usize {
     usize::try_from(file.block_size.min(MAX_BLOCK).get().max(1)).unwrap_or(usize::MAX)
 }
 
-fn broken(problem: &str) -> Fault {
+fn protocol_fault(problem: &str) -> Fault {
     Fault::Protocol { peer: "the namenode".to_owned(), problem: problem.to_owned() }
 }
 
-fn unsettled() -> Fault {
+fn contention_fault() -> Fault {
     let message = "other clients keep changing the file concurrently; retry later".to_owned();
     Fault::refused(Code::Busy, message)
 }

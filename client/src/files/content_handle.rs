@@ -11,7 +11,7 @@ use types::{Code, InodeId};
 
 use crate::boxed;
 use crate::client::Client;
-use crate::files::reader::{FileReader, FirstPage, ask};
+use crate::files::reader::{FileReader, FirstPage, fetch_block_map};
 use crate::model::content_pin::ContentPin;
 use crate::model::error::Fault;
 use crate::model::snapshot::is_in_snapshot;
@@ -117,11 +117,11 @@ pub(super) async fn open(user: &Client, gateway: &Client, handle: &[u8]) -> Resu
     };
     // The namenode returns the open block only for a range with committed bytes.
     let from = start.min(pin.length.saturating_sub(1));
-    let fault = match ask(user, wire::inode(inode), from..end, true).await {
+    let fault = match fetch_block_map(user, wire::inode(inode), from..end, true).await {
         Ok(opened) if pin.is_readable_in(&ContentPin::of(&opened)) => return reader(user, opened, from),
         Ok(_) => Fault::Changed,
         Err(fault) if matches!(fault.code(), Code::Denied | Code::NotFound) => {
-            match ask(gateway, wire::inode(inode), from..end, true).await {
+            match fetch_block_map(gateway, wire::inode(inode), from..end, true).await {
                 // The user must not get a byte that was written after its right ended.
                 Ok(opened) if pin.is_kept_in(&ContentPin::of(&opened)) => return reader(gateway, opened, from),
                 Ok(_) | Err(_) => fault,

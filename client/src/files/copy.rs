@@ -12,18 +12,18 @@ use types::{Code, InodeId};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::content::terms;
-use crate::files::reader::ask;
+use crate::files::reader::fetch_block_map;
 use crate::files::unnamed::UnnamedFile;
 use crate::files::writer::put_inline;
 use crate::model::attributes::Attributes;
 use crate::model::content_pin::ContentPin;
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::options::{ContentOptions, CreateOptions};
 use crate::model::place::Place;
 use crate::model::wire;
 
 /// The attempts at a source that keeps changing.
-const ATTEMPTS: usize = 4;
+const MAX_ATTEMPTS: usize = 4;
 
 /// The source of one attempt.
 struct CloneSource {
@@ -93,7 +93,7 @@ impl Client {
     #[boxed]
     async fn copy_whole(&self, from: &Place, to: &Place, options: &CreateOptions) -> Result<Attributes, Error> {
         let failed = |fault| Error::new("copy", format_args!("{from} to {to}"), fault);
-        for attempt in 0..ATTEMPTS {
+        for attempt in 0..MAX_ATTEMPTS {
             let source = self.clone_source(from).await.map_err(failed)?;
             match self.copy_once(&source, to, options, attempt > 0).await {
                 Ok(CloneOutcome::Done(copy)) => return Ok(*copy),
@@ -146,7 +146,7 @@ impl Client {
     #[boxed]
     async fn clone_with_retries(&self, from: &Place, to: &Place, request: CloneRequest) -> Result<Attributes, Fault> {
         let mut covered = 0;
-        for attempt in 0..ATTEMPTS {
+        for attempt in 0..MAX_ATTEMPTS {
             let source = self.clone_source(from).await?;
             let length = request.length_in(&source);
             // A shorter attempt would leave bytes of an earlier one.
@@ -207,11 +207,11 @@ impl Client {
     }
 
     async fn clone_source(&self, at: &Place) -> Result<CloneSource, Fault> {
-        let opened = ask(self, wire::place(at), 0..0, false).await?;
+        let opened = fetch_block_map(self, wire::place(at), 0..0, false).await?;
         let pin = ContentPin::of(&opened);
-        let file = opened.attributes.ok_or_else(|| broken("an open file has no attributes"))?;
+        let file = opened.attributes.ok_or_else(|| protocol_fault("an open file has no attributes"))?;
         if opened.inline.as_ref().is_some_and(|content| content.len() as u64 != file.length) {
-            return Err(broken("the length of the inline content differs from the file length"));
+            return Err(protocol_fault("the length of the inline content differs from the file length"));
         }
         let inline = opened.inline.map(Bytes::from);
         Ok(CloneSource { inode: InodeId::new(file.inode), pin, inline, is_written: file.writing })

@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::files::status::InodeStatus;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Kind;
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::snapshot::Snapshot;
 
 /// The kind of a [`SnapshotChange`].
@@ -142,7 +142,7 @@ impl SnapshotDifference {
     }
 
     fn entry(&self, snapshot: Option<&Snapshot>, wire: v1::ChangedEntry) -> Result<ChangedEntry, Fault> {
-        let mut attributes = wire.attributes.ok_or_else(|| broken("a changed entry has no attributes"))?;
+        let mut attributes = wire.attributes.ok_or_else(|| protocol_fault("a changed entry has no attributes"))?;
         if let Some(snapshot) = snapshot {
             self.client.0.metadata.snapshot_inodes().renumber(snapshot.reference(), &mut attributes)?;
         }

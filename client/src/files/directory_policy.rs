@@ -1,4 +1,4 @@
-//! What directories say of the files that are made below them: how many copies, and over which racks.
+//! Directory policies: the replication and the rack spread of files that are created below a directory.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -62,8 +62,8 @@ mod tests {
     use crate::model::placement::Spread;
 
     #[test]
-    fn what_a_namenode_says_is_looked_at() {
-        let said = |replication, spread, path: &str| v1::InForce {
+    fn policy_reply_is_validated() {
+        let reply = |replication, spread, path: &str| v1::InForce {
             replication,
             replication_from: path.into(),
             spread,
@@ -72,10 +72,10 @@ mod tests {
         };
         let root = Path::root();
         let expected = InForce { replication: Some((2, root.clone())), spread: Some((Spread::Wide, root)) };
-        assert_eq!(in_force(&said(Some(2), 2, "/")).expect("makes sense"), expected);
-        assert_eq!(in_force(&said(None, 0, "//")).expect("says nothing"), InForce::default());
-        for rubbish in [said(Some(256), 0, "/"), said(None, 9, "/"), said(Some(2), 0, "a/../b")] {
-            assert!(in_force(&rubbish).is_err(), "{rubbish:?}");
+        assert_eq!(in_force(&reply(Some(2), 2, "/")).expect("makes sense"), expected);
+        assert_eq!(in_force(&reply(None, 0, "//")).expect("says nothing"), InForce::default());
+        for invalid in [reply(Some(256), 0, "/"), reply(None, 9, "/"), reply(Some(2), 0, "a/../b")] {
+            assert!(in_force(&invalid).is_err(), "{invalid:?}");
         }
         for text in ["two-racks", "spread"] {
             assert_eq!(text.parse::<Spread>().expect("known").to_string(), text);

@@ -1,4 +1,4 @@
-//! A directory, page by page.
+//! Lists a directory in pages.
 
 use proto::v1;
 
@@ -9,8 +9,8 @@ use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// Entries asked for at a time. The namenode may give fewer.
-const PAGE: u32 = 1000;
+/// The number of entries requested per page. The namenode may return fewer.
+const PAGE_ENTRIES: u32 = 1000;
 
 /// A paginated listing of a directory, created by [`Client::list`].
 ///
@@ -20,7 +20,7 @@ const PAGE: u32 = 1000;
 pub struct Listing {
     client: Client,
     place: Place,
-    /// A page that was fetched and not yet handed out.
+    /// A page that was fetched but not returned yet.
     ready: Option<Vec<Entry>>,
     after: Vec<u8>,
     more: bool,
@@ -52,21 +52,21 @@ impl Listing {
     }
 
     async fn fetch(&mut self) -> Result<Vec<Entry>, Error> {
-        let page = self.ask().await.map_err(|fault| Error::new("list", &self.place, fault))?;
+        let page = self.request_page().await.map_err(|fault| Error::new("list", &self.place, fault))?;
         if let Some(last) = page.last() {
             self.after = last.name.as_bytes().to_vec();
         }
         Ok(page)
     }
 
-    async fn ask(&mut self) -> Result<Vec<Entry>, Fault> {
+    async fn request_page(&mut self) -> Result<Vec<Entry>, Fault> {
         let (entries, more) = page(&self.client, &self.place, self.after.clone(), false).await?;
         self.more = more;
         Ok(entries)
     }
 }
 
-/// The entries behind the name `after`, and whether more follow these.
+/// Returns one page of the entries that follow the name `after`, and whether more follow.
 pub(crate) async fn page(
     client: &Client,
     place: &Place,
@@ -83,10 +83,10 @@ pub(super) async fn wire_page(
     after: Vec<u8>,
     searches_itself: bool,
 ) -> Result<(Vec<v1::Entry>, bool), Fault> {
-    let list = v1::List { place: Some(wire::place(place)), after, limit: PAGE, searches_itself };
+    let list = v1::List { place: Some(wire::place(place)), after, limit: PAGE_ENTRIES, searches_itself };
     match client.0.metadata.call(v1::op::Kind::List(list), Scope::Read).await?.0 {
         v1::reply::Result::Listing(page) => {
-            // A page that is empty and promises more would be asked for again and again.
+            // An empty page with `more` set would make the caller loop forever.
             let more = page.more && !page.entries.is_empty();
             Ok((page.entries, more))
         }

@@ -11,7 +11,7 @@ use crate::files::content_handle::LocatedContent;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
 use crate::model::content_pin::ContentPin;
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::place::Place;
 use crate::model::wire;
 
@@ -67,7 +67,8 @@ impl Client {
 #[boxed(Sync)]
 async fn locate(client: &Client, at: &Place, range: Range<u64>) -> Result<LocatedFile, Fault> {
     let mut map = page(client, wire::place(at), range.clone()).await?;
-    let attributes = wire::attributes(map.attributes.clone().ok_or_else(|| broken("an open file has no attributes"))?)?;
+    let attributes =
+        wire::attributes(map.attributes.clone().ok_or_else(|| protocol_fault("an open file has no attributes"))?)?;
     let pin = ContentPin::of(&map);
     let end = range.end.min(attributes.length.get());
     for _ in 1..MAX_PAGES {

@@ -188,8 +188,8 @@ impl Client {
         let from = &from.into();
         let to = &to.into();
         let op = Op::Rename(v1::Rename { from: Some(wire::place(from)), to: Some(wire::place(to)), overwrite });
-        let answer = self.0.metadata.call(op, Scope::Update).await;
-        answer.map(|_| ()).map_err(|fault| Error::new("rename", format_args!("{from} to {to}"), fault))
+        let reply = self.0.metadata.call(op, Scope::Update).await;
+        reply.map(|_| ()).map_err(|fault| Error::new("rename", format_args!("{from} to {to}"), fault))
     }
 
     /// Atomically swaps two files or directories.
@@ -197,8 +197,8 @@ impl Client {
         let first = &first.into();
         let second = &second.into();
         let op = Op::Exchange(v1::Exchange { first: Some(wire::place(first)), second: Some(wire::place(second)) });
-        let answer = self.0.metadata.call(op, Scope::Update).await;
-        answer.map(|_| ()).map_err(|fault| Error::new("exchange", format_args!("{first} and {second}"), fault))
+        let reply = self.0.metadata.call(op, Scope::Update).await;
+        reply.map(|_| ()).map_err(|fault| Error::new("exchange", format_args!("{first} and {second}"), fault))
     }
 
     /// Deletes a file or directory without moving it to the user's trash.
@@ -294,8 +294,8 @@ impl Client {
         let name = name.to_vec();
         let value = value.to_vec();
         let op = Op::SetXattr(v1::SetXattr { place: Some(wire::place(at)), name, value, mode: mode.into() });
-        let answer = self.0.metadata.call(op, Scope::Update).await;
-        answer.map(|_| ()).map_err(|fault| Error::new("set an attribute of", at, fault))
+        let reply = self.0.metadata.call(op, Scope::Update).await;
+        reply.map(|_| ()).map_err(|fault| Error::new("set an attribute of", at, fault))
     }
 
     /// Removes an extended attribute.
@@ -306,8 +306,8 @@ impl Client {
     pub async fn remove_xattr(&self, at: impl Into<Place>, name: &[u8]) -> Result<(), Error> {
         let at = &at.into();
         let op = Op::RemoveXattr(v1::RemoveXattr { place: Some(wire::place(at)), name: name.to_vec() });
-        let answer = self.0.metadata.call(op, Scope::Update).await;
-        answer.map(|_| ()).map_err(|fault| Error::new("remove an attribute of", at, fault))
+        let reply = self.0.metadata.call(op, Scope::Update).await;
+        reply.map(|_| ()).map_err(|fault| Error::new("remove an attribute of", at, fault))
     }
 
     /// Returns the value of an extended attribute.
@@ -337,12 +337,12 @@ impl Client {
     pub async fn access(&self, at: impl Into<Place>, mask: u32) -> Result<(), Error> {
         let at = &at.into();
         let op = Op::Access(v1::Access { place: Some(wire::place(at)), mask });
-        let answer = match self.0.metadata.call(op, Scope::Read).await {
+        let reply = match self.0.metadata.call(op, Scope::Read).await {
             Ok((v1::reply::Result::Done(_), _)) => Ok(()),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        answer.map_err(|fault| Error::new("check access to", at, fault))
+        reply.map_err(|fault| Error::new("check access to", at, fault))
     }
 
     /// Returns the names of the extended attributes in byte order. Only the superuser sees `trusted.` names.
@@ -496,7 +496,7 @@ impl Client {
         FileReader::open_pinned(self.clone(), at.into(), 0).await
     }
 
-    /// Sends an update that is answered with the attributes of the object at `at`.
+    /// Sends an update and returns the new attributes of the inode at `at`.
     pub(crate) async fn changed(&self, op: Op, at: &Place) -> Result<Attributes, Fault> {
         match self.0.metadata.call(op, Scope::Update).await?.0 {
             v1::reply::Result::Attributes(attributes) => wire::attributes(attributes),
@@ -510,7 +510,7 @@ impl Client {
 
     async fn delete_if(&self, at: &Place, recursive: bool, is_directory: Option<bool>) -> Result<(), Error> {
         let op = Op::Delete(v1::Delete { place: Some(wire::place(at)), recursive, is_directory });
-        let answer = self.0.metadata.call(op, Scope::Update).await;
-        answer.map(|_| ()).map_err(|fault| Error::new("delete", at, fault))
+        let reply = self.0.metadata.call(op, Scope::Update).await;
+        reply.map(|_| ()).map_err(|fault| Error::new("delete", at, fault))
     }
 }

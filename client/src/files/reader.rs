@@ -1,4 +1,4 @@
-//! Reading a file: in sequence, with read-ahead, or anywhere.
+//! Reads a file sequentially with read-ahead, or at arbitrary offsets.
 
 mod ahead;
 mod attempt;
@@ -23,27 +23,27 @@ use crate::model::attributes::Attributes;
 use crate::model::content_pin::ContentPin;
 use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
-use crate::model::wire::LocatedBlock;
-use ahead::Ahead;
+use crate::model::wire::LocatedExtent;
+use ahead::ReadAheadStream;
 pub(crate) use attempt::read_replica;
-use blocks::OpenFile;
-pub(crate) use blocks::{FirstPage, ask};
+use blocks::ReaderFileState;
+pub(crate) use blocks::{FirstPage, fetch_block_map};
 pub(crate) use flushed::flushed_length;
-use map::Piece;
+use map::MapPiece;
 
 /// A file that is open for reading, created by [`Client::open`] or [`Client::open_pinned`].
 ///
 /// The reader keeps the length that the file had when it was opened.
 #[derive(Debug)]
 pub struct FileReader {
-    file: Arc<OpenFile>,
+    file: Arc<ReaderFileState>,
     position: u64,
-    /// Where [`Self::read`] and [`Self::next_chunk`] end; the length of the file, mostly.
+    /// The offset at which sequential reads end. Defaults to the length of the file.
     end: u64,
-    /// Received, and not yet handed out; starts at `position`.
-    rest: Bytes,
-    /// Reads on from behind `rest`.
-    ahead: Option<Ahead>,
+    /// The bytes at `position` that were received but not returned yet.
+    buffered: Bytes,
+    /// The read-ahead, which continues after `buffered`.
+    ahead: Option<ReadAheadStream>,
 }
 
 impl FileReader {
@@ -68,28 +68,28 @@ impl FileReader {
         page: FirstPage,
         pin: Option<ContentPin>,
     ) -> Result<Self, Fault> {
-        OpenFile::new(client, place.to_string(), page, pin).map(Self::of)
+        ReaderFileState::new(client, place.to_string(), page, pin).map(Self::of)
     }
 
-    /// A file that the namenode has told everything of.
+    /// Creates a reader for an object from the namenode's reply, without another request.
     pub(crate) fn of_object(
         client: Client,
-        shown: String,
+        subject: String,
         attributes: Attributes,
         opened: v1::Opened,
     ) -> Result<Self, Fault> {
-        OpenFile::object(client, shown, attributes, opened).map(Self::of)
+        ReaderFileState::object(client, subject, attributes, opened).map(Self::of)
     }
 
-    fn of(file: OpenFile) -> Self {
+    fn of(file: ReaderFileState) -> Self {
         let end = file.length();
-        Self { file: Arc::new(file), position: 0, end, rest: Bytes::new(), ahead: None }
+        Self { file: Arc::new(file), position: 0, end, buffered: Bytes::new(), ahead: None }
     }
 
     /// Ends sequential reads, and their read-ahead, at the offset `end` or at the end of the file.
     pub fn limit(&mut self, end: u64) {
         self.end = end.min(self.file.length());
-        self.rest = Bytes::new();
+        self.buffered = Bytes::new();
         self.ahead = None;
     }
 
@@ -122,12 +122,12 @@ impl FileReader {
 
     /// Moves the position to `offset`. Reads beyond the end of the file return no data.
     pub fn seek(&mut self, offset: u64) {
-        if let Some(ahead) = offset.checked_sub(self.position)
-            && ahead <= self.rest.len() as u64
+        if let Some(distance) = offset.checked_sub(self.position)
+            && distance <= self.buffered.len() as u64
         {
-            self.rest = self.rest.split_off(ahead as usize);
+            self.buffered = self.buffered.split_off(distance as usize);
         } else {
-            self.rest = Bytes::new();
+            self.buffered = Bytes::new();
             self.ahead = None;
         }
         self.position = offset;
@@ -148,10 +148,10 @@ impl FileReader {
         if buffer.is_empty() {
             return Ok(0);
         }
-        if self.rest.is_empty() && !self.fetch().await? {
+        if self.buffered.is_empty() && !self.fetch().await? {
             return Ok(0);
         }
-        let bytes = self.rest.split_to(self.rest.len().min(buffer.len()));
+        let bytes = self.buffered.split_to(self.buffered.len().min(buffer.len()));
         buffer[..bytes.len()].copy_from_slice(&bytes);
         self.position += bytes.len() as u64;
         Ok(bytes.len())
@@ -163,10 +163,10 @@ impl FileReader {
     ///
     /// Returns the same errors as [`Self::read`].
     pub async fn next_chunk(&mut self) -> Result<Option<Bytes>, Error> {
-        if self.rest.is_empty() && !self.fetch().await? {
+        if self.buffered.is_empty() && !self.fetch().await? {
             return Ok(None);
         }
-        let chunk = self.rest.split_to(self.rest.len().min(MAX_DATA));
+        let chunk = self.buffered.split_to(self.buffered.len().min(MAX_DATA));
         self.position += chunk.len() as u64;
         Ok(Some(chunk))
     }
@@ -183,7 +183,7 @@ impl FileReader {
         let end = self.file.length().min(offset.saturating_add(buffer.len() as u64));
         let offset = offset.min(end);
         let buffer = &mut buffer[..(end - offset) as usize];
-        gather::read(&self.file, offset, buffer).await.map_err(|fault| self.failed(fault))?;
+        gather::read(&self.file, offset, buffer).await.map_err(|fault| self.read_error(fault))?;
         Ok(buffer.len())
     }
 
@@ -196,15 +196,19 @@ impl FileReader {
     /// Returns the same errors as [`Self::read`].
     pub async fn bytes_at(&self, offset: u64, length: usize) -> Result<Bytes, Error> {
         let end = self.file.length().min(offset.saturating_add(length as u64));
-        gather::read_bytes(&self.file, offset.min(end), end).await.map_err(|fault| self.failed(fault))
+        gather::read_bytes(&self.file, offset.min(end), end).await.map_err(|fault| self.read_error(fault))
     }
 
     /// Returns the concatenation of ranges within a file in blocks. Those that lie close together in a block take one request.
     ///
     /// `known` are results of [`Self::extent_at`] in their order. The reader caches only a part of a long block map.
-    pub(crate) async fn read_ranges(&self, ranges: &[Range<u64>], known: &[Arc<LocatedBlock>]) -> Result<Bytes, Error> {
+    pub(crate) async fn read_ranges(
+        &self,
+        ranges: &[Range<u64>],
+        known: &[Arc<LocatedExtent>],
+    ) -> Result<Bytes, Error> {
         let mut buffer = vec![0; ranges.iter().map(|range| (range.end - range.start) as usize).sum()];
-        gather::read_ranges(&self.file, ranges, known, &mut buffer).await.map_err(|fault| self.failed(fault))?;
+        gather::read_ranges(&self.file, ranges, known, &mut buffer).await.map_err(|fault| self.read_error(fault))?;
         Ok(buffer.into())
     }
 
@@ -213,37 +217,38 @@ impl FileReader {
     }
 
     /// Returns the extent of a byte of a file in blocks, or `None` in a hole, and the end of that extent or hole.
-    pub(crate) async fn extent_at(&self, offset: u64) -> Result<(Option<Arc<LocatedBlock>>, u64), Error> {
-        let piece = self.file.locate(offset).await.map_err(|fault| self.failed(fault))?;
+    pub(crate) async fn extent_at(&self, offset: u64) -> Result<(Option<Arc<LocatedExtent>>, u64), Error> {
+        let piece = self.file.locate(offset).await.map_err(|fault| self.read_error(fault))?;
         let end = piece.end().min(self.file.length());
-        Ok((if let Piece::Block(extent) = piece { Some(extent) } else { None }, end))
+        Ok((if let MapPiece::Block(extent) = piece { Some(extent) } else { None }, end))
     }
 
-    /// Puts the next bytes into `rest`; false at the end of the file.
+    /// Refills `buffered`. Returns `false` at the end of the file.
     async fn fetch(&mut self) -> Result<bool, Error> {
         if self.position >= self.end {
             return Ok(false);
         }
         if let Some(content) = self.file.inline() {
-            self.rest = content.slice(self.position as usize..self.end as usize);
+            self.buffered = content.slice(self.position as usize..self.end as usize);
             return Ok(true);
         }
-        let ahead = self.ahead.get_or_insert_with(|| Ahead::new(Arc::clone(&self.file), self.position, self.end));
+        let ahead =
+            self.ahead.get_or_insert_with(|| ReadAheadStream::new(Arc::clone(&self.file), self.position, self.end));
         let next = ahead.next().await;
         let next = next.and_then(|bytes| bytes.ok_or_else(|| Fault::Broken("reading ahead ended early".to_owned())));
         match next {
             Ok(bytes) => {
-                self.rest = bytes;
+                self.buffered = bytes;
                 Ok(true)
             }
             Err(fault) => {
                 self.ahead = None;
-                Err(self.failed(fault))
+                Err(self.read_error(fault))
             }
         }
     }
 
-    fn failed(&self, fault: Fault) -> Error {
-        Error::new("read", &self.file.shown, fault)
+    fn read_error(&self, fault: Fault) -> Error {
+        Error::new("read", &self.file.subject, fault)
     }
 }

@@ -14,7 +14,7 @@ use crate::files::writer::FileWriter;
 use crate::metadata::{Metadata, Scope, close_grace};
 use crate::model::attributes::Attributes;
 use crate::model::config::User;
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::options::{AppendOptions, ContentOptions, CreateOptions};
 use crate::model::place::Place;
 use crate::model::wire;
@@ -74,7 +74,7 @@ impl Relay {
     #[must_use]
     pub fn acting_for(&self, user: User, call: Option<CallId>) -> Self {
         let relay = call.map(|call| v1::Relay { call: Some(call.into()), ..Default::default() });
-        Self { client: self.client.speaking_for(user).relaying(relay), gateway: self.gateway.clone(), call }
+        Self { client: self.client.acting_for(user).relaying(relay), gateway: self.gateway.clone(), call }
     }
 
     /// Returns the client for ordinary operations.
@@ -245,7 +245,7 @@ impl NamedWriter {
             ..v1::Create::default()
         };
         let created = self.open(Op::Create(create)).await;
-        let created = created.and_then(|file| file.ok_or_else(|| broken("a new file is being recovered")));
+        let created = created.and_then(|file| file.ok_or_else(|| protocol_fault("a new file is being recovered")));
         created.map_err(|fault| Error::new("create", at, fault))
     }
 
@@ -271,7 +271,7 @@ impl NamedWriter {
     /// Renews all leases of the writer.
     pub async fn renew(&self) -> Result<(), Error> {
         let renew = v1::RenewLeases { writer: self.name.clone(), ..Default::default() };
-        let renewed = self.metadata.ask_leader(Op::RenewLeases(renew)).await;
+        let renewed = self.metadata.call_leader(Op::RenewLeases(renew)).await;
         renewed.map(drop).map_err(|fault| Error::new("renew the leases of", &self.name, fault))
     }
 
@@ -293,7 +293,7 @@ impl NamedWriter {
     ) -> Result<(Attributes, Option<LeaseGrant>), Error> {
         let renew =
             v1::RenewLeases { writer: self.name.clone(), inode: Some(inode.get()), for_block, with_grant: true };
-        let found = self.metadata.ask_leader(Op::RenewLeases(renew)).await.and_then(|(reply, _)| match reply {
+        let found = self.metadata.call_leader(Op::RenewLeases(renew)).await.and_then(|(reply, _)| match reply {
             Reply::Attributes(attributes) if self.grant.is_none() => Ok((wire::attributes(attributes)?, None)),
             Reply::GrantedFile(v1::GrantedFile { attributes: Some(attributes), number, start, has_streamed })
                 if self.grant.is_none_or(|own| own == number) =>

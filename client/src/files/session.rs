@@ -1,5 +1,5 @@
-//! What a session holds besides leases: open files and locks. Both go with the session: who gets another [`SessionId`] in an
-//! answer than before has lost what it held under the old one.
+//! File handles and advisory locks. Both end with their session: if a reply has a new [`SessionId`], those of the old
+//! session are lost.
 
 use std::future::Future;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use types::{ByteSize, Code, InodeId, SessionId, Timestamp};
 
 use crate::client::Client;
-use crate::metadata::{Answer, Metadata, Scope};
+use crate::metadata::{Metadata, Scope, SessionReply};
 use crate::model::attributes::Attributes;
 use crate::model::error::{Error, Fault};
 use crate::model::lock::{HeldLock, LockFamily, LockKind, LockRequest};
@@ -18,12 +18,12 @@ use crate::model::options::{HandleOptions, ReleasedHandles};
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// How often a wait that is given up is given up again, until it has its answer.
-const INSIST: Duration = Duration::from_secs(1);
-/// Files closed with one operation.
-const CLOSED: usize = 1000;
-/// Reads that one request may note.
-const NOTED: usize = 1000;
+/// The interval at which the cancellation of a lock wait is repeated until the wait gets its reply.
+const CANCEL_INTERVAL: Duration = Duration::from_secs(1);
+/// The maximum number of files that one request closes.
+const CLOSE_BATCH: usize = 1000;
+/// The maximum number of access times in one request.
+const ACCESS_TIME_BATCH: usize = 1000;
 
 impl Client {
     /// Opens a handle that keeps a file alive until [`Client::close_handles`], even if all its names are removed.
@@ -88,7 +88,7 @@ impl Client {
 
     /// Like [`Self::close_handles`], but also ends writers of a file that the session keeps open.
     pub async fn release_handles(&self, session: SessionId, released: &[ReleasedHandles]) -> Result<(), Error> {
-        for part in released.chunks(CLOSED) {
+        for part in released.chunks(CLOSE_BATCH) {
             let wire = |file: &ReleasedHandles| v1::ClosedHandles {
                 inode: file.inode.get(),
                 count: file.handles,
@@ -138,7 +138,7 @@ impl Client {
     /// Access times never move backwards, and no other attribute changes. Inodes that no longer exist or that the user
     /// may not read are skipped.
     pub async fn note_reads(&self, reads: &[(InodeId, Timestamp)]) -> Result<(), Error> {
-        for part in reads.chunks(NOTED) {
+        for part in reads.chunks(ACCESS_TIME_BATCH) {
             let wire = |(inode, at): &(InodeId, Timestamp)| v1::NotedRead { inode: inode.get(), at: at.signed_nanos() };
             let op = Op::NoteReads(v1::NoteReads { reads: part.iter().map(wire).collect() });
             let noted = self.0.metadata.call(op, Scope::Update).await;
@@ -159,8 +159,8 @@ impl Client {
     /// - [`Code::InvalidArgument`] if the range ends before it starts.
     /// - [`Code::NoLocks`] if the file or the session has too many locks.
     pub async fn lock(&self, inode: InodeId, request: LockRequest) -> Result<SessionId, Error> {
-        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(wish(&request)), wait: false });
-        locked(inode, self.0.metadata.call(op, Scope::Update).await)
+        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(wire_lock_request(&request)), wait: false });
+        lock_result(inode, self.0.metadata.call(op, Scope::Update).await)
     }
 
     /// Acquires an advisory lock, waiting until it is granted or the future `interrupted` completes.
@@ -203,41 +203,42 @@ impl Client {
     ) -> Result<SessionId, Error> {
         match self.lock(inode, request).await {
             Err(error) if error.code() == Code::LockConflict => {}
-            done => return done,
+            result => return result,
         }
         if request.family == LockFamily::Whole {
             self.lock(inode, LockRequest { kind: None, ..request }).await?;
         }
-        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(wish(&request)), wait: true });
+        let op = Op::SetLock(v1::SetLock { inode: inode.get(), wish: Some(wire_lock_request(&request)), wait: true });
         let mut waiting = std::pin::pin!(self.0.metadata.wait(op));
         tokio::select! {
-            answer = &mut waiting => return locked(inode, answer),
+            reply = &mut waiting => return lock_result(inode, reply),
             () = interrupted => {}
         }
         let deadline = Instant::now() + self.0.config.op_timeout;
-        let insist = async {
+        let cancel_repeatedly = async {
             loop {
                 let cancel = v1::CancelLocks { inode: inode.get(), owner: request.owner };
-                // With another leader the wait may have come after it: hence again.
-                self.0.metadata.ask_leader(Op::CancelLocks(cancel)).await.ok();
-                tokio::time::sleep(INSIST).await;
+                // After a change of leader, the wait may arrive after its cancellation, so the cancellation is
+                // repeated.
+                self.0.metadata.call_leader(Op::CancelLocks(cancel)).await.ok();
+                tokio::time::sleep(CANCEL_INTERVAL).await;
             }
         };
         let after = self.0.config.op_timeout;
         let reason = || "the lock may have been granted; release it".to_owned();
         tokio::select! {
-            answer = &mut waiting => locked(inode, answer),
-            never = insist => never,
+            reply = &mut waiting => lock_result(inode, reply),
+            never = cancel_repeatedly => never,
             () = tokio::time::sleep_until(deadline) => {
-                locked(inode, Err(Fault::NoAnswer { after, reason: reason() }))
+                lock_result(inode, Err(Fault::NoAnswer { after, reason: reason() }))
             }
         }
     }
 
     /// Returns a lock of another owner that conflicts with `request`, if there is one.
     pub async fn test_lock(&self, inode: InodeId, request: LockRequest) -> Result<Option<HeldLock>, Error> {
-        let op = Op::TestLock(v1::TestLock { inode: inode.get(), wish: Some(wish(&request)) });
-        let held = match self.0.metadata.ask_leader(op).await {
+        let op = Op::TestLock(v1::TestLock { inode: inode.get(), wish: Some(wire_lock_request(&request)) });
+        let held = match self.0.metadata.call_leader(op).await {
             Ok((v1::reply::Result::LockHolder(v1::LockHolder { held }), _)) => held.map(wire::held_lock).transpose(),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
@@ -248,13 +249,13 @@ impl Client {
     /// Releases all locks of both families that an owner holds on a file.
     pub async fn release_locks(&self, inode: InodeId, owner: u64) -> Result<(), Error> {
         let op = Op::ReleaseLocks(v1::ReleaseLocks { inode: inode.get(), owner });
-        let answer = self.0.metadata.call(op, Scope::Update).await;
-        answer.map(drop).map_err(|fault| Error::new("release locks on", inode, fault))
+        let reply = self.0.metadata.call(op, Scope::Update).await;
+        reply.map(drop).map_err(|fault| Error::new("release locks on", inode, fault))
     }
 }
 
-fn locked(inode: InodeId, answer: Result<Answer, Fault>) -> Result<SessionId, Error> {
-    let session = match answer {
+fn lock_result(inode: InodeId, reply: Result<SessionReply, Fault>) -> Result<SessionId, Error> {
+    let session = match reply {
         Ok((v1::reply::Result::Done(_), session)) => Ok(session),
         Ok((other, _)) => Err(Metadata::unexpected(&other)),
         Err(fault) => Err(fault),
@@ -262,7 +263,7 @@ fn locked(inode: InodeId, answer: Result<Answer, Fault>) -> Result<SessionId, Er
     session.map_err(|fault| Error::new("lock", inode, fault))
 }
 
-fn wish(request: &LockRequest) -> v1::LockWish {
+fn wire_lock_request(request: &LockRequest) -> v1::LockWish {
     v1::LockWish {
         owner: request.owner,
         family: match request.family {

@@ -10,7 +10,7 @@ use types::{ByteSize, Code, InodeId, SnapshotId, Timestamp};
 
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope, snapshots};
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::place::Place;
 use crate::model::snapshot::{
     Snapshot, SnapshotDirectory, SnapshotOrigin, SnapshotSchedule, SnapshotSpace, SnapshotSummary, Standby,
@@ -220,7 +220,7 @@ impl Client {
             next: Timestamp::from_nanos(wire.next),
         };
         Ok(SnapshotDirectory {
-            inode: InodeId::new(wire.attributes.ok_or_else(|| broken("a directory has no attributes"))?.inode),
+            inode: InodeId::new(wire.attributes.ok_or_else(|| protocol_fault("a directory has no attributes"))?.inode),
             path: wire.path,
             limit: wire.limit,
             count: wire.count,

@@ -9,7 +9,7 @@ use crate::client::Client;
 use crate::files::listing::wire_page;
 use crate::metadata::{Metadata, Scope};
 use crate::model::attributes::Attributes;
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::object_state::ObjectState;
 use crate::model::place::Place;
 use crate::model::storage_class::class_name;
@@ -76,8 +76,9 @@ impl Client {
     ) -> Result<(Vec<(Name, InodeStatus)>, bool), Error> {
         let at = &at.into();
         let entry = |entry: v1::Entry| {
-            let status = InodeStatus::of(entry.attributes.ok_or_else(|| broken("an entry has no attributes"))?)?;
-            let name = Name::new(&entry.name).map_err(|_| broken("an entry has an invalid name"))?;
+            let status =
+                InodeStatus::of(entry.attributes.ok_or_else(|| protocol_fault("an entry has no attributes"))?)?;
+            let name = Name::new(&entry.name).map_err(|_| protocol_fault("an entry has an invalid name"))?;
             Ok::<_, Fault>((name, status))
         };
         let page = wire_page(self, at, after.to_vec(), false).await;

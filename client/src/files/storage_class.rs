@@ -7,7 +7,7 @@ use types::{InodeId, Path};
 
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::place::Place;
 use crate::model::storage_class::{ClassProgress, class_name, normalize};
 use crate::model::wire;
@@ -68,7 +68,7 @@ impl Client {
             };
             let Some(next) = advance(op.offset, written.next)? else { return Ok(()) };
             // The path may name another file by the next step.
-            let file = written.attributes.ok_or_else(|| broken("a changed file has no attributes"))?;
+            let file = written.attributes.ok_or_else(|| protocol_fault("a changed file has no attributes"))?;
             (op.place, op.offset) = (Some(v1::Where { base: file.inode, path: Vec::new() }), next);
         }
     }
@@ -122,7 +122,7 @@ impl Client {
         let found = self.policy_in_force(at).await.and_then(|found| {
             let Some(class) = class_name(&found.storage_class) else { return Ok(None) };
             let from = Path::parse(&found.storage_class_from);
-            Ok(Some((class, from.map_err(|error| broken(format!("invalid path: {error}")))?)))
+            Ok(Some((class, from.map_err(|error| protocol_fault(format!("invalid path: {error}")))?)))
         });
         found.map_err(|fault| Error::new("show the policy of", at, fault))
     }
@@ -137,7 +137,7 @@ impl Client {
 /// Checks that the next page lies beyond the last one, so that a loop over pages ends.
 fn advance(offset: u64, next: Option<u64>) -> Result<Option<u64>, Fault> {
     match next {
-        Some(next) if next <= offset => Err(broken("the pages of a file do not advance")),
+        Some(next) if next <= offset => Err(protocol_fault("the pages of a file do not advance")),
         next => Ok(next),
     }
 }

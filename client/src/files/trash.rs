@@ -1,8 +1,8 @@
-//! What was removed and can be had back for a while.
+//! The trash, from which removed files can be restored until they expire.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use types::{InodeId, Path, Timestamp, TrashId};
 
 use crate::client::Client;
@@ -61,10 +61,10 @@ impl Client {
         let at = &at.into();
         let op = Op::Trash(v1::Trash { place: Some(wire::place(at)), recursive });
         let trashed = match self.0.metadata.call(op, Scope::Update).await {
-            Ok((Answer::Trashed(v1::Trashed { item, due }), _)) => {
+            Ok((Reply::Trashed(v1::Trashed { item, due }), _)) => {
                 Ok(Some(Trashed { item: TrashId::new(item), due: Timestamp::from_nanos(due) }))
             }
-            Ok((Answer::Done(_), _)) => Ok(None),
+            Ok((Reply::Done(_), _)) => Ok(None),
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
@@ -83,8 +83,8 @@ impl Client {
         let after = after.map(|after| v1::TrashCursor { uid: after.uid, item: after.item.get() });
         let op = Op::ListTrash(v1::ListTrash { uid, after });
         let page = match self.0.metadata.call(op, Scope::Read).await {
-            // A page that is empty and promises more would be asked for again and again.
-            Ok((Answer::TrashPage(page), _)) => {
+            // An empty page with `more` set would make the caller loop forever.
+            Ok((Reply::TrashPage(page), _)) => {
                 let more = page.more && !page.items.is_empty();
                 page.items.into_iter().map(item).collect::<Result<_, _>>().map(|items| (items, more))
             }
@@ -122,8 +122,8 @@ impl Client {
         let op = Op::EmptyTrash(v1::EmptyTrash { uid, item: item.map_or(0, TrashId::get) });
         loop {
             match self.0.metadata.call(op.clone(), Scope::Update).await?.0 {
-                Answer::Emptied(v1::Emptied { more: true }) => {}
-                Answer::Emptied(v1::Emptied { more: false }) => return Ok(()),
+                Reply::Emptied(v1::Emptied { more: true }) => {}
+                Reply::Emptied(v1::Emptied { more: false }) => return Ok(()),
                 other => return Err(Metadata::unexpected(&other)),
             }
         }
@@ -131,10 +131,10 @@ impl Client {
 }
 
 fn item(wire: v1::TrashItem) -> Result<TrashItem, Fault> {
-    let from = wire.from.ok_or_else(|| error::broken("a trash item has no original location"))?;
-    let path =
-        Path::parse(&from.path).map_err(|error| error::broken(format!("invalid path of a trash item: {error}")))?;
-    let attributes = wire.attributes.ok_or_else(|| error::broken("a trash item has no attributes"))?;
+    let from = wire.from.ok_or_else(|| error::protocol_fault("a trash item has no original location"))?;
+    let path = Path::parse(&from.path)
+        .map_err(|error| error::protocol_fault(format!("invalid path of a trash item: {error}")))?;
+    let attributes = wire.attributes.ok_or_else(|| error::protocol_fault("a trash item has no attributes"))?;
     Ok(TrashItem {
         uid: wire.uid,
         item: TrashId::new(wire.item),

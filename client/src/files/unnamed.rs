@@ -1,4 +1,5 @@
-//! A new file that has no name until it is complete. It is filled in any order; what is never written is a hole.
+//! Writes a new file that has no name until it is complete. Writes may come in any order, and unwritten ranges are
+//! holes.
 
 use bytes::Bytes;
 use proto::v1;
@@ -16,10 +17,10 @@ use crate::model::options::{AttrChange, CreateOptions};
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// What its owner needs to fill a file, whatever the file's mode will be.
-const FILLING: u32 = 0o600;
+/// The permission bits that the owner needs to write the content, regardless of the final mode.
+const OWNER_READ_WRITE: u32 = 0o600;
 
-/// Holds the lease of a file without a name. Left alone, it goes with the session.
+/// A leased file without a name. Unless it is published, it is discarded when the session ends.
 #[derive(Debug)]
 pub(crate) struct UnnamedFile {
     client: Client,
@@ -29,18 +30,18 @@ pub(crate) struct UnnamedFile {
 }
 
 impl UnnamedFile {
-    /// The server checks early whether the file may get to where it is meant for.
+    /// Creates the file. The namenode checks in advance that it may be published at `intended_path`.
     #[boxed(Sync)]
     pub(crate) async fn create(
         client: &Client,
-        meant_for: IntendedPath,
+        intended_path: IntendedPath,
         options: &CreateOptions,
     ) -> Result<Self, Fault> {
-        let filled = CreateOptions { mode: options.mode | FILLING, ..options.clone() };
+        let writable = CreateOptions { mode: options.mode | OWNER_READ_WRITE, ..options.clone() };
         let create = v1::Create {
-            ownership: Some(wire::file_ownership(&client.0.config.user, &filled)),
+            ownership: Some(wire::file_ownership(&client.0.config.user, &writable)),
             layout: Some(wire::layout(options, client.wire_class())),
-            meant_for: Some(v1::IntendedPath { kind: Some(meant_for) }),
+            meant_for: Some(v1::IntendedPath { kind: Some(intended_path) }),
             ..Default::default()
         };
         let (created, session) = match client.0.metadata.call(Op::Create(create), Scope::Update).await? {
@@ -65,16 +66,16 @@ impl UnnamedFile {
         self.client.put_at(&self.place(), offset, data, terms).await.map(drop)
     }
 
-    /// Gives the file its length; if that fails, gives it up.
-    pub(crate) async fn end_at(&self, length: u64) -> Result<(), Fault> {
-        let ended = self.client.truncate_to(&self.place(), length, ContentOptions::default()).await;
-        if ended.is_err() {
+    /// Sets the length of the file, and abandons the file on failure.
+    pub(crate) async fn set_length(&self, length: u64) -> Result<(), Fault> {
+        let truncated = self.client.truncate_to(&self.place(), length, ContentOptions::default()).await;
+        if truncated.is_err() {
             self.abandon().await;
         }
-        ended.map(drop)
+        truncated.map(drop)
     }
 
-    /// Gives the file its name; if that fails, gives it up.
+    /// Links the file at `to`, and abandons the file on failure.
     #[boxed(Sync)]
     pub(crate) async fn publish(self, to: &Place) -> Result<Attributes, Fault> {
         let complete = v1::Complete {
@@ -91,8 +92,8 @@ impl UnnamedFile {
                 return Err(fault);
             }
         };
-        // A default access control list of the directory has its say when the file gets there: not before.
-        let mode = published.mode & !(FILLING & !self.options.mode);
+        // The directory's default ACL applies only on publication, so the temporary bits are cleared afterwards.
+        let mode = published.mode & !(OWNER_READ_WRITE & !self.options.mode);
         if mode == published.mode {
             return Ok(published);
         }
@@ -100,7 +101,7 @@ impl UnnamedFile {
         self.client.changed(Op::SetAttr(wire::set_attr(&self.place(), &change)), &self.place()).await
     }
 
-    /// Makes the file the object that `publish` says; if that fails, gives it up.
+    /// Publishes the file as an object, and abandons the file on failure.
     #[boxed(Sync)]
     pub(crate) async fn publish_object(self, mut publish: v1::Publish) -> Result<v1::reply::Result, Fault> {
         let complete = v1::Complete { inode: self.file.inode.get(), last: None, publish: None, mtime: None };
@@ -158,7 +159,7 @@ impl SparseWriter {
     /// Sets the length of the file, makes it visible under its name and returns its attributes.
     pub async fn close(self, length: u64) -> Result<Attributes, Error> {
         let Self { file, to } = self;
-        let closed = match file.end_at(length).await {
+        let closed = match file.set_length(length).await {
             Ok(()) => file.publish(&to).await,
             Err(fault) => Err(fault),
         };

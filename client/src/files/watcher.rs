@@ -11,7 +11,7 @@ use types::InodeId;
 use crate::boxed;
 use crate::client::Client;
 use crate::metadata::Metadata;
-use crate::metadata::watching::{Event, Next};
+use crate::metadata::watching::{Event, WatcherPoll};
 use crate::model::config::User;
 use crate::model::error::{Error, Fault};
 use crate::model::wire;
@@ -33,14 +33,14 @@ impl Client {
     ///
     /// If it does not, the connection is dropped, which watchers handle like any other lost connection.
     pub async fn probe(&self) {
-        // It answers, refuses or is lost.
-        self.0.metadata.ask_leader(Op::KeepAlive(v1::KeepAlive {})).await.ok();
+        // The result is irrelevant: the connection task drops a stream that does not reply.
+        self.0.metadata.call_leader(Op::KeepAlive(v1::KeepAlive {})).await.ok();
     }
 
     /// Creates a watcher that does not watch any inode yet.
     pub fn watcher(&self) -> Watcher {
         let wake = Arc::new(Notify::new());
-        let number = self.0.metadata.watching().began(wake.clone());
+        let number = self.0.metadata.watching().register(wake.clone());
         Watcher { client: self.clone(), number, wake }
     }
 }
@@ -81,11 +81,11 @@ impl Watcher {
     /// ```
     pub async fn watch(&self, inode: InodeId) -> Result<(), Error> {
         self.metadata().watching().add(self.number, inode);
-        let asked = ask(self.metadata(), inode).await;
-        if asked.is_err() {
+        let result = send_watch(self.metadata(), inode).await;
+        if result.is_err() {
             self.metadata().watching().remove(self.number, inode);
         }
-        asked.map_err(|fault| Error::new("watch", inode, fault))
+        result.map_err(|fault| Error::new("watch", inode, fault))
     }
 
     /// Starts watching an inode like [`Self::watch`], with the permissions of a user for whom this client acts.
@@ -98,7 +98,7 @@ impl Watcher {
     pub async fn unwatch(&self, inode: InodeId) -> Result<(), Error> {
         let watching = self.metadata().watching();
         if watching.remove(self.number, inode) {
-            forget(self.metadata(), inode).await.map_err(|fault| Error::new("unwatch", inode, fault))?;
+            send_unwatch(self.metadata(), inode).await.map_err(|fault| Error::new("unwatch", inode, fault))?;
         }
         Ok(())
     }
@@ -115,14 +115,14 @@ impl Watcher {
     pub async fn next(&self) -> Option<Event> {
         loop {
             match self.metadata().watching().next(self.number) {
-                Next::Event(event) => return Some(event),
-                Next::NewStream { stream, inodes } => {
-                    // Any other failure: it is begun again, on whatever stream there is then.
+                WatcherPoll::Event(event) => return Some(event),
+                WatcherPoll::NewStream { stream, inodes } => {
+                    // After any other failure, the loop retries on the current stream.
                     if let Err(Fault::Closed) = self.watch_again(stream, inodes).await {
                         return None;
                     }
                 }
-                Next::Nothing => tokio::select! {
+                WatcherPoll::Nothing => tokio::select! {
                     () = self.metadata().closed() => return None,
                     () = self.wake.notified() => {}
                 },
@@ -130,18 +130,20 @@ impl Watcher {
         }
     }
 
-    /// Invariant 2. Dropped halfway, or overtaken by another stream, it is begun again.
+    /// Registers all watches on a new stream (invariant 2). If this is cancelled or the stream is replaced, it starts
+    /// over.
     #[boxed(Sync)]
     async fn watch_again(&self, number: u64, inodes: Vec<InodeId>) -> Result<(), Fault> {
-        let asked = stream::iter(inodes).map(|inode| async move { (inode, ask(self.metadata(), inode).await) });
-        let mut asked = std::pin::pin!(asked.buffer_unordered(AT_ONCE));
+        let replies =
+            stream::iter(inodes).map(|inode| async move { (inode, send_watch(self.metadata(), inode).await) });
+        let mut replies = std::pin::pin!(replies.buffer_unordered(MAX_CONCURRENT_WATCHES));
         let watching = self.metadata().watching();
-        while let Some((inode, answer)) = asked.next().await {
-            match answer {
-                Ok(()) if watching.wants(inode) => {}
-                // Unwatched meanwhile, and that may have come first.
-                Ok(()) => forget(self.metadata(), inode).await?,
-                // It is gone, or is not for this user any more: there is nothing to be told of it.
+        while let Some((inode, reply)) = replies.next().await {
+            match reply {
+                Ok(()) if watching.is_watched(inode) => {}
+                // The inode was unwatched concurrently, and that request may have arrived first.
+                Ok(()) => send_unwatch(self.metadata(), inode).await?,
+                // The inode was deleted or the user has lost access, so there are no more events for it.
                 Err(Fault::Refused(_)) => drop(watching.remove(self.number, inode)),
                 Err(fault) => return Err(fault),
             }
@@ -153,16 +155,16 @@ impl Watcher {
 
 impl Drop for Watcher {
     fn drop(&mut self) {
-        let watched = self.metadata().watching().ended(self.number);
+        let watched = self.metadata().watching().unregister(self.number);
         if watched.is_empty() {
             return;
         }
         let metadata = self.metadata().clone();
-        // Without a runtime the connection is gone too, and what it watched with it.
+        // Without a runtime the connection is closed, which has ended its watches.
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn(async move {
                 for inode in watched {
-                    if forget(&metadata, inode).await.is_err() {
+                    if send_unwatch(&metadata, inode).await.is_err() {
                         return;
                     }
                 }
@@ -171,21 +173,22 @@ impl Drop for Watcher {
     }
 }
 
-/// Operations under way while everything is watched again.
-const AT_ONCE: usize = 256;
+/// The maximum number of concurrent requests while watches are registered again.
+const MAX_CONCURRENT_WATCHES: usize = 256;
 
-async fn ask(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+async fn send_watch(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
     let principal = metadata.watching().principal(inode);
-    let of_user = principal.map(|principal| metadata.speaking_for(principal));
-    of_user.as_ref().unwrap_or(metadata).ask_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
+    let of_user = principal.map(|principal| metadata.acting_for(principal));
+    of_user.as_ref().unwrap_or(metadata).call_leader(Op::Watch(v1::Watch { inode: inode.get() })).await.map(drop)
 }
 
-/// Nobody wanted to know of it any more. Who began to meanwhile may have been overtaken: then it is watched again.
-async fn forget(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
-    metadata.ask_leader(Op::Unwatch(v1::Unwatch { inode: inode.get() })).await?;
-    if metadata.watching().wants(inode) {
-        match ask(metadata, inode).await {
-            Ok(()) | Err(Fault::Refused(_)) => metadata.watching().doubt(inode),
+/// Removes a watch that has no watchers left. The request may overtake that of a new watcher, so the watch is then
+/// registered again.
+async fn send_unwatch(metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
+    metadata.call_leader(Op::Unwatch(v1::Unwatch { inode: inode.get() })).await?;
+    if metadata.watching().is_watched(inode) {
+        match send_watch(metadata, inode).await {
+            Ok(()) | Err(Fault::Refused(_)) => metadata.watching().invalidate(inode),
             Err(fault) => return Err(fault),
         }
     }

@@ -1,4 +1,4 @@
-//! Writing a file.
+//! Writes a file sequentially. The handle buffers data, and a task sends it to the datanodes.
 
 mod append;
 mod file;
@@ -20,7 +20,7 @@ use transfer::message::MAX_BLOCK;
 use transfer::{Buffer, Buffers, Level};
 use types::{Code, SessionId};
 
-use crate::blocks::memory::Part;
+use crate::blocks::memory::MemoryShare;
 use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
@@ -31,18 +31,18 @@ use crate::model::place::Place;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-pub(crate) use file::Closed;
+pub(crate) use file::ClosedFile;
 pub use file::StoredPart;
 pub use journal::FileJournal;
 pub use once::StoredBlock;
 pub(crate) use once::{probe, store};
 pub(crate) use recovery::{recover, start_recovery};
 
-use file::{Command, FileTask, Finish, NO_TARGETS, Naming, TARGETS_WITHIN};
-use pipeline::FileFacts;
+use file::{CloseMode, FileNaming, FileTask, PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, WriterCommand};
+use pipeline::PipelineSettings;
 
-/// Commands, of a piece each, that wait for the task.
-const COMMANDS: usize = 2;
+/// The capacity of the task's command queue. Each command holds at most one piece.
+const COMMAND_CAPACITY: usize = 2;
 
 /// A file that is open for writing at its end, created by [`Client::create`] or [`Client::append`].
 ///
@@ -51,54 +51,54 @@ const COMMANDS: usize = 2;
 #[derive(Debug)]
 pub struct FileWriter {
     client: Client,
-    /// None if it is told when the file is closed.
+    /// The destination; `None` if it is supplied when the file is closed.
     place: Option<Place>,
-    /// Where it is to be, if it has no name before it is closed.
+    /// The intended destination of a file that has no name until it is closed.
     meant_for: Option<v1::IntendedPath>,
-    /// As error messages show it.
-    shown: String,
+    /// The name of the file in error messages.
+    subject: String,
     options: CreateOptions,
-    state: State,
+    state: FileWriterState,
     position: u64,
 }
 
 #[derive(Debug)]
-enum State {
-    /// A file without a name that is so short that it may live with its inode: nothing was sent yet.
-    Held(Vec<u8>),
-    Running(Running),
+enum FileWriterState {
+    /// The content of an unnamed file that may still fit inline. Nothing has been sent yet.
+    Buffered(Vec<u8>),
+    Running(WriterTaskHandle),
 }
 
-/// The task, and what is collected for it.
+/// The handle of the writer's task, with the data that is buffered for it.
 #[derive(Debug)]
-struct Running {
-    commands: mpsc::Sender<Command>,
-    /// Why the task ended early.
+struct WriterTaskHandle {
+    commands: mpsc::Sender<WriterCommand>,
+    /// The error that ended the task, if any.
     fault: Arc<OnceLock<Fault>>,
-    memory: Part,
+    memory: MemoryShare,
     buffers: Buffers,
-    /// Less than a piece.
+    /// The buffered bytes, which are less than one piece.
     tail: Option<Buffer>,
 }
 
 impl FileWriter {
     pub(crate) async fn create(client: Client, place: Place, options: CreateOptions) -> Result<Self, Error> {
-        let shown = place.to_string();
+        let subject = place.to_string();
         let meant_for = options
             .atomic
             .then(|| v1::IntendedPath { kind: Some(v1::intended_path::Kind::Place(wire::place(&place))) });
-        Self::begin(client, Some(place), meant_for, shown, options).await
+        Self::begin(client, Some(place), meant_for, subject, options).await
     }
 
-    /// A file that is told its name when it is closed, by [`Self::close_as`].
+    /// Creates a file that gets its name from [`Self::close_as`].
     pub(crate) async fn unnamed(
         client: Client,
         object: v1::ObjectName,
-        shown: String,
+        subject: String,
         options: CreateOptions,
     ) -> Result<Self, Error> {
         let meant_for = Some(v1::IntendedPath { kind: Some(v1::intended_path::Kind::Object(object)) });
-        Self::begin(client, None, meant_for, shown, CreateOptions { atomic: true, ..options }).await
+        Self::begin(client, None, meant_for, subject, CreateOptions { atomic: true, ..options }).await
     }
 
     #[boxed(Sync)]
@@ -106,18 +106,18 @@ impl FileWriter {
         client: Client,
         place: Option<Place>,
         meant_for: Option<v1::IntendedPath>,
-        shown: String,
+        subject: String,
         options: CreateOptions,
     ) -> Result<Self, Error> {
-        let short = options.size_hint.is_none_or(|hint| hint <= client.defaults().inline_max.get());
-        let state = if options.atomic && short {
-            Ok(State::Held(Vec::new()))
+        let may_be_inline = options.size_hint.is_none_or(|hint| hint <= client.defaults().inline_max.get());
+        let state = if options.atomic && may_be_inline {
+            Ok(FileWriterState::Buffered(Vec::new()))
         } else {
-            start(&client, place.as_ref(), meant_for.clone(), &options).await.map(State::Running)
+            start(&client, place.as_ref(), meant_for.clone(), &options).await.map(FileWriterState::Running)
         };
         match state {
-            Ok(state) => Ok(Self { client, place, meant_for, shown, options, state, position: 0 }),
-            Err(fault) => Err(Error::new("create", shown, fault)),
+            Ok(state) => Ok(Self { client, place, meant_for, subject, options, state, position: 0 }),
+            Err(fault) => Err(Error::new("create", subject, fault)),
         }
     }
 
@@ -136,10 +136,10 @@ impl FileWriter {
     ) -> Result<Self, Error> {
         let started = append::start(client, (metadata, gateway), op, options).await;
         let (running, position) = started.map_err(|fault| Error::new("append to", &place, fault))?;
-        let state = State::Running(running);
+        let state = FileWriterState::Running(running);
         let options = CreateOptions::default();
-        let shown = place.to_string();
-        Ok(Self { client: client.clone(), place: Some(place), meant_for: None, shown, options, state, position })
+        let subject = place.to_string();
+        Ok(Self { client: client.clone(), place: Some(place), meant_for: None, subject, options, state, position })
     }
 
     /// Returns the offset in the file at which the next byte is written.
@@ -162,21 +162,21 @@ impl FileWriter {
     pub async fn write(&mut self, mut data: Bytes) -> Result<(), Error> {
         let running = self.running(data.len()).await?;
         let Some(running) = running else {
-            self.hold(&data);
+            self.buffer_inline(&data);
             return Ok(());
         };
         let length = data.len() as u64;
         let written = async {
             while !data.is_empty() {
                 if running.tail.is_none() && data.len() >= MAX_DATA {
-                    running.send(Command::Write(data.split_to(MAX_DATA))).await?;
+                    running.send(WriterCommand::Write(data.split_to(MAX_DATA))).await?;
                 } else {
-                    running.collect(&mut data).await?;
+                    running.buffer_piece(&mut data).await?;
                 }
             }
             Ok(())
         };
-        written.await.map_err(|fault| Error::new("write", &self.shown, fault))?;
+        written.await.map_err(|fault| Error::new("write", &self.subject, fault))?;
         self.position += length;
         Ok(())
     }
@@ -190,16 +190,16 @@ impl FileWriter {
         let length = data.len();
         let running = self.running(length).await?;
         let Some(running) = running else {
-            self.hold(data);
+            self.buffer_inline(data);
             return Ok(());
         };
         let written = async {
             while !data.is_empty() {
-                running.collect(&mut data).await?;
+                running.buffer_piece(&mut data).await?;
             }
             Ok(())
         };
-        written.await.map_err(|fault| Error::new("write", &self.shown, fault))?;
+        written.await.map_err(|fault| Error::new("write", &self.subject, fault))?;
         self.position += length as u64;
         Ok(())
     }
@@ -212,7 +212,7 @@ impl FileWriter {
     ///
     /// Returns the same errors as [`Self::write`].
     pub async fn flush(&mut self) -> Result<(), Error> {
-        self.flushed(false, false).await.map_err(|fault| Error::new("flush", &self.shown, fault))
+        self.flush_with(false, false).await.map_err(|fault| Error::new("flush", &self.subject, fault))
     }
 
     /// Flushes the file and waits until the data is on the disks of all live datanodes of the pipeline.
@@ -223,7 +223,7 @@ impl FileWriter {
     ///
     /// Returns the same errors as [`Self::write`].
     pub async fn sync(&mut self) -> Result<(), Error> {
-        self.flushed(true, false).await.map_err(|fault| Error::new("sync", &self.shown, fault))
+        self.flush_with(true, false).await.map_err(|fault| Error::new("sync", &self.subject, fault))
     }
 
     /// Waits until the replicas have all data written so far, on their disks if `sync` is set.
@@ -235,7 +235,7 @@ impl FileWriter {
     ///
     /// Returns the same errors as [`Self::write`].
     pub async fn flush_replicas(&mut self, sync: bool) -> Result<(), Error> {
-        self.flushed(sync, true).await.map_err(|fault| Error::new("flush", &self.shown, fault))
+        self.flush_with(sync, true).await.map_err(|fault| Error::new("flush", &self.subject, fault))
     }
 
     /// Completes the file at the requested durability level and returns its attributes.
@@ -246,97 +246,104 @@ impl FileWriter {
     ///
     /// Returns the same errors as [`Self::write`].
     pub async fn close(self) -> Result<Attributes, Error> {
-        let Self { client, place, shown, options, state, .. } = self;
+        let Self { client, place, subject, options, state, .. } = self;
         let closed = match (state, place) {
-            (State::Held(content), Some(place)) => put_inline(&client, &place, content.into(), &options).await,
-            (State::Held(_), None) => Err(Fault::Broken("the file has no name".to_owned())),
-            (State::Running(mut running), _) => running.close(Finish::File).await.and_then(Closed::into_file),
+            (FileWriterState::Buffered(content), Some(place)) => {
+                put_inline(&client, &place, content.into(), &options).await
+            }
+            (FileWriterState::Buffered(_), None) => Err(Fault::Broken("the file has no name".to_owned())),
+            (FileWriterState::Running(mut running), _) => {
+                running.close(CloseMode::File).await.and_then(ClosedFile::into_file)
+            }
         };
-        closed.map_err(|fault| Error::new("close", shown, fault))
+        closed.map_err(|fault| Error::new("close", subject, fault))
     }
 
-    /// Completes a file without a name as the object that `publish` says.
-    pub(crate) async fn close_as(self, mut publish: v1::Publish) -> Result<Closed, Fault> {
+    /// Completes an unnamed file and publishes it as an object.
+    pub(crate) async fn close_as(self, mut publish: v1::Publish) -> Result<ClosedFile, Fault> {
         let Self { client, options, state, .. } = self;
         match state {
-            State::Held(content) => {
+            FileWriterState::Buffered(content) => {
                 let user = &client.0.config.user;
                 let ownership = Some(wire::file_ownership(user, &options));
                 let layout = Some(wire::layout(&options, client.wire_class()));
                 let put = v1::PutInline { ownership, layout, content: content.into(), ..Default::default() };
                 publish.content = Some(v1::publish::Content::Inline(put));
                 match client.0.metadata.call(Op::Publish(publish), Scope::Update).await?.0 {
-                    v1::reply::Result::Object(object) => Closed::object(*object),
+                    v1::reply::Result::Object(object) => ClosedFile::object(*object),
                     other => Err(Metadata::unexpected(&other)),
                 }
             }
-            State::Running(mut running) => running.close(Finish::Object(Box::new(publish))).await,
+            FileWriterState::Running(mut running) => running.close(CloseMode::Object(Box::new(publish))).await,
         }
     }
 
-    /// Completes a file without a name, which was not to be held, as the part that `put` says.
+    /// Completes an unnamed file as a part of an upload. Fails if the file is still buffered for inline storage.
     pub(crate) async fn close_as_part(self, put: v1::PutPart) -> Result<StoredPart, Fault> {
         match self.state {
-            State::Held(_) => Err(Fault::Broken("a part cannot be stored inline".to_owned())),
-            State::Running(mut running) => running.close(Finish::Part(Box::new(put))).await.and_then(Closed::into_part),
+            FileWriterState::Buffered(_) => Err(Fault::Broken("a part cannot be stored inline".to_owned())),
+            FileWriterState::Running(mut running) => {
+                running.close(CloseMode::Part(Box::new(put))).await.and_then(ClosedFile::into_part)
+            }
         }
     }
 
     /// Aborts the write. An atomic file is discarded; any other file keeps the data written so far.
     pub async fn abort(self) -> Result<(), Error> {
-        let State::Running(mut running) = self.state else { return Ok(()) };
-        running.abort().await.map_err(|fault| Error::new("abort", &self.shown, fault))
+        let FileWriterState::Running(mut running) = self.state else { return Ok(()) };
+        running.abort().await.map_err(|fault| Error::new("abort", &self.subject, fault))
     }
 
-    /// The task, begun if `more` bytes are too many to be held; none if they are to be held.
-    async fn running(&mut self, more: usize) -> Result<Option<&mut Running>, Error> {
+    /// Returns the task, and starts it if `more` bytes exceed the inline limit. Returns `None` if they should be
+    /// buffered.
+    async fn running(&mut self, more: usize) -> Result<Option<&mut WriterTaskHandle>, Error> {
         let inline_max = self.client.defaults().inline_max.get();
-        if let State::Held(held) = &mut self.state
-            && (held.len() + more) as u64 > inline_max
+        if let FileWriterState::Buffered(buffered) = &mut self.state
+            && (buffered.len() + more) as u64 > inline_max
         {
             let mut running =
                 match start(&self.client, self.place.as_ref(), self.meant_for.clone(), &self.options).await {
                     Ok(running) => running,
-                    Err(fault) => return Err(Error::new("write", &self.shown, fault)),
+                    Err(fault) => return Err(Error::new("write", &self.subject, fault)),
                 };
             let mut tail = self.client.0.buffers.take();
-            tail.bytes_mut().extend_from_slice(held);
+            tail.bytes_mut().extend_from_slice(buffered);
             running.tail = Some(tail);
-            self.state = State::Running(running);
+            self.state = FileWriterState::Running(running);
         }
         match &mut self.state {
-            State::Held(_) => Ok(None),
-            State::Running(running) => Ok(Some(running)),
+            FileWriterState::Buffered(_) => Ok(None),
+            FileWriterState::Running(running) => Ok(Some(running)),
         }
     }
 
-    fn hold(&mut self, data: &[u8]) {
-        if let State::Held(held) = &mut self.state {
-            held.extend_from_slice(data);
+    fn buffer_inline(&mut self, data: &[u8]) {
+        if let FileWriterState::Buffered(buffered) = &mut self.state {
+            buffered.extend_from_slice(data);
             self.position += data.len() as u64;
         }
     }
 
     #[boxed(Sync)]
-    async fn flushed(&mut self, sync: bool, may_defer: bool) -> Result<(), Fault> {
-        let State::Running(running) = &mut self.state else { return Ok(()) };
+    async fn flush_with(&mut self, sync: bool, may_defer: bool) -> Result<(), Fault> {
+        let FileWriterState::Running(running) = &mut self.state else { return Ok(()) };
         running.send_tail().await?;
-        let (done, waits) = oneshot::channel();
-        running.send(Command::Flush { sync, may_defer, done }).await?;
-        running.reply(waits).await
+        let (done, receiver) = oneshot::channel();
+        running.send(WriterCommand::Flush { sync, may_defer, done }).await?;
+        running.reply(receiver).await
     }
 }
 
-impl Running {
-    /// Takes bytes from the front of `data`, as many as make a whole piece at most.
-    async fn collect(&mut self, data: &mut impl bytes::Buf) -> Result<(), Fault> {
+impl WriterTaskHandle {
+    /// Buffers bytes from the front of `data` until a piece is full, and sends a full piece to the task.
+    async fn buffer_piece(&mut self, data: &mut impl bytes::Buf) -> Result<(), Fault> {
         let piece = self.memory.piece();
         let tail = self.tail.get_or_insert_with(|| self.buffers.take_for(piece));
         while data.has_remaining() && tail.len() < piece {
             let part = data.chunk();
-            let taken = part.len().min(piece - tail.len());
-            tail.bytes_mut().extend_from_slice(&part[..taken]);
-            data.advance(taken);
+            let length = part.len().min(piece - tail.len());
+            tail.bytes_mut().extend_from_slice(&part[..length]);
+            data.advance(length);
         }
         if tail.len() < piece { Ok(()) } else { self.send_tail().await }
     }
@@ -344,20 +351,20 @@ impl Running {
     #[boxed(Sync)]
     async fn send_tail(&mut self) -> Result<(), Fault> {
         match self.tail.take() {
-            Some(tail) if !tail.is_empty() => self.send(Command::Write(tail.freeze())).await,
+            Some(tail) if !tail.is_empty() => self.send(WriterCommand::Write(tail.freeze())).await,
             Some(_) | None => Ok(()),
         }
     }
 
-    async fn send(&self, command: Command) -> Result<(), Fault> {
+    async fn send(&self, command: WriterCommand) -> Result<(), Fault> {
         self.commands.send(command).await.map_err(|_| self.reason())
     }
 
-    async fn close(&mut self, finish: Finish) -> Result<Closed, Fault> {
+    async fn close(&mut self, finish: CloseMode) -> Result<ClosedFile, Fault> {
         self.send_tail().await?;
-        let (done, waits) = oneshot::channel();
-        self.send(Command::Close { finish, done }).await?;
-        self.reply(waits).await
+        let (done, receiver) = oneshot::channel();
+        self.send(WriterCommand::Close { finish, done }).await?;
+        self.reply(receiver).await
     }
 
     async fn reply<T>(&self, reply: oneshot::Receiver<T>) -> Result<T, Fault> {
@@ -371,10 +378,10 @@ impl Running {
 
     #[boxed(Sync)]
     async fn abort(&mut self) -> Result<(), Fault> {
-        let (done, waits) = oneshot::channel();
-        // A task that has failed has given up already.
-        if self.commands.send(Command::Abort { done }).await.is_ok() {
-            waits.await.ok();
+        let (done, receiver) = oneshot::channel();
+        // A failed task has already aborted the file.
+        if self.commands.send(WriterCommand::Abort { done }).await.is_ok() {
+            receiver.await.ok();
         }
         Ok(())
     }
@@ -384,7 +391,7 @@ impl Running {
     }
 }
 
-/// When bytes count as safe, if nothing else is said.
+/// Returns the durability level of a write; `None` selects the cluster's default.
 pub(crate) fn level(client: &Client, durability: Option<Durability>) -> Level {
     match durability.unwrap_or(client.defaults().durability) {
         Durability::Memory => Level::Memory,
@@ -393,7 +400,7 @@ pub(crate) fn level(client: &Client, durability: Option<Durability>) -> Level {
     }
 }
 
-/// Stores a whole object of one block: the block, and then the file with one operation.
+/// Stores a file of one block: it writes the block, and then creates the file with one operation.
 #[boxed]
 pub(crate) async fn put_block(
     client: &Client,
@@ -402,9 +409,9 @@ pub(crate) async fn put_block(
     options: &CreateOptions,
 ) -> Result<Attributes, Fault> {
     let default = Copies { replication: client.defaults().replication, spread: None };
-    let expected = client.0.remembered.at(place).unwrap_or(default);
+    let expected = client.0.policy_cache.copies_at(place).unwrap_or(default);
     let copies = Copies { replication: options.replication.unwrap_or(expected.replication), ..expected };
-    let class = client.0.storage_class.clone().or_else(|| client.0.remembered.class_at(place));
+    let class = client.0.storage_class.clone().or_else(|| client.0.policy_cache.class_at(place));
     let _reserved = client.0.spares.reserve(1).await;
     let block = store(&client.storing_in(class), vec![content], copies, level(client, options.durability)).await?;
     let put = v1::PutBlocks {
@@ -414,18 +421,18 @@ pub(crate) async fn put_block(
         blocks: vec![block.done()],
         mtime: options.mtime.map(types::Timestamp::signed_nanos),
     };
-    let stored = client.0.metadata.attributes(Op::PutBlocks(put), Scope::Lease(block.taken.session)).await?;
-    block.taken.used();
+    let stored = client.0.metadata.attributes(Op::PutBlocks(put), Scope::Lease(block.allocation.session)).await?;
+    block.allocation.mark_committed();
     if options.replication.is_none() {
-        client.0.remembered.note(place, stored.copies(), default);
+        client.0.policy_cache.record_copies(place, stored.copies(), default);
     }
     if client.0.storage_class.is_none() {
-        client.0.remembered.note_class(place, client.0.metadata.classes().of_file(stored.inode));
+        client.0.policy_cache.record_class(place, client.0.metadata.classes().of_file(stored.inode));
     }
     Ok(stored)
 }
 
-/// Stores a whole small object in one operation.
+/// Stores an inline file with one operation.
 #[boxed(Sync)]
 pub(crate) async fn put_inline(
     client: &Client,
@@ -458,7 +465,7 @@ async fn start(
     place: Option<&Place>,
     meant_for: Option<v1::IntendedPath>,
     options: &CreateOptions,
-) -> Result<Running, Fault> {
+) -> Result<WriterTaskHandle, Fault> {
     let destination = place.map(|place| wire::destination(place, options));
     let create = v1::Create {
         destination: destination.clone().filter(|_| !options.atomic),
@@ -469,13 +476,13 @@ async fn start(
         client_host: client.0.config.host.clone(),
         meant_for,
     };
-    let deadline = Instant::now() + TARGETS_WITHIN;
+    let deadline = Instant::now() + PLACEMENT_TIMEOUT;
     let (created, session) = loop {
         match client.0.metadata.call(Op::Create(create.clone()), Scope::Update).await {
             Ok((v1::reply::Result::Created(created), session)) => break (created, session),
             Ok((other, _)) => return Err(Metadata::unexpected(&other)),
             Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
-                tokio::time::sleep(NO_TARGETS).await;
+                tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
             }
             Err(fault) => return Err(fault),
         }
@@ -487,42 +494,48 @@ async fn start(
     let attributes = wire::attributes(attributes)?;
     let first = created.block.map(wire::new_block).transpose()?;
     let naming = match destination {
-        Some(_) if !options.atomic => Naming::Named,
-        Some(destination) => Naming::At(destination),
-        None => Naming::ToldAtClose,
+        Some(_) if !options.atomic => FileNaming::Named,
+        Some(destination) => FileNaming::At(destination),
+        None => FileNaming::SuppliedAtClose,
     };
-    let opened = OpenedFile { attributes: &attributes, session, durability: options.durability };
-    let facts = opened.facts(client);
-    Ok(run(client, FileTask::new(client.clone(), facts, naming, options.mtime, first)))
+    let opened = FileOpenedForWrite { attributes: &attributes, session, durability: options.durability };
+    let settings = opened.settings(client);
+    Ok(run(client, FileTask::new(client.clone(), settings, naming, options.mtime, first)))
 }
 
 /// A file that the namenode has opened for this client.
-struct OpenedFile<'a> {
+struct FileOpenedForWrite<'a> {
     attributes: &'a Attributes,
     session: SessionId,
     durability: Option<Durability>,
 }
 
-impl OpenedFile<'_> {
-    fn facts(&self, client: &Client) -> FileFacts {
+impl FileOpenedForWrite<'_> {
+    fn settings(&self, client: &Client) -> PipelineSettings {
         let min_replicas = client.defaults().min_replicas.min(self.attributes.replication).max(1);
-        FileFacts {
+        PipelineSettings {
             inode: self.attributes.inode,
             session: self.session,
             level: level(client, self.durability),
             block_size: self.attributes.block_size.min(MAX_BLOCK),
             replicas: self.attributes.replication.into(),
             min_replicas: min_replicas.into(),
-            once: false,
+            single_generation: false,
             slow_hop: None,
         }
     }
 }
 
-fn run(client: &Client, task: FileTask) -> Running {
-    let (commands, receiver) = mpsc::channel(COMMANDS);
+fn run(client: &Client, task: FileTask) -> WriterTaskHandle {
+    let (commands, receiver) = mpsc::channel(COMMAND_CAPACITY);
     let fault = Arc::new(OnceLock::new());
     // Boxed, because spawning moves the large future several times.
     client.0.tasks.spawn(Box::pin(task.run(receiver, Arc::clone(&fault))));
-    Running { commands, fault, memory: client.0.write_memory.join(), buffers: client.0.buffers.clone(), tail: None }
+    WriterTaskHandle {
+        commands,
+        fault,
+        memory: client.0.write_memory.join(),
+        buffers: client.0.buffers.clone(),
+        tail: None,
+    }
 }

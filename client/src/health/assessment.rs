@@ -1,4 +1,4 @@
-//! A cluster as its operator needs to see it.
+//! Collects the state of a cluster from which its findings are derived.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::admin::incidents::Incident;
 use crate::admin::jobs::BackgroundTask;
 use crate::admin::namenodes::{NamenodeDetails, StopNotice};
 use crate::admin::network::NetworkReport;
-use crate::admin::protection::Protection;
+use crate::admin::protection::ProtectionSummary;
 use crate::admin::report::DetailedReport;
 use crate::admin::report::{Absence, Duplicate};
 use crate::admin::space::RemovedSpace;
@@ -29,8 +29,8 @@ use crate::model::config::Config;
 use crate::model::error::Error;
 use crate::model::snapshot::SnapshotSummary;
 
-/// The cluster's defaults come from its leader, which may be slow to answer or absent.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// The timeout of the requests for details. Some need the leader, which may be slow or absent.
+const DETAILS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The source of the namenode addresses, named in findings that recommend correcting them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -81,7 +81,7 @@ pub struct Assessment {
     pub stripes: Option<StripeSummary>,
     /// The source of the namenode addresses.
     pub origin: AddressOrigin,
-    pub(super) protection: Protection,
+    pub(super) protection: ProtectionSummary,
     /// The position of each of `volumes`, as they were reported.
     pub(super) volume_positions: BTreeMap<StorageId, usize>,
     pub(super) absences: BTreeMap<NodeId, Absence>,
@@ -90,12 +90,12 @@ pub struct Assessment {
     pub(super) classes: Vec<StorageClass>,
     /// The reason why a leader that supports snapshots did not report them.
     pub(super) snapshot_error: Option<String>,
-    // Only a superuser gets the rest.
+    // The remaining fields are available only to the superuser.
     pub(super) examined: BTreeMap<String, Examined>,
     pub(super) network: BTreeMap<String, NetworkReport>,
     pub(super) links: Vec<BrokenLink>,
     pub(super) incidents: Vec<Incident>,
-    /// The reasons, by IP address.
+    /// The reason why each host was refused, keyed by IP address.
     pub(super) refused_hosts: BTreeMap<String, String>,
     /// The errors of [`Self::probe`].
     pub(super) failed_writes: BTreeMap<NodeId, Rejection>,
@@ -115,7 +115,7 @@ impl From<Facts> for Assessment {
             snapshots: None,
             stripes: None,
             origin: AddressOrigin::default(),
-            protection: Protection::default(),
+            protection: ProtectionSummary::default(),
             volume_positions: BTreeMap::new(),
             absences: BTreeMap::new(),
             tasks: Vec::new(),
@@ -135,7 +135,7 @@ impl Assessment {
     /// Queries all namenodes. Failures become findings.
     pub async fn ask(config: &Config) -> Self {
         let mut cluster = Self::ask_namenodes(config).await;
-        let config = Config { op_timeout: config.op_timeout.min(PATIENCE), ..cluster.responding(config) };
+        let config = Config { op_timeout: config.op_timeout.min(DETAILS_TIMEOUT), ..cluster.responding(config) };
         let admin = Admin::unconnected(&config);
         let leader = cluster.facts.leader_address();
         let (details, examinations, network, report, tasks, limits, classes) = tokio::join!(
@@ -144,8 +144,8 @@ impl Assessment {
             admin.network_reports(true),
             admin.report_with_details(),
             async { if leader.is_some() { admin.background_tasks().await.ok() } else { None } },
-            async { if leader.is_some() { Some(ask_limits(&config).await) } else { None } },
-            ask_classes(&admin, cluster.stripes.as_ref()),
+            async { if leader.is_some() { Some(fetch_limits(&config).await) } else { None } },
+            fetch_classes(&admin, cluster.stripes.as_ref()),
         );
         cluster.classes = classes;
         (cluster.namenodes, cluster.network) = (successes(details), successes(network));
@@ -219,16 +219,17 @@ pub(super) fn successes<T>(answers: Vec<(String, Result<T, Error>)>) -> BTreeMap
     answers.into_iter().filter_map(|(address, answer)| Some((address, answer.ok()?))).collect()
 }
 
-async fn ask_classes(admin: &Admin, stripes: Option<&StripeSummary>) -> Vec<StorageClass> {
+async fn fetch_classes(admin: &Admin, stripes: Option<&StripeSummary>) -> Vec<StorageClass> {
     if stripes.is_none_or(|summary| summary.misplaced_bytes == 0 && summary.waiting.is_empty()) {
         return Vec::new();
     }
-    let reply = admin.ask_leader_first(|mut member| async move { member.classes(v1::ClassesRequest::default()).await });
+    let reply =
+        admin.call_leader_first(|mut member| async move { member.classes(v1::ClassesRequest::default()).await });
     let states = reply.await.map(|reply| reply.into_inner().classes).unwrap_or_default();
     states.into_iter().filter_map(|state| state.class?.try_into().ok()).collect()
 }
 
-async fn ask_limits(config: &Config) -> Result<(Defaults, Option<Writable>, Result<SnapshotSummary, Error>), Error> {
+async fn fetch_limits(config: &Config) -> Result<(Defaults, Option<Writable>, Result<SnapshotSummary, Error>), Error> {
     let client = Client::connect(config.clone()).await?;
     let admin = client.admin();
     let (writable, snapshots) = tokio::join!(admin.writable(None), client.snapshot_summary());

@@ -213,7 +213,7 @@ pub struct HealthFinding {
     pub way_out: String,
     /// The commands of the remedy, in order. Uppercase words are placeholders for the operator to fill in.
     pub commands: Vec<String>,
-    /// Of a symptom: the causes that can produce it, the most likely first.
+    /// The causes that can produce this finding if it is a symptom, the most likely first.
     #[serde(skip)]
     pub(super) caused_by: Vec<Cause>,
     /// The kind of each of `commands`.
@@ -225,7 +225,7 @@ pub struct HealthFinding {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum CommandKind {
-    /// It is a client, and accepts `--cluster` and `--config`.
+    /// The command is a client, and accepts `--cluster` and `--config`.
     Client,
     /// It prepares a new node, and reads the key of the cluster from `--config`.
     Join,

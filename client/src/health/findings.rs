@@ -24,7 +24,7 @@ use std::time::Duration;
 use types::NodeId;
 
 use super::finding::{EXAMPLES, MAX_SEPARATE};
-use super::{Assessment, Cause, CommandKind, Health, HealthFinding, Severity, moment};
+use super::{Assessment, Cause, CommandKind, Health, HealthFinding, Severity, format_time};
 use crate::admin::examine::{DatanodeSigns, Examined};
 use crate::admin::network::NetworkReport;
 use crate::admin::status::{DatanodeReport, MemberStatus};
@@ -139,7 +139,7 @@ impl Assessment {
         // The finding for wrong parity has the steps that must precede a resumption.
         for task in self.tasks.iter().filter(|task| task.name != "coding" || self.wrong_parity().is_none()) {
             if let Some(pause) = &task.pause {
-                let what = format!("{} is paused since {} by {}", task.name, moment(pause.since), pause.by);
+                let what = format!("{} is paused since {} by {}", task.name, format_time(pause.since), pause.by);
                 let finding = HealthFinding::notice(
                     Cause::PausedTask,
                     what,

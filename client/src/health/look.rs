@@ -1,4 +1,4 @@
-//! Asking the members of a cluster how it is.
+//! Collects the status of the members of a cluster.
 
 use std::collections::BTreeMap;
 
@@ -34,7 +34,7 @@ impl Assessment {
         });
         let mut facts =
             Facts { namenodes: namenodes.collect(), datanodes: Err("not asked".to_owned()), replication: None };
-        // What is configured and silent may have been removed, or was never there: the leader knows.
+        // An unresponsive address may not belong to a member at all; the leader's member list decides.
         let Some(leader) = facts.leader() else { return facts.into() };
         let (stripes, protection) = summaries.remove(&leader.node).unwrap_or_default();
         let members: Vec<String> = leader.members.iter().map(|member| member.address.clone()).collect();

@@ -1,4 +1,4 @@
-//! What takes the disks of the datanodes, besides the files that users see.
+//! A breakdown of the disk space that holds no visible files.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -48,7 +48,7 @@ pub struct DetailedOverview {
     pub occupancy: Option<Occupancy>,
     /// The total length in bytes of the files that still fit with the default replication, if known.
     pub writable: Option<u64>,
-    /// The same for files that have reached the last stage of the default class, if that has an erasure code.
+    /// The value of `writable` for files in the last stage of the default class, if that has an erasure code.
     pub writable_coded: Option<u64>,
     /// The least margin of all blocks. It is unknown without blocks, before the leader's first scan, and for a while after a restore.
     pub margin: Option<Margin>,
@@ -139,10 +139,10 @@ mod tests {
             overwritten: ByteSize::new(10),
         });
         let json = keys(&cluster);
-        let wanted = serde_json::json!({
+        let expected = serde_json::json!({
             "uploads": 7, "snapshots": 0, "trash": 1 << 20, "deleted": 2 << 20, "deleted_until": "2017-07-14T02:40:00Z", "others": 147_u64 << 30,
             "retained": 8, "in_stripes": 9, "overwritten": 10,
         });
-        assert_eq!(json["occupancy"], wanted);
+        assert_eq!(json["occupancy"], expected);
     }
 }

@@ -1,4 +1,4 @@
-//! A cluster on one screen: what `ashlar admin status --json` prints and the web page answers. The keys are an interface.
+//! The summary of a cluster that `ashlar admin status --json` and the web page return. Its JSON keys are stable.
 
 use std::collections::BTreeSet;
 
@@ -163,7 +163,7 @@ impl Space {
         datanode.liveness != Liveness::Dead && datanode.service != Service::Decommissioned
     }
 
-    /// `disk` identifies the file system of a volume, so that each counts once.
+    /// Sums the space of the datanodes. `disk` identifies the file system of a volume, so that each counts once.
     pub(super) fn of(datanodes: &[DatanodeReport], disk: impl Fn(&StorageReport) -> Option<u64>) -> Self {
         let mut space = Self::default();
         let mut disks = BTreeSet::new();
@@ -222,7 +222,7 @@ mod tests {
     fn json_keys_are_an_interface() {
         let json = serde_json::to_value(Overview::of(&healthy())).expect("it is plain data");
         let keys: Vec<_> = json.as_object().expect("an object").keys().map(String::as_str).collect();
-        let mut wanted = vec![
+        let mut expected = vec![
             "health",
             "reasons",
             "cluster",
@@ -239,10 +239,10 @@ mod tests {
             "sessions",
             "redundancy",
         ];
-        wanted.sort_unstable();
+        expected.sort_unstable();
         let mut keys = keys;
         keys.sort_unstable();
-        assert_eq!(keys, wanted);
+        assert_eq!(keys, expected);
         assert_eq!((json["health"].as_str(), json["leader"].as_u64()), (Some("healthy"), Some(2)));
         assert_eq!(json["members"][1]["state"].as_str(), Some("leader"));
     }

@@ -1,4 +1,4 @@
-//! A cluster that is well.
+//! Sample data of a healthy cluster, for tests.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::admin::status::{
 };
 use crate::admin::stripes::{BacklogReason, CodingBacklog, StripeCount, StripeSummary};
 
-/// What a namenode of it says that believes in this term and leader.
+/// Returns the status of a namenode with the given term and leader.
 pub fn member(node: u64, term: u64, leader: Option<u64>) -> MemberStatus {
     let members = (1..=3).map(|node| Member {
         node: NodeId::new(node),
@@ -78,7 +78,7 @@ fn datanode(node: u64) -> DatanodeReport {
     }
 }
 
-/// Three namenodes, the second of which leads, and three datanodes.
+/// Returns the facts of a healthy cluster with three datanodes and three namenodes, the second of which leads.
 pub fn healthy() -> Facts {
     let namenodes = (1..=3)
         .map(|node| Answer { address: format!("127.0.0.1:802{}", node - 1), status: Ok(member(node, 4, Some(2))) });

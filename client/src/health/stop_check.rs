@@ -32,7 +32,7 @@ impl Assessment {
         }
         let request = v1::CheckStopRequest { datanodes: datanodes.iter().map(|node| node.get()).collect() };
         let admin = Admin::unconnected(config);
-        let reply = admin.ask_leader_within(PATIENCE, |mut leader| {
+        let reply = admin.call_leader_within(PATIENCE, |mut leader| {
             let request = request.clone();
             async move { leader.check_stop(request).await }
         });

@@ -10,21 +10,21 @@ fn verdict(facts: &Facts) -> (Health, Vec<String>) {
     facts.health()
 }
 
-fn one(health: Health, reason: &str) -> (Health, Vec<String>) {
+fn with_reason(health: Health, reason: &str) -> (Health, Vec<String>) {
     (health, vec![reason.to_owned()])
 }
 
 #[test]
-fn all_well_needs_no_reasons() {
+fn healthy_cluster_has_no_reasons() {
     assert_eq!(verdict(&healthy()), (Health::Healthy, Vec::new()));
     assert_eq!(healthy().leader().map(|leader| leader.node), Some(NodeId::new(2)));
 }
 
 #[test]
-fn a_leader_needs_a_majority_that_agrees() {
+fn leader_needs_an_agreeing_majority() {
     let mut facts = healthy();
     facts.namenodes[0].status = Err("it is silent".into());
-    assert_eq!(verdict(&facts), one(Health::Degraded, "namenode 127.0.0.1:8020 does not answer: it is silent"));
+    assert_eq!(verdict(&facts), with_reason(Health::Degraded, "namenode 127.0.0.1:8020 does not answer: it is silent"));
     facts.namenodes[2].status = Ok(member(3, 5, None));
     let (health, reasons) = verdict(&facts);
     assert_eq!((health, reasons[0].as_str()), (Health::Unavailable, "no leader: 2 of 3 namenodes answer"));
@@ -44,7 +44,7 @@ fn leader_that_answers_alone_is_shown_with_its_claim() {
 }
 
 #[test]
-fn without_any_answer_one_reason_names_all_members() {
+fn total_outage_has_one_reason_with_all_members() {
     let mut facts = healthy();
     facts.namenodes.iter_mut().for_each(|answer| answer.status = Err("refused".into()));
     facts.datanodes = Err("nobody knows".into());
@@ -54,14 +54,14 @@ fn without_any_answer_one_reason_names_all_members() {
 }
 
 #[test]
-fn a_deposed_leader_is_not_believed() {
+fn deposed_leader_is_ignored() {
     let mut facts = healthy();
     facts.namenodes[0].status = Ok(member(1, 3, Some(1)));
     assert_eq!(facts.leader().map(|leader| leader.node), Some(NodeId::new(2)));
 }
 
 #[test]
-fn what_is_short_is_said() {
+fn missing_redundancy_is_reported() {
     let mut facts = healthy();
     let leader = facts.namenodes[1].status.as_mut().expect("it answers");
     let redundancy = leader.redundancy.as_mut().expect("it leads");
@@ -75,7 +75,7 @@ fn what_is_short_is_said() {
 }
 
 #[test]
-fn datanodes_that_are_gone_or_full_are_named() {
+fn dead_and_full_datanodes_are_reported() {
     let mut facts = healthy();
     let datanodes = facts.datanodes.as_mut().expect("they are known");
     datanodes[0].liveness = Liveness::Dead;
@@ -93,20 +93,20 @@ fn datanodes_that_are_gone_or_full_are_named() {
     assert_eq!(verdict(&facts), (Health::Degraded, reasons.to_vec()));
 
     facts.datanodes = Ok(Vec::new());
-    assert_eq!(verdict(&facts), one(Health::Unavailable, "no datanode is alive and in service"));
+    assert_eq!(verdict(&facts), with_reason(Health::Unavailable, "no datanode is alive and in service"));
 }
 
 #[test]
-fn a_member_that_cannot_keep_up_is_named() {
+fn lagging_member_is_reported() {
     let mut facts = healthy();
     facts.namenodes[1].status.as_mut().expect("it answers").commit = 20_000;
     facts.namenodes[1].status.as_mut().expect("it answers").applied = 20_000;
     facts.namenodes[2].status.as_mut().expect("it answers").applied = 19_999;
-    assert_eq!(verdict(&facts), one(Health::Degraded, "namenode 1 (127.0.0.1:8020) is 19,901 entries behind"));
+    assert_eq!(verdict(&facts), with_reason(Health::Degraded, "namenode 1 (127.0.0.1:8020) is 19,901 entries behind"));
 }
 
 #[test]
-fn a_datanode_that_has_left_or_was_announced_to_be_away_is_no_trouble() {
+fn planned_absence_of_datanode_is_healthy() {
     let mut facts = healthy();
     facts.replication = Some(2);
     let datanodes = facts.datanodes.as_mut().expect("they are known");
@@ -122,7 +122,7 @@ fn a_datanode_that_has_left_or_was_announced_to_be_away_is_no_trouble() {
 }
 
 #[test]
-fn safe_mode_is_a_reason_that_names_who_began_it_and_the_way_out() {
+fn safe_mode_reason_has_operator_and_remedy() {
     let mut facts = healthy();
     let on = SafeMode { since: Some(Timestamp::from_nanos(1_000_000_000)), by: Some("ann".to_owned()) };
     facts.namenodes[0].status.as_mut().expect("it answers").safe_mode = Some(on.clone());
@@ -130,10 +130,10 @@ fn safe_mode_is_a_reason_that_names_who_began_it_and_the_way_out() {
     facts.namenodes[1].status.as_mut().expect("it answers").safe_mode = Some(on);
     let rest = "nothing is changed or repaired; ashlar admin safemode leave ends it";
     let reason = format!("safe mode is on since 1970-01-01 00:00:01 UTC, by ann: {rest}");
-    assert_eq!(verdict(&facts), one(Health::Degraded, &reason));
+    assert_eq!(verdict(&facts), with_reason(Health::Degraded, &reason));
     let unknown = SafeMode { since: None, by: None };
     facts.namenodes[1].status.as_mut().expect("it answers").safe_mode = Some(unknown);
-    assert_eq!(verdict(&facts), one(Health::Degraded, &format!("safe mode is on: {rest}")));
+    assert_eq!(verdict(&facts), with_reason(Health::Degraded, &format!("safe mode is on: {rest}")));
 }
 
 #[test]
@@ -184,7 +184,7 @@ fn volumes_are_named_by_their_directory_and_the_reason() {
         "volume /disk1 of datanode 3 (dn3) is out of service: it is mounted read-only",
     ];
     assert_eq!(cluster.health(), (Health::Degraded, reasons.map(str::to_owned).to_vec()));
-    // Nothing needs the disks of a datanode that has left.
+    // The volumes of a decommissioned datanode are not reported.
     cluster.facts.datanodes.as_mut().expect("they are known")[2].service = Service::Decommissioned;
-    assert_eq!(cluster.health(), one(Health::Degraded, "2 datanodes are alive, but files need 3 replicas"));
+    assert_eq!(cluster.health(), with_reason(Health::Degraded, "2 datanodes are alive, but files need 3 replicas"));
 }

@@ -1,32 +1,32 @@
-//! Who a client is to namenodes that require keys.
+//! The credentials with which a client authenticates to namenodes.
 
 use nonpoison::RwLock;
 use tls::{ConnectError, Credentials, KeyPair, RpcConnector};
 use tonic::transport::{Channel, Endpoint, Error};
 
-/// Those of this process.
-static OF_PROCESS: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector(None));
+/// The connector with the credentials of this process.
+static PROCESS_CONNECTOR: RwLock<NamenodeConnector> = RwLock::new(NamenodeConnector(None));
 
 /// Sets the credentials of the process.
 ///
 /// Like the uid of the process, they apply to every connection that does not specify its own.
 pub fn use_credentials(credentials: &Credentials) {
-    *OF_PROCESS.write() = NamenodeConnector::new(credentials);
+    *PROCESS_CONNECTOR.write() = NamenodeConnector::new(credentials);
 }
 
 /// Adds the cluster's old key pair to the credentials of the process, for use while that key is being replaced.
 ///
 /// It has no effect unless [`use_credentials`] was called before.
 pub fn use_old_cluster_key(old: KeyPair) {
-    let NamenodeConnector(connector) = &mut *OF_PROCESS.write();
+    let NamenodeConnector(connector) = &mut *PROCESS_CONNECTOR.write();
     *connector = connector.take().map(|connector| connector.with_old_key(Some(old)));
 }
 
-/// Returns why this client and the server at an address will never agree, if that is why there is no channel.
+/// Returns the key or TLS mismatch that caused a connection error, if any. Retrying does not resolve such errors.
 pub(crate) fn refusal<'a>(error: &'a (dyn std::error::Error + 'static)) -> Option<&'a ConnectError> {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.filter_map(|error| error.downcast_ref()).find(|error| {
-        is_over(error)
+        is_key_invalid(error)
             || matches!(
                 error,
                 ConnectError::UnknownKey { .. }
@@ -37,8 +37,8 @@ pub(crate) fn refusal<'a>(error: &'a (dyn std::error::Error + 'static)) -> Optio
     })
 }
 
-/// Whether no member of the cluster accepts the key of this client any more.
-pub(crate) fn is_over(refusal: &ConnectError) -> bool {
+/// Returns whether this client's key is revoked or expired, so that no member accepts it.
+pub(crate) fn is_key_invalid(refusal: &ConnectError) -> bool {
     matches!(refusal, ConnectError::RevokedKey { .. } | ConnectError::ExpiredKey { .. })
 }
 
@@ -56,7 +56,7 @@ impl NamenodeConnector {
     }
 
     pub(crate) fn of_process() -> Self {
-        OF_PROCESS.read().clone()
+        PROCESS_CONNECTOR.read().clone()
     }
 
     pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {

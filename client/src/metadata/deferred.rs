@@ -1,12 +1,15 @@
-//! A write-back cache of metadata. In a directory that is delegated to the session, a change is answered at once and committed later.
+//! A write-back cache of metadata. In a directory that is delegated to the session, a change is acknowledged
+//! immediately and committed later.
 //!
 //! All operations of a client pass through here. One that the cache can answer is *local*; any other is *direct*: it goes to a namenode.
 //!
-//! 1. A local operation gets the reply that a namenode would give, except for the sums of directories.
+//! 1. A local operation gets the reply that a namenode would give, except for the usage of directories.
 //! 2. Changes are committed in the order of their replies: a direct command waits for the queue, and so does a query that could see it.
-//! 3. The cache forgets what a direct command touches. It learns nothing of that from a query that overlaps the command.
-//! 4. A delegation is returned behind its changes.
-//! 5. A change that is refused takes the later ones of its delegation with it. The loss is logged, and reported by [`Deferral::sync`].
+//! 3. The cache invalidates what a direct command touches, and does not refill it from a query that overlaps the
+//!    command.
+//! 4. A delegation is returned after its changes.
+//! 5. If a change is refused, the later changes of its delegation are dropped too. The loss is logged, and reported by
+//!    [`Deferral::sync`].
 
 mod access_times;
 mod cache;
@@ -34,21 +37,22 @@ use tokio::sync::{Notify, watch};
 use tracing::debug;
 use types::InodeId;
 
-use super::{Answer, Metadata, Scope};
+use super::{Metadata, Scope, SessionReply};
 use crate::boxed;
 use crate::model::error::Fault;
 use crate::model::place::Place;
 use crate::model::wire;
-use cache::Miss;
-use footprint::{Footprint, Target, Ticket};
-use state::State;
+use cache::CacheMiss;
+use footprint::{CacheTarget, CommandTicket, Footprint};
+use state::DeferralState;
 
 /// The longest directory that is read when it is delegated. Longer ones are read in pages of this size as lookups miss.
-const LISTED: u32 = 1000;
-/// In a directory that is too long to be read completely, one in so many lookups also reads the following entries.
-const READ_AHEAD: u32 = 32;
-/// What one change may need: a delegation, room in the queue, and the two directories, names and files of a rename.
-const PREPARATIONS: usize = 8;
+const PAGE_ENTRIES: u32 = 1000;
+/// The number of lookups per read-ahead of entries, in a directory that is too long to be read completely.
+const LOOKUPS_PER_READ_AHEAD: u32 = 32;
+/// The maximum number of misses of one change: a delegation, room in the queue, and the two directories, names and
+/// files of a rename.
+const MAX_MISSES: usize = 8;
 
 /// The function that was passed to [`Client::set_inode_locator`](crate::Client::set_inode_locator).
 ///
@@ -63,14 +67,15 @@ impl fmt::Debug for InodeLocator {
     }
 }
 
+/// The cache and the queue of deferred changes, shared by all handles of a client.
 #[derive(Debug)]
 pub(crate) struct Deferral {
-    state: Mutex<State>,
-    /// Of operations that name none.
+    state: Mutex<DeferralState>,
+    /// The principal of operations that do not specify one.
     principal: Arc<v1::Principal>,
-    /// The committer may have work sooner than it expects.
+    /// Wakes the committer when it may have work earlier than scheduled.
     wake: Notify,
-    /// The queue holds nothing up to this number.
+    /// The number up to which all queued items are complete.
     done: watch::Sender<u64>,
     lookups: AtomicU32,
     locator: OnceLock<InodeLocator>,
@@ -78,7 +83,7 @@ pub(crate) struct Deferral {
 
 impl Deferral {
     pub(super) fn new(principal: v1::Principal) -> Self {
-        let state = Mutex::new(State::new(principal.uid == 0));
+        let state = Mutex::new(DeferralState::new(principal.uid == 0));
         Self {
             state,
             principal: Arc::new(principal),
@@ -97,12 +102,12 @@ impl Deferral {
         metadata.principal.as_ref().unwrap_or(&self.principal)
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DeferralState> {
         self.state.lock()
     }
 
     /// Changes the state, and wakes the committer if the queue is due earlier afterwards.
-    fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
+    fn update<T>(&self, change: impl FnOnce(&mut DeferralState) -> T) -> T {
         let mut state = self.state();
         let before = state.queue.due();
         let result = change(&mut state);
@@ -113,51 +118,51 @@ impl Deferral {
     }
 
     /// Answers an operation, locally if possible.
-    pub(super) async fn call(&self, metadata: &Metadata, op: Op, scope: Scope) -> Result<Answer, Fault> {
+    pub(super) async fn call(&self, metadata: &Metadata, op: Op, scope: Scope) -> Result<SessionReply, Fault> {
         if metadata.watching().journals.forbids_deferral(&op) {
             return Box::pin(self.direct(metadata, op, scope)).await;
         }
         let principal = self.principal_of(metadata);
         let mut tried = None;
-        for _ in 0..PREPARATIONS {
+        for _ in 0..MAX_MISSES {
             let now = (clock::now(), SystemTime::now().into());
             let miss = match self.update(|state| state.answer(&op, scope, principal, now)) {
-                Ok(answer) => return answer,
+                Ok(reply) => return reply,
                 Err(miss) if tried.as_ref() == Some(&miss) => break,
                 Err(miss) => miss,
             };
             match &miss {
-                Miss::Attributes(Target::Name(directory, _)) if matches!(op, Op::Stat(_)) => {
+                CacheMiss::Attributes(CacheTarget::Name(directory, _)) if matches!(op, Op::Stat(_)) => {
                     self.list_next_page(metadata, *directory).await?;
                 }
                 _ if scope == Scope::Read => break,
-                Miss::Unsupported => break,
-                Miss::Location(inode) => Box::pin(self.acquire_for(metadata, *inode)).await?,
-                Miss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory)).await?,
-                Miss::Attributes(target) => self.look_up(metadata, target).await?,
-                Miss::Content(inode) => {
-                    let place = Target::Inode(*inode).place();
+                CacheMiss::Unsupported => break,
+                CacheMiss::Location(inode) => Box::pin(self.acquire_for(metadata, *inode)).await?,
+                CacheMiss::Delegation(directory) => Box::pin(self.acquire(metadata, *directory)).await?,
+                CacheMiss::Attributes(target) => self.look_up(metadata, target).await?,
+                CacheMiss::Content(inode) => {
+                    let place = CacheTarget::Inode(*inode).place();
                     let open = v1::Open { place, length: changes::LONGEST_BLOCK, ..Default::default() };
                     self.fetch(metadata, Op::Open(open)).await?;
                 }
-                Miss::Room { oldest } => self.flush(metadata, *oldest).await?,
+                CacheMiss::Room { oldest } => self.flush(metadata, *oldest).await?,
             }
             tried = Some(miss);
         }
         Box::pin(self.direct(metadata, op, scope)).await
     }
 
-    async fn direct(&self, metadata: &Metadata, mut op: Op, scope: Scope) -> Result<Answer, Fault> {
+    async fn direct(&self, metadata: &Metadata, mut op: Op, scope: Scope) -> Result<SessionReply, Fault> {
         match Footprint::of(&mut op, scope) {
             Footprint::None => metadata.send(op, scope).await,
             Footprint::Reads(target) => {
                 let (barrier, ticket) = self.state().begin_query(&op, target.as_ref(), self.principal_of(metadata));
                 self.flush(metadata, barrier).await?;
-                let answer = metadata.send(op.clone(), scope).await;
+                let reply = metadata.send(op.clone(), scope).await;
                 if let Some(target) = target {
-                    self.update(|state| state.learn(ticket, &op, &target, &answer));
+                    self.update(|state| state.learn(ticket, &op, &target, &reply));
                 }
-                answer
+                reply
             }
             Footprint::Changes(touched) => {
                 let (barrier, ticket) = self.update(|state| state.begin_command(touched));
@@ -165,18 +170,18 @@ impl Deferral {
                 let reads = if let Op::NoteReads(noted) = &op { noted.reads.clone() } else { Vec::new() };
                 self.flush(metadata, barrier).await?;
                 let passed = self.state().reservation.passed();
-                let answer = metadata.send(op, scope).await;
+                let reply = metadata.send(op, scope).await;
                 if !reads.is_empty() {
-                    let reader = answer.is_ok().then(|| self.principal_of(metadata));
+                    let reader = reply.is_ok().then(|| self.principal_of(metadata));
                     self.state().note_reads(&reads, reader, (barrier, passed));
                 }
-                command.is_decided = !matches!(answer, Err(Fault::NoAnswer { .. }));
-                answer
+                command.is_decided = !matches!(reply, Err(Fault::NoAnswer { .. }));
+                reply
             }
         }
     }
 
-    /// Sends a query so that the cache learns from it. A refusal is left to the operation that needs it.
+    /// Sends a query to fill the cache. Only a timeout is returned; the original operation reports any refusal.
     async fn fetch(&self, metadata: &Metadata, query: Op) -> Result<(), Fault> {
         match Box::pin(self.direct(metadata, query, Scope::Read)).await {
             Err(fault @ Fault::NoAnswer { .. }) => Err(fault),
@@ -184,11 +189,11 @@ impl Deferral {
         }
     }
 
-    async fn look_up(&self, metadata: &Metadata, target: &Target) -> Result<(), Fault> {
-        if let Target::Name(directory, name) = target {
+    async fn look_up(&self, metadata: &Metadata, target: &CacheTarget) -> Result<(), Fault> {
+        if let CacheTarget::Name(directory, name) = target {
             if self.state().is_listing(*directory) {
                 self.list_next_page(metadata, *directory).await?;
-            } else if self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(READ_AHEAD) {
+            } else if self.lookups.fetch_add(1, Ordering::Relaxed).is_multiple_of(LOOKUPS_PER_READ_AHEAD) {
                 self.fetch(metadata, page(*directory, name.clone())).await?;
             }
         }
@@ -204,7 +209,7 @@ impl Deferral {
     /// Tries to get a delegation that covers an inode. The locator may be wrong: the cache learns only from namenodes.
     async fn acquire_for(&self, metadata: &Metadata, inode: InodeId) -> Result<(), Fault> {
         let place = self.locator.get().and_then(|InodeLocator(AssertUnwindSafe(locate))| locate(inode));
-        let Some(target) = place.and_then(|place| Target::of(&wire::place(&place))) else { return Ok(()) };
+        let Some(target) = place.and_then(|place| CacheTarget::of(&wire::place(&place))) else { return Ok(()) };
         self.acquire(metadata, target.base()).await?;
         if self.state().is_unknown_name(&target) {
             self.look_up(metadata, &target).await?;
@@ -232,18 +237,18 @@ impl Deferral {
             grant.attributes.as_ref().and_then(|attributes| attributes.usage).map_or(0, |usage| usage.entries);
         self.state().granted(ticket, directory, grant, (session, principal.clone()), sent..clock::now());
         self.wake.notify_one();
-        if (1..=LISTED.into()).contains(&entries) {
+        if (1..=PAGE_ENTRIES.into()).contains(&entries) {
             self.fetch(metadata, page(directory, Vec::new())).await?;
         }
         Ok(())
     }
 
-    /// Waits until the queue holds nothing up to a number.
+    /// Waits until all queued items up to `number` are complete.
     async fn flush(&self, metadata: &Metadata, number: u64) -> Result<(), Fault> {
         if *self.done.borrow() >= number {
             return Ok(());
         }
-        self.update(|state| state.queue.hurry(number));
+        self.update(|state| state.queue.expedite(number));
         let mut done = self.done.subscribe();
         let after = metadata.op_timeout;
         tokio::select! {
@@ -274,14 +279,19 @@ impl Deferral {
 }
 
 fn page(directory: InodeId, after: Vec<u8>) -> Op {
-    Op::List(v1::List { place: Target::Inode(directory).place(), after, limit: LISTED, searches_itself: false })
+    Op::List(v1::List {
+        place: CacheTarget::Inode(directory).place(),
+        after,
+        limit: PAGE_ENTRIES,
+        searches_itself: false,
+    })
 }
 
-/// A direct command under way. Its caller may stop waiting at any point.
+/// A guard that ends a direct command, even if its caller is cancelled.
 struct DirectCommand<'a> {
     deferral: &'a Deferral,
-    ticket: Ticket,
-    /// It cannot take effect later.
+    ticket: CommandTicket,
+    /// Whether the outcome is final, so that the command cannot take effect later.
     is_decided: bool,
 }
 

@@ -1,4 +1,4 @@
-//! Finding the leader, or any member: which address to try next, how long to pause, and one attempt to open a stream.
+//! Finds the leader or any member: chooses the next address and the backoff, and opens a stream.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -15,50 +15,50 @@ use tonic::transport::{Channel, Endpoint};
 use crate::metadata::credentials::{self, NamenodeConnector};
 use crate::metadata::other_server;
 
-/// Batches that wait for the socket.
-const OUTGOING: usize = 8;
-/// An address that just failed is not gone back to on a redirect; it is tried again in its turn.
-const HELD_AGAINST: Duration = Duration::from_secs(1);
-/// An attempt may take this long at first, doubled with each at the same address up to what is configured: a member that hangs does
-/// not keep a client from the others.
-const PATIENCE: Duration = Duration::from_millis(400);
-/// The pause after all addresses were tried in vain, doubled each time.
-const PAUSE: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(400));
+/// The maximum number of batches that are queued for the socket.
+const OUTGOING_CAPACITY: usize = 8;
+/// The time after a failure during which redirects to that address are ignored. It is still tried in its turn.
+const FAILURE_PENALTY: Duration = Duration::from_secs(1);
+/// The timeout of the first attempt at an address. It doubles with each failure, up to the configured timeout, so that
+/// a hung member does not delay trying the others.
+const INITIAL_DIAL_TIMEOUT: Duration = Duration::from_millis(400);
+/// The initial and the maximum pause after all addresses have failed. It doubles with each round.
+const BACKOFF: (Duration, Duration) = (Duration::from_millis(25), Duration::from_millis(400));
 
-/// Rounds in which members may still be applying the creation of a key.
+/// The number of rounds during which members may still be applying the creation of a key.
 const KEY_ROUNDS: u32 = 3;
 
-/// An error message does not repeat a reason that is longer than this.
+/// The length above which an error message does not repeat a reason.
 const LONG_REASON: usize = 80;
 
-/// An open stream to a member that says it leads.
+/// An open stream to a member that has accepted the handshake.
 #[derive(Debug)]
-pub(super) struct Live {
+pub(super) struct NamenodeStream {
     pub(super) address: String,
     pub(super) to: mpsc::Sender<v1::OpBatch>,
     pub(super) from: Streaming<v1::ReplyBatch>,
     pub(super) welcome: v1::Welcome,
-    /// The stream ends with its connection, and that with this.
+    /// Keeps the connection of the stream open.
     _client: MetadataClient<Channel>,
 }
 
-/// Why an attempt did not give a stream.
+/// The reason why a stream could not be opened.
 #[derive(Debug)]
 pub(super) enum DialError {
     NotLeader {
         leader: String,
     },
-    /// Waiting does not help: another kind of server listens there.
-    Hopeless(String),
+    /// Another kind of server listens at the address, so retrying cannot help.
+    WrongServer(String),
     /// This member and this client do not accept each other's keys.
     KeyMismatch(String),
-    /// The key of this client is over, for every member.
+    /// The key of this client is revoked or expired, which holds for every member.
     Revoked(String),
     Failed(String),
 }
 
-/// A library error with all its causes, in one line.
-pub(crate) fn chain(error: &dyn std::error::Error) -> String {
+/// Formats an error and all its causes as one line.
+pub(crate) fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -71,15 +71,15 @@ pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// One attempt, at most `patience` long.
+/// Makes one attempt to open a stream within `timeout`. Returns the address with the result.
 pub(super) async fn dial(
     connector: NamenodeConnector,
     address: String,
     hello: v1::Hello,
-    patience: Duration,
-) -> (String, Result<Box<Live>, DialError>) {
+    timeout: Duration,
+) -> (String, Result<Box<NamenodeStream>, DialError>) {
     let attempt = attempt(connector, address.clone(), hello);
-    let outcome = match tokio::time::timeout(patience, attempt).await {
+    let outcome = match tokio::time::timeout(timeout, attempt).await {
         Ok(outcome) => outcome,
         Err(_) => Err(DialError::Failed("no answer".to_owned())),
     };
@@ -103,36 +103,42 @@ pub(super) async fn call_once(
     }
 }
 
-async fn attempt(connector: NamenodeConnector, address: String, hello: v1::Hello) -> Result<Box<Live>, DialError> {
+async fn attempt(
+    connector: NamenodeConnector,
+    address: String,
+    hello: v1::Hello,
+) -> Result<Box<NamenodeStream>, DialError> {
     let failed = |text: String| DialError::Failed(text);
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|error| failed(chain(&error)))?
+        .map_err(|error| failed(error_chain(&error)))?
         .tcp_nodelay(true)
         .initial_stream_window_size(1 << 20)
         .initial_connection_window_size(2 << 20);
-    // A client that knows its cluster had the right addresses and a key.
+    // A client that has connected before has the right addresses and a valid key.
     let is_first = hello.cluster.is_empty();
     let connected = connector.connect(&endpoint).await.map_err(|error| match credentials::refusal(&error) {
-        Some(refusal) if credentials::is_over(refusal) => DialError::Revoked(format!("refuses this client: {refusal}")),
+        Some(refusal) if credentials::is_key_invalid(refusal) => {
+            DialError::Revoked(format!("refuses this client: {refusal}"))
+        }
         Some(refusal) if is_first => DialError::KeyMismatch(format!("refuses this client: {refusal}")),
-        _ => failed(chain(&error)),
+        _ => failed(error_chain(&error)),
     });
-    let greeted = match connected {
-        Ok(channel) => greet(address.clone(), channel, hello).await,
+    let stream = match connected {
+        Ok(channel) => handshake(address.clone(), channel, hello).await,
         Err(error) => Err(error),
     };
-    match greeted {
+    match stream {
         Err(DialError::Failed(reason)) if is_first => {
             let other = other_server::recognize(&address, connector.has_key()).await;
-            Err(other.map_or(DialError::Failed(reason), |other| DialError::Hopeless(format!("is {other}"))))
+            Err(other.map_or(DialError::Failed(reason), |other| DialError::WrongServer(format!("is {other}"))))
         }
-        greeted => greeted,
+        stream => stream,
     }
 }
 
-async fn greet(address: String, channel: Channel, hello: v1::Hello) -> Result<Box<Live>, DialError> {
+async fn handshake(address: String, channel: Channel, hello: v1::Hello) -> Result<Box<NamenodeStream>, DialError> {
     let failed = |text: String| DialError::Failed(text);
-    let (to, batches) = mpsc::channel(OUTGOING);
+    let (to, batches) = mpsc::channel(OUTGOING_CAPACITY);
     to.try_send(v1::OpBatch { hello: Some(hello), ops: Vec::new() }).expect("a fresh channel has room");
     let mut client = MetadataClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
     let stream =
@@ -143,7 +149,7 @@ async fn greet(address: String, channel: Channel, hello: v1::Hello) -> Result<Bo
             Err(DialError::NotLeader { leader: not_leader.leader })
         }
         Ok(Some(v1::ReplyBatch { welcome: Some(welcome), .. })) => {
-            Ok(Box::new(Live { address, to, from, welcome, _client: client }))
+            Ok(Box::new(NamenodeStream { address, to, from, welcome, _client: client }))
         }
         Ok(Some(_)) => Err(failed("it did not reply to the handshake".to_owned())),
         Ok(None) => Err(failed("it closed the stream".to_owned())),
@@ -151,34 +157,34 @@ async fn greet(address: String, channel: Channel, hello: v1::Hello) -> Result<Bo
     }
 }
 
-/// Chooses the next address: the one a member points to, else each configured one in turn.
+/// Chooses the next address to try: the target of a redirect, or else each configured address in turn.
 #[derive(Debug)]
-pub(super) struct Search {
+pub(super) struct NamenodeSearch {
     addresses: Vec<String>,
     next: usize,
     hint: Option<String>,
-    failed: HashMap<String, Failures>,
-    /// Attempts since a stream last answered an operation, and since the last pause.
+    failed: HashMap<String, AddressFailures>,
+    /// The number of attempts since the last successful reply or pause.
     attempts: usize,
     pause: Duration,
-    /// How often all addresses were tried since then.
+    /// The number of rounds over all addresses since the last successful reply.
     rounds: u32,
-    /// Why each address was of no use when it was last tried.
+    /// Each address with the reason for its last failure.
     reasons: Vec<(String, String)>,
-    /// Addresses of servers that will never serve this client.
-    hopeless: HashSet<String>,
-    /// A member whose last answer was that it knows no leader.
+    /// The addresses of servers that will never serve this client.
+    rejecting: HashSet<String>,
+    /// A member whose last reply reported no leader.
     electing: Option<String>,
 }
 
 #[derive(Debug)]
-struct Failures {
+struct AddressFailures {
     last: Instant,
-    /// Attempts to open a stream that failed.
+    /// The number of failed attempts to open a stream.
     attempts: u32,
 }
 
-impl Search {
+impl NamenodeSearch {
     pub(super) fn new(addresses: Vec<String>) -> Self {
         Self {
             addresses,
@@ -186,31 +192,31 @@ impl Search {
             hint: None,
             failed: HashMap::new(),
             attempts: 0,
-            pause: PAUSE.0,
+            pause: BACKOFF.0,
             rounds: 0,
             reasons: Vec::new(),
-            hopeless: HashSet::new(),
+            rejecting: HashSet::new(),
             electing: None,
         }
     }
 
-    /// The same, from any address on, so that clients are spread over all.
-    pub(super) fn beginning_anywhere(addresses: Vec<String>) -> Self {
+    /// Creates a search that starts at a random address, which spreads clients over the members.
+    pub(super) fn with_random_start(addresses: Vec<String>) -> Self {
         let first = RandomState::new().build_hasher().finish() % addresses.len().max(1) as u64;
         Self { next: first as usize, ..Self::new(addresses) }
     }
 
-    /// The address to try now.
+    /// Returns the next address to try, and counts the attempt.
     pub(super) fn address(&mut self, now: Instant) -> String {
         self.attempts += 1;
         if let Some(hint) = self.hint.take() {
             return hint;
         }
         let count = self.addresses.len();
-        // Who waits for a lost host during an election misses its result.
+        // During an election, skip hosts that have just failed: waiting for them would delay finding the new leader.
         if self.electing.is_some() {
-            let is_well = |at: &usize| !self.has_just_failed(&self.addresses[at % count], now);
-            self.next = (self.next..self.next + count).find(is_well).unwrap_or(self.next);
+            let is_usable = |at: &usize| !self.has_just_failed(&self.addresses[at % count], now);
+            self.next = (self.next..self.next + count).find(is_usable).unwrap_or(self.next);
         }
         let address = self.addresses[self.next % count].clone();
         self.next += 1;
@@ -218,18 +224,18 @@ impl Search {
     }
 
     fn has_just_failed(&self, address: &str, now: Instant) -> bool {
-        self.failed.get(address).is_some_and(|failed| now.duration_since(failed.last) < HELD_AGAINST)
+        self.failed.get(address).is_some_and(|failed| now.duration_since(failed.last) < FAILURE_PENALTY)
     }
 
-    /// How long an attempt at `address` may take, of at most `configured`.
-    pub(super) fn patience(&self, address: &str, configured: Duration) -> Duration {
+    /// Returns the timeout of the next attempt at `address`, at most `configured`.
+    pub(super) fn dial_timeout(&self, address: &str, configured: Duration) -> Duration {
         let attempts = self.failed.get(address).map_or(0, |failed| failed.attempts);
-        (PATIENCE * (1 << attempts.min(10))).min(configured)
+        (INITIAL_DIAL_TIMEOUT * (1 << attempts.min(10))).min(configured)
     }
 
-    /// Notes that `address` does not lead and points to `leader` (empty if it knows none).
+    /// Records that `address` redirects to `leader`, which is empty if the member knows no leader.
     pub(super) fn not_leader(&mut self, address: &str, leader: &str, now: Instant) {
-        self.note(
+        self.record_reason(
             address,
             if leader.is_empty() { "reports no leader".to_owned() } else { format!("points to {leader}") },
         );
@@ -241,57 +247,58 @@ impl Search {
         }
     }
 
-    /// Notes that `address` failed.
+    /// Records a failure of `address`.
     pub(super) fn failed(&mut self, address: &str, reason: String, now: Instant) {
-        self.note(address, reason);
-        // Addresses come from the configuration and from members: few; the cap is against a lying one.
+        self.record_reason(address, reason);
+        // There are normally few addresses. The cap guards against a member that sends bogus redirects.
         if self.failed.len() > 64 {
             self.failed.clear();
         }
-        // The loss of a stream that has answered is no attempt.
+        // The loss of a working stream does not count as a failed attempt.
         let is_attempt = self.attempts > 0 || self.rounds > 0;
-        let failures = self.failed.entry(address.to_owned()).or_insert(Failures { last: now, attempts: 0 });
-        *failures = Failures { last: now, attempts: failures.attempts.saturating_add(is_attempt.into()) };
+        let failures = self.failed.entry(address.to_owned()).or_insert(AddressFailures { last: now, attempts: 0 });
+        *failures = AddressFailures { last: now, attempts: failures.attempts.saturating_add(is_attempt.into()) };
         self.electing.take_if(|member| member == address);
     }
 
-    /// Notes that no patience helps at `address`.
-    pub(super) fn hopeless(&mut self, address: &str, reason: String, now: Instant) {
+    /// Records a permanent failure of `address`.
+    pub(super) fn record_rejection(&mut self, address: &str, reason: String, now: Instant) {
         self.failed(address, reason, now);
-        self.hopeless.insert(address.to_owned());
+        self.rejecting.insert(address.to_owned());
     }
 
-    /// Notes that the keys do not fit at `address`. Once a majority has said so for some rounds, members that are down are not waited for.
+    /// Records a key mismatch at `address`. Once a majority has reported one for several rounds, members that are down
+    /// count as rejecting too.
     pub(super) fn key_mismatch(&mut self, address: &str, reason: String, now: Instant) {
-        self.hopeless(address, reason, now);
-        if self.rounds >= KEY_ROUNDS && 2 * self.hopeless.len() > self.addresses.len() {
-            self.hopeless.extend(self.failed.keys().cloned());
+        self.record_rejection(address, reason, now);
+        if self.rounds >= KEY_ROUNDS && 2 * self.rejecting.len() > self.addresses.len() {
+            self.rejecting.extend(self.failed.keys().cloned());
         }
     }
 
-    /// Notes that no member will serve this client, as `address` has told it.
+    /// Records that `address` reported the key as invalid, so that no member will serve this client.
     pub(super) fn revoked(&mut self, address: &str, reason: String, now: Instant) {
-        self.hopeless(address, reason, now);
-        self.hopeless.extend(self.addresses.iter().cloned());
+        self.record_rejection(address, reason, now);
+        self.rejecting.extend(self.addresses.iter().cloned());
     }
 
-    /// Whether no configured address will ever serve this client.
-    pub(super) fn is_hopeless(&self) -> bool {
-        self.addresses.iter().all(|address| self.hopeless.contains(address))
+    /// Returns whether every configured address has failed permanently.
+    pub(super) fn is_rejected_by_all(&self) -> bool {
+        self.addresses.iter().all(|address| self.rejecting.contains(address))
     }
 
-    /// Notes that a stream answers: the next search starts afresh, at the same place.
+    /// Resets the failures and the backoff after a successful reply. The position in the address list is kept.
     pub(super) fn succeeded(&mut self) {
         self.attempts = 0;
-        self.pause = PAUSE.0;
+        self.pause = BACKOFF.0;
         self.rounds = 0;
         self.reasons.clear();
         self.failed.clear();
-        self.hopeless.clear();
+        self.rejecting.clear();
         self.electing = None;
     }
 
-    /// How long to wait before the next attempt: not at all, until all addresses (and a redirect) were tried.
+    /// Returns the pause before the next attempt, which is zero until all addresses and one redirect have been tried.
     pub(super) fn pause(&mut self) -> Duration {
         if self.attempts <= self.addresses.len() && (self.hint.is_some() || self.attempts < self.addresses.len()) {
             return Duration::ZERO;
@@ -299,13 +306,13 @@ impl Search {
         self.attempts = 0;
         self.rounds += 1;
         let pause = self.pause;
-        self.pause = (pause * 2).min(PAUSE.1);
-        // Half of it is random, so that the clients of a lost leader do not come back in step.
+        self.pause = (pause * 2).min(BACKOFF.1);
+        // Half of the pause is jitter, so that the clients of a lost leader do not reconnect simultaneously.
         let share = (RandomState::new().build_hasher().finish() >> 32) as u32;
         pause / 2 + (pause / 2).mul_f64(f64::from(share) / f64::from(u32::MAX))
     }
 
-    /// For an error: each address and why it was of no use.
+    /// Describes the last failure of each address, for an error message.
     pub(super) fn summary(&self) -> String {
         if self.reasons.is_empty() {
             return "connected, but no operation was answered".to_owned();
@@ -317,7 +324,7 @@ impl Search {
         self.reasons.iter().enumerate().map(describe).collect::<Vec<_>>().join(", ")
     }
 
-    fn note(&mut self, address: &str, reason: String) {
+    fn record_reason(&mut self, address: &str, reason: String) {
         self.reasons.retain(|(known, _)| known != address);
         if self.reasons.len() < 16 {
             self.reasons.push((address.to_owned(), reason));
@@ -329,14 +336,14 @@ impl Search {
 mod tests {
     use super::*;
 
-    fn three() -> Search {
-        Search::new(["a:1", "b:1", "c:1"].map(str::to_owned).to_vec())
+    fn three_members() -> NamenodeSearch {
+        NamenodeSearch::new(["a:1", "b:1", "c:1"].map(str::to_owned).to_vec())
     }
 
     #[test]
-    fn a_redirect_is_followed_unless_its_target_just_failed() {
+    fn redirect_is_followed_unless_target_just_failed() {
         let now = Instant::now();
-        let mut search = three();
+        let mut search = three_members();
         assert_eq!(search.address(now), "a:1");
         search.not_leader("a:1", "c:1", now);
         assert_eq!(search.address(now), "c:1");
@@ -349,16 +356,16 @@ mod tests {
 
     #[test]
     fn long_reason_is_stated_once() {
-        let mut search = three();
+        let mut search = three_members();
         let reason = "refuses this client ".repeat(5);
         ["a:1", "b:1"].into_iter().for_each(|address| search.failed(address, reason.clone(), Instant::now()));
         assert_eq!(search.summary(), format!("a:1 {reason}, b:1 likewise"));
     }
 
     #[test]
-    fn during_an_election_a_lost_leader_is_tried_seldom_and_briefly() {
+    fn failed_leader_is_skipped_during_election() {
         let now = Instant::now();
-        let mut search = three();
+        let mut search = three_members();
         search.failed("c:1", "is silent".to_owned(), now);
         for _ in 0..12 {
             let address = search.address(now);
@@ -366,31 +373,31 @@ mod tests {
             search.not_leader(&address, "", now);
             search.pause();
         }
-        assert_eq!(search.address(now + HELD_AGAINST), "c:1");
-        assert_eq!(search.patience("c:1", Duration::MAX), PATIENCE);
+        assert_eq!(search.address(now + FAILURE_PENALTY), "c:1");
+        assert_eq!(search.dial_timeout("c:1", Duration::MAX), INITIAL_DIAL_TIMEOUT);
     }
 
     #[test]
-    fn a_search_is_hopeless_when_every_address_is() {
+    fn search_ends_when_all_addresses_reject_client() {
         let now = Instant::now();
-        let mut search = three();
+        let mut search = three_members();
         for address in ["a:1", "b:1", "c:1"] {
-            assert!(!search.is_hopeless());
-            search.hopeless(address, "is the port of a datanode".to_owned(), now);
+            assert!(!search.is_rejected_by_all());
+            search.record_rejection(address, "is the port of a datanode".to_owned(), now);
         }
-        assert!(search.is_hopeless());
+        assert!(search.is_rejected_by_all());
         assert!(search.summary().starts_with("a:1 is the port of a datanode"), "{}", search.summary());
         search.succeeded();
-        assert!(!search.is_hopeless());
+        assert!(!search.is_rejected_by_all());
         search.revoked("b:1", "refuses this client".to_owned(), now);
-        assert!(search.is_hopeless(), "one that knows is enough");
+        assert!(search.is_rejected_by_all(), "one that knows is enough");
     }
 
     #[test]
-    fn a_key_that_most_members_refuse_does_not_wait_for_one_that_is_down() {
+    fn key_refused_by_majority_ends_search() {
         let now = Instant::now();
-        let mut search = three();
-        while !search.is_hopeless() {
+        let mut search = three_members();
+        while !search.is_rejected_by_all() {
             assert!(search.rounds <= KEY_ROUNDS, "it still waits");
             match search.address(now).as_str() {
                 "c:1" => search.failed("c:1", "is silent".to_owned(), now),
@@ -402,32 +409,35 @@ mod tests {
     }
 
     #[test]
-    fn patience_grows_with_each_round_up_to_what_is_configured() {
-        let mut search = three();
-        let most = Duration::from_secs(1);
-        let mut seen = Vec::new();
+    fn dial_timeout_doubles_up_to_configured_limit() {
+        let mut search = three_members();
+        let limit = Duration::from_secs(1);
+        let mut timeouts = Vec::new();
         for _ in 0..9 {
             let address = search.address(Instant::now());
-            seen.push(search.patience(&address, most));
+            timeouts.push(search.dial_timeout(&address, limit));
             search.failed(&address, "no answer".to_owned(), Instant::now());
             search.pause();
         }
-        assert_eq!((seen[0], seen[2], seen[3], seen[6]), (PATIENCE, PATIENCE, 2 * PATIENCE, most));
+        assert_eq!(
+            (timeouts[0], timeouts[2], timeouts[3], timeouts[6]),
+            (INITIAL_DIAL_TIMEOUT, INITIAL_DIAL_TIMEOUT, 2 * INITIAL_DIAL_TIMEOUT, limit)
+        );
         search.succeeded();
-        assert_eq!(search.patience("a:1", most), PATIENCE);
+        assert_eq!(search.dial_timeout("a:1", limit), INITIAL_DIAL_TIMEOUT);
     }
 
     #[test]
-    fn a_pause_comes_after_each_round_and_grows_to_a_bound() {
-        let mut search = three();
+    fn backoff_follows_each_round_and_is_bounded() {
+        let mut search = three_members();
         let mut pauses = Vec::new();
         for _ in 0..60 {
             search.address(Instant::now());
             pauses.push(search.pause());
         }
-        let real: Vec<_> = pauses.iter().filter(|pause| !pause.is_zero()).collect();
-        assert_eq!(real.len(), 20);
-        assert!(real.iter().all(|pause| **pause <= PAUSE.1));
-        assert!(*real[19] >= PAUSE.1 / 2);
+        let nonzero: Vec<_> = pauses.iter().filter(|pause| !pause.is_zero()).collect();
+        assert_eq!(nonzero.len(), 20);
+        assert!(nonzero.iter().all(|pause| **pause <= BACKOFF.1));
+        assert!(*nonzero[19] >= BACKOFF.1 / 2);
     }
 }

@@ -1,45 +1,45 @@
-//! Symbolic links. The namenode follows none: it answers where one lies on the way, and the way is asked again from there.
+//! Resolves symbolic links. The namenode only reports a link in a path, and the client retries with the link's target.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use types::{Code, Rejection};
 
-use super::{Answer, Metadata, Scope};
+use super::{Metadata, Scope, SessionReply};
 use crate::model::error::Fault;
 
-/// As on Linux.
+/// The maximum number of links that are followed for one operation, as on Linux.
 const MAX_LINKS: u32 = 40;
 
-/// Sends `op`, and again with each symbolic link that lies on the way put in its place.
-pub(super) async fn call(metadata: &Metadata, op: Op, scope: Scope) -> Result<Answer, Fault> {
-    let mut way = LinkResolver { metadata, left: MAX_LINKS };
+/// Sends `op`, and resends it with the resolved path whenever the namenode reports a symbolic link.
+pub(super) async fn call(metadata: &Metadata, op: Op, scope: Scope) -> Result<SessionReply, Fault> {
+    let mut resolver = LinkResolver { metadata, remaining: MAX_LINKS };
     let mut op = op;
     loop {
-        // Kept for the rare case that the way goes on elsewhere. Content is shared, not copied.
-        let again = op.clone();
-        match metadata.ask(op, scope).await {
+        // The copy is needed only for a retry. It is cheap, because the content is shared.
+        let retry = op.clone();
+        match metadata.call_unresolved(op, scope).await {
             Err(Fault::Symlink { link, rejection }) => {
-                let instead = way.follow(&link, &rejection).await?;
-                op = again;
-                if !replace(&mut op, &link, &instead) {
+                let resolved = resolver.follow(&link, &rejection).await?;
+                op = retry;
+                if !replace(&mut op, &link, &resolved) {
                     return Err(Fault::Symlink { link, rejection });
                 }
             }
-            answer => return answer,
+            reply => return reply,
         }
     }
 }
 
-/// What is at a place, and if that is a symbolic link, what is there in the end.
+/// Returns the attributes at a place, following a final symbolic link.
 pub(super) async fn stat(metadata: &Metadata, place: v1::Where) -> Result<v1::Attributes, Fault> {
-    let mut way = LinkResolver { metadata, left: MAX_LINKS };
+    let mut resolver = LinkResolver { metadata, remaining: MAX_LINKS };
     let mut place = place;
     loop {
-        let (found, attributes) = way.lstat(place).await?;
+        let (found, attributes) = resolver.lstat(place).await?;
         if attributes.kind() != v1::Kind::Symlink {
             return Ok(attributes);
         }
-        place = way.follow(&at_its_end(&found, attributes.target), &dangling()).await?;
+        place = resolver.follow(&final_link(&found, attributes.target), &dangling()).await?;
     }
 }
 
@@ -47,26 +47,26 @@ fn dangling() -> Rejection {
     Rejection::new(Code::SymbolicLink, "dangling symbolic link")
 }
 
-/// The link that a whole place names.
-fn at_its_end(place: &v1::Where, target: Vec<u8>) -> v1::Symlink {
+/// Describes a link that is the last component of `place`.
+fn final_link(place: &v1::Where, target: Vec<u8>) -> v1::Symlink {
     let names = u32::try_from(names(&place.path).count()).unwrap_or(u32::MAX);
     v1::Symlink { base: place.base, path: place.path.clone(), names, target }
 }
 
 struct LinkResolver<'m> {
     metadata: &'m Metadata,
-    /// Links that may be followed still.
-    left: u32,
+    /// The number of links that may still be followed.
+    remaining: u32,
 }
 
 impl LinkResolver<'_> {
-    /// What is at a place, and the same place without links on the way to it.
+    /// Returns the place with its parent links resolved, and its attributes. A final link is not followed.
     async fn lstat(&mut self, place: v1::Where) -> Result<(v1::Where, v1::Attributes), Fault> {
         let mut place = place;
         loop {
             match self
                 .metadata
-                .ask(Op::Stat(v1::Stat { place: Some(place.clone()), with_writers: false }), Scope::Read)
+                .call_unresolved(Op::Stat(v1::Stat { place: Some(place.clone()), with_writers: false }), Scope::Read)
                 .await
             {
                 Ok((v1::reply::Result::Attributes(attributes), _)) => return Ok((place, attributes)),
@@ -77,18 +77,19 @@ impl LinkResolver<'_> {
         }
     }
 
-    /// The place that a link leads to, and what follows it in the path.
+    /// Returns the place that results from replacing a link in its path with the link's target.
     async fn follow(&mut self, link: &v1::Symlink, rejection: &Rejection) -> Result<v1::Where, Fault> {
-        let refused = |why: &str| {
-            Fault::from(Rejection { problem: format!("{} ({why})", rejection.problem), ..rejection.clone() })
+        let refused = |reason: &str| {
+            Fault::from(Rejection { problem: format!("{} ({reason})", rejection.problem), ..rejection.clone() })
         };
-        self.left = self.left.checked_sub(1).ok_or_else(|| refused("the limit of 40 symbolic links was reached"))?;
+        self.remaining =
+            self.remaining.checked_sub(1).ok_or_else(|| refused("the limit of 40 symbolic links was reached"))?;
         let before = (link.names as usize)
             .checked_sub(1)
             .ok_or_else(|| refused("the link was addressed by its inode number"))?;
         let absolute = link.target.starts_with(b"/");
         let mut at = v1::Where { base: if absolute { 0 } else { link.base }, path: Vec::new() };
-        // The namenode has been through what is before the link: those are directories.
+        // The namenode has traversed the components before the link, so they are directories.
         let mut known: Vec<Vec<u8>> = if absolute { Vec::new() } else { owned(names(&link.path).take(before)) };
         let mut unknown: Vec<Vec<u8>> = Vec::new();
         for name in names(&link.target).filter(|name| *name != b".") {
@@ -112,11 +113,11 @@ impl LinkResolver<'_> {
         Ok(at)
     }
 
-    /// A place without any link, not even the last name.
+    /// Resolves all links in a place, including the last component. Fails if it is not a directory.
     async fn directory(&mut self, place: v1::Where) -> Result<v1::Where, Fault> {
         let (mut place, mut found) = self.lstat(place).await?;
         while found.kind() == v1::Kind::Symlink {
-            let next = Box::pin(self.follow(&at_its_end(&place, found.target), &dangling())).await?;
+            let next = Box::pin(self.follow(&final_link(&place, found.target), &dangling())).await?;
             (place, found) = self.lstat(next).await?;
         }
         if found.kind() == v1::Kind::Directory {
@@ -138,20 +139,20 @@ pub(super) fn joined(names: &[Vec<u8>]) -> Vec<u8> {
     names.iter().flat_map(|name| [b"/", name.as_slice()].concat()).collect()
 }
 
-/// Puts another place where an operation names the one with the link.
-fn replace(op: &mut Op, link: &v1::Symlink, instead: &v1::Where) -> bool {
+/// Replaces each place of `op` that has the link's path with `resolved`. Returns whether there was one.
+fn replace(op: &mut Op, link: &v1::Symlink, resolved: &v1::Where) -> bool {
     let root = |base: u64| base.max(1);
     let mut replaced = false;
     for place in places(op) {
         if root(place.base) == root(link.base) && place.path == link.path {
-            place.clone_from(instead);
+            place.clone_from(resolved);
             replaced = true;
         }
     }
     replaced
 }
 
-/// The places that an operation names.
+/// Returns the places that an operation names.
 pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
     fn of(destination: &mut Option<v1::Destination>) -> Option<&mut v1::Where> {
         destination.as_mut()?.place.as_mut()
@@ -159,7 +160,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
     let places: [Option<&mut v1::Where>; 2] = match op {
         Op::Mkdir(op) => [op.place.as_mut(), None],
         Op::Create(op) => {
-            let meant_for = match op.meant_for.as_mut().and_then(|aim| aim.kind.as_mut()) {
+            let meant_for = match op.meant_for.as_mut().and_then(|intended| intended.kind.as_mut()) {
                 Some(v1::intended_path::Kind::Place(place)) => Some(place),
                 Some(v1::intended_path::Kind::Object(_)) | None => None,
             };
@@ -213,7 +214,7 @@ pub(super) fn places(op: &mut Op) -> Vec<&mut v1::Where> {
         Op::ReleaseVersion(op) => [op.place.as_mut(), None],
         Op::SealVersion(op) => [op.place.as_mut(), None],
         Op::ImportVersion(op) => [op.content.as_mut(), None],
-        // By bucket and key: a symbolic link is no object, and on the way to none.
+        // These have no place. Object operations use a bucket and a key, and never follow symbolic links.
         Op::Publish(_)
         | Op::DeleteKey(_)
         | Op::RenameKey(_)
@@ -283,7 +284,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_link_is_replaced_in_every_place_that_names_it_and_in_no_other() {
+    fn link_is_replaced_only_in_matching_places() {
         let place = |path: &str| v1::Where { base: 0, path: path.into() };
         let link = v1::Symlink { base: 1, path: "/l/x".into(), names: 1, target: "there".into() };
         let rename = |from: &str, to: &str| {
@@ -296,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_are_taken_apart_and_put_together() {
+    fn paths_are_split_and_joined() {
         let parts = owned(names(b"//a/b/"));
         assert_eq!(parts, [b"a", b"b"]);
         assert_eq!(joined(&parts), b"/a/b");

@@ -1,8 +1,8 @@
-//! The operations of a client, from the question to the answer, and the session they run under. No IO here: the
-//! connection says what happened, and sends what is given to it.
+//! Tracks the operations of a client from request to reply, and their session. This module does no IO: the connection
+//! reports events and sends the batches.
 //!
-//! An operation is *queued* (not on the present stream), *sent* (on it, unanswered) or *delayed* (answered "not now"). A
-//! lost stream moves what was sent back to the queue, in order; nothing else loses or repeats an operation.
+//! An operation is *queued* (not on the current stream), *sent* (awaiting its reply) or *delayed* (awaiting a retry).
+//! Losing the stream moves sent operations back to the queue, in order; nothing else loses or repeats an operation.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -17,22 +17,22 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 use types::{Code, SessionId};
 
-use super::{Answer, Request, Scope};
+use super::{MetadataRequest, Scope, SessionReply};
 use crate::model::error::Fault;
 
-/// No more sequences are unanswered at a time: the namenode remembers that many results of a session.
-const SEQUENCES: u64 = 1024;
-/// A batch is cut at about this size, well below what the protocol allows.
+/// The maximum span of unanswered sequence numbers. The namenode retains this many results per session.
+const SEQUENCE_WINDOW: u64 = 1024;
+/// The target size of a batch, well below the limit of the protocol.
 const BATCH_BYTES: usize = 1 << 20;
 const BATCH_OPS: usize = 512;
 /// The most bytes of one operation. The rest of a message is left for the fields that are set when it is sent.
 const MAX_OPERATION: usize = proto::MAX_MESSAGE - 64;
-/// How long an operation waits that was answered "not now", doubled each time.
-const NOT_NOW: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
+/// The initial and the maximum delay before a retry after a transient error. It doubles with each retry.
+const RETRY_BACKOFF: (Duration, Duration) = (Duration::from_millis(5), Duration::from_millis(500));
 
-/// An operation and who waits for it.
+/// An operation that has no final reply yet, with the channel to its caller.
 #[derive(Debug)]
-struct Pending {
+struct PendingOperation {
     op: Op,
     /// The encoded length of `op`, `principal` and `relay`.
     size: usize,
@@ -41,45 +41,46 @@ struct Pending {
     relay: Option<v1::Relay>,
     deadline: Instant,
     since: Instant,
-    answer: oneshot::Sender<Result<Answer, Fault>>,
-    /// Given when first sent, and kept (invariant 1).
+    reply_sender: oneshot::Sender<Result<SessionReply, Fault>>,
+    /// The session and sequence number, assigned on the first send and kept for retries (invariant 1).
     identity: Option<(SessionId, u64)>,
-    /// How often it was sent.
+    /// The number of times it was sent.
     sends: u32,
-    /// The newest state seen when it was last sent.
+    /// The highest applied index that the client had seen when it was last sent.
     applied: u64,
     retries: u32,
     not_before: Instant,
 }
 
-impl Pending {
-    /// Nobody waits for it any more, and no namenode may have applied it.
+impl PendingOperation {
+    /// Returns whether the caller has stopped waiting and the operation holds no sequence number, so that it can be
+    /// dropped.
     fn is_abandoned(&self) -> bool {
-        self.answer.is_closed() && (self.identity.is_none() || self.scope == Scope::Wait)
+        self.reply_sender.is_closed() && (self.identity.is_none() || self.scope == Scope::Wait)
     }
 
-    fn finish(self, result: Result<Answer, Fault>) {
-        // Whoever asked may have gone.
-        self.answer.send(result).ok();
+    fn finish(self, result: Result<SessionReply, Fault>) {
+        // The caller may have been cancelled.
+        self.reply_sender.send(result).ok();
     }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SessionState {
     None,
-    /// Asked for on the present stream.
+    /// A session has been requested on the current stream.
     Opening,
     Open(SessionId),
-    /// Over, but operations that were sent under it are not all answered.
+    /// The session has ended, but some operations that were sent under it still await replies.
     Ending,
 }
 
-/// The newest state that the client has seen, on any stream (invariant 5).
+/// The highest applied index that the client has seen on any stream (invariant 5).
 #[derive(Debug, Default)]
 pub(super) struct LatestIndex(AtomicU64);
 
 impl LatestIndex {
-    fn seen(&self, applied: u64) {
+    fn observe(&self, applied: u64) {
         self.0.fetch_max(applied, Ordering::AcqRel);
     }
 
@@ -88,33 +89,34 @@ impl LatestIndex {
     }
 }
 
-/// What a reply tells about the member that sent it.
+/// The state of a member, as inferred from one of its replies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
-    Leads,
-    /// It does not lead, or answers from an old state: it is not to be asked further.
+pub(super) enum MemberFreshness {
+    Current,
+    /// The member is not the leader or has stale state, so the stream must be dropped.
     Behind,
 }
 
-/// See the module.
+/// The pending operations of one connection, and the state of its session.
 #[derive(Debug)]
-pub(super) struct Operations {
+pub(super) struct OperationTracker {
     session: SessionState,
     next_sequence: u64,
-    /// Sequences of the open session that are not answered.
+    /// The sequence numbers of the open session that await replies.
     unanswered: BTreeSet<u64>,
     next_tag: u64,
-    reads: VecDeque<Pending>,
-    updates: VecDeque<Pending>,
-    delayed: Vec<Pending>,
-    sent: HashMap<u64, Pending>,
-    /// Tags of what is asked for the session's own sake on this stream.
+    reads: VecDeque<PendingOperation>,
+    updates: VecDeque<PendingOperation>,
+    delayed: Vec<PendingOperation>,
+    sent: HashMap<u64, PendingOperation>,
+    /// The tag of the `OpenSession` request in flight on this stream.
     opening: Option<u64>,
+    /// The tag of the `KeepAlive` request in flight on this stream.
     keeping_alive: Option<u64>,
     newest: Arc<LatestIndex>,
 }
 
-impl Operations {
+impl OperationTracker {
     pub(super) fn new(newest: Arc<LatestIndex>) -> Self {
         Self {
             session: SessionState::None,
@@ -131,13 +133,13 @@ impl Operations {
         }
     }
 
-    /// Operations without an answer.
+    /// Returns the number of pending operations.
     pub(super) fn len(&self) -> usize {
         self.reads.len() + self.updates.len() + self.delayed.len() + self.sent.len()
     }
 
-    /// Whether the stream owes an answer.
-    pub(super) fn is_owed(&self) -> bool {
+    /// Returns whether a reply is outstanding on the stream, not counting lock waits.
+    pub(super) fn awaits_reply(&self) -> bool {
         self.sent.values().any(|pending| pending.scope != Scope::Wait)
             || self.opening.is_some()
             || self.keeping_alive.is_some()
@@ -150,13 +152,13 @@ impl Operations {
         }
     }
 
-    /// Takes in an operation.
-    pub(super) fn queue(&mut self, request: Request, now: Instant) {
-        let Request { op, scope, principal, relay, deadline, answer } = request;
+    /// Queues an operation, or completes it immediately if it is too large or its session has ended.
+    pub(super) fn queue(&mut self, request: MetadataRequest, now: Instant) {
+        let MetadataRequest { op, scope, principal, relay, deadline, reply_sender } = request;
         let size = op.encoded_len()
             + principal.as_ref().map_or(0, |principal| principal.encoded_len())
             + relay.as_ref().map_or(0, v1::Relay::encoded_len);
-        let pending = Pending {
+        let pending = PendingOperation {
             op,
             size,
             scope,
@@ -164,7 +166,7 @@ impl Operations {
             relay,
             deadline,
             since: now,
-            answer,
+            reply_sender,
             identity: None,
             sends: 0,
             applied: 0,
@@ -180,12 +182,12 @@ impl Operations {
             Scope::Update => self.updates.push_back(pending),
             Scope::Lease(session) if self.session == SessionState::Open(session) => self.updates.push_back(pending),
             Scope::Lease(_) => pending.finish(Err(Fault::SessionLost)),
-            Scope::Leave if self.session().is_some() => self.updates.push_back(pending),
-            Scope::Leave => pending.finish(Ok((v1::reply::Result::Done(v1::Done {}), SessionId::default()))),
+            Scope::CloseSession if self.session().is_some() => self.updates.push_back(pending),
+            Scope::CloseSession => pending.finish(Ok((v1::reply::Result::Done(v1::Done {}), SessionId::default()))),
         }
     }
 
-    /// Whether [`Self::batch`] would give something.
+    /// Returns whether [`Self::batch`] has an operation to send.
     pub(super) fn has_sendable(&self) -> bool {
         !self.reads.is_empty()
             || match self.session {
@@ -195,12 +197,13 @@ impl Operations {
             }
     }
 
-    /// Whether the window of sequences has room for `next`.
-    fn may_send(&self, next: &Pending) -> bool {
-        next.identity.is_some() || self.unanswered.first().is_none_or(|oldest| self.next_sequence - oldest < SEQUENCES)
+    /// Returns whether the window of sequence numbers has room for `next`.
+    fn may_send(&self, next: &PendingOperation) -> bool {
+        next.identity.is_some()
+            || self.unanswered.first().is_none_or(|oldest| self.next_sequence - oldest < SEQUENCE_WINDOW)
     }
 
-    /// What is to be sent next; noted as sent. `describe` is how a new session introduces itself.
+    /// Returns the next batch and marks it as sent. `describe` supplies the client description for a new session.
     pub(super) fn batch(&mut self, describe: impl FnOnce() -> String) -> Vec<v1::Op> {
         let mut ops = Vec::new();
         let mut bytes = 0;
@@ -215,27 +218,27 @@ impl Operations {
             // A large operation travels alone: a batch that exceeds a message would end the stream of all operations.
             let max_size = if ops.is_empty() { MAX_OPERATION } else { BATCH_BYTES };
             let Some(pending) = self.next_sendable(max_size) else { break };
-            let Some(op) = self.record(pending) else { continue };
+            let Some(op) = self.mark_sent(pending) else { continue };
             bytes += op.encoded_len();
             ops.push(op);
         }
         ops
     }
 
-    fn next_sendable(&mut self, max_size: usize) -> Option<Pending> {
+    fn next_sendable(&mut self, max_size: usize) -> Option<PendingOperation> {
         let has_update = self.session().is_some() && self.updates.front().is_some_and(|next| self.may_send(next));
         let queue = if has_update { &mut self.updates } else { &mut self.reads };
         queue.pop_front_if(|next| next.size <= max_size)
     }
 
-    /// Notes that `pending` is sent now; nothing if it cannot or need not be.
-    fn record(&mut self, mut pending: Pending) -> Option<v1::Op> {
+    /// Marks an operation as sent and returns its message, or `None` if it is abandoned or its session has ended.
+    fn mark_sent(&mut self, mut pending: PendingOperation) -> Option<v1::Op> {
         if pending.is_abandoned() {
             return None;
         }
         let sequence = match (pending.scope, self.session, pending.identity) {
             (Scope::Read, _, _) => 0,
-            (_, SessionState::Open(session), Some((given, sequence))) if given == session => sequence,
+            (_, SessionState::Open(session), Some((assigned, sequence))) if assigned == session => sequence,
             (Scope::Wait, SessionState::Open(session), None) => {
                 pending.identity = Some((session, 0));
                 0
@@ -267,7 +270,7 @@ impl Operations {
         self.next_tag
     }
 
-    /// What keeps the session alive, if there is one; noted as sent.
+    /// Returns a keep-alive request and marks it as sent, or `None` without a session.
     pub(super) fn keep_alive(&mut self) -> Option<v1::Op> {
         self.session()?;
         let tag = self.tag();
@@ -276,56 +279,56 @@ impl Operations {
     }
 
     /// Applies one reply.
-    pub(super) fn reply(&mut self, reply: v1::Reply, now: Instant) -> Verdict {
+    pub(super) fn reply(&mut self, reply: v1::Reply, now: Instant) -> MemberFreshness {
         let v1::Reply { tag, applied, result } = reply;
         let code = match &result {
             Some(v1::reply::Result::Error(error)) => Some(error.typed_code()),
             _ => None,
         };
         if code == Some(Code::NotLeader) {
-            return Verdict::Behind;
+            return MemberFreshness::Behind;
         }
         if self.keeping_alive == Some(tag) {
             self.keeping_alive = None;
             if code == Some(Code::SessionExpired) {
                 self.expire();
             }
-            return Verdict::Leads;
+            return MemberFreshness::Current;
         }
         if self.opening == Some(tag) {
-            self.opened(result);
-            return Verdict::Leads;
+            self.handle_session_reply(result);
+            return MemberFreshness::Current;
         }
-        let Some(pending) = self.sent.remove(&tag) else { return Verdict::Leads };
+        let Some(pending) = self.sent.remove(&tag) else { return MemberFreshness::Current };
         if pending.scope == Scope::Read && applied < pending.applied {
-            // That something is not there is an answer too.
+            // This includes errors, because a `NotFound` can be stale too.
             warn!(applied, seen = pending.applied, "the namenode replied from a stale state");
             self.reads.push_front(pending);
-            return Verdict::Behind;
+            return MemberFreshness::Behind;
         }
-        // Before anybody is told: who is may ask the next thing on another stream.
-        self.newest.seen(applied);
+        // Record the index before waking the caller, whose next request may use another stream.
+        self.newest.observe(applied);
         match (result, code) {
-            (Some(v1::reply::Result::Error(error)), Some(code)) => self.refused(pending, &error, code, now),
+            (Some(v1::reply::Result::Error(error)), Some(code)) => self.handle_refusal(pending, &error, code, now),
             (Some(result), _) => {
-                let session = self.answered(&pending);
-                if pending.scope == Scope::Leave {
+                let session = self.release_sequence(&pending);
+                if pending.scope == Scope::CloseSession {
                     self.session = SessionState::None;
                     self.unanswered.clear();
                 }
                 pending.finish(Ok((result, session)));
             }
             (None, _) => {
-                self.answered(&pending);
+                self.release_sequence(&pending);
                 let problem = "empty reply".to_owned();
                 pending.finish(Err(Fault::Protocol { peer: "the namenode".to_owned(), problem }));
             }
         }
-        Verdict::Leads
+        MemberFreshness::Current
     }
 
-    /// The sequence of `pending` has its answer. Gives the session it was sent under.
-    fn answered(&mut self, pending: &Pending) -> SessionId {
+    /// Removes the operation's sequence number from the window, and returns the session under which it was sent.
+    fn release_sequence(&mut self, pending: &PendingOperation) -> SessionId {
         let Some((session, sequence)) = pending.identity else { return SessionId::default() };
         if self.session == SessionState::Open(session) {
             self.unanswered.remove(&sequence);
@@ -333,11 +336,11 @@ impl Operations {
         session
     }
 
-    fn refused(&mut self, mut pending: Pending, error: &v1::Error, code: Code, now: Instant) {
+    fn handle_refusal(&mut self, mut pending: PendingOperation, error: &v1::Error, code: Code, now: Instant) {
         match code {
             _ if error.delegated && pending.scope == Scope::Read => pending.finish(Err(Fault::Delegated)),
             Code::Busy | Code::Unknown | Code::TimedOut | Code::Io => {
-                let pause = (NOT_NOW.0 * (1 << pending.retries.min(10))).min(NOT_NOW.1);
+                let pause = (RETRY_BACKOFF.0 * (1 << pending.retries.min(10))).min(RETRY_BACKOFF.1);
                 pending.retries += 1;
                 pending.not_before = now + pause;
                 self.delayed.push(pending);
@@ -345,7 +348,7 @@ impl Operations {
             Code::SessionExpired if pending.identity.is_some() => {
                 self.expire();
                 if pending.scope == Scope::Update && pending.sends == 1 {
-                    // It was sent once, and refused then: it was never applied.
+                    // Its only attempt was refused, so it was never applied and can be retried in a new session.
                     pending.identity = None;
                     pending.sends = 0;
                     self.updates.push_back(pending);
@@ -353,16 +356,16 @@ impl Operations {
                     let fault = lost_with_session(&pending);
                     pending.finish(Err(fault));
                 }
-                self.end();
+                self.finish_session();
             }
             _ => {
-                self.answered(&pending);
+                self.release_sequence(&pending);
                 pending.finish(Err(Fault::from(error)));
             }
         }
     }
 
-    fn opened(&mut self, result: Option<v1::reply::Result>) {
+    fn handle_session_reply(&mut self, result: Option<v1::reply::Result>) {
         self.opening = None;
         match result {
             Some(v1::reply::Result::Session(v1::Session { session })) if session != 0 => {
@@ -377,7 +380,7 @@ impl Operations {
                     pending.finish(Err(Fault::from(&error)));
                 }
             }
-            // Refused or nonsense: the next sweep asks again, until the deadlines of those who need it.
+            // After any other error or an invalid reply, the next sweep retries, until the waiting operations time out.
             other => {
                 debug!(?other, "no session was opened");
                 self.session = SessionState::Ending;
@@ -385,65 +388,66 @@ impl Operations {
         }
     }
 
-    /// The session is over: leases under it are lost, a new one is opened once the old one owes no answers.
+    /// Fails the operations that depend on the expired session. A new one is opened once all replies of the old one
+    /// have arrived.
     fn expire(&mut self) {
         let Some(session) = self.session() else { return };
         warn!(%session, "the session has expired");
         self.session = SessionState::Ending;
         self.unanswered.clear();
-        let lost =
-            |pending: &Pending| pending.identity.is_some() || matches!(pending.scope, Scope::Lease(_) | Scope::Leave);
-        // What waits at the namenode is not answered any more unless a lock is released.
+        let lost = |pending: &PendingOperation| {
+            pending.identity.is_some() || matches!(pending.scope, Scope::Lease(_) | Scope::CloseSession)
+        };
+        // The namenode would reply to a lock wait only when a lock is released.
         let waits = self.sent.extract_if(|_, pending| pending.scope == Scope::Wait).map(|(_, wait)| wait);
         for wait in waits.collect::<Vec<_>>() {
             wait.finish(Err(Fault::SessionLost));
         }
         let waiting = std::mem::take(&mut self.updates).into_iter().chain(std::mem::take(&mut self.delayed));
-        let (gone, stays): (Vec<_>, Vec<_>) = waiting.partition(lost);
-        for pending in stays {
+        let (failed, kept): (Vec<_>, Vec<_>) = waiting.partition(lost);
+        for pending in kept {
             if matches!(pending.scope, Scope::Read | Scope::Wait) {
                 self.delayed.push(pending);
             } else {
                 self.updates.push_back(pending);
             }
         }
-        for pending in gone {
+        for pending in failed {
             let fault = lost_with_session(&pending);
             pending.finish(Err(fault));
         }
-        self.end();
+        self.finish_session();
     }
 
-    /// Ends an ending session when nothing that was sent under it is without an answer.
-    fn end(&mut self) {
+    /// Leaves the state `Ending` once all operations that were sent under the session have their replies.
+    fn finish_session(&mut self) {
         if self.session == SessionState::Ending && self.sent.values().all(|pending| pending.identity.is_none()) {
             self.session = SessionState::None;
         }
     }
 
-    /// The stream is gone; whatever it did not answer is asked again on the next.
+    /// Requeues all sent operations, in order, after the stream is lost.
     pub(super) fn stream_lost(&mut self) {
         self.opening = None;
         self.keeping_alive = None;
         if self.session == SessionState::Opening {
             self.session = SessionState::None;
         }
-        let mut again: Vec<(u64, Pending)> = self.sent.drain().collect();
-        again.sort_unstable_by_key(|(tag, _)| std::cmp::Reverse(*tag));
-        for (_, pending) in again {
+        let mut unanswered: Vec<(u64, PendingOperation)> = self.sent.drain().collect();
+        unanswered.sort_unstable_by_key(|(tag, _)| std::cmp::Reverse(*tag));
+        for (_, pending) in unanswered {
             if matches!(pending.scope, Scope::Read | Scope::Wait) {
                 self.reads.push_front(pending);
             } else {
                 self.updates.push_front(pending);
             }
         }
-        self.end();
+        self.finish_session();
     }
 
-    /// Puts delayed operations back into the queue when their time has come, and gives up those whose deadline is past
-    /// (invariant 2), for `reason`.
+    /// Requeues the delayed operations that are due, and fails those past their deadline with `reason` (invariant 2).
     pub(super) fn sweep(&mut self, now: Instant, reason: impl FnOnce() -> String) {
-        self.end();
+        self.finish_session();
         for pending in std::mem::take(&mut self.delayed) {
             if pending.not_before > now && pending.deadline > now {
                 self.delayed.push(pending);
@@ -453,15 +457,15 @@ impl Operations {
                 self.updates.push_front(pending);
             }
         }
-        let is_late = |pending: &Pending| pending.deadline <= now;
-        let mut late: Vec<Pending> =
+        let is_late = |pending: &PendingOperation| pending.deadline <= now;
+        let mut late: Vec<PendingOperation> =
             self.sent.extract_if(|_, pending| is_late(pending)).map(|(_, late)| late).collect();
-        // While no namenode answers, callers may come and go faster than deadlines pass.
-        let is_over = |pending: &Pending| is_late(pending) || pending.is_abandoned();
+        // During an outage, cancelled operations could accumulate faster than they time out.
+        let should_drop = |pending: &PendingOperation| is_late(pending) || pending.is_abandoned();
         for queue in [&mut self.reads, &mut self.updates] {
-            if queue.iter().any(is_over) {
-                let (overdue, stays): (Vec<_>, _) = std::mem::take(queue).into_iter().partition(is_over);
-                *queue = stays.into();
+            if queue.iter().any(should_drop) {
+                let (overdue, kept): (Vec<_>, _) = std::mem::take(queue).into_iter().partition(should_drop);
+                *queue = kept.into();
                 late.extend(overdue);
             }
         }
@@ -470,21 +474,21 @@ impl Operations {
         }
         let reason = reason();
         for pending in late {
-            self.answered(&pending);
+            self.release_sequence(&pending);
             let after = pending.deadline.duration_since(pending.since);
             pending.finish(Err(Fault::NoAnswer { after, reason: reason.clone() }));
         }
     }
 
-    /// Nobody is asked any more.
+    /// Fails all operations because the client is closed.
     pub(super) fn fail_all(mut self) {
         self.take_all().for_each(|pending| pending.finish(Err(Fault::Closed)));
     }
 
-    /// No namenode serves this client.
+    /// Fails all operations because every namenode rejects this client.
     pub(super) fn refuse_all(&mut self, reason: &str) {
         for pending in self.take_all().collect::<Vec<_>>() {
-            self.answered(&pending);
+            self.release_sequence(&pending);
             let fault = match pending.identity {
                 Some(_) => lost_with_session(&pending),
                 None => Fault::refused(Code::NotPermitted, reason),
@@ -493,17 +497,17 @@ impl Operations {
         }
     }
 
-    fn take_all(&mut self) -> impl Iterator<Item = Pending> {
+    fn take_all(&mut self) -> impl Iterator<Item = PendingOperation> {
         let sent = self.sent.drain().map(|(_, pending)| pending);
         self.reads.drain(..).chain(self.updates.drain(..)).chain(self.delayed.drain(..)).chain(sent)
     }
 }
 
-/// Why an operation of a session that is over has no answer.
-fn lost_with_session(pending: &Pending) -> Fault {
+/// Returns the error of an operation whose session ended before its reply.
+fn lost_with_session(pending: &PendingOperation) -> Fault {
     match pending.scope {
-        Scope::Lease(_) | Scope::Leave | Scope::Wait => Fault::SessionLost,
-        // It may have been applied before the session ended; that cannot be found out any more.
+        Scope::Lease(_) | Scope::CloseSession | Scope::Wait => Fault::SessionLost,
+        // It may have been applied before the session ended, which can no longer be determined.
         Scope::Read | Scope::Update => Fault::OutcomeUnknown,
     }
 }

@@ -1,14 +1,14 @@
-//! Recognises servers that do not respond as a namenode does, for people who mistook a port or have no key.
+//! Identifies a server that does not respond like a namenode, to explain a wrong port or a missing key.
 
 use std::time::Duration;
 
 use tls::{ConnectError, Connector, KeyPair};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-/// Long enough for a server on the same network, and shorter than the first attempt to connect.
-const PATIENCE: Duration = Duration::from_millis(250);
-/// How much of a response tells the servers apart.
-const RESPONSE: u64 = 4096;
+/// The timeout of a probe: enough for a server on the same network, and shorter than the first connection attempt.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(250);
+/// The number of response bytes that suffice to identify a server.
+const MAX_RESPONSE_BYTES: u64 = 4096;
 
 /// A server at the address where a namenode was expected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -41,32 +41,32 @@ impl OtherServer {
     }
 }
 
-/// Asks the server at `address`, which did not respond as a namenode to a client with or without a key. `None`: it may be one.
+/// Probes a server that failed the namenode handshake. Returns `None` if it may still be a namenode.
 pub(crate) async fn recognize(address: &str, has_key: bool) -> Option<OtherServer> {
-    // HTTP servers respond to it, and datanodes refuse it in a frame of their own.
+    // HTTP servers answer this request, and datanodes reject it with a frame of their protocol.
     let request = format!("GET /livez HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n\r\n");
     let mut response = Vec::new();
     let received = async {
         let mut stream = tls::tcp::connect(address).await?;
         stream.write_all(request.as_bytes()).await?;
-        stream.take(RESPONSE).read_to_end(&mut response).await
+        stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await
     };
-    // Datanodes keep the connection open: what came until then is enough.
-    let _ = tokio::time::timeout(PATIENCE, received).await;
+    // Datanodes keep the connection open, so the bytes received before the timeout are used.
+    let _ = tokio::time::timeout(PROBE_TIMEOUT, received).await;
     if !response.is_empty() {
         return OtherServer::of(&response);
     }
     (!has_key && requires_key(address).await).then_some(OtherServer::RequiresKey)
 }
 
-/// Whether the server proves to have a key. From other machines, nodes with keys take nothing but TLS.
+/// Returns whether the server presents a key in a TLS handshake. Nodes with keys accept only TLS from other machines.
 async fn requires_key(address: &str) -> bool {
-    let nobody = KeyPair::generate().public();
+    let random_key = KeyPair::generate().public();
     let connected = async {
         let stream = tls::tcp::connect(address).await?;
-        Connector::anonymous().connect(stream, nobody).await
+        Connector::anonymous().connect(stream, random_key).await
     };
-    let connected = tokio::time::timeout(PATIENCE, connected).await;
+    let connected = tokio::time::timeout(PROBE_TIMEOUT, connected).await;
     matches!(connected, Ok(Err(ConnectError::KeyRequired | ConnectError::WrongKey { .. })))
 }
 
@@ -78,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn servers_are_told_apart_by_what_they_respond() {
+    fn servers_are_identified_by_response() {
         let refused = Failed::new(StorageId::from_bytes([0; 16]), Code::Incompatible, "no frame");
         assert_eq!(OtherServer::of(&Control::Failed(refused).to_frame()), Some(OtherServer::Datanode));
         for (response, server) in [
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_server_that_closes_what_is_not_encrypted_requires_a_key() {
+    async fn tls_only_server_requires_key() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound").to_string();
         let acceptor = tls::Acceptor::new(&KeyPair::generate(), |_| Ok(()));
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_silent_server_is_given_up() {
+    async fn probe_of_silent_server_times_out() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("bound").to_string();
         assert_eq!(recognize(&address, false).await, None);

@@ -16,9 +16,9 @@ use proto::v1::read_snapshot::Query;
 use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId, Rejection, SNAPSHOT_DIRECTORY, SessionId};
 
-use super::{Answer, Metadata, Scope, follow};
+use super::{Metadata, Scope, SessionReply, follow};
 use crate::boxed;
-use crate::model::error::{Fault, broken};
+use crate::model::error::{Fault, protocol_fault};
 use crate::model::snapshot::{LIST_BIT, SNAPSHOT_BIT, is_in_snapshot, snapshots_of};
 pub(crate) use numbers::SnapshotInodes;
 
@@ -61,7 +61,7 @@ fn is_snapshot_directory(name: &[u8]) -> bool {
 }
 
 /// Answers an operation for which [`is_involved`] holds.
-pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Result<Answer, Fault> {
+pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Result<SessionReply, Fault> {
     if keys::is_involved(&mut op) {
         return keys::call(metadata, op, scope).await;
     }
@@ -80,11 +80,11 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
     }
     match (op, &resolved[..]) {
         (op, all) if all.iter().all(|place| matches!(place, ResolvedPlace::Present)) => {
-            metadata.ask_present(op, scope).await
+            metadata.call_untranslated(op, scope).await
         }
         (Op::CloneRange(clone), [ResolvedPlace::Past(from), ResolvedPlace::Present]) => {
             let clone = v1::CloneRange { from: Some(from.inside.clone()), snapshot: Some(from.snapshot), ..clone };
-            metadata.ask_present(Op::CloneRange(clone), scope).await.map_err(|fault| from.translate(fault))
+            metadata.call_untranslated(Op::CloneRange(clone), scope).await.map_err(|fault| from.translate(fault))
         }
         (Op::FindSnapshots(_), _) => Ok((Reply::SnapshotDirectories(v1::SnapshotDirectories::default()), NO_SESSION)),
         (Op::Access(access), [ResolvedPlace::Past(_) | ResolvedPlace::List(_)]) if access.mask & 2 != 0 => {
@@ -154,7 +154,7 @@ async fn find(
     name: Option<String>,
 ) -> Result<Option<v1::SnapshotDirectory>, Fault> {
     let find = Op::FindSnapshots(v1::FindSnapshots { place: Some(place), name, after: 0 });
-    match metadata.ask_present(find, Scope::Read).await?.0 {
+    match metadata.call_untranslated(find, Scope::Read).await?.0 {
         Reply::SnapshotDirectories(found) => Ok(found.directories.into_iter().next()),
         other => Err(Metadata::unexpected(&other)),
     }
@@ -164,7 +164,7 @@ const fn reference(snapshot: &v1::TreeSnapshot) -> v1::SnapshotRef {
     v1::SnapshotRef { directory: snapshot.directory, snapshot: snapshot.id }
 }
 
-async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<Answer, Fault> {
+async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<SessionReply, Fault> {
     let place = Some(past.inside.clone());
     let query = match op {
         Op::Stat(_) => Query::Stat(v1::Stat { place, with_writers: false }),
@@ -174,7 +174,7 @@ async fn read(metadata: &Metadata, past: &PastPlace, op: Op) -> Result<Answer, F
         Op::GetXattr(op) => Query::GetXattr(v1::GetXattr { place, ..op }),
         Op::ListXattrs(_) => Query::ListXattrs(v1::ListXattrs { place }),
         Op::Access(op) => Query::Access(v1::Access { place, ..op }),
-        // The others ask about files that are to be created.
+        // The other queries concern files that are to be created.
         _ => return Err(Fault::ReadOnly),
     };
     query_snapshot(metadata, past.snapshot, query).await.map_err(|fault| past.translate(fault))
@@ -186,9 +186,9 @@ pub(crate) async fn query_snapshot(
     metadata: &Metadata,
     snapshot: v1::SnapshotRef,
     query: Query,
-) -> Result<Answer, Fault> {
+) -> Result<SessionReply, Fault> {
     let op = Op::ReadSnapshot(v1::ReadSnapshot { snapshot: Some(snapshot), query: Some(query) });
-    let (mut reply, session) = metadata.ask_present(op, Scope::Read).await?;
+    let (mut reply, session) = metadata.call_untranslated(op, Scope::Read).await?;
     let attributes: Vec<&mut Option<v1::Attributes>> = match &mut reply {
         Reply::Attributes(attributes) => {
             metadata.snapshot_inodes().renumber(snapshot, attributes)?;
@@ -210,7 +210,7 @@ pub(crate) async fn query_snapshot(
 }
 
 /// Answers a query about a `.snapshot` directory.
-async fn read_list(metadata: &Metadata, directory: &v1::SnapshotDirectory, op: Op) -> Result<Answer, Fault> {
+async fn read_list(metadata: &Metadata, directory: &v1::SnapshotDirectory, op: Op) -> Result<SessionReply, Fault> {
     let reply = match op {
         Op::Stat(_) => Reply::Attributes(list_attributes(directory)?),
         Op::List(list) => Reply::Listing(listing(metadata, directory, &list).await?),
@@ -225,7 +225,7 @@ async fn read_list(metadata: &Metadata, directory: &v1::SnapshotDirectory, op: O
 
 /// Everybody who can search the parent may list its snapshots, and its owner takes and deletes them.
 fn list_attributes(directory: &v1::SnapshotDirectory) -> Result<v1::Attributes, Fault> {
-    let parent = directory.attributes.as_ref().ok_or_else(|| broken("a directory has no attributes"))?;
+    let parent = directory.attributes.as_ref().ok_or_else(|| protocol_fault("a directory has no attributes"))?;
     let time = directory.snapshots.last().map_or(parent.ctime, |newest| newest.created.cast_signed());
     Ok(v1::Attributes {
         inode: parent.inode | SNAPSHOT_BIT | LIST_BIT,

@@ -1,12 +1,13 @@
-//! Being told of changes that others make. For those who cache what they read.
+//! Tracks watches and their pending notifications, for callers that cache metadata.
 //!
-//! 1. A change that is made after [`Watcher::watch`](crate::Watcher::watch) has answered is told, or [`Event::Everything`] is.
-//! 2. After a lost stream, all that was watched is watched again, and then [`Event::Everything`] is told.
-//! 3. What waits to be taken is bounded: past that it becomes [`Event::Everything`].
-//! 4. What this client itself changes, under its present session, is not told.
+//! 1. A change made after [`Watcher::watch`](crate::Watcher::watch) returns is reported, individually or as
+//!    [`Event::Everything`].
+//! 2. After a lost stream, all watches are registered again, and then [`Event::Everything`] is reported.
+//! 3. Pending events are bounded: beyond the limit they collapse into [`Event::Everything`].
+//! 4. Changes that this client makes under its current session are not reported.
 //!
-//! An answer can be older than a change that is told before it arrives. Whoever keeps answers keeps none that was asked for
-//! before the last event of its inode was taken and arrived after it.
+//! A reply can be older than an event that arrives before it. A cache must therefore discard a reply if it has consumed
+//! an event for that inode while the query was in flight.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
@@ -19,8 +20,8 @@ use types::InodeId;
 
 use super::journals::JournalRegistry;
 
-/// Inodes with changes, and names and children in them, that wait to be taken by one watcher.
-const PENDING: usize = 4096;
+/// The maximum number of inodes, names and children with pending changes for one watcher.
+const MAX_PENDING: usize = 4096;
 
 /// A notification of changes that other clients made to watched inodes.
 ///
@@ -60,14 +61,14 @@ pub struct ChangedChild {
     pub content: bool,
 }
 
-/// What the watchers of a client watch, and what they have not taken yet. The connection tells it.
+/// The watches of a client and their pending events. The connection task adds the events.
 #[derive(Debug, Default)]
-pub(crate) struct Watching {
-    state: Mutex<State>,
-    /// Delegations to return.
+pub(crate) struct ClientWatches {
+    state: Mutex<WatchTable>,
+    /// The delegations that the leader has recalled.
     pub(crate) recalled: LeaderRequests,
     pub(crate) journals: JournalRegistry,
-    /// Watches that keep a directory from being delegated to another client.
+    /// The watches that keep a directory from being delegated to another client.
     pub(crate) wanted: LeaderRequests,
 }
 
@@ -85,7 +86,7 @@ impl LeaderRequests {
 
     fn add(&self, named: Vec<u64>) {
         let mut directories = self.directories();
-        for directory in named.into_iter().take(PENDING - directories.len()) {
+        for directory in named.into_iter().take(MAX_PENDING - directories.len()) {
             directories.insert(InodeId::new(directory));
             self.added.notify_one();
         }
@@ -102,14 +103,14 @@ impl LeaderRequests {
 }
 
 #[derive(Debug, Default)]
-struct State {
-    /// How many there have been.
+struct WatchTable {
+    /// The number of streams opened so far, which identifies the current one.
     streams: u64,
     /// The number of the next watcher.
     next: u64,
     watchers: BTreeMap<u64, WatchedInodes>,
     by_inode: HashMap<InodeId, BTreeSet<u64>>,
-    /// On whose behalf inodes are watched, where that is not the client's own user.
+    /// The principal of each watch that is not for the client's own user.
     principals: HashMap<InodeId, v1::Principal>,
 }
 
@@ -118,31 +119,32 @@ struct WatchedInodes {
     /// The stream on which all inodes are watched.
     stream: u64,
     inodes: BTreeSet<InodeId>,
-    pending: BTreeMap<InodeId, Pending>,
-    /// Inodes, names and children in `pending`.
+    pending: BTreeMap<InodeId, PendingInodeChanges>,
+    /// The number of inodes, names and children in `pending`.
     size: usize,
     everything: bool,
     wake: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
-struct Pending {
+struct PendingInodeChanges {
     names: BTreeSet<Vec<u8>>,
     attributes: bool,
     content: bool,
-    /// And whether their content changed.
+    /// The changed children, each with whether its content changed.
     children: BTreeMap<InodeId, bool>,
 }
 
-impl Pending {
+impl PendingInodeChanges {
     fn size(&self) -> usize {
         1 + self.names.len() + self.children.len()
     }
 }
 
-pub(crate) enum Next {
+/// The result of polling a watcher for an event.
+pub(crate) enum WatcherPoll {
     Event(Event),
-    /// All of this is to be watched on the new stream first.
+    /// These inodes must first be watched on the new stream.
     NewStream {
         stream: u64,
         inodes: Vec<InodeId>,
@@ -150,22 +152,23 @@ pub(crate) enum Next {
     Nothing,
 }
 
-impl Watching {
+impl ClientWatches {
     /// Returns the user on whose behalf `inode` is watched, unless that is the client's own user.
     pub(crate) fn principal(&self, inode: InodeId) -> Option<v1::Principal> {
         self.state().principals.get(&inode).cloned()
     }
 
-    /// Has an inode watched on behalf of a user.
+    /// Sets the principal on whose behalf an inode is watched.
     pub(crate) fn set_principal(&self, inode: InodeId, principal: v1::Principal) {
         self.state().principals.insert(inode, principal);
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, WatchTable> {
         self.state.lock()
     }
 
-    pub(crate) fn began(&self, wake: Arc<Notify>) -> u64 {
+    /// Adds a watcher and returns its number.
+    pub(crate) fn register(&self, wake: Arc<Notify>) -> u64 {
         let mut state = self.state();
         let number = state.next;
         let stream = state.streams;
@@ -176,8 +179,8 @@ impl Watching {
         number
     }
 
-    /// What only this watcher watched.
-    pub(crate) fn ended(&self, watcher: u64) -> Vec<InodeId> {
+    /// Removes a watcher, and returns the inodes that no other watcher has.
+    pub(crate) fn unregister(&self, watcher: u64) -> Vec<InodeId> {
         let mut state = self.state();
         let Some(ended) = state.watchers.remove(&watcher) else { return Vec::new() };
         ended.inodes.into_iter().filter(|inode| state.forget(watcher, *inode)).collect()
@@ -189,47 +192,47 @@ impl Watching {
         state.watchers.get_mut(&watcher).expect("it is dropped last").inodes.insert(inode);
     }
 
-    /// Whether nobody watches it any more.
+    /// Removes a watch, and returns whether it was the last one on the inode.
     pub(crate) fn remove(&self, watcher: u64, inode: InodeId) -> bool {
         let mut state = self.state();
-        let wanted = state.watchers.get_mut(&watcher).expect("it is dropped last");
-        if let Some(pending) = wanted.pending.remove(&inode) {
-            wanted.size -= pending.size();
+        let watched = state.watchers.get_mut(&watcher).expect("it is dropped last");
+        if let Some(pending) = watched.pending.remove(&inode) {
+            watched.size -= pending.size();
         }
-        wanted.inodes.remove(&inode) && state.forget(watcher, inode)
+        watched.inodes.remove(&inode) && state.forget(watcher, inode)
     }
 
-    pub(crate) fn wants(&self, inode: InodeId) -> bool {
+    pub(crate) fn is_watched(&self, inode: InodeId) -> bool {
         self.state().by_inode.contains_key(&inode)
     }
 
-    /// Something about it may have been missed.
-    pub(crate) fn doubt(&self, inode: InodeId) {
-        self.state().each(inode, WatchedInodes::doubt);
+    /// Reports [`Event::Everything`] to the watchers of an inode whose changes may have been missed.
+    pub(crate) fn invalidate(&self, inode: InodeId) {
+        self.state().for_each_watcher(inode, WatchedInodes::invalidate);
     }
 
     pub(crate) fn watched_again(&self, watcher: u64, stream: u64) {
         let mut state = self.state();
-        let wanted = state.watchers.get_mut(&watcher).expect("it is dropped last");
-        wanted.stream = stream;
-        wanted.doubt();
+        let watched = state.watchers.get_mut(&watcher).expect("it is dropped last");
+        watched.stream = stream;
+        watched.invalidate();
     }
 
-    pub(crate) fn next(&self, watcher: u64) -> Next {
+    pub(crate) fn next(&self, watcher: u64) -> WatcherPoll {
         let mut state = self.state();
         let streams = state.streams;
-        let wanted = state.watchers.get_mut(&watcher).expect("it is dropped last");
-        if wanted.stream != streams {
-            return Next::NewStream { stream: streams, inodes: wanted.inodes.iter().copied().collect() };
+        let watched = state.watchers.get_mut(&watcher).expect("it is dropped last");
+        if watched.stream != streams {
+            return WatcherPoll::NewStream { stream: streams, inodes: watched.inodes.iter().copied().collect() };
         }
-        if std::mem::take(&mut wanted.everything) {
-            return Next::Event(Event::Everything);
+        if std::mem::take(&mut watched.everything) {
+            return WatcherPoll::Event(Event::Everything);
         }
-        let Some((inode, pending)) = wanted.pending.pop_first() else { return Next::Nothing };
-        wanted.size -= pending.size();
-        let Pending { names, attributes, content, children } = pending;
+        let Some((inode, pending)) = watched.pending.pop_first() else { return WatcherPoll::Nothing };
+        watched.size -= pending.size();
+        let PendingInodeChanges { names, attributes, content, children } = pending;
         let children = children.into_iter().map(|(inode, content)| ChangedChild { inode, content });
-        Next::Event(Event::Changed(Changed {
+        WatcherPoll::Event(Event::Changed(Changed {
             inode,
             names: names.into_iter().collect(),
             attributes: attributes || content,
@@ -238,16 +241,16 @@ impl Watching {
         }))
     }
 
-    /// There is a new stream, on which nothing is watched yet.
+    /// Records a new stream, which has no watches yet, and wakes all watchers.
     pub(crate) fn stream_began(&self) {
         let mut state = self.state();
         state.streams += 1;
-        state.watchers.values().for_each(|wanted| wanted.wake.notify_one());
+        state.watchers.values().for_each(|watched| watched.wake.notify_one());
     }
 
-    /// Anything may have changed: the stream is lost, or deferred changes are.
-    pub(crate) fn doubt_all(&self) {
-        self.state().watchers.values_mut().for_each(WatchedInodes::doubt);
+    /// Reports [`Event::Everything`] to all watchers, after the loss of the stream or of deferred changes.
+    pub(crate) fn invalidate_all(&self) {
+        self.state().watchers.values_mut().for_each(WatchedInodes::invalidate);
     }
 
     /// Handles a message of the leader about changes and recalls.
@@ -257,29 +260,29 @@ impl Watching {
         self.wanted.add(changes.wanted);
         let mut state = self.state();
         if changes.everything {
-            state.watchers.values_mut().for_each(WatchedInodes::doubt);
+            state.watchers.values_mut().for_each(WatchedInodes::invalidate);
         }
         for v1::Change { inode, what } in changes.changes {
             let inode = InodeId::new(inode);
-            state.each(inode, |wanted| wanted.add(inode, what.as_ref()));
+            state.for_each_watcher(inode, |watched| watched.add(inode, what.as_ref()));
         }
     }
 }
 
-impl State {
-    /// Whether nobody watches it any more.
+impl WatchTable {
+    /// Removes a watcher from the index of an inode, and returns whether it was the last one.
     fn forget(&mut self, watcher: u64, inode: InodeId) -> bool {
         let Some(watchers) = self.by_inode.get_mut(&inode) else { return false };
         watchers.remove(&watcher);
-        let nobody = watchers.is_empty();
-        if nobody {
+        let was_last = watchers.is_empty();
+        if was_last {
             self.by_inode.remove(&inode);
             self.principals.remove(&inode);
         }
-        nobody
+        was_last
     }
 
-    fn each(&mut self, inode: InodeId, mut act: impl FnMut(&mut WatchedInodes)) {
+    fn for_each_watcher(&mut self, inode: InodeId, mut act: impl FnMut(&mut WatchedInodes)) {
         for watcher in self.by_inode.get(&inode).into_iter().flatten() {
             act(self.watchers.get_mut(watcher).expect("it watches"));
         }
@@ -287,21 +290,21 @@ impl State {
 }
 
 impl WatchedInodes {
-    fn doubt(&mut self) {
+    fn invalidate(&mut self) {
         self.pending.clear();
         self.size = 0;
         self.everything = true;
         self.wake.notify_one();
     }
 
-    fn add(&mut self, inode: InodeId, what: Option<&What>) {
+    fn add(&mut self, inode: InodeId, change: Option<&What>) {
         if self.everything {
             return;
         }
         let is_new = !self.pending.contains_key(&inode);
         let pending = self.pending.entry(inode).or_default();
         self.size += usize::from(is_new);
-        match what {
+        match change {
             Some(What::Name(name)) => self.size += usize::from(pending.names.insert(name.clone())),
             Some(What::Attributes(_)) => pending.attributes = true,
             Some(What::Content(_)) => pending.content = true,
@@ -310,11 +313,11 @@ impl WatchedInodes {
                 *pending.children.entry(InodeId::new(*inode)).or_default() |= content;
                 self.size += pending.children.len() - known;
             }
-            // Of a newer leader: it can be anything.
-            None => return self.doubt(),
+            // An unknown kind of change, from a newer leader, may affect anything.
+            None => return self.invalidate(),
         }
-        if self.size > PENDING {
-            return self.doubt();
+        if self.size > MAX_PENDING {
+            return self.invalidate();
         }
         self.wake.notify_one();
     }

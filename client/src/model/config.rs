@@ -1,4 +1,4 @@
-//! What a client is told: where the cluster is, and how patient and how greedy to be.
+//! The configuration of a client: addresses, timeouts and memory limits.
 
 use std::time::Duration;
 
@@ -115,7 +115,7 @@ pub struct User {
 impl User {
     /// Returns the effective user and the groups of this process.
     pub fn of_process() -> Self {
-        // It fails only if the list grows while it is read; without the other groups there are fewer rights, not more.
+        // This fails only if the list grows while it is read. An empty list is safe, because it grants fewer rights.
         let groups = rustix::process::getgroups().unwrap_or_default();
         Self {
             uid: rustix::process::geteuid().as_raw(),
@@ -126,14 +126,14 @@ impl User {
 }
 
 impl Config {
-    /// What a namenode is told of this reader. One that reads over the network only has no machine.
+    /// Returns the reader's location for a namenode. The boot id is omitted if local reads are disabled.
     pub(crate) fn reader(&self) -> v1::Reader {
         let boot = machine::boot_id().filter(|_| self.local_reads);
         v1::Reader { host: self.host.clone(), boot: boot.map_or_else(Vec::new, |boot| boot.to_vec()) }
     }
 }
 
-/// The kernel's name of this machine.
+/// Returns the kernel's host name, or `localhost` if it is unavailable.
 fn hostname() -> String {
     match std::fs::read_to_string("/proc/sys/kernel/hostname") {
         Ok(name) if !name.trim().is_empty() => name.trim().to_owned(),
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_field_has_a_default_and_unknown_keys_are_refused() {
+    fn fields_have_defaults_and_unknown_keys_are_rejected() {
         let text = "namenodes = [\"127.0.0.1:7000\"]\nop_timeout = \"5s\"\nread_from = \"any\"";
         let config: Config = toml::from_str(text).expect("legal");
         assert_eq!((config.op_timeout, config.read_from), (Duration::from_secs(5), ReadFrom::Any));

@@ -1,4 +1,4 @@
-//! What goes wrong, seen from an application.
+//! The errors of the client library.
 
 use std::fmt;
 use std::sync::Arc;
@@ -10,10 +10,10 @@ use types::{BlockId, Code, ErrorClass, ErrorKind, InodeId, Reason, RejectedPlace
 ///
 /// Branch on [`Error::kind`], [`Error::code`] or [`Error::reason`]. The message is meant for humans and may change.
 #[derive(Clone)]
-pub struct Error(Box<Context>);
+pub struct Error(Box<ErrorContext>);
 
 #[derive(Debug, Clone)]
-struct Context {
+struct ErrorContext {
     operation: &'static str,
     subject: String,
     fault: Fault,
@@ -21,7 +21,7 @@ struct Context {
 
 impl Error {
     pub(crate) fn new(operation: &'static str, subject: impl fmt::Display, fault: Fault) -> Self {
-        Self(Box::new(Context { operation, subject: subject.to_string(), fault }))
+        Self(Box::new(ErrorContext { operation, subject: subject.to_string(), fault }))
     }
 
     /// Returns the category of the error, which indicates how the caller can react.
@@ -113,7 +113,7 @@ impl Error {
         }
     }
 
-    /// Returns the message for a line that already names the namenode that was asked.
+    /// Returns the message for a line that already names the queried namenode.
     pub(crate) fn without_subject(&self) -> String {
         match &self.0.fault {
             Fault::Unreachable { cause, .. } => format!("cannot be reached: {cause}"),
@@ -128,7 +128,7 @@ fn is_inode(place: &str) -> bool {
 
 impl fmt::Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Context { operation, subject, fault } = &*self.0;
+        let ErrorContext { operation, subject, fault } = &*self.0;
         write!(f, "cannot {operation} {subject}: {fault}")
     }
 }
@@ -145,7 +145,7 @@ impl fmt::Debug for Error {
 
 impl std::error::Error for Error {}
 
-/// The reason alone, before it is known what the caller was about.
+/// The cause of an [`Error`], without the operation and its subject.
 #[derive(Debug, Clone, thiserror::Error)]
 pub(crate) enum Fault {
     #[error("{0}")]
@@ -194,13 +194,13 @@ pub(crate) enum Fault {
     Broken(String),
     #[error("a deferred change was lost: {0}")]
     ChangeLost(Arc<Fault>),
-    /// Of a stream for reads. The query is repeated at the leader.
+    /// A stream for queries has hit a delegation. The query is retried at the leader.
     #[error("the directory is delegated to another client")]
     Delegated,
 }
 
 impl Fault {
-    /// Creates a refusal that the client finds by itself.
+    /// Creates a refusal that originates in the client.
     pub(crate) fn refused(class: impl Into<ErrorClass>, problem: impl fmt::Display) -> Self {
         Rejection::new(class, problem).into()
     }
@@ -261,7 +261,8 @@ impl From<proto::WireError> for Fault {
     }
 }
 
-pub(crate) fn broken(problem: impl Into<String>) -> Fault {
+/// Returns the fault for a namenode reply that violates the protocol.
+pub(crate) fn protocol_fault(problem: impl Into<String>) -> Fault {
     Fault::Protocol { peer: "the namenode".to_owned(), problem: problem.into() }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-/// The boot id of this machine; none if the kernel does not tell it.
+/// Returns the boot id of this machine, or `None` if the kernel does not provide it.
 pub(crate) fn boot_id() -> Option<[u8; 16]> {
     static BOOT: LazyLock<Option<[u8; 16]>> = LazyLock::new(|| {
         let text = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
@@ -12,7 +12,7 @@ pub(crate) fn boot_id() -> Option<[u8; 16]> {
     *BOOT
 }
 
-/// Whether this is the boot id of the machine that this process runs on.
+/// Returns whether `boot` is the boot id of this machine.
 pub(crate) fn is_this_machine(boot: &[u8]) -> bool {
     boot_id().is_some_and(|own| own == *boot)
 }

@@ -1,4 +1,4 @@
-//! Where an object is: a path from the root, a name in a directory that is known by its inode, or that inode itself.
+//! Addresses an inode by a path from the root, by a directory inode and a name, or by its own number.
 
 use std::fmt;
 
@@ -11,7 +11,7 @@ use types::{InodeId, Name, Path};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     pub(crate) base: InodeId,
-    /// Empty: the base itself.
+    /// The path relative to `base`; empty for `base` itself.
     pub(crate) path: Path,
 }
 
@@ -67,10 +67,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_shows_what_it_was_made_from() {
+    fn place_displays_its_base_and_path() {
         let path = Path::parse(b"/a/b").expect("a path");
         let name = Name::new(b"c").expect("a name");
-        let shown = [Place::from(&path), Place::from(InodeId::new(7)), Place::from((InodeId::new(7), name))];
-        assert_eq!(shown.map(|place| place.to_string()), ["/a/b", "ino_7", "ino_7:/c"]);
+        let places = [Place::from(&path), Place::from(InodeId::new(7)), Place::from((InodeId::new(7), name))];
+        assert_eq!(places.map(|place| place.to_string()), ["/a/b", "ino_7", "ino_7:/c"]);
     }
 }

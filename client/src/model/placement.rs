@@ -86,7 +86,7 @@ pub struct Copies {
 }
 
 pub(crate) fn in_force(found: &v1::InForce) -> Result<InForce, Fault> {
-    let from = |path: &[u8]| Path::parse(path).map_err(|error| error::broken(format!("invalid path: {error}")));
+    let from = |path: &[u8]| Path::parse(path).map_err(|error| error::protocol_fault(format!("invalid path: {error}")));
     let replication = match found.replication {
         Some(count) => Some((replication(count)?, from(&found.replication_from)?)),
         None => None,
@@ -99,7 +99,7 @@ pub(crate) fn in_force(found: &v1::InForce) -> Result<InForce, Fault> {
 }
 
 pub(crate) fn replication(count: u32) -> Result<u8, Fault> {
-    u8::try_from(count).map_err(|_| error::broken("a replication is out of range"))
+    u8::try_from(count).map_err(|_| error::protocol_fault("a replication is out of range"))
 }
 
 pub(crate) fn policy(wire: &v1::DirectoryPolicy) -> Result<DirectoryPolicy, Fault> {
@@ -112,7 +112,7 @@ pub(crate) fn from_wire(wire: i32) -> Result<Option<Spread>, Fault> {
         Ok(v1::Spread::Unspecified) => Ok(None),
         Ok(v1::Spread::TwoRacks) => Ok(Some(Spread::TwoRacks)),
         Ok(v1::Spread::Wide) => Ok(Some(Spread::Wide)),
-        Err(_) => Err(error::broken("unknown spread policy")),
+        Err(_) => Err(error::protocol_fault("unknown spread policy")),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Between the messages of [`proto`] and the plain values of this crate.
+//! Converts between the messages of [`proto`] and the types of this crate.
 
 use std::ffi::OsStr;
 use std::net::SocketAddr;
@@ -14,7 +14,7 @@ use types::{BlockId, ByteSize, GenStamp, InodeId, Name, NodeId, SessionId, Stora
 
 use crate::model::attributes::{Attributes, Defaults, Entry, Kind, Quota, Usage};
 use crate::model::config::User;
-use crate::model::error::{Fault, broken};
+use crate::model::error::{Fault, protocol_fault};
 use crate::model::lock::{HeldLock, LockKind};
 use crate::model::machine;
 use crate::model::options::{AttrChange, CreateOptions};
@@ -27,7 +27,7 @@ pub(crate) fn place(place: &Place) -> v1::Where {
     v1::Where { base: place.base.get(), path }
 }
 
-/// An inode itself.
+/// Returns the place that addresses an inode directly.
 pub(crate) fn inode(inode: InodeId) -> v1::Where {
     v1::Where { base: inode.get(), path: Vec::new() }
 }
@@ -40,12 +40,12 @@ pub(crate) fn principal(user: &User) -> v1::Principal {
     v1::Principal { uid: user.uid, gid: user.gid, groups: user.groups.clone(), path_checked: false }
 }
 
-/// What a new object gets: the client's own user and group unless others are given.
+/// Returns the ownership of a new inode. The uid and gid default to those of `user`.
 pub(crate) fn ownership(user: &User, mode: u32, uid: Option<u32>, gid: Option<u32>) -> v1::Ownership {
     v1::Ownership { uid: uid.unwrap_or(user.uid), gid: gid.unwrap_or(user.gid), mode, umask: 0 }
 }
 
-/// What a new file gets.
+/// Returns the ownership of a new file, including its umask.
 pub(crate) fn file_ownership(user: &User, options: &CreateOptions) -> v1::Ownership {
     v1::Ownership { umask: options.umask, ..ownership(user, options.mode, options.uid, options.gid) }
 }
@@ -73,7 +73,7 @@ pub(crate) fn set_attr(at: &Place, change: &AttrChange) -> v1::SetAttr {
     }
 }
 
-/// Of what [`crate::Client::mknod`] makes.
+/// Encodes a file type for [`crate::Client::mknod`].
 pub(crate) const fn kind(kind: Kind) -> v1::Kind {
     match kind {
         Kind::File => v1::Kind::File,
@@ -95,12 +95,12 @@ pub(crate) fn attributes(wire: v1::Attributes) -> Result<Attributes, Fault> {
         v1::Kind::Socket => Kind::Socket,
         v1::Kind::CharDevice => Kind::CharDevice,
         v1::Kind::BlockDevice => Kind::BlockDevice,
-        v1::Kind::Unspecified => return Err(broken("unknown file type")),
+        v1::Kind::Unspecified => return Err(protocol_fault("unknown file type")),
     };
     if wire.inode == 0 {
-        return Err(broken("an object has inode 0"));
+        return Err(protocol_fault("an object has inode 0"));
     }
-    let replication = u8::try_from(wire.replication).map_err(|_| broken("a replication is out of range"))?;
+    let replication = u8::try_from(wire.replication).map_err(|_| protocol_fault("a replication is out of range"))?;
     // No quota or expiry applies in a snapshot.
     let limits =
         if is_in_snapshot(InodeId::new(wire.inode)) { DirectoryLimits::default() } else { DirectoryLimits::of(&wire) };
@@ -142,7 +142,7 @@ pub(crate) fn held_lock(wire: v1::HeldLock) -> Result<HeldLock, Fault> {
     let kind = match wire.kind() {
         v1::LockKind::Read => LockKind::Read,
         v1::LockKind::Write => LockKind::Write,
-        v1::LockKind::None => return Err(broken("a held lock has no kind")),
+        v1::LockKind::None => return Err(protocol_fault("a held lock has no kind")),
     };
     let session = SessionId::new(wire.session);
     let owner = wire.owner;
@@ -150,18 +150,18 @@ pub(crate) fn held_lock(wire: v1::HeldLock) -> Result<HeldLock, Fault> {
 }
 
 pub(crate) fn entry(wire: v1::Entry) -> Result<Entry, Fault> {
-    let name = Name::new(&wire.name).map_err(|error| broken(format!("invalid name in a listing: {error}")))?;
-    let attributes = wire.attributes.ok_or_else(|| broken("a listed entry has no attributes"))?;
+    let name = Name::new(&wire.name).map_err(|error| protocol_fault(format!("invalid name in a listing: {error}")))?;
+    let attributes = wire.attributes.ok_or_else(|| protocol_fault("a listed entry has no attributes"))?;
     Ok(Entry { name, attributes: self::attributes(attributes)? })
 }
 
 pub(crate) fn defaults(wire: v1::Defaults) -> Result<Defaults, Fault> {
     let byte = |value, name| match u8::try_from(value) {
         Ok(value) if value > 0 => Ok(value),
-        _ => Err(broken(format!("the default {name} is {value}"))),
+        _ => Err(protocol_fault(format!("the default {name} is {value}"))),
     };
     if wire.block_size == 0 || wire.session_timeout_ms == 0 {
-        return Err(broken("a default is zero"));
+        return Err(protocol_fault("a default is zero"));
     }
     Ok(Defaults {
         replication: byte(wire.replication, "replication")?,
@@ -169,61 +169,61 @@ pub(crate) fn defaults(wire: v1::Defaults) -> Result<Defaults, Fault> {
         block_size: ByteSize::new(wire.block_size),
         inline_max: ByteSize::new(wire.inline_max),
         min_replicas: byte(wire.min_replicas, "min_replicas")?,
-        durability: wire.durability.parse().map_err(|error| broken(format!("{error}")))?,
+        durability: wire.durability.parse().map_err(|error| protocol_fault(format!("{error}")))?,
         trash: (wire.trash_ms != 0).then(|| Duration::from_millis(wire.trash_ms)),
         session_timeout: Duration::from_millis(wire.session_timeout_ms),
     })
 }
 
-/// Bytes of a file that lie in one block, as a reader needs them.
+/// An extent of a file, with the replicas and the token needed to read it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct LocatedBlock {
+pub(crate) struct LocatedExtent {
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
-    /// In the file.
+    /// The offset of the extent in the file.
     pub(crate) offset: u64,
     pub(crate) length: u64,
-    /// Where these bytes begin in the block.
+    /// The offset of the extent in the block.
     pub(crate) block_offset: u64,
     pub(crate) writing: bool,
-    /// Best first.
-    pub(crate) replicas: Vec<Replica>,
-    /// To read it.
+    /// The replicas in the namenode's order of preference.
+    pub(crate) replicas: Vec<ReplicaSource>,
+    /// The token that authorizes reading the block.
     pub(crate) token: Token,
 }
 
-/// Where a block can be read.
+/// A location from which a block can be read.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Replica {
+pub(crate) struct ReplicaSource {
     pub(crate) hop: Hop,
-    /// As the namenode judges it: less is nearer, 0 is this machine.
+    /// The network distance that the namenode reports; 0 is this machine.
     pub(crate) distance: u32,
-    /// The namenode has not heard of its node for too long.
+    /// Whether the heartbeats of the datanode are overdue.
     pub(crate) silent: bool,
-    /// Where its node hands out its file, if that is on this very machine.
+    /// The socket on which the datanode passes file descriptors, if it runs on this machine.
     pub(crate) socket: Option<Arc<Path>>,
     /// Set for a decoder, which stores no replica and computes the block from its stripe.
     pub(crate) decodes: bool,
 }
 
-/// A block to write, and the chain for it.
+/// A newly allocated block and the targets of its pipeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NewBlock {
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
     pub(crate) targets: Vec<Hop>,
-    /// To write it.
+    /// The token that authorizes writing the block.
     pub(crate) token: Token,
-    /// To read it while it is in no file. Only a test write gets one.
+    /// The token for reading the block before it belongs to a file. Only a test write gets one.
     pub(crate) read_token: Option<Token>,
 }
 
-pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedBlock, Fault> {
+pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedExtent, Fault> {
     let ends = [wire.offset, wire.block_offset].map(|offset| offset.checked_add(wire.length));
     if ends.iter().any(|end| end.is_none_or(|end| end > i64::MAX as u64)) {
-        return Err(broken("a block ends beyond the maximum offset"));
+        return Err(protocol_fault("a block ends beyond the maximum offset"));
     }
-    Ok(LocatedBlock {
+    Ok(LocatedExtent {
         block: proto::block_id(wire.block, "LocatedBlock.block")?,
         generation: GenStamp::new(wire.generation),
         offset: wire.offset,
@@ -235,17 +235,17 @@ pub(crate) fn located_block(wire: v1::LocatedBlock) -> Result<LocatedBlock, Faul
     })
 }
 
-fn replica(wire: &v1::Location) -> Result<Replica, Fault> {
+fn replica(wire: &v1::Location) -> Result<ReplicaSource, Fault> {
     let is_here = |socket: &&v1::LocalSocket| machine::is_this_machine(&socket.boot);
     let path = |socket: &v1::LocalSocket| Path::new(OsStr::from_bytes(&socket.path)).into();
     let socket = wire.local.as_ref().filter(|socket| !wire.decodes && is_here(socket)).map(path);
-    Ok(Replica { hop: hop(wire)?, distance: wire.distance, silent: wire.silent, socket, decodes: wire.decodes })
+    Ok(ReplicaSource { hop: hop(wire)?, distance: wire.distance, silent: wire.silent, socket, decodes: wire.decodes })
 }
 
 pub(crate) fn new_block(wire: v1::NewBlock) -> Result<NewBlock, Fault> {
     let targets: Vec<Hop> = wire.targets.iter().map(hop).collect::<Result<_, _>>()?;
     if targets.is_empty() || targets.len() > transfer::message::MAX_CHAIN {
-        return Err(broken(format!("a new block has {} targets", targets.len())));
+        return Err(protocol_fault(format!("a new block has {} targets", targets.len())));
     }
     Ok(NewBlock {
         block: proto::block_id(wire.block, "NewBlock.block")?,
@@ -256,13 +256,13 @@ pub(crate) fn new_block(wire: v1::NewBlock) -> Result<NewBlock, Fault> {
     })
 }
 
-/// The generation that a block goes on in after its chain lost a member.
+/// The generation in which a block continues after its pipeline has lost a hop.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct NextGeneration {
     pub(crate) generation: GenStamp,
-    /// To go on writing.
+    /// The token that authorizes writing in the new generation.
     pub(crate) token: Token,
-    /// The rest of the chain, with new tokens; none from older namenodes.
+    /// The remaining hops, with new tokens; empty if the namenode is too old to report them.
     pub(crate) survivors: Vec<Hop>,
 }
 
@@ -274,10 +274,9 @@ pub(crate) fn next_generation(wire: v1::Generation) -> Result<NextGeneration, Fa
 
 fn hop(wire: &v1::Location) -> Result<Hop, Fault> {
     let storage = proto::location_storage(wire)?;
-    let address: SocketAddr = wire
-        .transfer
-        .parse()
-        .map_err(|_| broken(format!("the transfer address {:?} of a datanode is not ip:port", wire.transfer)))?;
+    let address: SocketAddr = wire.transfer.parse().map_err(|_| {
+        protocol_fault(format!("the transfer address {:?} of a datanode is not ip:port", wire.transfer))
+    })?;
     let key = proto::location_key(wire)?.map(Into::into);
     let peer_token = wire.peer_token.clone().map(|token| proto::token(Some(token)));
     Ok(Hop { node: NodeId::new(wire.node), storage, address, key, peer_token })

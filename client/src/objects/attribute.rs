@@ -1,4 +1,4 @@
-//! Extended attributes of objects and of the directories of buckets, by inode: whatever takes their place has its own.
+//! Extended attributes of objects and bucket directories. They are addressed by inode, so a replacement has its own.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -22,8 +22,8 @@ impl Objects {
 
     /// Sets an extended attribute of an inode, or removes it with `None`.
     pub async fn set_attribute(&self, inode: InodeId, name: &[u8], value: Option<&[u8]>) -> Result<(), Error> {
-        let done = self.write_attribute(inode, name, value).await;
-        done.map_err(|fault| Error::new("set an attribute of", format!("inode {inode}"), fault))
+        let result = self.write_attribute(inode, name, value).await;
+        result.map_err(|fault| Error::new("set an attribute of", format!("inode {inode}"), fault))
     }
 
     pub(super) async fn read_attribute(&self, inode: InodeId, name: &[u8]) -> Result<Vec<u8>, Fault> {
@@ -45,7 +45,7 @@ impl Objects {
         };
         match self.client().0.metadata.call(op, Scope::Update).await {
             Err(fault) if value.is_none() && fault.code() == Code::NoAttribute => Ok(()),
-            done => done.map(drop),
+            result => result.map(drop),
         }
     }
 }

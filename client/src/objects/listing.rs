@@ -87,13 +87,13 @@ impl Objects {
         let mut after = key::to_path(&after);
         let max = max.min(MAX_KEYS);
         loop {
-            let left = max - u32::try_from(items.len()).unwrap_or(max);
+            let remaining = max - u32::try_from(items.len()).unwrap_or(max);
             let op = v1::ListKeys {
                 bucket: bucket.to_owned(),
                 prefix: path_prefix.clone(),
                 delimiter: delimiter.clone(),
                 after,
-                max: left,
+                max: remaining,
             };
             let page = match self.0.0.metadata.call(Op::ListKeys(op), Scope::Read).await {
                 Ok((v1::reply::Result::KeyPage(page), _)) => Ok(page),
@@ -101,10 +101,10 @@ impl Objects {
                 Err(fault) => Err(fault),
             };
             let page = page.map_err(|fault| Error::new("list", bucket, fault))?;
-            let read: Result<Vec<_>, Fault> = page.items.into_iter().map(item).collect();
-            let read = read.map_err(|fault| Error::new("list", bucket, fault))?;
+            let decoded: Result<Vec<_>, Fault> = page.items.into_iter().map(item).collect();
+            let decoded = decoded.map_err(|fault| Error::new("list", bucket, fault))?;
             // The path of `a//b` begins with `a/.`, and the key does not.
-            items.extend(read.into_iter().filter(|(item, _)| item.name().starts_with(&prefix)));
+            items.extend(decoded.into_iter().filter(|(item, _)| item.name().starts_with(&prefix)));
             match page.resume {
                 Some(resume) if (items.len() as u64) < u64::from(max) => after = resume,
                 resume => return Ok(ClassifiedKeyPage { items, more: resume.is_some() }),
@@ -114,10 +114,10 @@ impl Objects {
 }
 
 fn item(wire: v1::KeyItem) -> Result<(KeyItem, Option<String>), Fault> {
-    match wire.kind.ok_or_else(|| error::broken("a listed key is empty"))? {
+    match wire.kind.ok_or_else(|| error::protocol_fault("a listed key is empty"))? {
         v1::key_item::Kind::Prefix(prefix) => Ok((KeyItem::Prefix(key::from_path(&prefix)), None)),
         v1::key_item::Kind::Key(v1::Key { key, attributes, etag }) => {
-            let attributes = attributes.ok_or_else(|| error::broken("a listed key has no attributes"))?;
+            let attributes = attributes.ok_or_else(|| error::protocol_fault("a listed key has no attributes"))?;
             let class = class_name(&attributes.storage_class);
             let attributes = Box::new(wire::attributes(attributes)?);
             Ok((KeyItem::Object { key: key::from_path(&key), attributes, etag }, class))

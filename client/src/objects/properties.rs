@@ -1,5 +1,5 @@
-//! What is kept with an object and given back with it, as it stands in the state: a byte of version, then CBOR by field
-//! number. The namenodes do not look into it. All interfaces that know of objects read and write it in this form.
+//! The stored format of object properties: a version byte, then CBOR by field number. It is opaque to the namenodes,
+//! and all object interfaces share it.
 
 use std::collections::BTreeMap;
 
@@ -141,7 +141,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn properties_keep_their_bytes() {
+    fn encoding_matches_golden_bytes() {
         let checksum = Some(Checksum { algorithm: Algorithm::Crc32c, value: "AAAAAA==".to_owned() });
         let metadata = BTreeMap::from([("a".to_owned(), "1".to_owned())]);
         let properties = Properties { content_type: Some("t".to_owned()), metadata, checksum, ..Properties::default() };

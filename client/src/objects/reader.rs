@@ -1,10 +1,10 @@
-//! Reading an object.
+//! Opens and reads an object.
 
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 
-use super::{Found, key, show};
+use super::{Found, display_name, key};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::reader::FileReader;
@@ -21,15 +21,15 @@ pub struct ObjectReader {
 
 impl ObjectReader {
     pub(super) async fn open(client: Client, bucket: &str, key: &[u8], with_parts: bool) -> Result<Self, Error> {
-        let shown = show(bucket, key);
-        let found = ask(&client, bucket, key, (u64::MAX, with_parts)).await;
+        let subject = display_name(bucket, key);
+        let found = fetch_object(&client, bucket, key, (u64::MAX, with_parts)).await;
         found
-            .and_then(|found| Self::new(client, shown.clone(), found))
-            .map_err(|fault| Error::new("open", shown, fault))
+            .and_then(|found| Self::new(client, subject.clone(), found))
+            .map_err(|fault| Error::new("open", subject, fault))
     }
 
-    pub(super) fn new(client: Client, shown: String, (found, opened): (Found, v1::Opened)) -> Result<Self, Fault> {
-        let file = FileReader::of_object(client, shown, found.attributes.clone(), opened)?;
+    pub(super) fn new(client: Client, subject: String, (found, opened): (Found, v1::Opened)) -> Result<Self, Fault> {
+        let file = FileReader::of_object(client, subject, found.attributes.clone(), opened)?;
         Ok(Self { found, file })
     }
 
@@ -54,14 +54,15 @@ impl ObjectReader {
     }
 }
 
-/// The object, and where up to `length` bytes of it are, with what is known of its parts if that is wanted.
-pub(super) async fn ask(
+/// Returns the metadata and the block map of an object. `extent` is the number of bytes to map, and whether to include
+/// the part list.
+pub(super) async fn fetch_object(
     client: &Client,
     bucket: &str,
     key: &[u8],
     extent: (u64, bool),
 ) -> Result<(Found, v1::Opened), Fault> {
-    found(ask_for(client, request(client, bucket, key, extent)).await?)
+    found(send_open(client, request(client, bucket, key, extent)).await?)
 }
 
 pub(super) fn request(client: &Client, bucket: &str, key: &[u8], (length, with_parts): (u64, bool)) -> v1::OpenKey {
@@ -71,7 +72,7 @@ pub(super) fn request(client: &Client, bucket: &str, key: &[u8], (length, with_p
 }
 
 #[boxed(Sync)]
-pub(super) async fn ask_for(client: &Client, request: v1::OpenKey) -> Result<v1::Object, Fault> {
+pub(super) async fn send_open(client: &Client, request: v1::OpenKey) -> Result<v1::Object, Fault> {
     match client.0.metadata.call(Op::OpenKey(request), Scope::Read).await?.0 {
         v1::reply::Result::Object(object) => Ok(*object),
         other => Err(Metadata::unexpected(&other)),
@@ -80,7 +81,7 @@ pub(super) async fn ask_for(client: &Client, request: v1::OpenKey) -> Result<v1:
 
 pub(super) fn found(object: v1::Object) -> Result<(Found, v1::Opened), Fault> {
     let v1::Object { attributes, etag, as_given, properties, opened, tags, part_list, .. } = object;
-    let attributes = attributes.ok_or_else(|| error::broken("an object has no attributes"))?;
+    let attributes = attributes.ok_or_else(|| error::protocol_fault("an object has no attributes"))?;
     let attributes = wire::attributes(attributes)?;
     let opened = opened.unwrap_or_default();
     let is_inline = opened.inline.is_some();

@@ -4,7 +4,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::versioning::{ObjectLock, Versioning};
 use types::{Code, InodeId, Path, VersionId};
 
-use super::{ListKeys, MAX_KEYS, Objects, Stored, VersionItem, VersionPage, Versioned, key, show};
+use super::{ListKeys, MAX_KEYS, Objects, Stored, VersionItem, VersionPage, Versioned, display_name, key};
 use crate::boxed;
 use crate::model::error::{Error, Fault};
 
@@ -57,7 +57,7 @@ impl Objects {
         key: &[u8],
         version: Option<VersionId>,
     ) -> Result<(VersionId, Versioned<Stored>), Error> {
-        let refusal = |code, problem| Error::new("restore", show(bucket, key), Fault::refused(code, problem));
+        let refusal = |code, problem| Error::new("restore", display_name(bucket, key), Fault::refused(code, problem));
         let id = match version {
             Some(id) => id,
             None => self

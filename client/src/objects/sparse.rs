@@ -1,11 +1,11 @@
-//! Writing an object with holes.
+//! Writes an object with holes.
 
 use bytes::Bytes;
 use proto::v1::ObjectName;
 use proto::v1::intended_path::Kind as IntendedPath;
 
 use super::writer::{self, FILE_MODE};
-use super::{ObjectLock, Objects, PutOptions, Stored, key, show};
+use super::{ObjectLock, Objects, PutOptions, Stored, display_name, key};
 use crate::files::unnamed::UnnamedFile;
 use crate::model::error::Error;
 use crate::model::options::CreateOptions;
@@ -28,7 +28,7 @@ impl Objects {
         let options = CreateOptions { mode: FILE_MODE, ..CreateOptions::default() };
         match UnnamedFile::create(&self.0, IntendedPath::Object(object), &options).await {
             Ok(file) => Ok(SparseObjectWriter { bucket: bucket.to_owned(), key: key.to_vec(), file }),
-            Err(fault) => Err(Error::new("create", show(bucket, key), fault)),
+            Err(fault) => Err(Error::new("create", display_name(bucket, key), fault)),
         }
     }
 }
@@ -37,18 +37,18 @@ impl SparseObjectWriter {
     /// Writes `data` at `offset`. Each call stores its own blocks, so large writes are more efficient.
     pub async fn write_at(&self, offset: u64, data: Bytes) -> Result<(), Error> {
         let written = self.file.write_at(offset, data).await;
-        written.map_err(|fault| Error::new("write", show(&self.bucket, &self.key), fault))
+        written.map_err(|fault| Error::new("write", display_name(&self.bucket, &self.key), fault))
     }
 
     /// Sets the length of the object and publishes it at its key.
     pub async fn finish(self, length: u64, options: PutOptions) -> Result<Stored, Error> {
         let Self { bucket, key, file } = self;
-        let stored = match file.end_at(length).await {
+        let stored = match file.set_length(length).await {
             Ok(()) => file.publish_object(writer::publish(&bucket, &key, None, options)).await,
             Err(fault) => Err(fault),
         };
         let stored = stored.and_then(|reply| writer::object(reply, ObjectLock::default()));
-        stored.map(|stored| stored.value).map_err(|fault| Error::new("put", show(&bucket, &key), fault))
+        stored.map(|stored| stored.value).map_err(|fault| Error::new("put", display_name(&bucket, &key), fault))
     }
 
     /// Discards the object.

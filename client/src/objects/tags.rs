@@ -1,8 +1,8 @@
-//! Tags of objects and buckets: an attribute of their inodes, which other interfaces show too.
+//! Tags of objects and buckets. They are stored as an extended attribute, so other interfaces show them too.
 
 use types::Code;
 
-use super::{ATTEMPTS, Objects, TAGS, show};
+use super::{MAX_ATTEMPTS, Objects, TAGS, display_name};
 use crate::model::error::Error;
 
 impl Objects {
@@ -24,23 +24,23 @@ impl Objects {
         let mut attempts = 0;
         loop {
             match self.try_set_tags(bucket, key, tags).await {
-                // Another object took its place meanwhile, or none: the next look tells.
-                Err(error) if error.code() == Code::NotFound && key.is_some() && attempts < ATTEMPTS => {
+                // The object was replaced or deleted concurrently. `head` fails if it was deleted.
+                Err(error) if error.code() == Code::NotFound && key.is_some() && attempts < MAX_ATTEMPTS => {
                     self.head(bucket, key.unwrap_or_default()).await?;
                     attempts += 1;
                 }
-                done => return done,
+                result => return result,
             }
         }
     }
 
     async fn try_set_tags(&self, bucket: &str, key: Option<&[u8]>, tags: &[u8]) -> Result<(), Error> {
         let inode = match key {
-            // The object must be one: an implicit directory, or a link, is none.
+            // `head` rejects implicit directories and symbolic links, which are not objects.
             Some(key) => self.head(bucket, key).await?.attributes.inode,
             None => self.bucket(bucket).await?.attributes.inode,
         };
-        let done = self.write_attribute(inode, TAGS, Some(tags).filter(|tags| !tags.is_empty())).await;
-        done.map_err(|fault| Error::new("tag", show(bucket, key.unwrap_or_default()), fault))
+        let result = self.write_attribute(inode, TAGS, Some(tags).filter(|tags| !tags.is_empty())).await;
+        result.map_err(|fault| Error::new("tag", display_name(bucket, key.unwrap_or_default()), fault))
     }
 }

@@ -1,4 +1,4 @@
-//! Objects that arrive in parts, in any order and at the same time, and are put together when all are there.
+//! Multipart uploads: parts are stored concurrently and in any order, and are then assembled into an object.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +9,7 @@ use proto::v1::op::Kind as Op;
 use types::{InodeId, Timestamp};
 
 use super::writer::{self, FILE_MODE};
-use super::{Condition, ObjectLock, Objects, Source, Stored, Versioned, key, show, versions};
+use super::{Condition, ObjectLock, Objects, Source, Stored, Versioned, display_name, key, versions};
 use crate::client::Client;
 use crate::files::writer::{FileWriter, StoredPart};
 use crate::metadata::{Metadata, Scope};
@@ -38,11 +38,11 @@ impl FromStr for UploadId {
     type Err = ParseUploadIdError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let wrong = || ParseUploadIdError(text.chars().take(32).collect());
+        let invalid = || ParseUploadIdError(text.chars().take(32).collect());
         let digits = |byte: u8| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte);
         match u64::from_str_radix(text, 16) {
             Ok(id) if id != 0 && text.len() == 16 && text.bytes().all(digits) => Ok(Self(id)),
-            Ok(_) | Err(_) => Err(wrong()),
+            Ok(_) | Err(_) => Err(invalid()),
         }
     }
 }
@@ -63,8 +63,8 @@ impl UploadName {
         Some(v1::UploadName { bucket: self.bucket.clone(), key: key::to_path(&self.key), id: self.id.0 })
     }
 
-    fn show(&self) -> String {
-        format!("{} (upload {})", show(&self.bucket, &self.key), self.id)
+    fn display_name(&self) -> String {
+        format!("{} (upload {})", display_name(&self.bucket, &self.key), self.id)
     }
 }
 
@@ -147,7 +147,7 @@ pub enum UploadItem {
 }
 
 impl UploadItem {
-    /// The key or the prefix.
+    /// Returns the key of an upload, or the common prefix.
     fn name(&self) -> &[u8] {
         match self {
             Self::Upload(Upload { key, .. }) | Self::Prefix(key) => key,
@@ -201,7 +201,7 @@ impl PartWriter {
     pub async fn finish(self, etag: String, properties: Vec<u8>) -> Result<StoredPart, Error> {
         let Self { upload, number, file } = self;
         let put = v1::PutPart { upload: upload.wire(), number: number.into(), content: None, etag, properties };
-        file.close_as_part(put).await.map_err(|fault| Error::new("put a part of", upload.show(), fault))
+        file.close_as_part(put).await.map_err(|fault| Error::new("put a part of", upload.display_name(), fault))
     }
 }
 
@@ -217,16 +217,16 @@ impl Objects {
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        let id = id.map_err(|fault| Error::new("start an upload to", show(bucket, key), fault))?;
+        let id = id.map_err(|fault| Error::new("start an upload to", display_name(bucket, key), fault))?;
         Ok(UploadName { bucket: bucket.to_owned(), key: key.to_vec(), id })
     }
 
     /// Starts writing a part. Part numbers range from 1 to 10,000.
     pub async fn part_writer(&self, upload: &UploadName, number: u16) -> Result<PartWriter, Error> {
-        // A part is always of blocks: bytes that live with an inode could not be put behind those of other parts.
+        // A part is always stored in blocks, because inline content cannot be concatenated with other parts.
         let options = CreateOptions { mode: FILE_MODE, size_hint: Some(u64::MAX), ..CreateOptions::default() };
         let object = v1::ObjectName { bucket: upload.bucket.clone(), key: key::to_path(&upload.key) };
-        let file = FileWriter::unnamed(self.client().clone(), object, upload.show(), options).await?;
+        let file = FileWriter::unnamed(self.client().clone(), object, upload.display_name(), options).await?;
         Ok(PartWriter { upload: upload.clone(), number, file })
     }
 
@@ -254,7 +254,7 @@ impl Objects {
             Ok((other, _)) => Err(Metadata::unexpected(&other)),
             Err(fault) => Err(fault),
         };
-        stored.map_err(|fault| Error::new("copy a part of", upload.show(), fault))
+        stored.map_err(|fault| Error::new("copy a part of", upload.display_name(), fault))
     }
 
     /// Assembles the listed parts into the object at the upload's key and discards all other parts.
@@ -294,14 +294,14 @@ impl Objects {
             lock: versions::wire_lock(lock),
         };
         let stored = writer::stored(client, Op::CompleteUpload(op), lock).await;
-        stored.map_err(|fault| Error::new("complete", upload.show(), fault))
+        stored.map_err(|fault| Error::new("complete", upload.display_name(), fault))
     }
 
     /// Aborts a multipart upload and discards its parts.
     pub async fn abort_upload(&self, upload: &UploadName) -> Result<(), Error> {
         let op = Op::AbortUpload(v1::AbortUpload { upload: upload.wire() });
-        let done = self.client().0.metadata.call(op, Scope::Update).await;
-        done.map(drop).map_err(|fault| Error::new("abort", upload.show(), fault))
+        let result = self.client().0.metadata.call(op, Scope::Update).await;
+        result.map(drop).map_err(|fault| Error::new("abort", upload.display_name(), fault))
     }
 
     /// Returns an upload and up to `max` of its parts with numbers above `after`.
@@ -310,11 +310,11 @@ impl Objects {
     pub async fn parts(&self, upload: &UploadName, after: u16, max: u32) -> Result<PartPage, Error> {
         let query = v1::PartQuery { upload: upload.wire(), after: after.into(), max };
         let found = find(self.client(), v1::find_uploads::Kind::Parts(query)).await.and_then(|found| {
-            let upload = found.upload.ok_or_else(|| error::broken("the reply lacks the requested upload"))?;
+            let upload = found.upload.ok_or_else(|| error::protocol_fault("the reply lacks the requested upload"))?;
             let parts = found.parts.into_iter().map(part).collect::<Result<_, _>>()?;
             Ok(PartPage { upload: self::upload(upload), parts, more: found.more })
         });
-        found.map_err(|fault| Error::new("list the parts of", upload.show(), fault))
+        found.map_err(|fault| Error::new("list the parts of", upload.display_name(), fault))
     }
 
     /// Returns one page of the multipart uploads of a bucket.
@@ -359,7 +359,7 @@ fn upload(wire: v1::Upload) -> Upload {
 
 fn item(wire: v1::UploadItem) -> Result<UploadItem, Fault> {
     use v1::upload_item::Kind;
-    match wire.kind.ok_or_else(|| error::broken("a listed upload is empty"))? {
+    match wire.kind.ok_or_else(|| error::protocol_fault("a listed upload is empty"))? {
         Kind::Upload(found) => Ok(UploadItem::Upload(upload(found))),
         Kind::Prefix(prefix) => Ok(UploadItem::Prefix(key::from_path(&prefix))),
     }
@@ -367,7 +367,7 @@ fn item(wire: v1::UploadItem) -> Result<UploadItem, Fault> {
 
 fn part(wire: v1::Part) -> Result<Part, Fault> {
     let v1::Part { number, inode, length, modified, etag, properties } = wire;
-    let number = u16::try_from(number).map_err(|_| error::broken("a part number is out of range"))?;
+    let number = u16::try_from(number).map_err(|_| error::protocol_fault("a part number is out of range"))?;
     let inode = InodeId::new(inode);
     let modified = Timestamp::from_nanos(modified);
     Ok(Part { number, inode, length, modified, etag, properties })
@@ -378,7 +378,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_of_uploads_read_back_and_nothing_else_does() {
+    fn upload_id_round_trips_and_rejects_malformed_text() {
         let id = UploadId(0xabc);
         assert_eq!(id.to_string(), "0000000000000abc");
         assert_eq!(id.to_string().parse(), Ok(id));

@@ -7,10 +7,10 @@ use types::lifecycle::{self, LifecycleRule};
 use types::versioning::{ObjectLock, Retention, Versioning};
 use types::{ByteSize, Code, Timestamp, VersionId};
 
-use super::{Bucket, Condition, Found, ListKeys, MAX_KEYS, ObjectReader, Objects, Stored, key, reader, show};
+use super::{Bucket, Condition, Found, ListKeys, MAX_KEYS, ObjectReader, Objects, Stored, display_name, key, reader};
 use crate::boxed;
 use crate::metadata::{Metadata, Scope};
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::storage_class::class_name;
 
 /// One version of an object, or a delete marker.
@@ -86,10 +86,11 @@ impl Objects {
     pub async fn bucket_details(&self, bucket: &str) -> Result<BucketDetails, Error> {
         let details = async {
             let found = self.find_buckets(v1::find_buckets::Kind::Name(bucket.to_owned())).await?;
-            let wire = found.into_iter().next().ok_or_else(|| broken("the reply lacks the requested bucket"))?;
+            let wire =
+                found.into_iter().next().ok_or_else(|| protocol_fault("the reply lacks the requested bucket"))?;
             let versioning = wire.versioning.map(Versioning::try_from).transpose()?;
             let rules = Some(&wire.lifecycle).filter(|rules| !rules.is_empty()).map(|rules| lifecycle::decode(rules));
-            let lifecycle = rules.transpose().map_err(|error| broken(error.to_string()))?.unwrap_or_default();
+            let lifecycle = rules.transpose().map_err(|error| protocol_fault(error.to_string()))?.unwrap_or_default();
             Ok(BucketDetails { bucket: super::bucket(wire)?, versioning, lifecycle })
         };
         details.await.map_err(|fault| Error::new("look up bucket", bucket, fault))
@@ -127,11 +128,12 @@ impl Objects {
     ) -> Result<Versioned<Option<ObjectReader>>, Error> {
         let opened = async {
             let Versioned { value, version, storage_class } =
-                self.ask_version(bucket, key, version, (u64::MAX, with_parts)).await?;
-            let value = value.map(|found| ObjectReader::new(self.0.clone(), show(bucket, key), found)).transpose()?;
+                self.fetch_version(bucket, key, version, (u64::MAX, with_parts)).await?;
+            let value =
+                value.map(|found| ObjectReader::new(self.0.clone(), display_name(bucket, key), found)).transpose()?;
             Ok(Versioned { value, version, storage_class })
         };
-        opened.await.map_err(|fault| Error::new("open", show(bucket, key), fault))
+        opened.await.map_err(|fault| Error::new("open", display_name(bucket, key), fault))
     }
 
     /// Describes a version of an object like [`Self::open_version`], without opening it.
@@ -142,31 +144,31 @@ impl Objects {
         version: Option<VersionId>,
         with_parts: bool,
     ) -> Result<Versioned<Option<Found>>, Error> {
-        let found = self.ask_version(bucket, key, version, (0, with_parts)).await;
+        let found = self.fetch_version(bucket, key, version, (0, with_parts)).await;
         let found = found.map(|Versioned { value, version, storage_class }| Versioned {
             value: value.map(|(found, _)| found),
             version,
             storage_class,
         });
-        found.map_err(|fault| Error::new("look up", show(bucket, key), fault))
+        found.map_err(|fault| Error::new("look up", display_name(bucket, key), fault))
     }
 
-    async fn ask_version(
+    async fn fetch_version(
         &self,
         bucket: &str,
         key: &[u8],
-        wanted: Option<VersionId>,
+        requested: Option<VersionId>,
         extent: (u64, bool),
     ) -> Result<Versioned<Option<(Found, v1::Opened)>>, Fault> {
         let op = v1::OpenKey {
             with_version: true,
-            version: wanted.map(VersionId::get),
+            version: requested.map(VersionId::get),
             ..reader::request(&self.0, bucket, key, extent)
         };
-        let object = reader::ask_for(&self.0, op).await?;
+        let object = reader::send_open(&self.0, op).await?;
         let version = object.version.map(read_version).transpose()?;
         // An older namenode ignores the version, and returns the current object.
-        if version.is_none() && wanted.is_some_and(|wanted| wanted != VersionId::NULL) {
+        if version.is_none() && requested.is_some_and(|requested| requested != VersionId::NULL) {
             return Err(Fault::refused(Code::NotFound, "no such version"));
         }
         let is_marker = version.is_some_and(|version| version.is_delete_marker);
@@ -186,7 +188,7 @@ impl Objects {
             key: key::to_path(key),
             condition: condition.map(Condition::into_wire),
         };
-        self.remove(Op::DeleteKey(op)).await.map_err(|fault| Error::new("delete", show(bucket, key), fault))
+        self.remove(Op::DeleteKey(op)).await.map_err(|fault| Error::new("delete", display_name(bucket, key), fault))
     }
 
     /// Deletes one version or delete marker permanently, and returns it. Returns `None` if there is no such version.
@@ -213,7 +215,7 @@ impl Objects {
         };
         self.remove(Op::DeleteVersion(op))
             .await
-            .map_err(|fault| Error::new("delete a version of", show(bucket, key), fault))
+            .map_err(|fault| Error::new("delete a version of", display_name(bucket, key), fault))
     }
 
     async fn remove(&self, op: Op) -> Result<Option<ObjectVersion>, Fault> {
@@ -263,7 +265,7 @@ impl Objects {
             version: version.map(VersionId::get),
             change: Some(change),
         };
-        self.update(Op::SetObjectLock(op)).await.map_err(|fault| Error::new("lock", show(bucket, key), fault))
+        self.update(Op::SetObjectLock(op)).await.map_err(|fault| Error::new("lock", display_name(bucket, key), fault))
     }
 
     async fn update(&self, op: Op) -> Result<(), Fault> {

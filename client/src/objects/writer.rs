@@ -1,15 +1,15 @@
-//! Writing an object: a file without a name until it is finished, and then at its key with all that belongs to it.
+//! Writes an object as an unnamed file, and then publishes it at its key together with its metadata.
 
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::publish::Content;
 
-use super::{Condition, ObjectLock, PutOptions, Stored, Versioned, key, show, versions};
+use super::{Condition, ObjectLock, PutOptions, Stored, Versioned, display_name, key, versions};
 use crate::client::Client;
-use crate::files::writer::{Closed, FileWriter};
+use crate::files::writer::{ClosedFile, FileWriter};
 use crate::metadata::{Metadata, Scope};
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::options::CreateOptions;
 use crate::model::wire;
 
@@ -33,7 +33,7 @@ impl ObjectWriter {
     ) -> Result<Self, Error> {
         let options = CreateOptions { mode: FILE_MODE, size_hint, ..CreateOptions::default() };
         let object = v1::ObjectName { bucket: bucket.to_owned(), key: key::to_path(key) };
-        let file = FileWriter::unnamed(client, object, show(bucket, key), options).await?;
+        let file = FileWriter::unnamed(client, object, display_name(bucket, key), options).await?;
         Ok(Self { bucket: bucket.to_owned(), key: key.to_vec(), file })
     }
 
@@ -69,15 +69,15 @@ impl ObjectWriter {
         let Self { bucket, key, file } = self;
         let publish = v1::Publish { lock: versions::wire_lock(lock), ..publish(&bucket, &key, None, options) };
         let stored = match file.close_as(publish).await {
-            Ok(Closed::Object { attributes, etag, version }) => {
+            Ok(ClosedFile::Object { attributes, etag, version }) => {
                 versions::written(Stored { attributes, etag }, version, lock)
             }
-            Ok(Closed::File(_) | Closed::Part(_)) => {
-                Err(broken("the reply to storing an object describes a file or a part"))
+            Ok(ClosedFile::File(_) | ClosedFile::Part(_)) => {
+                Err(protocol_fault("the reply to storing an object describes a file or a part"))
             }
             Err(fault) => Err(fault),
         };
-        stored.map_err(|fault| Error::new("put", show(&bucket, &key), fault))
+        stored.map_err(|fault| Error::new("put", display_name(&bucket, &key), fault))
     }
 
     /// Discards the object.
@@ -100,7 +100,7 @@ pub(super) fn publish(bucket: &str, key: &[u8], content: Option<Content>, option
     }
 }
 
-/// What is answered with an object as it was stored.
+/// Sends an operation that stores an object, and decodes the reply.
 pub(super) async fn stored(client: &Client, op: Op, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
     object(client.0.metadata.call(op, Scope::Update).await?.0, lock)
 }
@@ -108,6 +108,7 @@ pub(super) async fn stored(client: &Client, op: Op, lock: ObjectLock) -> Result<
 pub(super) fn object(reply: v1::reply::Result, lock: ObjectLock) -> Result<Versioned<Stored>, Fault> {
     let v1::reply::Result::Object(object) = reply else { return Err(Metadata::unexpected(&reply)) };
     let v1::Object { attributes, etag, version, .. } = *object;
-    let attributes = wire::attributes(attributes.ok_or_else(|| broken("the stored object has no attributes"))?)?;
+    let attributes =
+        wire::attributes(attributes.ok_or_else(|| protocol_fault("the stored object has no attributes"))?)?;
     versions::written(Stored { attributes, etag }, version, lock)
 }

@@ -3,8 +3,8 @@
 use types::acl::{ACCESS_ACL, DEFAULT_ACL};
 use types::{Code, InodeId, Reason};
 
-use super::plan::Plan;
-use super::state::{InodeState, Settings, read_xattrs};
+use super::plan::TransferPlan;
+use super::state::{InodeState, MirrorSettings, read_xattrs};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::status::InodeStatus;
@@ -17,7 +17,7 @@ use crate::model::placement::DirectorySetting;
 pub(super) const ETAG: &[u8] = b"trusted.s3.etag";
 const ETAG_FORMAT: u8 = 1;
 
-/// Adds the rights that its owner needs to change an inode. [`Plan::synchronize`] removes them again.
+/// Adds the rights that its owner needs to change an inode. [`TransferPlan::synchronize`] removes them again.
 pub(super) async fn make_writable(client: &Client, inode: &Attributes) -> Result<(), Error> {
     let needed = if inode.is_directory() { 0o700 } else { 0o600 };
     let user = client.acting_user().uid;
@@ -27,14 +27,14 @@ pub(super) async fn make_writable(client: &Client, inode: &Attributes) -> Result
     Ok(())
 }
 
-impl Plan<'_> {
+impl TransferPlan<'_> {
     /// Changes what differs between a copy and its original.
     #[boxed]
     pub(super) async fn synchronize(
         &self,
         original: &InodeStatus,
         copy: InodeStatus,
-        settings: Settings,
+        settings: MirrorSettings,
     ) -> Result<(), Error> {
         let target = self.copier.target;
         let progress = self.copier.progress;

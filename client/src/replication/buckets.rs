@@ -4,7 +4,7 @@ use types::versioning::Versioning;
 use types::{Code, InodeId, Path, Reason, object_key};
 
 use super::bucket_map::{BucketMap, RemovedBucket, SourceBucket};
-use super::plan::{Plan, Purpose};
+use super::plan::{TransferPlan, TransferPurpose};
 use super::requests::STANDBY_LEVEL;
 use super::transfer::Transfer;
 use super::walk::EntryCursor;
@@ -21,7 +21,7 @@ fn visible<T>(result: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-impl Plan<'_> {
+impl TransferPlan<'_> {
     #[boxed]
     pub(super) async fn map_buckets(&self) -> Result<BucketMap, Error> {
         let source = self.copier.source;
@@ -35,7 +35,7 @@ impl Plan<'_> {
                 versioned.extend(self.target_user.owns(&bucket.attributes).then_some(bucket.attributes.inode));
             }
         }
-        if self.purpose == Purpose::Restore {
+        if self.purpose == TransferPurpose::Restore {
             return Ok(map);
         }
         let has_histories = self.has_standbys && source.0.metadata.has_level(STANDBY_LEVEL).await;
@@ -70,10 +70,11 @@ impl Plan<'_> {
 
     async fn removed_bucket(&self, name: String, directory: InodeId) -> Result<Option<RemovedBucket>, Error> {
         let Some(path) = visible(self.removed_path(directory).await)? else { return Ok(None) };
-        let original = match self.from.filter(|_| matches!(self.purpose, Purpose::Mirror { .. }) && self.has_standbys) {
-            Some(from) => paths::optional(paths::lookup(self.copier.source, from.root, &path).await)?,
-            None => None,
-        };
+        let original =
+            match self.from.filter(|_| matches!(self.purpose, TransferPurpose::Mirror { .. }) && self.has_standbys) {
+                Some(from) => paths::optional(paths::lookup(self.copier.source, from.root, &path).await)?,
+                None => None,
+            };
         let is_deleted_in_source = original.is_some_and(|original| original.object.is_versioned);
         Ok(Some(RemovedBucket { name, path, directory, is_deleted_in_source }))
     }

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::{Code, ErrorClass, InodeId, Reason};
 
-use super::plan::{Plan, Treatment};
+use super::plan::{TransferPlan, Treatment};
 use super::state::{self, InodeState};
 use super::walk::{TreeWalk, WalkedEntry};
 use super::{CONCURRENT_FILES, paths, refusal};
@@ -18,7 +18,7 @@ const WRITE: u32 = 2;
 const SEARCH: u32 = 1;
 const STICKY: u32 = 0o1000;
 
-impl Plan<'_> {
+impl TransferPlan<'_> {
     #[boxed]
     pub(super) async fn check(&self) -> Result<(), Error> {
         self.check_snapshots_and_buckets().await?;

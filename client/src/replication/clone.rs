@@ -2,7 +2,7 @@
 
 use super::bandwidth::Bandwidth;
 use super::content::ContentCopier;
-use super::plan::{Plan, Purpose};
+use super::plan::{TransferPlan, TransferPurpose};
 use super::progress::TransferProgress;
 use crate::client::Client;
 use crate::model::error::Error;
@@ -21,6 +21,9 @@ impl Client {
     ) -> Result<(), Error> {
         let bandwidth = &Bandwidth::default();
         let copier = ContentCopier { source: self, target: self, shares_blocks: true, bandwidth, progress };
-        Box::pin(Plan::new(copier, Purpose::Restore, (None, snapshot), (empty, b""))).await?.apply().await
+        Box::pin(TransferPlan::new(copier, TransferPurpose::Restore, (None, snapshot), (empty, b"")))
+            .await?
+            .apply()
+            .await
     }
 }

@@ -12,11 +12,11 @@ use types::{ByteSize, Code, InodeId, Path, Reason};
 use super::bandwidth::Bandwidth;
 use super::bucket_map::SourceBucket;
 use super::content::ContentCopier;
-use super::plan::{Plan, Purpose};
+use super::plan::{TransferPlan, TransferPurpose};
 use super::progress::TransferProgress;
 use super::recovery_points::{self, RetentionRule};
 use super::requests::STANDBY_LEVEL;
-use super::state::{self, Settings};
+use super::state::{self, MirrorSettings};
 use super::{PENDING_PREFIX, lock, permits_rollback, refusal, restore, timed_snapshot};
 use crate::boxed;
 use crate::client::Client;
@@ -67,8 +67,8 @@ pub struct MirrorRound {
 /// The parts that a round has copied, which its verification compares.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct RoundScope {
-    pub(super) settings: Settings,
-    pub(super) top_settings: Settings,
+    pub(super) settings: MirrorSettings,
+    pub(super) top_settings: MirrorSettings,
     pub(super) buckets: Vec<SourceBucket>,
     pub(super) bandwidth: Option<ByteSize>,
 }
@@ -232,7 +232,7 @@ impl Mirror {
 
         let base = timed_snapshot(&self.target, self.target_directory, &start.pending_prefix, None).await?;
         delete(&self.target, self.target_directory, |snapshot| is_temporary(snapshot) && *snapshot != base).await?;
-        let plan = Plan { base: &base, ..plan };
+        let plan = TransferPlan { base: &base, ..plan };
         if let Err(error) = plan.apply().await {
             // The next round would do the same, so a failure here changes nothing.
             if permits_rollback(&error) && old_copy.is_some() {
@@ -288,7 +288,8 @@ impl Mirror {
         let last = pair.map(|(_, copy)| copy);
         let pending_prefix = format!("{PENDING_PREFIX}{}-", last.map_or(0, |copy| copy.id.get()));
         let is_interrupted = target.snapshots.iter().any(|snapshot| snapshot.name.starts_with(&pending_prefix));
-        let changed = self.first_change(last, Purpose::Mirror { has_classes: false }.settings(has_standbys)).await?;
+        let changed =
+            self.first_change(last, TransferPurpose::Mirror { has_classes: false }.settings(has_standbys)).await?;
         if let Some(changed) = changed.as_ref().filter(|_| !is_interrupted && !options.force) {
             let problem = match last {
                 Some(last) => format!("{changed:?} has changed there since the snapshot {}", last.name),
@@ -309,10 +310,11 @@ impl Mirror {
         start: &RoundStart<'a>,
         original: &'a Snapshot,
         base: &'a Snapshot,
-    ) -> Result<Plan<'a>, Error> {
-        let purpose = Purpose::Mirror { has_classes: options.classes };
+    ) -> Result<TransferPlan<'a>, Error> {
+        let purpose = TransferPurpose::Mirror { has_classes: options.classes };
         let from = start.pair.map(|(original, _)| original);
-        let mut plan = Box::pin(Plan::new(copier, purpose, (from, original), (base, &self.target_path))).await?;
+        let mut plan =
+            Box::pin(TransferPlan::new(copier, purpose, (from, original), (base, &self.target_path))).await?;
         let standby = start.target.standby.filter(|standby| standby.has_classes || !options.classes);
         let is_behind = standby.is_none_or(|standby| base.id < standby.since);
         plan.catches_up =
@@ -348,7 +350,7 @@ impl Mirror {
     #[boxed]
     async fn reset(
         &self,
-        round: &Plan<'_>,
+        round: &TransferPlan<'_>,
         start: &RoundStart<'_>,
         options: MirrorOptions,
     ) -> Result<Option<Snapshot>, Error> {
@@ -364,8 +366,13 @@ impl Mirror {
             ContentCopier { source: &self.target, target: &self.target, shares_blocks: true, bandwidth, progress };
         let rollback = match present.as_ref().zip(start.pair) {
             Some((present, (_, last))) => Some(
-                restore::checked_plan(copier, Purpose::Rollback { is_interrupted }, (present, last), &self.target_path)
-                    .await?,
+                restore::checked_plan(
+                    copier,
+                    TransferPurpose::Rollback { is_interrupted },
+                    (present, last),
+                    &self.target_path,
+                )
+                .await?,
             ),
             None => None,
         };
@@ -386,7 +393,7 @@ impl Mirror {
 
     /// Returns a path in which the target differs from a snapshot, or from an empty directory. Only what a mirror copies counts.
     #[boxed]
-    async fn first_change(&self, last: Option<&Snapshot>, settings: Settings) -> Result<Option<String>, Error> {
+    async fn first_change(&self, last: Option<&Snapshot>, settings: MirrorSettings) -> Result<Option<String>, Error> {
         let Some(last) = last else {
             let (entries, _) = self.target.list_page(self.target_directory, b"").await?;
             return Ok(entries.first().map(|entry| entry.name.to_string()));

@@ -10,7 +10,7 @@ use super::bucket_map::BucketMap;
 use super::content::ContentCopier;
 use super::paths;
 use super::requests::STANDBY_LEVEL;
-use super::state::{self, Settings};
+use super::state::{self, MirrorSettings};
 use crate::client::Client;
 use crate::files::difference::SnapshotDifference;
 use crate::files::status::InodeStatus;
@@ -20,7 +20,7 @@ use crate::model::snapshot::Snapshot;
 
 /// The reason for a transfer, which decides what it does with settings and versions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub(super) enum TransferPurpose {
     /// Existing directories keep their settings. Objects return as new versions, and no version is deleted.
     Restore,
     /// Returns the target of a mirror to its recovery point. Only an interrupted round loses the versions that it has added.
@@ -68,9 +68,9 @@ pub(super) enum Treatment {
 
 /// A transfer that changes the directory of `base` from the content of `from` to that of `to`.
 #[derive(Clone)]
-pub(super) struct Plan<'a> {
+pub(super) struct TransferPlan<'a> {
     pub(super) copier: ContentCopier<'a>,
-    pub(super) purpose: Purpose,
+    pub(super) purpose: TransferPurpose,
     /// `None` for a first copy, which compares the whole trees instead. The target may then have any content.
     pub(super) from: Option<&'a Snapshot>,
     pub(super) to: &'a Snapshot,
@@ -86,10 +86,10 @@ pub(super) struct Plan<'a> {
     pub(super) buckets: BucketMap,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> TransferPlan<'a> {
     pub(super) async fn new(
         copier: ContentCopier<'a>,
-        purpose: Purpose,
+        purpose: TransferPurpose,
         (from, to): (Option<&'a Snapshot>, &'a Snapshot),
         (base, path): (&'a Snapshot, &'a [u8]),
     ) -> Result<Self, Error> {
@@ -111,24 +111,25 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the settings that an inode gets if the transfer creates it.
-    pub(super) const fn new_settings(&self) -> Settings {
+    pub(super) const fn new_settings(&self) -> MirrorSettings {
         match self.purpose {
-            Purpose::Restore | Purpose::Rollback { .. } => {
-                Settings { implicit: self.has_standbys, quota: true, ttl: true, class: true, policy: true }
+            TransferPurpose::Restore | TransferPurpose::Rollback { .. } => {
+                MirrorSettings { implicit: self.has_standbys, quota: true, ttl: true, class: true, policy: true }
             }
-            Purpose::Mirror { .. } => self.settings(),
+            TransferPurpose::Mirror { .. } => self.settings(),
         }
     }
 
     /// Returns the settings that an inode gets if the target already has it.
-    pub(super) const fn settings(&self) -> Settings {
+    pub(super) const fn settings(&self) -> MirrorSettings {
         self.purpose.settings(self.has_standbys)
     }
 
     /// Returns the settings of the top directory. The target keeps a quota or a time to live that the source never had.
-    pub(super) async fn top_settings(&self) -> Result<Settings, Error> {
-        let mut settings = Settings { implicit: false, quota: false, ttl: false, class: false, ..self.settings() };
-        if let Purpose::Mirror { has_classes } = self.purpose {
+    pub(super) async fn top_settings(&self) -> Result<MirrorSettings, Error> {
+        let mut settings =
+            MirrorSettings { implicit: false, quota: false, ttl: false, class: false, ..self.settings() };
+        if let TransferPurpose::Mirror { has_classes } = self.purpose {
             for snapshot in self.from.into_iter().chain([self.to]) {
                 let top = self.copier.source.link_status(snapshot.root).await?;
                 settings.quota |= self.has_standbys && top.limits.quota.is_some();
@@ -197,12 +198,12 @@ impl<'a> Plan<'a> {
     }
 }
 
-impl Purpose {
+impl TransferPurpose {
     /// Returns the settings that an existing inode gets. Without standbys, a copied time to live would remove files at once.
-    pub(super) const fn settings(self, has_standbys: bool) -> Settings {
+    pub(super) const fn settings(self, has_standbys: bool) -> MirrorSettings {
         let follows_source = has_standbys && !matches!(self, Self::Restore);
         let class = matches!(self, Self::Mirror { has_classes: true });
-        Settings { implicit: has_standbys, quota: follows_source, ttl: follows_source, class, policy: false }
+        MirrorSettings { implicit: has_standbys, quota: follows_source, ttl: follows_source, class, policy: false }
     }
 
     /// Returns whether the target loses the versions that the later snapshot lacks.

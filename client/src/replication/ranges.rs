@@ -7,7 +7,7 @@ use types::BlockId;
 
 use crate::files::reader::FileReader;
 use crate::model::error::Error;
-use crate::model::wire::LocatedBlock;
+use crate::model::wire::LocatedExtent;
 
 /// Ranges of data with a shorter gap are joined: copying the gap costs less than two more extents.
 const MIN_GAP: u64 = 4096;
@@ -26,7 +26,7 @@ pub(super) struct ChangedRange {
 pub(super) struct RangeBatch {
     pub(super) ranges: Vec<ChangedRange>,
     /// Most of the extents that hold the ranges.
-    pub(super) extents: Vec<Arc<LocatedBlock>>,
+    pub(super) extents: Vec<Arc<LocatedExtent>>,
 }
 
 /// A cursor over the ranges in which `new` differs from `old`, or from an empty file. Both are stored in blocks.
@@ -36,7 +36,7 @@ pub(super) struct ChangedRanges<'a> {
     /// The part of a range that did not fit into the last batch.
     rest: Option<ChangedRange>,
     next: Option<ChangedRange>,
-    extents: Vec<Arc<LocatedBlock>>,
+    extents: Vec<Arc<LocatedExtent>>,
 }
 
 impl<'a> ChangedRanges<'a> {
@@ -107,6 +107,6 @@ impl<'a> ChangedRanges<'a> {
 }
 
 /// Returns the block of a byte of the file, and its offset there.
-fn storage_at(extent: Option<&LocatedBlock>, at: u64) -> Option<(BlockId, u64)> {
+fn storage_at(extent: Option<&LocatedExtent>, at: u64) -> Option<(BlockId, u64)> {
     extent.map(|extent| (extent.block, extent.block_offset + (at - extent.offset)))
 }

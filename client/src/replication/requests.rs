@@ -11,7 +11,7 @@ use super::paths;
 use crate::client::Client;
 use crate::files::status::InodeStatus;
 use crate::metadata::{Metadata, Scope, snapshots};
-use crate::model::error::{Error, Fault, broken};
+use crate::model::error::{Error, Fault, protocol_fault};
 use crate::model::object_state::FileVersion;
 use crate::model::place::Place;
 use crate::model::snapshot::Snapshot;
@@ -61,11 +61,11 @@ impl<'a> HistoryCursor<'a> {
             other => return Err(Metadata::unexpected(&other)),
         };
         if page.resume.as_ref().is_some_and(|after| *after <= request.after) {
-            return Err(broken("a list of versions does not advance"));
+            return Err(protocol_fault("a list of versions does not advance"));
         }
         self.request = page.resume.map(|after| v1::ReadHistory { after, ..request });
         let item = |v1::HistoryItem { key, version, since, marker_uid, attributes }| {
-            let version = FileVersion::of(version.ok_or_else(|| broken("a version has no id"))?)?;
+            let version = FileVersion::of(version.ok_or_else(|| protocol_fault("a version has no id"))?)?;
             Ok(HistoryItem { key, version, since, marker_uid, file: attributes.map(InodeStatus::of).transpose()? })
         };
         page.items.into_iter().map(item).collect()

@@ -2,7 +2,7 @@
 
 use super::bandwidth::Bandwidth;
 use super::content::ContentCopier;
-use super::plan::{Plan, Purpose};
+use super::plan::{TransferPlan, TransferPurpose};
 use super::progress::TransferProgress;
 use super::{PENDING_PREFIX, lock, paths, permits_rollback, staging, timed_snapshot};
 use crate::boxed;
@@ -53,7 +53,7 @@ async fn restore(
         let bandwidth = &Bandwidth::default();
         let copier = ContentCopier { source: client, target: client, shares_blocks: true, bandwidth, progress };
         let before = timed_snapshot(client, snapshot.directory, BEFORE_PREFIX, None).await?;
-        let plan = checked_plan(copier, Purpose::Restore, (&before, snapshot), path).await?;
+        let plan = checked_plan(copier, TransferPurpose::Restore, (&before, snapshot), path).await?;
         delete_pending(client, directory.as_ref(), snapshot).await?;
         if let Err(error) = plan.apply().await {
             if permits_rollback(&error) && undo_restore(copier, &before, path).await.is_ok() {
@@ -76,12 +76,12 @@ async fn restore(
 #[boxed]
 pub(super) async fn checked_plan<'a>(
     copier: ContentCopier<'a>,
-    purpose: Purpose,
+    purpose: TransferPurpose,
     (present, earlier): (&'a Snapshot, &'a Snapshot),
     path: &'a [u8],
-) -> Result<Plan<'a>, Error> {
+) -> Result<TransferPlan<'a>, Error> {
     let planned = async {
-        let plan = Plan::new(copier, purpose, (Some(present), earlier), (present, path)).await?;
+        let plan = TransferPlan::new(copier, purpose, (Some(present), earlier), (present, path)).await?;
         plan.check().await.map(|()| plan)
     };
     let planned = planned.await;
@@ -108,7 +108,7 @@ async fn delete_pending(
 async fn undo_restore(copier: ContentCopier<'_>, before: &Snapshot, path: &[u8]) -> Result<(), Error> {
     let failed = timed_snapshot(copier.target, before.directory, FAILED_PREFIX, None).await?;
     let progress = &TransferProgress::default();
-    let undone = checked_plan(ContentCopier { progress, ..copier }, Purpose::Restore, (&failed, before), path)
+    let undone = checked_plan(ContentCopier { progress, ..copier }, TransferPurpose::Restore, (&failed, before), path)
         .await?
         .apply()
         .await;

@@ -3,7 +3,7 @@
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use types::Reason;
 
-use super::plan::Purpose;
+use super::plan::TransferPurpose;
 use super::transfer::Transfer;
 use super::versions::{VersionWalk, changed_tree};
 use super::{CONCURRENT_FILES, paths};
@@ -23,7 +23,7 @@ impl Transfer<'_> {
         }
         self.copy_histories().await?;
         if let Some(from) =
-            plan.from.filter(|_| plan.purpose == Purpose::Restore || plan.buckets.linked().next().is_some())
+            plan.from.filter(|_| plan.purpose == TransferPurpose::Restore || plan.buckets.linked().next().is_some())
         {
             let mut difference = plan.difference(from);
             while let Some(changes) = difference.next_entries().await? {
@@ -59,14 +59,14 @@ impl Transfer<'_> {
         let plan = self.plan;
         let target = self.plan.copier.target;
         let place = paths::place_of(target, plan.base.directory, path).await?;
-        if plan.purpose == Purpose::Restore {
+        if plan.purpose == TransferPurpose::Restore {
             return target.seal_version(&place, None, true).await.map(drop);
         }
         if plan.buckets.of_path(path).is_none() {
             return Ok(());
         }
         // After a rollback, the next round decides whether the key needs a new version.
-        let renumbers = matches!(plan.purpose, Purpose::Mirror { .. });
+        let renumbers = matches!(plan.purpose, TransferPurpose::Mirror { .. });
         let file = target.lstat(place.clone()).await?.inode;
         match target.seal_version(&place, original.object.version, renumbers).await? {
             Some(sealed) if sealed.attributes.inode != file => self.update_version(original, sealed).await,

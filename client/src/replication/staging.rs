@@ -12,7 +12,7 @@ use crate::model::error::Error;
 use crate::model::options::MkdirOptions;
 use crate::model::snapshot::Snapshot;
 
-pub(super) struct Staging<'a> {
+pub(super) struct StagingDirectory<'a> {
     client: &'a Client,
     parent: InodeId,
     pub(super) name: Name,
@@ -29,7 +29,7 @@ pub(super) fn name(transfer: &Snapshot) -> Result<Name, Error> {
     paths::name(format!(".ashlar-staging-{}-{:x}", transfer.id.get(), transfer.created.nanos()).as_bytes())
 }
 
-impl<'a> Staging<'a> {
+impl<'a> StagingDirectory<'a> {
     /// Creates the directory, or opens the one that an interrupted transfer of the same snapshot has left.
     pub(super) async fn open(
         client: &'a Client,

@@ -16,7 +16,7 @@ use crate::model::wire::DirectoryLimits;
 /// The parts of an inode's state that only some transfers copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[expect(clippy::struct_excessive_bools, reason = "it is a set")]
-pub(super) struct Settings {
+pub(super) struct MirrorSettings {
     pub(super) implicit: bool,
     pub(super) quota: bool,
     pub(super) ttl: bool,
@@ -43,7 +43,7 @@ pub(super) struct InodeState {
 
 impl InodeState {
     /// Every field is named here, so a new one does not compile until this function copies or ignores it.
-    pub(super) fn of(status: &InodeStatus, settings: Settings) -> Self {
+    pub(super) fn of(status: &InodeStatus, settings: MirrorSettings) -> Self {
         let InodeStatus { attributes, storage_class, object, limits, allows_snapshots: _ } = status;
         let DirectoryLimits { quota, ttl } = *limits;
         // The module `sealing` copies the version.
@@ -110,7 +110,7 @@ pub(super) async fn differs(
     client: &Client,
     old: &InodeStatus,
     new: &InodeStatus,
-    settings: Settings,
+    settings: MirrorSettings,
 ) -> Result<Option<bool>, Error> {
     if InodeState::of(old, settings) != InodeState::of(new, settings) {
         return Ok(Some(true));

@@ -12,8 +12,8 @@ use tokio::sync::Semaphore;
 use types::{InodeId, Name};
 
 use super::attributes::make_writable;
-use super::plan::{Plan, Treatment};
-use super::staging::Staging;
+use super::plan::{TransferPlan, Treatment};
+use super::staging::StagingDirectory;
 use super::walk::TreeWalk;
 use super::{CONCURRENT_FILES, paths, versions};
 use crate::boxed;
@@ -27,8 +27,8 @@ use crate::model::snapshot::Snapshot;
 const CACHED_DIRECTORIES: usize = 4096;
 
 pub(super) struct Transfer<'a> {
-    pub(super) plan: &'a Plan<'a>,
-    pub(super) staging: Staging<'a>,
+    pub(super) plan: &'a TransferPlan<'a>,
+    pub(super) staging: StagingDirectory<'a>,
     /// The directories of the target by those of the source. Each has been made writable.
     directories: Mutex<HashMap<InodeId, InodeId>>,
     /// Whether a file has been replaced, which changes a directory that is not in the difference.
@@ -40,20 +40,20 @@ pub(super) struct Transfer<'a> {
 }
 
 #[derive(Clone, Copy)]
-enum Pass {
+enum TransferPass {
     Detach,
     Attach,
     Directories,
 }
 
-impl Plan<'_> {
+impl TransferPlan<'_> {
     #[boxed]
     pub(super) async fn apply(&self) -> Result<(), Error> {
         let source = self.copier.source;
         let target = self.copier.target;
         let top = self.base.directory;
         make_writable(target, &target.lstat(top).await?).await?;
-        let staging = Staging::open(target, top, self.from.unwrap_or(self.to), self.base.id).await?;
+        let staging = StagingDirectory::open(target, top, self.from.unwrap_or(self.to), self.base.id).await?;
         let transfer = Transfer {
             plan: self,
             staging,
@@ -76,7 +76,7 @@ impl Plan<'_> {
 
 impl Transfer<'_> {
     async fn apply_difference(&self, from: &Snapshot) -> Result<(), Error> {
-        for pass in [Pass::Detach, Pass::Attach, Pass::Directories] {
+        for pass in [TransferPass::Detach, TransferPass::Attach, TransferPass::Directories] {
             let mut difference = self.plan.difference(from);
             while let Some(changes) = difference.next_entries().await? {
                 self.apply_page(pass, changes).await?;
@@ -86,9 +86,9 @@ impl Transfer<'_> {
     }
 
     #[boxed]
-    async fn apply_page(&self, pass: Pass, changes: Vec<EntryChange>) -> Result<(), Error> {
+    async fn apply_page(&self, pass: TransferPass, changes: Vec<EntryChange>) -> Result<(), Error> {
         let is_independent = |change: &EntryChange| {
-            !matches!(pass, Pass::Attach)
+            !matches!(pass, TransferPass::Attach)
                 || change.after.as_ref().is_none_or(|after| is_independent(&after.status.attributes))
         };
         let (independent, others): (Vec<_>, Vec<_>) = changes.into_iter().partition(is_independent);
@@ -98,28 +98,28 @@ impl Transfer<'_> {
     }
 
     #[boxed]
-    async fn apply_change(&self, pass: Pass, change: EntryChange) -> Result<(), Error> {
-        let Some(shown) = change.after.as_ref().or(change.before.as_ref()).map(|entry| entry.path.clone()) else {
+    async fn apply_change(&self, pass: TransferPass, change: EntryChange) -> Result<(), Error> {
+        let Some(subject) = change.after.as_ref().or(change.before.as_ref()).map(|entry| entry.path.clone()) else {
             return Ok(());
         };
         let applied = match (pass, change) {
-            (Pass::Detach, EntryChange { directory: Some(directory), before: Some(old), after }) => {
+            (TransferPass::Detach, EntryChange { directory: Some(directory), before: Some(old), after }) => {
                 self.detach(directory, old, after.is_none()).await
             }
-            (Pass::Attach, EntryChange { directory: Some(directory), after: Some(new), .. }) => {
+            (TransferPass::Attach, EntryChange { directory: Some(directory), after: Some(new), .. }) => {
                 self.attach(directory, new).await
             }
-            (Pass::Attach, EntryChange { directory: None, before: Some(old), after: Some(new) })
+            (TransferPass::Attach, EntryChange { directory: None, before: Some(old), after: Some(new) })
                 if !new.status.attributes.is_directory() =>
             {
                 self.modify_file(old, new).await
             }
-            (Pass::Directories, EntryChange { directory: None, before: Some(old), after: Some(new) }) => {
+            (TransferPass::Directories, EntryChange { directory: None, before: Some(old), after: Some(new) }) => {
                 self.finish_directories(old, new).await
             }
             _ => Ok(()),
         };
-        applied.map_err(|error| error.about(String::from_utf8_lossy(&shown)))
+        applied.map_err(|error| error.about(String::from_utf8_lossy(&subject)))
     }
 
     async fn detach(&self, directory: InodeId, old: ChangedEntry, is_last_change: bool) -> Result<(), Error> {

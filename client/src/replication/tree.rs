@@ -19,7 +19,7 @@ use crate::model::wire::DirectoryLimits;
 
 /// The files that are collected for concurrent copies.
 const BATCH: usize = 256;
-/// A tree with at most so many files and directories is copied at the same time as its neighbours. That bounds memory and recursion.
+/// The maximum number of inodes in a tree that is copied concurrently with its siblings. It bounds memory and recursion.
 const SMALL_TREE: (u64, u64) = (1000, 32);
 
 /// A directory whose entries are being copied.

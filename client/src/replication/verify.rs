@@ -13,7 +13,7 @@ use super::mirror::{Mirror, MirrorRound};
 use super::plan::TransferUser;
 use super::progress::TransferProgress;
 use super::requests::{HistoryCursor, HistoryItem};
-use super::state::{self, InodeState, Settings};
+use super::state::{self, InodeState, MirrorSettings};
 use super::walk::{EntryCursor, next_pair};
 use super::{CONCURRENT_FILES, attributes, paths};
 use crate::boxed;
@@ -54,7 +54,7 @@ impl Mirror {
         let source = &self.source;
         let target = &self.target;
         let is_superuser = TransferUser::of(target).await?.is_superuser;
-        let verifier = Verifier {
+        let verifier = MirrorVerifier {
             source,
             target,
             round,
@@ -72,7 +72,7 @@ impl Mirror {
     }
 }
 
-struct Verifier<'a> {
+struct MirrorVerifier<'a> {
     source: &'a Client,
     target: &'a Client,
     round: &'a MirrorRound,
@@ -81,7 +81,7 @@ struct Verifier<'a> {
     progress: &'a TransferProgress,
 }
 
-impl Verifier<'_> {
+impl MirrorVerifier<'_> {
     async fn compare_trees(&self, report: &mut impl FnMut(MirrorMismatch)) -> Result<(), Error> {
         let source = self.source;
         let target = self.target;
@@ -138,7 +138,7 @@ impl Verifier<'_> {
         let scope = &self.round.scope;
         let mut settings = if path.is_empty() { scope.top_settings } else { scope.settings };
         if !self.is_superuser && original.attributes.is_directory() {
-            settings = Settings { quota: false, ttl: false, class: false, ..settings };
+            settings = MirrorSettings { quota: false, ttl: false, class: false, ..settings };
         }
         let mut wanted = InodeState::of(original, settings);
         let mut found = InodeState::of(copy, settings);

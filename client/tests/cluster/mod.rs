@@ -1,4 +1,4 @@
-//! A namenode and datanodes that do what a test tells them, on real sockets.
+//! Scripted mocks of a namenode and of datanodes, on real sockets.
 
 #![allow(dead_code, reason = "each test binary uses its part")]
 #![allow(unreachable_pub, reason = "shared by several test binaries")]
@@ -14,7 +14,7 @@ use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::metadata_server::{Metadata, MetadataServer};
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use tls::{Accepted, Acceptor, DataStream, KeyPair, PublicKey};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
@@ -30,69 +30,73 @@ use types::{ClusterId, Code, StorageId};
 pub const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 pub const SESSION: u64 = 41;
 
-/// What the namenode does with one operation.
+/// The reaction of the mock namenode to one operation.
 #[expect(clippy::large_enum_variant, reason = "a script has few of them")]
-pub enum Act {
-    Answer(Answer),
+pub enum MockAction {
+    Reply(Reply),
     Refuse(Code),
-    /// Answers that it is done, and tells of changes.
-    Tell(v1::Changes),
-    /// Takes it and says nothing.
+    /// Replies with success, and then sends these change notifications.
+    Notify(v1::Changes),
+    /// Never replies.
     Silent,
     /// Closes the stream.
-    Break,
-    /// "I do not lead any more; that one does."
+    CloseStream,
+    /// Reports that the leader is now at this address.
     Redirect(String),
 }
 
-/// An operation as it arrived.
+/// An operation that the mock namenode has received.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Arrived {
-    /// Counted from 0.
+pub struct ReceivedOp {
+    /// The index of its stream, starting at 0.
     pub stream: usize,
-    /// What the stream's hello said.
+    /// The session in the handshake of its stream.
     pub hello_session: u64,
     pub sequence: u64,
     pub op: Op,
 }
 
-type Script = dyn Fn(&Arrived) -> Act + Send + Sync;
+type Script = dyn Fn(&ReceivedOp) -> MockAction + Send + Sync;
 
-pub struct Namenode {
+pub struct MockNamenode {
     pub address: String,
-    arrived: Arc<Mutex<Vec<Arrived>>>,
+    received: Arc<Mutex<Vec<ReceivedOp>>>,
     server: tokio::task::JoinHandle<()>,
 }
 
-struct Service {
+struct MockMetadataService {
     script: Arc<Script>,
-    /// Greets with this redirect instead of a welcome.
-    points_to: Option<String>,
-    arrived: Arc<Mutex<Vec<Arrived>>>,
+    /// The leader to which the handshake redirects, if this is a follower.
+    redirect_to: Option<String>,
+    received: Arc<Mutex<Vec<ReceivedOp>>>,
     streams: Arc<Mutex<usize>>,
 }
 
-impl Namenode {
-    /// A leader that opens session [`SESSION`], keeps it alive, and asks `script` about everything else.
-    pub async fn lead(script: impl Fn(&Arrived) -> Act + Send + Sync + 'static) -> Self {
+impl MockNamenode {
+    /// Starts a leader that opens and renews the session [`SESSION`], and passes all other operations to `script`.
+    pub async fn lead(script: impl Fn(&ReceivedOp) -> MockAction + Send + Sync + 'static) -> Self {
         Self::serve(None, Arc::new(script), None).await
     }
 
-    /// The same, for clients whose keys `acceptor` admits.
-    pub async fn lead_with(acceptor: Acceptor, script: impl Fn(&Arrived) -> Act + Send + Sync + 'static) -> Self {
+    /// Starts a leader like [`Self::lead`] that serves only clients whose keys `acceptor` admits.
+    pub async fn lead_with(
+        acceptor: Acceptor,
+        script: impl Fn(&ReceivedOp) -> MockAction + Send + Sync + 'static,
+    ) -> Self {
         Self::serve(None, Arc::new(script), Some(acceptor)).await
     }
 
-    /// A follower that knows the leader.
+    /// Starts a follower that redirects to `leader`.
     pub async fn follow(leader: &str) -> Self {
-        Self::serve(Some(leader.to_owned()), Arc::new(|_: &Arrived| Act::Refuse(Code::NotLeader)), None).await
+        Self::serve(Some(leader.to_owned()), Arc::new(|_: &ReceivedOp| MockAction::Refuse(Code::NotLeader)), None).await
     }
 
-    async fn serve(points_to: Option<String>, script: Arc<Script>, acceptor: Option<Acceptor>) -> Self {
+    async fn serve(redirect_to: Option<String>, script: Arc<Script>, acceptor: Option<Acceptor>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("bound").to_string();
-        let arrived = Arc::new(Mutex::new(Vec::new()));
-        let service = Service { script, points_to, arrived: Arc::clone(&arrived), streams: Arc::default() };
+        let received = Arc::new(Mutex::new(Vec::new()));
+        let service =
+            MockMetadataService { script, redirect_to, received: Arc::clone(&received), streams: Arc::default() };
         let server = tokio::spawn(async move {
             let server = tonic::transport::Server::builder().add_service(MetadataServer::new(service));
             let served = match acceptor {
@@ -107,24 +111,24 @@ impl Namenode {
             };
             served.expect("the server runs");
         });
-        Self { address, arrived, server }
+        Self { address, received, server }
     }
 
-    /// Operations that arrived so far, without the keeping of the session.
-    pub fn arrived(&self) -> Vec<Arrived> {
-        let arrived = self.arrived.lock().clone();
-        arrived.into_iter().filter(|arrived| !matches!(arrived.op, Op::OpenSession(_) | Op::KeepAlive(_))).collect()
+    /// Returns the operations received so far, except those that open or renew the session.
+    pub fn received(&self) -> Vec<ReceivedOp> {
+        let received = self.received.lock().clone();
+        received.into_iter().filter(|received| !matches!(received.op, Op::OpenSession(_) | Op::KeepAlive(_))).collect()
     }
 }
 
-impl Drop for Namenode {
+impl Drop for MockNamenode {
     fn drop(&mut self) {
         self.server.abort();
     }
 }
 
 #[tonic::async_trait]
-impl Metadata for Service {
+impl Metadata for MockMetadataService {
     type StreamStream = ReceiverStream<Result<v1::ReplyBatch, Status>>;
 
     async fn stream(&self, request: Request<Streaming<v1::OpBatch>>) -> Result<Response<Self::StreamStream>, Status> {
@@ -136,43 +140,44 @@ impl Metadata for Service {
         };
         let (replies, receiver) = mpsc::channel(64);
         let script = Arc::clone(&self.script);
-        let arrived = Arc::clone(&self.arrived);
-        let points_to = self.points_to.clone();
+        let received = Arc::clone(&self.received);
+        let redirect_to = self.redirect_to.clone();
         tokio::spawn(async move {
             let mut hello_session = 0;
             while let Ok(Some(batch)) = batches.message().await {
                 if let Some(hello) = batch.hello {
                     hello_session = hello.session;
-                    replies.send(Ok(greeting(points_to.as_deref()))).await.ok();
+                    replies.send(Ok(handshake_reply(redirect_to.as_deref()))).await.ok();
                 }
                 for op in batch.ops {
                     let tag = op.tag;
                     let sequence = op.sequence;
-                    let op = Arrived { stream, hello_session, sequence, op: op.kind.expect("the client sends kinds") };
-                    arrived.lock().push(op.clone());
-                    let act = match &op.op {
-                        Op::OpenSession(_) => Act::Answer(Answer::Session(v1::Session { session: SESSION })),
-                        Op::KeepAlive(_) | Op::CloseSession(_) => Act::Answer(Answer::Done(v1::Done {})),
+                    let op =
+                        ReceivedOp { stream, hello_session, sequence, op: op.kind.expect("the client sends kinds") };
+                    received.lock().push(op.clone());
+                    let action = match &op.op {
+                        Op::OpenSession(_) => MockAction::Reply(Reply::Session(v1::Session { session: SESSION })),
+                        Op::KeepAlive(_) | Op::CloseSession(_) => MockAction::Reply(Reply::Done(v1::Done {})),
                         _ => script(&op),
                     };
                     let mut batch = v1::ReplyBatch::default();
-                    match act {
-                        Act::Answer(result) => {
+                    match action {
+                        MockAction::Reply(result) => {
                             batch.replies.push(v1::Reply { tag, applied: 1, result: Some(result) });
                         }
-                        Act::Refuse(code) => {
-                            let result = Some(Answer::Error(proto::error(code, format!("refused with {code:?}"))));
+                        MockAction::Refuse(code) => {
+                            let result = Some(Reply::Error(proto::error(code, format!("refused with {code:?}"))));
                             batch.replies.push(v1::Reply { tag, applied: 1, result });
                         }
-                        Act::Tell(changes) => {
-                            let result = Some(Answer::Done(v1::Done {}));
+                        MockAction::Notify(changes) => {
+                            let result = Some(Reply::Done(v1::Done {}));
                             let reply = v1::Reply { tag, applied: 1, result };
                             replies.send(Ok(v1::ReplyBatch { replies: vec![reply], ..batch })).await.ok();
                             batch = v1::ReplyBatch { changes: Some(changes), ..Default::default() };
                         }
-                        Act::Silent => continue,
-                        Act::Break => return,
-                        Act::Redirect(leader) => batch.not_leader = Some(v1::NotLeader { term: 2, leader }),
+                        MockAction::Silent => continue,
+                        MockAction::CloseStream => return,
+                        MockAction::Redirect(leader) => batch.not_leader = Some(v1::NotLeader { term: 2, leader }),
                     }
                     replies.send(Ok(batch)).await.ok();
                 }
@@ -182,8 +187,8 @@ impl Metadata for Service {
     }
 }
 
-fn greeting(points_to: Option<&str>) -> v1::ReplyBatch {
-    if let Some(leader) = points_to {
+fn handshake_reply(redirect_to: Option<&str>) -> v1::ReplyBatch {
+    if let Some(leader) = redirect_to {
         let not_leader = Some(v1::NotLeader { term: 1, leader: leader.to_owned() });
         return v1::ReplyBatch { not_leader, ..Default::default() };
     }
@@ -216,12 +221,12 @@ pub fn config(namenodes: &[&str]) -> Config {
     }
 }
 
-pub async fn connect(namenode: &Namenode) -> Client {
+pub async fn connect(namenode: &MockNamenode) -> Client {
     Client::connect(config(&[&namenode.address])).await.expect("the namenode answers")
 }
 
-pub fn done() -> Act {
-    Act::Answer(Answer::Done(v1::Done {}))
+pub fn done() -> MockAction {
+    MockAction::Reply(Reply::Done(v1::Done {}))
 }
 
 pub fn file(length: u64) -> v1::Attributes {
@@ -248,7 +253,7 @@ pub fn location(number: u8, address: SocketAddr) -> v1::Location {
         host: format!("host{number}"),
         silent: false,
         local: None,
-        // The first is near the reader, and is read first.
+        // The first datanode is nearest to the reader, so it is tried first.
         distance: if number == 1 { 0 } else { 4 },
         key: Vec::new(),
         peer_token: None,
@@ -260,14 +265,14 @@ pub fn path(text: &str) -> types::Path {
     types::Path::parse(text.as_bytes()).expect("legal")
 }
 
-/// One greeted connection to a fake datanode.
-pub struct Peer {
+/// The mock datanode's end of a connection that has completed the handshake.
+pub struct MockDataConnection {
     stream: DataStream,
     received: BytesMut,
 }
 
-impl Peer {
-    /// The next frame; none when the client has closed the connection.
+impl MockDataConnection {
+    /// Returns the next frame, or `None` once the client has closed the connection.
     pub async fn receive(&mut self) -> Option<Frame> {
         loop {
             if let Some(frame) = transfer::frame::decode(&mut self.received).expect("the client sends frames") {
@@ -277,7 +282,7 @@ impl Peer {
                 Ok(0) => return None,
                 Ok(_) => {}
                 Err(_) => {
-                    // Closed over unread bytes, the socket would be reset, and the client not learn why.
+                    // Closing a socket with unread bytes resets it, which would hide the TLS alert from the client.
                     if let Either::Left(encrypted) = &mut self.stream {
                         tokio::io::copy(encrypted.get_mut().0, &mut tokio::io::sink()).await.ok();
                     }
@@ -287,38 +292,38 @@ impl Peer {
         }
     }
 
-    pub async fn say(&mut self, control: Control) {
+    pub async fn send_control(&mut self, control: Control) {
         self.send(&control.to_frame()).await;
     }
 
     pub async fn send(&mut self, bytes: &[u8]) {
-        // The client may have left; the test sees that elsewhere.
+        // The client may have disconnected, which the test detects elsewhere.
         self.stream.write_all(bytes).await.ok();
         self.stream.flush().await.ok();
     }
 }
 
-pub struct Datanode {
+pub struct MockDatanode {
     pub address: SocketAddr,
-    /// If connections to it are encrypted.
+    /// The public key, if connections are encrypted.
     pub key: Option<PublicKey>,
     server: tokio::task::JoinHandle<()>,
 }
 
-impl Datanode {
-    /// Greets each connection, then lets `serve` have it.
+impl MockDatanode {
+    /// Starts a datanode that completes the handshake of each connection and then passes it to `serve`.
     pub async fn start<F, W>(serve: F) -> Self
     where
-        F: Fn(Peer) -> W + Send + Sync + 'static,
+        F: Fn(MockDataConnection) -> W + Send + Sync + 'static,
         W: Future<Output = ()> + Send + 'static,
     {
         Self::start_with(None, serve).await
     }
 
-    /// The same, encrypted if it has a key.
+    /// Starts a datanode like [`Self::start`], with encryption if it has a key pair.
     pub async fn start_with<F, W>(key_pair: Option<KeyPair>, serve: F) -> Self
     where
-        F: Fn(Peer) -> W + Send + Sync + 'static,
+        F: Fn(MockDataConnection) -> W + Send + Sync + 'static,
         W: Future<Output = ()> + Send + 'static,
     {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
@@ -336,12 +341,12 @@ impl Datanode {
                         Some(acceptor) => acceptor.accept(stream, client).await.expect("a client of TLS"),
                         None => Accepted::Plain(stream),
                     };
-                    let mut peer = Peer { stream: accepted.into(), received: BytesMut::new() };
+                    let mut peer = MockDataConnection { stream: accepted.into(), received: BytesMut::new() };
                     match peer.receive().await {
                         Some(Frame::Control(Control::Hello(hello))) => assert_eq!(hello.check(CLUSTER), Ok(())),
                         other => panic!("a hello comes first, not {other:?}"),
                     }
-                    peer.say(Control::HelloAck(HelloAck { version: transfer::message::VERSION })).await;
+                    peer.send_control(Control::HelloAck(HelloAck { version: transfer::message::VERSION })).await;
                     serve(peer).await;
                 });
             }
@@ -350,18 +355,19 @@ impl Datanode {
     }
 }
 
-impl Drop for Datanode {
+impl Drop for MockDatanode {
     fn drop(&mut self) {
         self.server.abort();
     }
 }
 
-/// Bytes that differ from place to place.
+/// Returns test data whose bytes depend on their offset.
 pub fn content(length: usize) -> Bytes {
     (0..length).map(|at| (at ^ (at >> 8) ^ (at >> 16)) as u8).collect::<Vec<_>>().into()
 }
 
-/// Passes bytes on to `target`, and changes one on the way of the first connection that sends so many. Gives its address.
+/// Starts a proxy to `target` and returns its address. It corrupts one byte on the first connection that sends more
+/// than `at` bytes.
 pub async fn damage_once(target: SocketAddr, at: usize) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
@@ -387,11 +393,11 @@ pub async fn damage_once(target: SocketAddr, at: usize) -> SocketAddr {
                     }
                     to.shutdown().await.ok();
                 };
-                let answers = async {
+                let responses = async {
                     tokio::io::copy(&mut replies, &mut back).await.ok();
                     back.shutdown().await.ok();
                 };
-                tokio::join!(requests, answers);
+                tokio::join!(requests, responses);
             });
         }
     });

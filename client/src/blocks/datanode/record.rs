@@ -1,91 +1,91 @@
-//! What this client has seen of each datanode lately: how long it took to answer, whether it failed, and how much is asked of
-//! it now. No clock: time is since the client began.
+//! Tracks the recent latency, failures and load of each datanode. The caller supplies the time, as a duration since the
+//! client started.
 //!
-//! What is seen fades. A datanode that nobody asks is one that nothing is known of a minute or two later, and is tried again.
+//! The statistics decay. A datanode that gets no reads is unknown again after a minute or two, so it is retried.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// No more datanodes are remembered.
-const REMEMBERED: usize = 256;
-/// A datanode that failed once is asked last for this long; each further failure doubles it.
-const SUSPECTED: Duration = Duration::from_secs(15);
-const SUSPECTED_AT_MOST: Duration = Duration::from_secs(120);
-/// One that was overtaken counts as slow for so many times as long as it was waited for: its median would not show that it is gone.
-const LATE_FOR: u32 = 20;
-/// What a datanode did counts half as much for each of these in which nobody asked it.
+/// The maximum number of datanodes that are tracked.
+const MAX_TRACKED_NODES: usize = 256;
+/// The time for which a datanode is tried last after one failure. Each further failure doubles it.
+const INITIAL_SUSPECT_TIME: Duration = Duration::from_secs(15);
+const MAX_SUSPECT_TIME: Duration = Duration::from_secs(120);
+/// The multiple of the wait for which an overtaken datanode counts as slow. Its median would not show that it is down.
+const LATE_PENALTY_FACTOR: u32 = 20;
+/// The idle time after which the statistics of a datanode lose half their weight.
 const HALF_LIFE: Duration = Duration::from_secs(20);
-/// Fewer answers than these say nothing of the slowest in a hundred.
-const ENOUGH: u32 = 20;
-/// With so many answers all count half from then on, so that old ones fade under new ones.
-const FULL: u32 = 512;
+/// The minimum number of samples for a meaningful 99th percentile.
+const MIN_SAMPLES: u32 = 20;
+/// The number of samples at which all counts are halved, so that new samples outweigh old ones.
+const MAX_SAMPLES: u32 = 512;
 
-/// A second request goes out when the first has taken this many times as long as 99 in 100 do.
-const TIMES_P99: u32 = 3;
-const HEDGE_AT_LEAST: Duration = Duration::from_millis(5);
-const HEDGE_AT_MOST: Duration = Duration::from_secs(1);
-/// While too little is known.
-const HEDGE_UNKNOWN: Duration = Duration::from_millis(500);
-/// One second request for so many first ones, in the long run: when everything is slow, asking twice makes it slower.
+/// The delay before a hedged read, as a multiple of the 99th percentile of the latency.
+const HEDGE_P99_FACTOR: u32 = 3;
+const MIN_HEDGE_DELAY: Duration = Duration::from_millis(5);
+const MAX_HEDGE_DELAY: Duration = Duration::from_secs(1);
+/// The delay before a hedged read while there are too few samples.
+const DEFAULT_HEDGE_DELAY: Duration = Duration::from_millis(500);
+/// The number of reads that earn one hedged read. If all datanodes are slow, more hedging would only add load.
 const READS_PER_HEDGE: u32 = 16;
-/// Second requests that may go out at once.
-const HEDGES_AT_ONCE: u32 = 8;
+/// The maximum number of hedged reads in a burst.
+const HEDGE_BURST: u32 = 8;
 
-/// The first bytes of long reads take longer than short reads: they are counted apart.
+/// The size class of a read. Long reads take longer to deliver their first bytes, so each class has its own histogram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Class {
+pub(crate) enum ReadSizeClass {
     Short,
     Long,
 }
 
-impl Class {
-    const LONG: u64 = 64 << 10;
+impl ReadSizeClass {
+    const MIN_LONG_BYTES: u64 = 64 << 10;
 
     pub(crate) const fn of(length: u64) -> Self {
-        if length < Self::LONG { Self::Short } else { Self::Long }
+        if length < Self::MIN_LONG_BYTES { Self::Short } else { Self::Long }
     }
 }
 
-/// How long answers took: counts of durations, in steps of a factor of √2.
+/// A histogram of latencies whose bucket bounds grow by a factor of √2.
 #[derive(Debug, Clone)]
-struct Latencies {
-    counts: [u32; STEPS],
+struct ReadLatencyHistogram {
+    counts: [u32; BUCKETS],
     total: u32,
 }
 
-/// From 32 µs up to more than a minute.
-const STEPS: usize = 44;
-const FIRST_STEP: u64 = 32;
+/// The number of buckets, which cover 32 µs to more than a minute.
+const BUCKETS: usize = 44;
+const FIRST_BUCKET_MICROS: u64 = 32;
 
-impl Default for Latencies {
+impl Default for ReadLatencyHistogram {
     fn default() -> Self {
-        Self { counts: [0; STEPS], total: 0 }
+        Self { counts: [0; BUCKETS], total: 0 }
     }
 }
 
-impl Latencies {
-    fn step(took: Duration) -> usize {
-        // A million seconds are in the last step as well.
-        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX).min(1_000_000_000_000);
-        let power = (micros / FIRST_STEP).max(1).ilog2();
-        let lower = FIRST_STEP << power;
+impl ReadLatencyHistogram {
+    fn bucket(latency: Duration) -> usize {
+        // The cap of a million seconds still falls into the last bucket.
+        let micros = u64::try_from(latency.as_micros()).unwrap_or(u64::MAX).min(1_000_000_000_000);
+        let power = (micros / FIRST_BUCKET_MICROS).max(1).ilog2();
+        let lower = FIRST_BUCKET_MICROS << power;
         let is_upper_half = u128::from(micros).pow(2) >= 2 * u128::from(lower).pow(2);
-        (2 * power as usize + usize::from(is_upper_half)).min(STEPS - 1)
+        (2 * power as usize + usize::from(is_upper_half)).min(BUCKETS - 1)
     }
 
-    /// Where a step ends.
-    fn end(step: usize) -> Duration {
-        let next = step + 1;
-        let whole = FIRST_STEP << (next / 2);
+    /// Returns the upper bound of a bucket.
+    fn upper_bound(bucket: usize) -> Duration {
+        let next = bucket + 1;
+        let whole = FIRST_BUCKET_MICROS << (next / 2);
         Duration::from_micros(if next.is_multiple_of(2) { whole } else { whole * 14_143 / 10_000 })
     }
 
-    fn add(&mut self, took: Duration) {
-        if self.total >= FULL {
+    fn add(&mut self, latency: Duration) {
+        if self.total >= MAX_SAMPLES {
             self.halve(1);
         }
-        self.counts[Self::step(took)] += 1;
+        self.counts[Self::bucket(latency)] += 1;
         self.total += 1;
     }
 
@@ -94,165 +94,167 @@ impl Latencies {
         self.total = self.counts.iter().sum();
     }
 
-    /// What `percent` in a hundred do not exceed.
+    /// Returns an upper bound of the given percentile, or `None` without samples.
     fn quantile(&self, percent: u32) -> Option<Duration> {
-        let wanted = (self.total * percent).div_ceil(100).max(1);
-        let mut seen = 0;
-        let step = self.counts.iter().position(|count| {
-            seen += count;
-            seen >= wanted
+        let rank = (self.total * percent).div_ceil(100).max(1);
+        let mut cumulative = 0;
+        let bucket = self.counts.iter().position(|count| {
+            cumulative += count;
+            cumulative >= rank
         })?;
-        Some(Self::end(step))
+        Some(Self::upper_bound(bucket))
     }
 }
 
 #[derive(Debug, Default)]
-struct Record {
-    short: Latencies,
-    long: Latencies,
-    /// Reads that are under way.
+struct DatanodeReadStats {
+    short: ReadLatencyHistogram,
+    long: ReadLatencyHistogram,
+    /// The number of reads in flight.
     outstanding: u32,
-    /// Failures since the last success, and until when that counts.
+    /// The number of failures since the last success.
     failures: u32,
     suspect_until: Duration,
-    /// After how long it was overtaken, and until when that counts if it answers nothing.
+    /// The wait after which it was last overtaken. It applies until `late_until` or the next reply.
     late: Duration,
     late_until: Duration,
-    seen: Duration,
+    updated_at: Duration,
 }
 
-impl Record {
-    fn latencies(&mut self, class: Class) -> &mut Latencies {
+impl DatanodeReadStats {
+    fn latencies(&mut self, class: ReadSizeClass) -> &mut ReadLatencyHistogram {
         match class {
-            Class::Short => &mut self.short,
-            Class::Long => &mut self.long,
+            ReadSizeClass::Short => &mut self.short,
+            ReadSizeClass::Long => &mut self.long,
         }
     }
 
-    /// Lets fade what is old.
-    fn age(&mut self, now: Duration) {
-        let times = (now.saturating_sub(self.seen).as_millis() / HALF_LIFE.as_millis()).min(32) as u32;
+    /// Halves the statistics once for each half-life since the last update.
+    fn decay(&mut self, now: Duration) {
+        let times = (now.saturating_sub(self.updated_at).as_millis() / HALF_LIFE.as_millis()).min(32) as u32;
         if times > 0 {
             self.short.halve(times);
             self.long.halve(times);
             self.failures = self.failures.checked_shr(times).unwrap_or(0);
-            self.seen += HALF_LIFE * times;
+            self.updated_at += HALF_LIFE * times;
         }
     }
 }
 
-/// The datanodes that this client has to do with.
+/// The statistics of the datanodes that this client has used, and its budget of hedged reads.
 #[derive(Debug)]
-pub(crate) struct Records {
-    nodes: BTreeMap<SocketAddr, Record>,
-    /// What second requests may take, in parts of one.
+pub(crate) struct DatanodeStatsTracker {
+    nodes: BTreeMap<SocketAddr, DatanodeReadStats>,
+    /// The hedging budget. Each read adds one, and a hedged read costs [`READS_PER_HEDGE`].
     credit: u32,
 }
 
-impl Default for Records {
+impl Default for DatanodeStatsTracker {
     fn default() -> Self {
-        Self { nodes: BTreeMap::new(), credit: HEDGES_AT_ONCE * READS_PER_HEDGE }
+        Self { nodes: BTreeMap::new(), credit: HEDGE_BURST * READS_PER_HEDGE }
     }
 }
 
-/// What is known of a datanode before it is asked.
+/// The expected behavior of a datanode for the next read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct DatanodeEstimate {
-    /// It failed lately.
+    /// Whether it has failed recently.
     pub(crate) suspect: bool,
-    /// A hedged read overtook it recently, and it has not answered since.
+    /// Whether a hedged read overtook it recently, with no reply from it since.
     pub(crate) late: bool,
-    /// How long answers take, once those are done that are under way. One that nothing is known of is hoped to be fast:
-    /// nobody would ever find out otherwise.
+    /// The expected latency, including the reads in flight. An unknown datanode counts as fast, or it would never be
+    /// measured.
     pub(crate) wait: Duration,
 }
 
-impl Records {
-    fn record(&mut self, node: SocketAddr, now: Duration) -> &mut Record {
-        if self.nodes.len() >= REMEMBERED && !self.nodes.contains_key(&node) {
-            let idle = self.nodes.iter().filter(|(_, record)| record.outstanding == 0);
-            if let Some(oldest) = idle.min_by_key(|(_, record)| record.seen).map(|(node, _)| *node) {
+impl DatanodeStatsTracker {
+    fn stats(&mut self, node: SocketAddr, now: Duration) -> &mut DatanodeReadStats {
+        if self.nodes.len() >= MAX_TRACKED_NODES && !self.nodes.contains_key(&node) {
+            let idle = self.nodes.iter().filter(|(_, stats)| stats.outstanding == 0);
+            if let Some(oldest) = idle.min_by_key(|(_, stats)| stats.updated_at).map(|(node, _)| *node) {
                 self.nodes.remove(&oldest);
             }
         }
-        let record = self.nodes.entry(node).or_insert_with(|| Record { seen: now, ..Record::default() });
-        record.age(now);
-        record
+        let stats = self
+            .nodes
+            .entry(node)
+            .or_insert_with(|| DatanodeReadStats { updated_at: now, ..DatanodeReadStats::default() });
+        stats.decay(now);
+        stats
     }
 
-    /// A read begins.
-    pub(crate) fn began(&mut self, node: SocketAddr, now: Duration) {
-        self.record(node, now).outstanding += 1;
-        self.credit = (self.credit + 1).min(HEDGES_AT_ONCE * READS_PER_HEDGE);
+    /// Records the start of a read.
+    pub(crate) fn record_start(&mut self, node: SocketAddr, now: Duration) {
+        self.stats(node, now).outstanding += 1;
+        self.credit = (self.credit + 1).min(HEDGE_BURST * READS_PER_HEDGE);
     }
 
-    /// A read that began is over, one way or the other.
-    pub(crate) fn ended(&mut self, node: SocketAddr) {
-        if let Some(record) = self.nodes.get_mut(&node) {
-            record.outstanding = record.outstanding.saturating_sub(1);
+    /// Records the end of a read, successful or not.
+    pub(crate) fn record_end(&mut self, node: SocketAddr) {
+        if let Some(stats) = self.nodes.get_mut(&node) {
+            stats.outstanding = stats.outstanding.saturating_sub(1);
         }
     }
 
-    /// The first bytes were there after so long; the node is well.
-    pub(crate) fn answered(&mut self, node: SocketAddr, class: Class, took: Duration, now: Duration) {
-        let record = self.record(node, now);
-        record.latencies(class).add(took);
-        record.seen = now;
-        (record.failures, record.suspect_until) = (0, Duration::ZERO);
-        record.late_until = Duration::ZERO;
+    /// Records the latency of the first bytes of a read, and clears the failures of the datanode.
+    pub(crate) fn record_reply(&mut self, node: SocketAddr, class: ReadSizeClass, latency: Duration, now: Duration) {
+        let stats = self.stats(node, now);
+        stats.latencies(class).add(latency);
+        stats.updated_at = now;
+        (stats.failures, stats.suspect_until) = (0, Duration::ZERO);
+        stats.late_until = Duration::ZERO;
     }
 
-    /// It was left after so long because another was faster.
-    pub(crate) fn overtaken(&mut self, node: SocketAddr, class: Class, after: Duration, now: Duration) {
-        let record = self.record(node, now);
-        record.latencies(class).add(after);
-        (record.late, record.late_until) = (after, now + after * LATE_FOR);
-        record.seen = now;
+    /// Records that a read was abandoned after the time `after`, because a hedged read was faster.
+    pub(crate) fn record_overtaken(&mut self, node: SocketAddr, class: ReadSizeClass, after: Duration, now: Duration) {
+        let stats = self.stats(node, now);
+        stats.latencies(class).add(after);
+        (stats.late, stats.late_until) = (after, now + after * LATE_PENALTY_FACTOR);
+        stats.updated_at = now;
     }
 
-    pub(crate) fn failed(&mut self, node: SocketAddr, now: Duration) {
-        let record = self.record(node, now);
-        let doubled = SUSPECTED.saturating_mul(1 << record.failures.min(8)).min(SUSPECTED_AT_MOST);
-        record.failures = record.failures.saturating_add(1);
-        record.suspect_until = now + doubled;
-        record.seen = now;
+    pub(crate) fn record_failure(&mut self, node: SocketAddr, now: Duration) {
+        let stats = self.stats(node, now);
+        let doubled = INITIAL_SUSPECT_TIME.saturating_mul(1 << stats.failures.min(8)).min(MAX_SUSPECT_TIME);
+        stats.failures = stats.failures.saturating_add(1);
+        stats.suspect_until = now + doubled;
+        stats.updated_at = now;
     }
 
     pub(crate) fn is_suspect(&self, node: SocketAddr, now: Duration) -> bool {
-        self.nodes.get(&node).is_some_and(|record| now < record.suspect_until)
+        self.nodes.get(&node).is_some_and(|stats| now < stats.suspect_until)
     }
 
-    pub(crate) fn outlook(&mut self, node: SocketAddr, class: Class, now: Duration) -> DatanodeEstimate {
+    pub(crate) fn estimate(&mut self, node: SocketAddr, class: ReadSizeClass, now: Duration) -> DatanodeEstimate {
         let suspect = self.is_suspect(node, now);
-        let Some(record) = self.nodes.get_mut(&node) else {
+        let Some(stats) = self.nodes.get_mut(&node) else {
             return DatanodeEstimate { suspect, late: false, wait: Duration::ZERO };
         };
-        record.age(now);
-        let outstanding = record.outstanding;
-        let wait = match record.latencies(class).quantile(50) {
+        stats.decay(now);
+        let outstanding = stats.outstanding;
+        let wait = match stats.latencies(class).quantile(50) {
             Some(median) => median.saturating_mul(outstanding + 1),
-            None => Duration::from_micros(FIRST_STEP).saturating_mul(outstanding),
+            None => Duration::from_micros(FIRST_BUCKET_MICROS).saturating_mul(outstanding),
         };
-        let late = now < record.late_until;
-        DatanodeEstimate { suspect, late, wait: if late { wait.max(record.late) } else { wait } }
+        let late = now < stats.late_until;
+        DatanodeEstimate { suspect, late, wait: if late { wait.max(stats.late) } else { wait } }
     }
 
-    /// How long to wait for the first of `nodes` before a second one is asked: as long as the best of them would hardly
-    /// ever take.
-    pub(crate) fn hedge_after(&self, nodes: impl Iterator<Item = SocketAddr>, class: Class) -> Duration {
+    /// Returns the delay before a hedged read, based on the lowest 99th percentile among `nodes`.
+    pub(crate) fn hedge_after(&self, nodes: impl Iterator<Item = SocketAddr>, class: ReadSizeClass) -> Duration {
         let known = nodes.filter_map(|node| {
-            let record = self.nodes.get(&node)?;
+            let stats = self.nodes.get(&node)?;
             let latencies = match class {
-                Class::Short => &record.short,
-                Class::Long => &record.long,
+                ReadSizeClass::Short => &stats.short,
+                ReadSizeClass::Long => &stats.long,
             };
-            latencies.quantile(99).filter(|_| latencies.total >= ENOUGH)
+            latencies.quantile(99).filter(|_| latencies.total >= MIN_SAMPLES)
         });
-        let best = known.min().map(|p99| p99.saturating_mul(TIMES_P99));
-        best.unwrap_or(HEDGE_UNKNOWN).clamp(HEDGE_AT_LEAST, HEDGE_AT_MOST)
+        let best = known.min().map(|p99| p99.saturating_mul(HEDGE_P99_FACTOR));
+        best.unwrap_or(DEFAULT_HEDGE_DELAY).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY)
     }
 
-    /// Whether a second request may go out now, which it then does.
+    /// Takes one hedged read from the budget. Returns `false` if the budget is exhausted.
     pub(crate) fn may_hedge(&mut self) -> bool {
         let left = self.credit.checked_sub(READS_PER_HEDGE);
         self.credit = left.unwrap_or(self.credit);
@@ -277,112 +279,119 @@ mod tests {
     }
 
     #[test]
-    fn a_fast_datanode_that_falls_silent_counts_as_slow_at_once_and_for_a_while() {
-        let mut records = Records::default();
-        (0..100).for_each(|_| records.answered(node(1), Class::Long, MS, now(0)));
-        records.overtaken(node(1), Class::Long, 500 * MS, now(1));
-        assert_eq!(records.outlook(node(1), Class::Long, now(2)).wait, 500 * MS);
-        assert!(records.outlook(node(1), Class::Long, now(12)).wait < 2 * MS);
+    fn overtaken_datanode_is_slow_until_penalty_ends() {
+        let mut tracker = DatanodeStatsTracker::default();
+        (0..100).for_each(|_| tracker.record_reply(node(1), ReadSizeClass::Long, MS, now(0)));
+        tracker.record_overtaken(node(1), ReadSizeClass::Long, 500 * MS, now(1));
+        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Long, now(2)).wait, 500 * MS);
+        assert!(tracker.estimate(node(1), ReadSizeClass::Long, now(12)).wait < 2 * MS);
     }
 
     #[test]
-    fn durations_fall_into_steps_that_end_above_them_and_by_less_than_half_more() {
+    fn bucket_bound_exceeds_latency_by_at_most_half() {
         for micros in [33, 45, 46, 64, 90, 91, 1000, 1448, 50_000, 3_000_000] {
-            let took = Duration::from_micros(micros);
-            let end = Latencies::end(Latencies::step(took));
-            assert!(took <= end && end <= took * 3 / 2 + Duration::from_micros(32), "{micros}: {end:?}");
+            let latency = Duration::from_micros(micros);
+            let upper_bound = ReadLatencyHistogram::upper_bound(ReadLatencyHistogram::bucket(latency));
+            assert!(
+                latency <= upper_bound && upper_bound <= latency * 3 / 2 + Duration::from_micros(32),
+                "{micros}: {upper_bound:?}"
+            );
         }
-        assert_eq!(Latencies::step(Duration::ZERO), 0);
-        assert_eq!(Latencies::step(Duration::MAX), STEPS - 1);
+        assert_eq!(ReadLatencyHistogram::bucket(Duration::ZERO), 0);
+        assert_eq!(ReadLatencyHistogram::bucket(Duration::MAX), BUCKETS - 1);
     }
 
     #[test]
-    fn a_hedge_waits_for_three_times_what_the_best_hardly_ever_exceeds() {
-        let mut records = Records::default();
+    fn hedge_delay_is_three_times_best_p99() {
+        let mut tracker = DatanodeStatsTracker::default();
         let both = || [node(1), node(2)].into_iter();
-        assert_eq!(records.hedge_after(both(), Class::Short), HEDGE_UNKNOWN);
-        for _ in 0..ENOUGH {
-            records.answered(node(1), Class::Short, 10 * MS, now(1));
-            records.answered(node(2), Class::Short, 200 * MS, now(1));
+        assert_eq!(tracker.hedge_after(both(), ReadSizeClass::Short), DEFAULT_HEDGE_DELAY);
+        for _ in 0..MIN_SAMPLES {
+            tracker.record_reply(node(1), ReadSizeClass::Short, 10 * MS, now(1));
+            tracker.record_reply(node(2), ReadSizeClass::Short, 200 * MS, now(1));
         }
-        let delay = records.hedge_after(both(), Class::Short);
+        let delay = tracker.hedge_after(both(), ReadSizeClass::Short);
         assert!((30 * MS..45 * MS).contains(&delay), "{delay:?}");
-        assert_eq!(records.hedge_after(both(), Class::Long), HEDGE_UNKNOWN, "long reads are counted apart");
         assert_eq!(
-            records.hedge_after([node(2)].into_iter(), Class::Short),
-            3 * Latencies::end(Latencies::step(200 * MS))
+            tracker.hedge_after(both(), ReadSizeClass::Long),
+            DEFAULT_HEDGE_DELAY,
+            "long reads are counted apart"
         );
-        // A second slow one in a hundred is what counts.
+        assert_eq!(
+            tracker.hedge_after([node(2)].into_iter(), ReadSizeClass::Short),
+            3 * ReadLatencyHistogram::upper_bound(ReadLatencyHistogram::bucket(200 * MS))
+        );
+        // Two slow samples are enough to raise the 99th percentile.
         for _ in 0..2 {
-            records.answered(node(1), Class::Short, 900 * MS, now(1));
+            tracker.record_reply(node(1), ReadSizeClass::Short, 900 * MS, now(1));
         }
-        let slower = records.hedge_after([node(1)].into_iter(), Class::Short);
-        assert_eq!(slower, HEDGE_AT_MOST);
+        let slower = tracker.hedge_after([node(1)].into_iter(), ReadSizeClass::Short);
+        assert_eq!(slower, MAX_HEDGE_DELAY);
     }
 
     #[test]
-    fn what_was_seen_fades_and_a_datanode_that_nobody_asks_is_unknown_again() {
-        let mut records = Records::default();
+    fn idle_statistics_decay_to_unknown() {
+        let mut tracker = DatanodeStatsTracker::default();
         for _ in 0..8 {
-            records.answered(node(1), Class::Short, 100 * MS, now(1));
+            tracker.record_reply(node(1), ReadSizeClass::Short, 100 * MS, now(1));
         }
-        assert!(records.outlook(node(1), Class::Short, now(1)).wait >= 100 * MS);
-        assert_eq!(records.outlook(node(1), Class::Short, now(200)).wait, Duration::ZERO);
-        // New answers outweigh old ones.
-        for _ in 0..2 * FULL {
-            records.answered(node(1), Class::Short, MS, now(200));
+        assert!(tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait >= 100 * MS);
+        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Short, now(200)).wait, Duration::ZERO);
+        // New samples outweigh old ones.
+        for _ in 0..2 * MAX_SAMPLES {
+            tracker.record_reply(node(1), ReadSizeClass::Short, MS, now(200));
         }
-        assert!(records.outlook(node(1), Class::Short, now(200)).wait < 2 * MS);
+        assert!(tracker.estimate(node(1), ReadSizeClass::Short, now(200)).wait < 2 * MS);
     }
 
     #[test]
-    fn failures_make_a_suspect_for_longer_each_time_and_an_answer_clears_it() {
-        let mut records = Records::default();
-        records.failed(node(1), now(1));
-        assert!(records.is_suspect(node(1), now(15)) && !records.is_suspect(node(1), now(16)));
-        records.failed(node(1), now(16));
-        assert!(records.is_suspect(node(1), now(45)) && !records.is_suspect(node(1), now(46)));
+    fn suspect_time_doubles_and_reply_clears_it() {
+        let mut tracker = DatanodeStatsTracker::default();
+        tracker.record_failure(node(1), now(1));
+        assert!(tracker.is_suspect(node(1), now(15)) && !tracker.is_suspect(node(1), now(16)));
+        tracker.record_failure(node(1), now(16));
+        assert!(tracker.is_suspect(node(1), now(45)) && !tracker.is_suspect(node(1), now(46)));
         for _ in 0..50 {
-            records.failed(node(1), now(46));
+            tracker.record_failure(node(1), now(46));
         }
-        assert!(records.is_suspect(node(1), now(165)) && !records.is_suspect(node(1), now(166)));
-        records.answered(node(1), Class::Long, MS, now(47));
-        assert!(!records.is_suspect(node(1), now(47)));
+        assert!(tracker.is_suspect(node(1), now(165)) && !tracker.is_suspect(node(1), now(166)));
+        tracker.record_reply(node(1), ReadSizeClass::Long, MS, now(47));
+        assert!(!tracker.is_suspect(node(1), now(47)));
     }
 
     #[test]
-    fn reads_under_way_make_the_wait_longer() {
-        let mut records = Records::default();
-        records.answered(node(1), Class::Short, MS, now(1));
-        let alone = records.outlook(node(1), Class::Short, now(1)).wait;
-        records.began(node(1), now(1));
-        records.began(node(1), now(1));
-        assert_eq!(records.outlook(node(1), Class::Short, now(1)).wait, alone * 3);
-        records.ended(node(1));
-        records.ended(node(1));
-        records.ended(node(1));
-        assert_eq!(records.outlook(node(1), Class::Short, now(1)).wait, alone);
+    fn reads_in_flight_raise_the_estimate() {
+        let mut tracker = DatanodeStatsTracker::default();
+        tracker.record_reply(node(1), ReadSizeClass::Short, MS, now(1));
+        let unloaded = tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait;
+        tracker.record_start(node(1), now(1));
+        tracker.record_start(node(1), now(1));
+        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait, unloaded * 3);
+        tracker.record_end(node(1));
+        tracker.record_end(node(1));
+        tracker.record_end(node(1));
+        assert_eq!(tracker.estimate(node(1), ReadSizeClass::Short, now(1)).wait, unloaded);
     }
 
     #[test]
-    fn second_requests_are_a_small_share_of_the_first() {
-        let mut records = Records::default();
-        let taken = |records: &mut Records| (0..1000).take_while(|_| records.may_hedge()).count();
-        assert_eq!(taken(&mut records), HEDGES_AT_ONCE as usize);
+    fn hedging_is_limited_by_budget() {
+        let mut tracker = DatanodeStatsTracker::default();
+        let drain_budget = |tracker: &mut DatanodeStatsTracker| (0..1000).take_while(|_| tracker.may_hedge()).count();
+        assert_eq!(drain_budget(&mut tracker), HEDGE_BURST as usize);
         for _ in 0..2 * READS_PER_HEDGE {
-            records.began(node(1), now(1));
+            tracker.record_start(node(1), now(1));
         }
-        assert_eq!(taken(&mut records), 2);
+        assert_eq!(drain_budget(&mut tracker), 2);
     }
 
     #[test]
-    fn no_more_datanodes_are_remembered_than_there_is_room_for() {
-        let mut records = Records::default();
-        records.began(node(1), now(0));
+    fn tracked_datanodes_are_bounded() {
+        let mut tracker = DatanodeStatsTracker::default();
+        tracker.record_start(node(1), now(0));
         for number in 2..1000 {
-            records.failed(node(number), now(u64::from(number)));
+            tracker.record_failure(node(number), now(u64::from(number)));
         }
-        assert!(records.nodes.len() <= REMEMBERED);
-        assert!(records.nodes.contains_key(&node(1)), "it is in use");
+        assert!(tracker.nodes.len() <= MAX_TRACKED_NODES);
+        assert!(tracker.nodes.contains_key(&node(1)), "it is in use");
     }
 }

@@ -10,12 +10,12 @@ use tokio::time::Instant;
 use transfer::{ASKED_AFTER, Read, ReadError, Reader};
 use types::{BlockOffset, ByteSize, Code};
 
-use crate::blocks::datanode::{Class, DataConnection, LinkError, Pool, UnderWay};
+use crate::blocks::datanode::{DataConnection, DatanodePool, LinkError, ReadLoadGuard, ReadSizeClass};
 use crate::boxed;
 use crate::client::Client;
-use crate::model::wire::{LocatedBlock, Replica};
+use crate::model::wire::{LocatedExtent, ReplicaSource};
 
-/// Why a replica was left.
+/// The reason why a read from a replica failed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum ReplicaError {
     #[error(transparent)]
@@ -25,8 +25,8 @@ pub(super) enum ReplicaError {
 }
 
 impl ReplicaError {
-    /// Whether the replica itself is not what was stored.
-    pub(super) fn is_damage(&self, block: &LocatedBlock) -> bool {
+    /// Returns whether the error shows that the replica is damaged.
+    pub(super) fn is_damage(&self, block: &LocatedExtent) -> bool {
         match self {
             Self::Read(ReadError::Corrupt(_)) => true,
             Self::Read(ReadError::Failed(failed)) => failed.code == Code::Corrupt,
@@ -35,8 +35,8 @@ impl ReplicaError {
         }
     }
 
-    /// Whether the datanode as a whole is of no use now.
-    pub(super) fn is_of_node(&self) -> bool {
+    /// Returns whether the error concerns the whole datanode rather than one replica.
+    pub(super) fn is_node_failure(&self) -> bool {
         match self {
             Self::Link(_) => true,
             Self::Read(ReadError::Failed(_) | ReadError::Short { .. } | ReadError::Corrupt(_)) => false,
@@ -45,7 +45,7 @@ impl ReplicaError {
     }
 }
 
-/// What is read of a block: bytes from `offset` on, counted in the block.
+/// A byte range to read, with the offset relative to the block.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReadRange {
     pub(super) offset: u64,
@@ -54,7 +54,11 @@ pub(super) struct ReadRange {
 
 /// Reads a whole replica over the network. Returns the reason of a failure.
 #[boxed(Sync)]
-pub(crate) async fn read_replica(client: &Client, block: LocatedBlock, replica: Replica) -> Result<Vec<u8>, String> {
+pub(crate) async fn read_replica(
+    client: &Client,
+    block: LocatedExtent,
+    replica: ReplicaSource,
+) -> Result<Vec<u8>, String> {
     let pool = Arc::clone(&client.0.datanodes);
     let range = ReadRange { offset: 0, length: block.length };
     let content = async {
@@ -72,62 +76,63 @@ pub(crate) async fn read_replica(client: &Client, block: LocatedBlock, replica: 
 /// Returns the number of bytes that a replica has and serves.
 pub(super) async fn replica_length(
     client: &Client,
-    block: &LocatedBlock,
-    replica: &Replica,
+    block: &LocatedExtent,
+    replica: &ReplicaSource,
 ) -> Result<u64, ReplicaError> {
     let pool = &client.0.datanodes;
-    let patience = Patience { timeout: client.0.config.read_timeout, watched: None };
+    let limits = ReplicaWaitLimits { timeout: client.0.config.read_timeout, watched: None };
     let request = request(block, replica, ReadRange { offset: 0, length: 0 });
-    let (connection, reader) = ask(pool, replica, request, patience).await?;
+    let (connection, reader) = send_request(pool, replica, request, limits).await?;
     if !reader.is_done() {
         return Err(ReadError::Protocol { problem: "an empty read got no reply" }.into());
     }
-    pool.put_back(connection);
+    pool.release(connection);
     Ok(reader.replica_length())
 }
 
-fn request(block: &LocatedBlock, replica: &Replica, wanted: ReadRange) -> Read {
+fn request(block: &LocatedExtent, replica: &ReplicaSource, range: ReadRange) -> Read {
     Read {
         block: block.block,
         generation: block.generation,
         storage: replica.hop.storage,
-        offset: BlockOffset::new(wanted.offset),
-        length: ByteSize::new(wanted.length),
+        offset: BlockOffset::new(range.offset),
+        length: ByteSize::new(range.length),
         token: block.token.clone(),
     }
 }
 
-/// A read under way. Dropped before it is done, its connection is closed: what else would come over it is not known.
+/// A network read in progress. Dropping it early closes its connection, on which more data may still arrive.
 #[derive(Debug)]
 pub(super) struct BlockRead {
     connection: DataConnection,
     reader: Reader,
-    load: UnderWay,
-    patience: Patience,
-    pub(super) replica: Replica,
-    pub(super) block: Arc<LocatedBlock>,
+    load: ReadLoadGuard,
+    limits: ReplicaWaitLimits,
+    pub(super) replica: ReplicaSource,
+    pub(super) block: Arc<LocatedExtent>,
 }
 
 impl BlockRead {
-    /// Asks for bytes and waits for the first of them, which come beside the read.
+    /// Requests a range and waits for its first bytes, which are returned with the read.
     pub(super) async fn start(
-        pool: Arc<Pool>,
-        (block, replica): (Arc<LocatedBlock>, Replica),
-        wanted: ReadRange,
-        patience: Duration,
+        pool: Arc<DatanodePool>,
+        (block, replica): (Arc<LocatedExtent>, ReplicaSource),
+        range: ReadRange,
+        timeout: Duration,
     ) -> Result<(Self, Bytes), ReplicaError> {
-        let load = pool.under_way(replica.hop.address, Class::of(wanted.length));
+        let load = pool.begin_read(replica.hop.address, ReadSizeClass::of(range.length));
         let address = replica.hop.address;
-        let is_alternative = |other: &Replica| other.hop.address != address && !pool.is_suspect(other.hop.address);
-        let patience =
-            Patience { timeout: patience, watched: block.replicas.iter().any(is_alternative).then_some(address) };
-        let (connection, reader) = ask(&pool, &replica, request(&block, &replica, wanted), patience).await?;
-        let mut read = Self { connection, reader, load, patience, replica, block };
+        let is_alternative =
+            |other: &ReplicaSource| other.hop.address != address && !pool.is_suspect(other.hop.address);
+        let limits =
+            ReplicaWaitLimits { timeout, watched: block.replicas.iter().any(is_alternative).then_some(address) };
+        let (connection, reader) = send_request(&pool, &replica, request(&block, &replica, range), limits).await?;
+        let mut read = Self { connection, reader, load, limits, replica, block };
         match read.next().await? {
             Some(first) => {
                 // The time of a decode is no measure of the node's ordinary reads.
                 if !read.replica.decodes {
-                    read.load.answered();
+                    read.load.record_reply();
                 }
                 Ok((read, first))
             }
@@ -135,10 +140,10 @@ impl BlockRead {
         }
     }
 
-    /// The next bytes, verified; none when all were given.
+    /// Returns the next verified bytes, or `None` at the end of the range.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, ReplicaError> {
         while !self.reader.is_done() {
-            let frame = within(self.patience, self.connection.frame()).await?;
+            let frame = with_limits(self.limits, self.connection.frame()).await?;
             if let Some(bytes) = self.reader.handle(frame)?.filter(|bytes| !bytes.is_empty()) {
                 return Ok(Some(bytes));
             }
@@ -150,31 +155,33 @@ impl BlockRead {
         self.reader.is_done()
     }
 
-    /// Gives the connection back once all bytes were given.
-    pub(super) fn finish(self, pool: &Pool) {
+    /// Returns the connection to the pool if the read is complete, and closes it otherwise.
+    pub(super) fn finish(self, pool: &DatanodePool) {
         if self.is_done() {
-            pool.put_back(self.connection);
+            pool.release(self.connection);
         }
     }
 }
 
-/// Sends the request, and sees to it that a connection that was closed while idle is not held against the datanode.
-async fn ask(
-    pool: &Pool,
-    replica: &Replica,
+/// Sends a read request and receives the reply.
+///
+/// If a pooled connection was closed while idle, it retries on a new one, so that the datanode is not blamed.
+async fn send_request(
+    pool: &DatanodePool,
+    replica: &ReplicaSource,
     request: Read,
-    patience: Patience,
+    limits: ReplicaWaitLimits,
 ) -> Result<(DataConnection, Reader), ReplicaError> {
     let mut connection = pool.connection(&replica.hop).await?;
     loop {
         let mut reader = Reader::new(request.clone());
-        let asked = async {
+        let exchange = async {
             connection.send(&reader.request().to_frame()).await?;
             connection.frame().await
         };
-        match within(patience, asked).await {
+        match with_limits(limits, exchange).await {
             Ok(frame) => {
-                // Nothing but the reply comes first: no bytes are lost here.
+                // The first frame is the reply and carries no data, so nothing is discarded here.
                 reader.handle(frame)?;
                 return Ok((connection, reader));
             }
@@ -184,23 +191,27 @@ async fn ask(
     }
 }
 
-/// How long a datanode may be silent.
+/// The limits on waiting for an unresponsive datanode.
 #[derive(Debug, Clone, Copy)]
-struct Patience {
+struct ReplicaWaitLimits {
     timeout: Duration,
-    /// It is left sooner if its host accepts no connection here. The last replica is not: a congested link looks the same.
+    /// The address to probe, so that the read fails early if its host accepts no connection. It is `None` for the last
+    /// replica, because a congested link looks the same.
     watched: Option<SocketAddr>,
 }
 
-async fn within<T>(patience: Patience, question: impl Future<Output = Result<T, LinkError>>) -> Result<T, LinkError> {
-    let asked = Instant::now();
+async fn with_limits<T>(
+    limits: ReplicaWaitLimits,
+    operation: impl Future<Output = Result<T, LinkError>>,
+) -> Result<T, LinkError> {
+    let started = Instant::now();
     let host_is_gone = async {
-        PeerWatch::new(patience.watched?, ASKED_AFTER).gone(Some(asked)).await;
-        Some(Duration::from_secs(asked.elapsed().as_secs()))
+        PeerWatch::new(limits.watched?, ASKED_AFTER).gone(Some(started)).await;
+        Some(Duration::from_secs(started.elapsed().as_secs()))
     };
     tokio::select! {
         biased;
-        answer = tokio::time::timeout(patience.timeout, question) => answer.unwrap_or(Err(LinkError::Silent(patience.timeout))),
+        result = tokio::time::timeout(limits.timeout, operation) => result.unwrap_or(Err(LinkError::Silent(limits.timeout))),
         Some(after) = host_is_gone => Err(LinkError::Silent(after)),
     }
 }

@@ -1,4 +1,4 @@
-//! What the namenode said of an open file: its attributes, and where its bytes are.
+//! The attributes and the block map of an open file, as fetched from the namenode.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 
-use super::map::{ContentVersion, ExtentCache, MAX_PAGE, MapPage, Piece};
+use super::map::{ContentVersion, ExtentCache, MAX_PAGE, MapPage, MapPiece};
 use super::near::LocalReplicas;
 use crate::boxed;
 use crate::client::Client;
@@ -19,20 +19,20 @@ use crate::model::error::Fault;
 use crate::model::place::Place;
 use crate::model::wire;
 
-/// An open file, shared by all that read it at once.
+/// The state of an open file, shared by its concurrent reads.
 #[derive(Debug)]
-pub(super) struct OpenFile {
+pub(super) struct ReaderFileState {
     pub(super) client: Client,
-    /// As error messages show it.
-    pub(super) shown: String,
+    /// The name of the file in error messages.
+    pub(super) subject: String,
     pub(super) attributes: Attributes,
     inline: Option<Bytes>,
     /// The content to which every part of the block map must belong.
     pin: Option<ContentPin>,
     /// The committed length at the time of opening, if the file was opened with a greater, flushed one.
     committed: Option<u64>,
-    /// Replicas on this machine.
-    pub(super) near: LocalReplicas,
+    /// The open files of its replicas on this machine.
+    pub(super) local_replicas: LocalReplicas,
     extents: Mutex<ExtentCache>,
 }
 
@@ -50,51 +50,57 @@ impl FirstPage {
     /// Fetches the beginning of a file.
     #[boxed(Sync)]
     pub(super) async fn fetch(client: &Client, place: &Place, flushed: u64) -> Result<Self, Fault> {
-        Ok(Self { opened: ask(client, wire::place(place), 0..MAX_PAGE, false).await?, from: 0, flushed })
+        Ok(Self { opened: fetch_block_map(client, wire::place(place), 0..MAX_PAGE, false).await?, from: 0, flushed })
     }
 }
 
-impl OpenFile {
+impl ReaderFileState {
     /// Opens a file. Without a pin, each part of the block map shows the content at the time when it is fetched.
-    pub(super) fn new(client: Client, shown: String, page: FirstPage, pin: Option<ContentPin>) -> Result<Self, Fault> {
+    pub(super) fn new(
+        client: Client,
+        subject: String,
+        page: FirstPage,
+        pin: Option<ContentPin>,
+    ) -> Result<Self, Fault> {
         let FirstPage { mut opened, from, flushed } = page;
-        let mut attributes = opened.attributes.take().ok_or_else(|| broken("an open file has no attributes"))?;
+        let mut attributes =
+            opened.attributes.take().ok_or_else(|| protocol_fault("an open file has no attributes"))?;
         let is_ahead = attributes.writing && opened.inline.is_none() && (1..flushed).contains(&attributes.length);
         let committed = is_ahead.then(|| std::mem::replace(&mut attributes.length, flushed));
         if is_ahead {
-            lengthen(&mut opened, flushed);
+            extend_open_block(&mut opened, flushed);
         }
-        let file = Self::described(client, shown, wire::attributes(attributes)?, opened, from)?;
+        let file = Self::from_reply(client, subject, wire::attributes(attributes)?, opened, from)?;
         Ok(Self { pin, committed, ..file })
     }
 
     /// Opens an object that the namenode has described already. Its etag was given out, so any change ends the read.
     pub(super) fn object(
         client: Client,
-        shown: String,
+        subject: String,
         attributes: Attributes,
         opened: v1::Opened,
     ) -> Result<Self, Fault> {
         let pin = Some(ContentPin::of(&opened).without_appends());
-        Ok(Self { pin, ..Self::described(client, shown, attributes, opened, 0)? })
+        Ok(Self { pin, ..Self::from_reply(client, subject, attributes, opened, 0)? })
     }
 
-    fn described(
+    fn from_reply(
         client: Client,
-        shown: String,
+        subject: String,
         attributes: Attributes,
         opened: v1::Opened,
         from: u64,
     ) -> Result<Self, Fault> {
         let inline = opened.inline.map(Bytes::from);
         if inline.as_ref().is_some_and(|content| content.len() as u64 != attributes.length.get()) {
-            return Err(broken("the length of the inline content differs from the file length"));
+            return Err(protocol_fault("the length of the inline content differs from the file length"));
         }
         let version = opened.changes.map(|changes| ContentVersion { changes, ctime: attributes.ctime });
         let pieces = read_map(opened.blocks, from, opened.known_to)?;
         let extents = Mutex::new(ExtentCache::new(MapPage { pieces, range: from..opened.known_to, version }));
-        let near = LocalReplicas::default();
-        Ok(Self { client, shown, attributes, inline, pin: None, committed: None, near, extents })
+        let local_replicas = LocalReplicas::default();
+        Ok(Self { client, subject, attributes, inline, pin: None, committed: None, local_replicas, extents })
     }
 
     /// See [`FileReader::after_commit`](super::FileReader::after_commit).
@@ -110,12 +116,12 @@ impl OpenFile {
         let extents = self.extents().after_commit(attributes.ctime, written)?;
         Some(Self {
             client: self.client.clone(),
-            shown: self.shown.clone(),
+            subject: self.subject.clone(),
             attributes: attributes.clone(),
             inline: None,
             pin: None,
             committed: None,
-            near: self.near.restricted_to(extents.blocks()),
+            local_replicas: self.local_replicas.restricted_to(extents.blocks()),
             extents: Mutex::new(extents),
         })
     }
@@ -124,18 +130,18 @@ impl OpenFile {
         self.attributes.length.get()
     }
 
-    /// The whole content, if it lives with the inode.
+    /// Returns the whole content if the file is inline.
     pub(super) fn inline(&self) -> Option<&Bytes> {
         self.inline.as_ref()
     }
 
     /// Returns the piece that contains `offset`, which is below the length of the file, for a sequential read.
-    pub(super) async fn locate(&self, offset: u64) -> Result<Piece, Fault> {
+    pub(super) async fn locate(&self, offset: u64) -> Result<MapPiece, Fault> {
         self.locate_for(offset, u64::MAX).await
     }
 
     /// Returns the piece that contains `offset`, for a read that ends at `end`.
-    pub(super) async fn locate_for(&self, offset: u64, end: u64) -> Result<Piece, Fault> {
+    pub(super) async fn locate_for(&self, offset: u64, end: u64) -> Result<MapPiece, Fault> {
         let length = {
             let extents = self.extents();
             if let Some(found) = extents.get(offset) {
@@ -146,13 +152,13 @@ impl OpenFile {
         let page = self.fetch(offset, length).await?;
         let mut extents = self.extents();
         extents.insert(page);
-        extents.get(offset).ok_or_else(|| broken(format!("the block map has a gap at offset {offset}")))
+        extents.get(offset).ok_or_else(|| protocol_fault(format!("the block map has a gap at offset {offset}")))
     }
 
     /// Fetches the block map from `offset` on again, because its replicas could not be read.
     pub(super) async fn refresh(&self, offset: u64) -> Result<(), Fault> {
         let page = self.fetch(offset, MAX_PAGE).await?;
-        self.near.clear();
+        self.local_replicas.clear();
         self.extents().insert(page);
         Ok(())
     }
@@ -163,14 +169,14 @@ impl OpenFile {
         let from = self.committed.map_or(offset, |committed| offset.min(committed - 1));
         let inode = wire::inode(self.attributes.inode);
         let range = from..offset.saturating_add(length);
-        let mut opened = ask(&self.client, inode, range, self.pin.is_some()).await?;
+        let mut opened = fetch_block_map(&self.client, inode, range, self.pin.is_some()).await?;
         if self.pin.is_some_and(|pin| !pin.is_readable_in(&ContentPin::of(&opened))) {
             return Err(Fault::Changed);
         }
         if self.committed.is_some() {
-            lengthen(&mut opened, self.length());
+            extend_open_block(&mut opened, self.length());
         }
-        let attributes = opened.attributes.ok_or_else(|| broken("an open file has no attributes"))?;
+        let attributes = opened.attributes.ok_or_else(|| protocol_fault("an open file has no attributes"))?;
         let Attributes { length, ctime, .. } = wire::attributes(attributes)?;
         let length = length.get();
         if opened.inline.is_some() || length <= offset {
@@ -188,12 +194,12 @@ impl OpenFile {
     }
 }
 
-fn broken(problem: impl Into<String>) -> Fault {
+fn protocol_fault(problem: impl Into<String>) -> Fault {
     Fault::Protocol { peer: "the namenode".to_owned(), problem: problem.into() }
 }
 
 /// Extends the open block of a reply, if it has one, to the offset `flushed` of the file.
-fn lengthen(opened: &mut v1::Opened, flushed: u64) {
+fn extend_open_block(opened: &mut v1::Opened, flushed: u64) {
     let Some(block) = opened.blocks.last_mut().filter(|block| block.writing) else { return };
     block.length = block.length.max(flushed.saturating_sub(block.offset));
     opened.known_to = opened.known_to.max(flushed);
@@ -203,7 +209,7 @@ fn lengthen(opened: &mut v1::Opened, flushed: u64) {
 }
 
 /// Returns a file and the extents in a range. `even_if_removed` has an effect only for the superuser.
-pub(crate) async fn ask(
+pub(crate) async fn fetch_block_map(
     client: &Client,
     place: v1::Where,
     range: Range<u64>,
@@ -218,23 +224,23 @@ pub(crate) async fn ask(
     }
 }
 
-/// The pieces of a file from `from` on, of which everything is known up to `known_to`.
-fn read_map(blocks: Vec<v1::LocatedBlock>, from: u64, known_to: u64) -> Result<BTreeMap<u64, Piece>, Fault> {
+/// Converts the extents of a reply into pieces that cover `from..known_to`. Gaps become holes.
+fn read_map(blocks: Vec<v1::LocatedBlock>, from: u64, known_to: u64) -> Result<BTreeMap<u64, MapPiece>, Fault> {
     let mut pieces = BTreeMap::new();
     let mut end = from;
     for block in blocks {
         let block = wire::located_block(block)?;
         if block.length == 0 || (block.offset < end && !pieces.is_empty()) {
-            return Err(broken("the block map is out of order"));
+            return Err(protocol_fault("the block map is out of order"));
         }
         if block.offset > end {
-            pieces.insert(end, Piece::Hole { end: block.offset });
+            pieces.insert(end, MapPiece::Hole { end: block.offset });
         }
         end = block.offset + block.length;
-        pieces.insert(block.offset, Piece::Block(Arc::new(block)));
+        pieces.insert(block.offset, MapPiece::Block(Arc::new(block)));
     }
     if end < known_to {
-        pieces.insert(end, Piece::Hole { end: known_to });
+        pieces.insert(end, MapPiece::Hole { end: known_to });
     }
     Ok(pieces)
 }

@@ -6,14 +6,14 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::timeout;
 
 use super::attempt::replica_length;
-use super::blocks::ask;
-use super::range::REFRESHES;
+use super::blocks::fetch_block_map;
+use super::range::REFRESH_DELAYS;
 use crate::boxed;
 use crate::client::Client;
 use crate::model::attributes::Attributes;
 use crate::model::error::Fault;
 use crate::model::snapshot::is_in_snapshot;
-use crate::model::wire::{self, LocatedBlock};
+use crate::model::wire::{self, LocatedExtent};
 
 /// The wait for each further replica after one has replied.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_millis(500);
@@ -24,9 +24,9 @@ pub(crate) async fn flushed_length(client: &Client, file: &Attributes) -> Result
     let is_growing = file.writing && !is_in_snapshot(file.inode);
     // The first flush of a block is always committed, so later ones lie in the block of the last committed byte.
     let Some(last) = file.length.get().checked_sub(1).filter(|_| is_growing) else { return Ok(file.length.get()) };
-    let mut pauses = REFRESHES.into_iter();
+    let mut pauses = REFRESH_DELAYS.into_iter();
     loop {
-        let mut opened = ask(client, wire::inode(file.inode), last..last + 1, false).await?;
+        let mut opened = fetch_block_map(client, wire::inode(file.inode), last..last + 1, false).await?;
         let committed = opened.attributes.map_or(0, |attributes| attributes.length);
         let Some(block) = opened.blocks.pop().filter(|block| block.writing) else { return Ok(committed) };
         let block = wire::located_block(block)?;
@@ -42,7 +42,7 @@ pub(crate) async fn flushed_length(client: &Client, file: &Attributes) -> Result
 }
 
 /// Asks all replicas, because one that has lost power may lack flushes. The error lists their failures.
-async fn longest_replica(client: &Client, block: &LocatedBlock) -> Result<u64, String> {
+async fn longest_replica(client: &Client, block: &LocatedExtent) -> Result<u64, String> {
     let requests = block
         .replicas
         .iter()

@@ -9,12 +9,12 @@ use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::debug;
 
-use super::blocks::OpenFile;
-use super::map::Piece;
-use super::range::Range;
+use super::blocks::ReaderFileState;
+use super::map::MapPiece;
+use super::range::RangeReader;
 use crate::boxed;
 use crate::model::error::Fault;
-use crate::model::wire::LocatedBlock;
+use crate::model::wire::LocatedExtent;
 
 /// Parts of a block are read together if fewer bytes than this lie between them.
 const MAX_GAP: u64 = 64 << 10;
@@ -24,7 +24,7 @@ const MAX_CONCURRENT: usize = 16;
 /// A part of the caller's buffer that one extent fills.
 #[derive(Debug)]
 struct Segment<'a> {
-    extent: Arc<LocatedBlock>,
+    extent: Arc<LocatedExtent>,
     /// The offset in the file.
     offset: u64,
     buffer: &'a mut [u8],
@@ -61,7 +61,7 @@ struct MergedRead<'a> {
 }
 
 impl MergedRead<'_> {
-    async fn run(mut self, file: &Arc<OpenFile>) -> Result<(), Fault> {
+    async fn run(mut self, file: &Arc<ReaderFileState>) -> Result<(), Fault> {
         let Err(fault) = self.read_block(file).await else { return Ok(()) };
         // The block map may be outdated, or only bytes between the segments may be damaged.
         debug!(%fault, "merged read failed; reading each extent separately");
@@ -71,9 +71,9 @@ impl MergedRead<'_> {
         Ok(())
     }
 
-    async fn read_block(&mut self, file: &Arc<OpenFile>) -> Result<(), Fault> {
+    async fn read_block(&mut self, file: &Arc<ReaderFileState>) -> Result<(), Fault> {
         let mut position = self.start;
-        let mut range = Range::of_block(Arc::clone(file), &self.segments[0].extent, self.start, self.end);
+        let mut range = RangeReader::of_block(Arc::clone(file), &self.segments[0].extent, self.start, self.end);
         while let Some(bytes) = range.next().await? {
             self.segments.iter_mut().for_each(|segment| segment.fill(position, &bytes));
             position += bytes.len() as u64;
@@ -84,7 +84,7 @@ impl MergedRead<'_> {
 
 /// Fills `buffer` with the bytes at `offset`. The range must be within the file.
 #[boxed]
-pub(super) async fn read(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
+pub(super) async fn read(file: &Arc<ReaderFileState>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
     if !is_fragmented(file, offset, offset + buffer.len() as u64).await? {
         return read_in_order(file, offset, buffer).await;
     }
@@ -94,14 +94,14 @@ pub(super) async fn read(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -
 
 /// Returns the bytes `offset..end`. The range must be within the file.
 #[boxed]
-pub(super) async fn read_bytes(file: &Arc<OpenFile>, offset: u64, end: u64) -> Result<Bytes, Fault> {
+pub(super) async fn read_bytes(file: &Arc<ReaderFileState>, offset: u64, end: u64) -> Result<Bytes, Fault> {
     let length = (end - offset) as usize;
     if is_fragmented(file, offset, end).await? {
         let mut buffer = vec![0; length];
         Box::pin(read_fragments(file, offset, &mut buffer)).await?;
         return Ok(buffer.into());
     }
-    let mut range = Range::new(Arc::clone(file), offset, end).with_large_pieces();
+    let mut range = RangeReader::new(Arc::clone(file), offset, end).with_large_pieces();
     let mut joined = Vec::new();
     while let Some(bytes) = range.next().await? {
         if bytes.len() == length {
@@ -113,12 +113,12 @@ pub(super) async fn read_bytes(file: &Arc<OpenFile>, offset: u64, end: u64) -> R
     Ok(joined.into())
 }
 
-async fn is_fragmented(file: &OpenFile, offset: u64, end: u64) -> Result<bool, Fault> {
+async fn is_fragmented(file: &ReaderFileState, offset: u64, end: u64) -> Result<bool, Fault> {
     Ok(offset < end && file.inline().is_none() && file.locate_for(offset, end).await?.end() < end)
 }
 
-async fn read_in_order(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
-    let mut range = Range::new(Arc::clone(file), offset, offset + buffer.len() as u64);
+async fn read_in_order(file: &Arc<ReaderFileState>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
+    let mut range = RangeReader::new(Arc::clone(file), offset, offset + buffer.len() as u64);
     let mut filled = 0;
     while let Some(bytes) = range.next().await? {
         buffer[filled..filled + bytes.len()].copy_from_slice(&bytes);
@@ -127,7 +127,7 @@ async fn read_in_order(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> 
     Ok(())
 }
 
-async fn read_fragments(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
+async fn read_fragments(file: &Arc<ReaderFileState>, offset: u64, buffer: &mut [u8]) -> Result<(), Fault> {
     read_segments(file, locate(file, &[], offset, buffer).await?).await
 }
 
@@ -136,9 +136,9 @@ async fn read_fragments(file: &Arc<OpenFile>, offset: u64, buffer: &mut [u8]) ->
 /// `known` are extents in the order of their offsets, which need not be located again.
 #[boxed]
 pub(super) async fn read_ranges(
-    file: &Arc<OpenFile>,
+    file: &Arc<ReaderFileState>,
     ranges: &[std::ops::Range<u64>],
-    known: &[Arc<LocatedBlock>],
+    known: &[Arc<LocatedExtent>],
     mut buffer: &mut [u8],
 ) -> Result<(), Fault> {
     let mut segments = Vec::new();
@@ -150,7 +150,7 @@ pub(super) async fn read_ranges(
     read_segments(file, segments).await
 }
 
-async fn read_segments(file: &Arc<OpenFile>, segments: Vec<Segment<'_>>) -> Result<(), Fault> {
+async fn read_segments(file: &Arc<ReaderFileState>, segments: Vec<Segment<'_>>) -> Result<(), Fault> {
     // Connections beyond those that the pool keeps would be opened again for each call.
     let pooled = file.client.0.config.idle_connections.saturating_mul(file.attributes.replication.into());
     let limit = pooled.clamp(1, MAX_CONCURRENT);
@@ -167,8 +167,8 @@ async fn read_segments(file: &Arc<OpenFile>, segments: Vec<Segment<'_>>) -> Resu
 
 /// Divides `buffer` among the extents from `offset` on, and fills the holes with zeros.
 async fn locate<'a>(
-    file: &OpenFile,
-    known: &[Arc<LocatedBlock>],
+    file: &ReaderFileState,
+    known: &[Arc<LocatedExtent>],
     mut offset: u64,
     mut buffer: &'a mut [u8],
 ) -> Result<Vec<Segment<'a>>, Fault> {
@@ -177,14 +177,14 @@ async fn locate<'a>(
     while offset < end {
         let nearest = known[..known.partition_point(|extent| extent.offset <= offset)].last();
         let piece = match nearest.filter(|extent| offset < extent.offset + extent.length) {
-            Some(extent) => Piece::Block(Arc::clone(extent)),
+            Some(extent) => MapPiece::Block(Arc::clone(extent)),
             None => file.locate_for(offset, end).await?,
         };
         let next = piece.end().min(end);
         let (part, rest) = buffer.split_at_mut((next - offset) as usize);
         match piece {
-            Piece::Block(extent) => segments.push(Segment { extent, offset, buffer: part }),
-            Piece::Hole { .. } => part.fill(0),
+            MapPiece::Block(extent) => segments.push(Segment { extent, offset, buffer: part }),
+            MapPiece::Hole { .. } => part.fill(0),
         }
         (offset, buffer) = (next, rest);
     }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use types::{BlockId, Timestamp};
 
-use crate::model::wire::LocatedBlock;
+use crate::model::wire::LocatedExtent;
 
 /// The longest and the shortest range of a file whose extents are requested at a time.
 pub(super) const MAX_PAGE: u64 = 256 << 20;
@@ -22,17 +22,17 @@ const MAX_PIECES: usize = 4096;
 /// After this many commits without a read, copying the pieces for each commit costs more than fetching them again.
 const MAX_UNCONFIRMED: u32 = 64;
 
-/// A part of a file.
+/// An extent or a hole of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Piece {
-    Block(Arc<LocatedBlock>),
-    /// Zeros, up to this offset.
+pub(super) enum MapPiece {
+    Block(Arc<LocatedExtent>),
+    /// A hole, which reads as zeros up to the offset `end`.
     Hole {
         end: u64,
     },
 }
 
-impl Piece {
+impl MapPiece {
     pub(super) fn end(&self) -> u64 {
         match self {
             Self::Block(block) => block.offset + block.length,
@@ -43,11 +43,11 @@ impl Piece {
     /// Returns the part of this piece in `range`, which must lie within it.
     fn slice(&self, range: Range<u64>) -> Self {
         match self {
-            Self::Block(extent) => Self::Block(Arc::new(LocatedBlock {
+            Self::Block(extent) => Self::Block(Arc::new(LocatedExtent {
                 offset: range.start,
                 length: range.end - range.start,
                 block_offset: extent.block_offset + (range.start - extent.offset),
-                ..LocatedBlock::clone(extent)
+                ..LocatedExtent::clone(extent)
             })),
             Self::Hole { .. } => Self::Hole { end: range.end },
         }
@@ -66,18 +66,18 @@ pub(super) struct ContentVersion {
 /// The pieces of one reply of a namenode.
 #[derive(Debug)]
 pub(super) struct MapPage {
-    /// By offset. The first one may begin before `range`.
-    pub(super) pieces: BTreeMap<u64, Piece>,
+    /// The pieces, keyed by offset. The first one may begin before `range`.
+    pub(super) pieces: BTreeMap<u64, MapPiece>,
     pub(super) range: Range<u64>,
-    /// `None` if the namenode is too old to report it.
+    /// The version of the content; `None` if the namenode is too old to report it.
     pub(super) version: Option<ContentVersion>,
 }
 
 /// The pieces of a file that a reader has fetched.
 #[derive(Debug, Clone)]
 pub(super) struct ExtentCache {
-    /// By offset in the file.
-    pieces: BTreeMap<u64, Piece>,
+    /// The pieces, keyed by offset in the file.
+    pieces: BTreeMap<u64, MapPiece>,
     /// No piece is older than this version. While commits are unconfirmed, it is the version that they are expected to have made.
     version: Option<ContentVersion>,
     /// The number of commits of this client since the last reply.
@@ -93,7 +93,7 @@ impl ExtentCache {
     }
 
     /// Returns the piece that contains `offset`.
-    pub(super) fn get(&self, offset: u64) -> Option<Piece> {
+    pub(super) fn get(&self, offset: u64) -> Option<MapPiece> {
         let (_, piece) = self.pieces.range(..=offset).next_back()?;
         (self.unconfirmed == 0 && offset < piece.end()).then(|| piece.clone())
     }
@@ -106,8 +106,8 @@ impl ExtentCache {
     /// Returns the block of each piece that has one.
     pub(super) fn blocks(&self) -> impl Iterator<Item = BlockId> {
         self.pieces.values().filter_map(|piece| match piece {
-            Piece::Block(extent) => Some(extent.block),
-            Piece::Hole { .. } => None,
+            MapPiece::Block(extent) => Some(extent.block),
+            MapPiece::Hole { .. } => None,
         })
     }
 

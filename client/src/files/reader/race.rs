@@ -1,79 +1,80 @@
-//! Who is asked for the first bytes of a read, and when a second one is: the decisions alone. The owner asks, and tells the time.
+//! Decides when a read is sent to which replica, including hedged reads. The caller does the IO and supplies the time.
 //!
-//! 1. At most two are asked at a time, and the second only when the first is late.
-//! 2. Whoever answers first is taken; the owner leaves the other, whose connection is then in no known state.
-//! 3. Everyone is asked once at most. It is over when one was taken, or all have failed.
+//! 1. At most two requests are in flight, and the second starts only when the first is late.
+//! 2. The first reply wins. The caller drops the other request, whose connection is then in an unknown state.
+//! 3. Each replica is tried at most once. The race ends when one has won or all have failed.
 
 use std::time::Duration;
 
 /// The race of one read. Competitors are numbered from 0, best first.
 #[derive(Debug)]
-pub(super) struct Race {
+pub(super) struct ReplicaRace {
     competitors: usize,
-    /// Who has not been asked begins here.
+    /// The first competitor that has not been started.
     next: usize,
     running: usize,
-    patience: Duration,
+    hedge_delay: Duration,
     late_at: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Input {
-    /// The moment of [`Race::late_at`] has come. Whether there is a second request to spare.
+pub(super) enum RaceInput {
+    /// The time of [`ReplicaRace::late_at`] has passed. `may_hedge` is set if the budget allows a hedged read.
     Late {
         may_hedge: bool,
     },
-    Answered(usize),
+    Replied(usize),
     Failed,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Output {
-    Ask(usize),
-    /// The first bytes are this one's; all others are left.
-    Take(usize),
-    /// All have failed.
+pub(super) enum RaceOutput {
+    /// Send the request to this competitor.
+    Start(usize),
+    /// Use the reply of this competitor, and cancel the other request.
+    Accept(usize),
+    /// Fail the read, because all competitors have failed.
     GiveUp,
 }
 
-impl Race {
-    /// Among so many, who are late after `patience`.
-    pub(super) fn new(competitors: usize, patience: Duration) -> Self {
-        Self { competitors, next: 0, running: 0, patience, late_at: None }
+impl ReplicaRace {
+    /// Creates a race in which a request is late after `hedge_delay`.
+    pub(super) fn new(competitors: usize, hedge_delay: Duration) -> Self {
+        Self { competitors, next: 0, running: 0, hedge_delay, late_at: None }
     }
 
-    pub(super) fn start(&mut self, now: Duration) -> Output {
-        self.ask(now)
+    pub(super) fn start(&mut self, now: Duration) -> RaceOutput {
+        self.start_next(now)
     }
 
-    /// When to say that the one who runs is late, if that would change anything.
+    /// Returns the time at which to send [`RaceInput::Late`], or `None` if no hedged read is possible.
     pub(super) const fn late_at(&self) -> Option<Duration> {
         self.late_at
     }
 
-    pub(super) fn handle(&mut self, now: Duration, input: Input) -> Option<Output> {
+    pub(super) fn handle(&mut self, now: Duration, input: RaceInput) -> Option<RaceOutput> {
         match input {
-            Input::Late { may_hedge } => {
+            RaceInput::Late { may_hedge } => {
                 self.late_at = None;
-                may_hedge.then(|| self.ask(now))
+                may_hedge.then(|| self.start_next(now))
             }
-            Input::Answered(competitor) => Some(Output::Take(competitor)),
-            Input::Failed => {
+            RaceInput::Replied(competitor) => Some(RaceOutput::Accept(competitor)),
+            RaceInput::Failed => {
                 self.running -= 1;
-                (self.running == 0).then(|| self.ask(now))
+                (self.running == 0).then(|| self.start_next(now))
             }
         }
     }
 
-    fn ask(&mut self, now: Duration) -> Output {
+    fn start_next(&mut self, now: Duration) -> RaceOutput {
         if self.next == self.competitors {
-            return Output::GiveUp;
+            return RaceOutput::GiveUp;
         }
         self.next += 1;
         self.running += 1;
-        // The one who is asked last has nobody behind it.
-        self.late_at = (self.running == 1 && self.next < self.competitors).then(|| now + self.patience);
-        Output::Ask(self.next - 1)
+        // The last competitor cannot be hedged.
+        self.late_at = (self.running == 1 && self.next < self.competitors).then(|| now + self.hedge_delay);
+        RaceOutput::Start(self.next - 1)
     }
 }
 
@@ -81,56 +82,56 @@ impl Race {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(10);
+    const HEDGE_DELAY: Duration = Duration::from_millis(10);
 
     fn ms(milliseconds: u64) -> Duration {
         Duration::from_millis(milliseconds)
     }
 
     #[test]
-    fn who_answers_in_time_is_the_only_one_asked() {
-        let mut race = Race::new(3, PATIENCE);
-        assert_eq!(race.start(ms(5)), Output::Ask(0));
+    fn timely_reply_needs_no_hedge() {
+        let mut race = ReplicaRace::new(3, HEDGE_DELAY);
+        assert_eq!(race.start(ms(5)), RaceOutput::Start(0));
         assert_eq!(race.late_at(), Some(ms(15)));
-        assert_eq!(race.handle(ms(6), Input::Answered(0)), Some(Output::Take(0)));
+        assert_eq!(race.handle(ms(6), RaceInput::Replied(0)), Some(RaceOutput::Accept(0)));
     }
 
-    /// Invariants 1 and 2.
+    /// Checks invariants 1 and 2.
     #[test]
-    fn a_second_one_is_asked_when_the_first_is_late_and_no_third() {
-        let mut race = Race::new(3, PATIENCE);
-        assert_eq!(race.start(ms(0)), Output::Ask(0));
-        assert_eq!(race.handle(ms(10), Input::Late { may_hedge: true }), Some(Output::Ask(1)));
+    fn late_request_is_hedged_once() {
+        let mut race = ReplicaRace::new(3, HEDGE_DELAY);
+        assert_eq!(race.start(ms(0)), RaceOutput::Start(0));
+        assert_eq!(race.handle(ms(10), RaceInput::Late { may_hedge: true }), Some(RaceOutput::Start(1)));
         assert_eq!(race.late_at(), None);
-        assert_eq!(race.handle(ms(11), Input::Answered(1)), Some(Output::Take(1)));
+        assert_eq!(race.handle(ms(11), RaceInput::Replied(1)), Some(RaceOutput::Accept(1)));
     }
 
     #[test]
-    fn without_a_request_to_spare_the_first_one_goes_on_alone() {
-        let mut race = Race::new(2, PATIENCE);
-        assert_eq!(race.start(ms(0)), Output::Ask(0));
-        assert_eq!(race.handle(ms(10), Input::Late { may_hedge: false }), None);
+    fn late_request_is_not_hedged_without_budget() {
+        let mut race = ReplicaRace::new(2, HEDGE_DELAY);
+        assert_eq!(race.start(ms(0)), RaceOutput::Start(0));
+        assert_eq!(race.handle(ms(10), RaceInput::Late { may_hedge: false }), None);
         assert_eq!(race.late_at(), None);
-        assert_eq!(race.handle(ms(99), Input::Failed), Some(Output::Ask(1)));
+        assert_eq!(race.handle(ms(99), RaceInput::Failed), Some(RaceOutput::Start(1)));
         assert_eq!(race.late_at(), None, "nobody is behind it");
-        assert_eq!(race.handle(ms(99), Input::Failed), Some(Output::GiveUp));
+        assert_eq!(race.handle(ms(99), RaceInput::Failed), Some(RaceOutput::GiveUp));
     }
 
-    /// Invariant 3.
+    /// Checks invariant 3.
     #[test]
-    fn one_that_fails_is_replaced_when_nobody_else_runs() {
-        let mut race = Race::new(4, PATIENCE);
-        assert_eq!(race.start(ms(0)), Output::Ask(0));
-        assert_eq!(race.handle(ms(1), Input::Failed), Some(Output::Ask(1)));
+    fn failed_request_is_replaced_when_none_is_in_flight() {
+        let mut race = ReplicaRace::new(4, HEDGE_DELAY);
+        assert_eq!(race.start(ms(0)), RaceOutput::Start(0));
+        assert_eq!(race.handle(ms(1), RaceInput::Failed), Some(RaceOutput::Start(1)));
         assert_eq!(race.late_at(), Some(ms(11)));
-        assert_eq!(race.handle(ms(11), Input::Late { may_hedge: true }), Some(Output::Ask(2)));
-        assert_eq!(race.handle(ms(12), Input::Failed), None, "the other one still runs");
-        assert_eq!(race.handle(ms(13), Input::Failed), Some(Output::Ask(3)));
-        assert_eq!(race.handle(ms(14), Input::Failed), Some(Output::GiveUp));
+        assert_eq!(race.handle(ms(11), RaceInput::Late { may_hedge: true }), Some(RaceOutput::Start(2)));
+        assert_eq!(race.handle(ms(12), RaceInput::Failed), None, "the other one still runs");
+        assert_eq!(race.handle(ms(13), RaceInput::Failed), Some(RaceOutput::Start(3)));
+        assert_eq!(race.handle(ms(14), RaceInput::Failed), Some(RaceOutput::GiveUp));
     }
 
     #[test]
-    fn a_race_of_nobody_is_over_at_once() {
-        assert_eq!(Race::new(0, PATIENCE).start(ms(0)), Output::GiveUp);
+    fn race_without_competitors_fails_immediately() {
+        assert_eq!(ReplicaRace::new(0, HEDGE_DELAY).start(ms(0)), RaceOutput::GiveUp);
     }
 }

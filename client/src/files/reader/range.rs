@@ -1,4 +1,4 @@
-//! The bytes of a range of a file, in order, from whichever replicas give them.
+//! Reads a range of a file in order, failing over between replicas.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,37 +14,37 @@ use transfer::{DamagedChunks, ReadError};
 use types::{BlockId, StorageId};
 
 use super::attempt::{BlockRead, ReadRange, ReplicaError};
-use super::blocks::OpenFile;
+use super::blocks::ReaderFileState;
 use super::choice;
-use super::map::Piece;
-use super::near::NearRead;
-use super::race::{Input, Output, Race};
-use crate::blocks::datanode::Class;
-use crate::blocks::local::{LocalError, PIECE};
+use super::map::MapPiece;
+use super::near::LocalBlockRead;
+use super::race::{RaceInput, RaceOutput, ReplicaRace};
+use crate::blocks::datanode::ReadSizeClass;
+use crate::blocks::local::{LOCAL_PIECE_BYTES, LocalError};
 use crate::model::error::Fault;
-use crate::model::wire::{LocatedBlock, Replica};
+use crate::model::wire::{LocatedExtent, ReplicaSource};
 
-/// When no replica of a block is left, the map is asked for again, after these pauses.
-pub(super) const REFRESHES: [Duration; 4] =
+/// The pauses before each refresh of the block map after all replicas of a block have failed.
+pub(super) const REFRESH_DELAYS: [Duration; 4] =
     [Duration::ZERO, Duration::from_millis(300), Duration::from_secs(1), Duration::from_secs(2)];
-/// A report of damage holds a reader up no longer than this.
-const REPORTING: Duration = Duration::from_secs(2);
+/// The longest time for which reporting a damaged replica delays a reader.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a hole reads as, a packet's worth at a time.
+/// One packet of zeros, from which holes are read.
 static ZEROS: [u8; MAX_DATA] = [0; MAX_DATA];
 
-/// The bytes from `position` to `end`.
+/// A reader of the bytes from `position` to `end`.
 #[derive(Debug)]
-pub(super) struct Range {
-    file: Arc<OpenFile>,
+pub(super) struct RangeReader {
+    file: Arc<ReaderFileState>,
     position: u64,
     end: u64,
     /// The block that is read instead of the file. `position` and `end` are then offsets in this block.
-    block: Option<Arc<LocatedBlock>>,
-    current: Option<Current>,
+    block: Option<Arc<LocatedExtent>>,
+    current: Option<ActiveBlockRead>,
     /// The end of the hole that `position` is in, if it is in one.
     hole: u64,
-    /// Replicas of the block at `position` that were of no use, and why.
+    /// The replicas of the block at `position` that have failed, each with the reason.
     tried: Vec<(StorageId, String)>,
     /// The block whose replicas have failed last, and their damaged chunks.
     damage: Option<(BlockId, DamagedChunks)>,
@@ -56,16 +56,16 @@ pub(super) struct Range {
 
 /// The read of the block at `position`.
 #[derive(Debug)]
-enum Current {
-    Far(Box<BlockRead>),
-    LocalReplicas(NearRead),
+enum ActiveBlockRead {
+    Remote(Box<BlockRead>),
+    Local(LocalBlockRead),
 }
 
-/// Replicas that failed, and why.
-type Failures = Vec<(Replica, ReplicaError)>;
+/// The replicas that failed in a race, each with its error.
+type ReplicaFailures = Vec<(ReplicaSource, ReplicaError)>;
 
-impl Range {
-    pub(super) fn new(file: Arc<OpenFile>, position: u64, end: u64) -> Self {
+impl RangeReader {
+    pub(super) fn new(file: Arc<ReaderFileState>, position: u64, end: u64) -> Self {
         Self {
             file,
             position,
@@ -77,7 +77,7 @@ impl Range {
             damage: None,
             refreshed: 0,
             damaged: false,
-            local_piece: PIECE,
+            local_piece: LOCAL_PIECE_BYTES,
         }
     }
 
@@ -87,12 +87,12 @@ impl Range {
     }
 
     /// Returns a range of the block of `extent`. It fails after trying each replica once, and never refreshes the block map.
-    pub(super) fn of_block(file: Arc<OpenFile>, extent: &LocatedBlock, start: u64, end: u64) -> Self {
-        let block = LocatedBlock { offset: 0, block_offset: 0, length: end, ..extent.clone() };
+    pub(super) fn of_block(file: Arc<ReaderFileState>, extent: &LocatedExtent, start: u64, end: u64) -> Self {
+        let block = LocatedExtent { offset: 0, block_offset: 0, length: end, ..extent.clone() };
         Self { block: Some(Arc::new(block)), ..Self::new(file, start, end) }
     }
 
-    /// The next bytes; none when all were given.
+    /// Returns the next bytes, or `None` at the end of the range.
     pub(super) async fn next(&mut self) -> Result<Option<Bytes>, Fault> {
         if let Some(content) = self.file.inline() {
             let bytes = content.slice(self.position as usize..self.end as usize);
@@ -107,23 +107,23 @@ impl Range {
             }
             let bytes = match &mut self.current {
                 None => self.start().await?,
-                Some(Current::Far(read)) => match read.next().await {
+                Some(ActiveBlockRead::Remote(read)) => match read.next().await {
                     Ok(bytes) => bytes,
                     Err(error) => {
                         let block = Arc::clone(&read.block);
                         let replica = read.replica.clone();
                         self.current = None;
-                        self.leave(&block, &replica, error).await;
+                        self.exclude_replica(&block, &replica, error).await;
                         None
                     }
                 },
-                Some(Current::LocalReplicas(read)) => match read.next(&self.file.client, self.local_piece).await {
+                Some(ActiveBlockRead::Local(read)) => match read.next(&self.file.client, self.local_piece).await {
                     Ok(bytes) => Some(bytes),
                     Err(error) => {
                         let block = Arc::clone(&read.block);
                         let replica = read.replica.clone();
                         self.current = None;
-                        self.leave_near(&block, &replica, error).await;
+                        self.handle_local_failure(&block, &replica, error).await;
                         None
                     }
                 },
@@ -137,90 +137,94 @@ impl Range {
         Ok(None)
     }
 
-    /// Keeps the connection of a read that has given all its bytes.
+    /// Ends the current read if it is complete, and returns its connection to the pool.
     fn release_if_done(&mut self) {
-        let is_done = |read: &mut Current| match read {
-            Current::Far(read) => read.is_done(),
-            Current::LocalReplicas(read) => read.is_done(),
+        let is_done = |read: &mut ActiveBlockRead| match read {
+            ActiveBlockRead::Remote(read) => read.is_done(),
+            ActiveBlockRead::Local(read) => read.is_done(),
         };
         if let Some(read) = self.current.take_if(is_done) {
             match read {
-                Current::Far(read) => read.finish(&self.file.client.0.datanodes),
-                Current::LocalReplicas(_) => {}
+                ActiveBlockRead::Remote(read) => read.finish(&self.file.client.0.datanodes),
+                ActiveBlockRead::Local(_) => {}
             }
             self.tried.clear();
             self.refreshed = 0;
         }
     }
 
-    /// Starts to read the block at `position` from one of the replicas left, and gives the first bytes.
+    /// Starts reading the block at `position` from an untried replica.
+    ///
+    /// Returns the first bytes of a network read, or `None` if the caller has to continue its loop.
     async fn start(&mut self) -> Result<Option<Bytes>, Fault> {
         let piece = match &self.block {
-            Some(block) => Piece::Block(Arc::clone(block)),
+            Some(block) => MapPiece::Block(Arc::clone(block)),
             None => self.file.locate(self.position).await?,
         };
         let block = match piece {
-            Piece::Block(block) => block,
-            Piece::Hole { end } => {
+            MapPiece::Block(block) => block,
+            MapPiece::Hole { end } => {
                 self.hole = end;
                 return Ok(None);
             }
         };
-        let is_left = |replica: &&Replica| self.tried.iter().all(|(storage, _)| *storage != replica.hop.storage);
-        let mut left: Vec<Replica> = block.replicas.iter().filter(is_left).cloned().collect();
+        let is_untried =
+            |replica: &&ReplicaSource| self.tried.iter().all(|(storage, _)| *storage != replica.hop.storage);
+        let mut untried: Vec<ReplicaSource> = block.replicas.iter().filter(is_untried).cloned().collect();
         let offset = block.block_offset + (self.position - block.offset);
-        let mut wanted = ReadRange { offset, length: self.end.min(block.offset + block.length) - self.position };
-        if left.is_empty() {
+        let mut range = ReadRange { offset, length: self.end.min(block.offset + block.length) - self.position };
+        if untried.is_empty() {
             let Some((replica, end)) = self.intact_part(&block, offset) else {
                 return self.refresh(&block).await.map(|()| None);
             };
-            wanted.length = wanted.length.min(end - offset);
-            left.push(replica);
+            range.length = range.length.min(end - offset);
+            untried.push(replica);
         }
         let pool = &self.file.client.0.datanodes;
-        let may_open = |replica: &&Replica| {
-            let is_well = !replica.silent && !pool.is_suspect(replica.hop.address);
-            is_well && self.file.near.may_open(block.block, replica)
+        let may_open = |replica: &&ReplicaSource| {
+            let is_healthy = !replica.silent && !pool.is_suspect(replica.hop.address);
+            is_healthy && self.file.local_replicas.may_open(block.block, replica)
         };
         if self.file.client.0.config.local_reads
-            && let Some(replica) = left.iter().find(may_open)
+            && let Some(replica) = untried.iter().find(may_open)
         {
-            match self.file.near.open(&self.file.client, &block, replica).await {
+            match self.file.local_replicas.open(&self.file.client, &block, replica).await {
                 Ok(file) => {
-                    let read = NearRead::new(file, Arc::clone(&block), replica.clone(), wanted);
-                    self.current = Some(Current::LocalReplicas(read));
+                    let read = LocalBlockRead::new(file, Arc::clone(&block), replica.clone(), range);
+                    self.current = Some(ActiveBlockRead::Local(read));
                 }
-                Err(error) => self.leave_near(&block, replica, error).await,
+                Err(error) => self.handle_local_failure(&block, replica, error).await,
             }
             return Ok(None);
         }
-        let (taken, failures) = self.race(&block, left, wanted).await;
+        let (winner, failures) = self.race(&block, untried, range).await;
         for (replica, error) in failures {
-            self.leave(&block, &replica, error).await;
+            self.exclude_replica(&block, &replica, error).await;
         }
-        Ok(taken.map(|(read, first)| {
-            self.current = Some(Current::Far(Box::new(read)));
+        Ok(winner.map(|(read, first)| {
+            self.current = Some(ActiveBlockRead::Remote(Box::new(read)));
             first
         }))
     }
 
     /// Returns a replica that has failed only because of damaged chunks, and the offset in the block up to which it has no known damage.
-    fn intact_part(&self, block: &LocatedBlock, offset: u64) -> Option<(Replica, u64)> {
+    fn intact_part(&self, block: &LocatedExtent, offset: u64) -> Option<(ReplicaSource, u64)> {
         let (_, damaged) = self.damage.as_ref().filter(|(id, _)| *id == block.block)?;
         let (storage, end) = damaged.longest_intact(offset)?;
         Some((block.replicas.iter().find(|replica| replica.hop.storage == storage)?.clone(), end))
     }
 
-    /// Goes on over the network. The replica is left altogether if its bytes are damaged; else its datanode may do better.
-    async fn leave_near(&mut self, block: &LocatedBlock, replica: &Replica, error: LocalError) {
+    /// Falls back to the network after a failed local read. The replica is excluded only if it is damaged; otherwise
+    /// its datanode may still serve it.
+    async fn handle_local_failure(&mut self, block: &LocatedExtent, replica: &ReplicaSource, error: LocalError) {
         let storage = replica.hop.storage;
-        self.file.near.avoid(block.block, replica, &error);
+        self.file.local_replicas.avoid(block.block, replica, &error);
         match error {
             LocalError::Corrupt(mismatch) => {
-                self.leave(block, replica, ReadError::Corrupt(mismatch).into()).await;
+                self.exclude_replica(block, replica, ReadError::Corrupt(mismatch).into()).await;
             }
             LocalError::Short { wanted, length } => {
-                self.leave(block, replica, ReadError::Short { wanted, total: length }.into()).await;
+                self.exclude_replica(block, replica, ReadError::Short { wanted, total: length }.into()).await;
             }
             LocalError::Silent(_) => {
                 info!(block = %block.block, %storage, %error, "reading from another replica");
@@ -232,50 +236,51 @@ impl Range {
         }
     }
 
-    /// Has the replicas race for the first bytes, if the best of them is late.
+    /// Reads from the best replica, with a hedged read if it is late. Returns the winning read, if any, and the
+    /// failures.
     async fn race(
         &self,
-        block: &Arc<LocatedBlock>,
-        replicas: Vec<Replica>,
-        wanted: ReadRange,
-    ) -> (Option<(BlockRead, Bytes)>, Failures) {
+        block: &Arc<LocatedExtent>,
+        replicas: Vec<ReplicaSource>,
+        range: ReadRange,
+    ) -> (Option<(BlockRead, Bytes)>, ReplicaFailures) {
         let pool = &self.file.client.0.datanodes;
-        let patience = self.file.client.0.config.read_timeout;
-        let class = Class::of(wanted.length);
+        let timeout = self.file.client.0.config.read_timeout;
+        let class = ReadSizeClass::of(range.length);
         let addresses: Vec<_> = replicas.iter().map(|replica| replica.hop.address).collect();
-        let (outlook, late_after) = pool.outlook(&addresses, class);
-        let order = choice::order(&replicas.iter().zip(outlook).collect::<Vec<_>>());
+        let (estimates, late_after) = pool.estimate(&addresses, class);
+        let order = choice::order(&replicas.iter().zip(estimates).collect::<Vec<_>>());
 
         type Attempt = BoxFuture<'static, (usize, Result<(BlockRead, Bytes), ReplicaError>)>;
         let mut running: FuturesUnordered<Attempt> = FuturesUnordered::new();
-        let mut asked: Vec<Option<Instant>> = vec![None; order.len()];
-        let began = Instant::now();
-        let mut race = Race::new(order.len(), late_after);
-        let mut failures = Failures::new();
+        let mut sent_at: Vec<Option<Instant>> = vec![None; order.len()];
+        let started = Instant::now();
+        let mut race = ReplicaRace::new(order.len(), late_after);
+        let mut failures = ReplicaFailures::new();
         let mut step = Some((race.start(Duration::ZERO), None));
         loop {
             match step.take() {
-                Some((Output::Ask(competitor), _)) => {
-                    asked[competitor] = Some(Instant::now());
+                Some((RaceOutput::Start(competitor), _)) => {
+                    sent_at[competitor] = Some(Instant::now());
                     let replica = replicas[order[competitor]].clone();
-                    let read = BlockRead::start(Arc::clone(pool), (Arc::clone(block), replica), wanted, patience);
+                    let read = BlockRead::start(Arc::clone(pool), (Arc::clone(block), replica), range, timeout);
                     running.push(Box::pin(async move { (competitor, read.await) }));
                 }
-                Some((Output::Take(taken), first)) => {
-                    for (competitor, since) in asked.iter().enumerate() {
+                Some((RaceOutput::Accept(winner), first)) => {
+                    for (competitor, since) in sent_at.iter().enumerate() {
                         let replica = &replicas[order[competitor]];
-                        if let Some(since) = since.filter(|_| competitor != taken && !replica.decodes) {
-                            pool.overtaken(replica.hop.address, class, since.elapsed());
+                        if let Some(since) = since.filter(|_| competitor != winner && !replica.decodes) {
+                            pool.record_overtaken(replica.hop.address, class, since.elapsed());
                         }
                     }
                     return (first, failures);
                 }
-                Some((Output::GiveUp, _)) => return (None, failures),
+                Some((RaceOutput::GiveUp, _)) => return (None, failures),
                 None => {}
             }
             let late = async {
                 match race.late_at() {
-                    Some(at) => sleep_until(began + at).await,
+                    Some(at) => sleep_until(started + at).await,
                     None => std::future::pending().await,
                 }
             };
@@ -283,26 +288,27 @@ impl Range {
                 biased;
                 Some((competitor, read)) = running.next() => match read {
                     Ok(first) => race
-                        .handle(began.elapsed(), Input::Answered(competitor))
+                        .handle(started.elapsed(), RaceInput::Replied(competitor))
                         .map(|output| (output, Some(first))),
                     Err(error) => {
-                        asked[competitor] = None;
+                        sent_at[competitor] = None;
                         failures.push((replicas[order[competitor]].clone(), error));
-                        race.handle(began.elapsed(), Input::Failed).map(|output| (output, None))
+                        race.handle(started.elapsed(), RaceInput::Failed).map(|output| (output, None))
                     }
                 },
                 () = late => {
                     let may_hedge = pool.may_hedge();
-                    race.handle(began.elapsed(), Input::Late { may_hedge }).map(|output| (output, None))
+                    race.handle(started.elapsed(), RaceInput::Late { may_hedge }).map(|output| (output, None))
                 }
             };
         }
     }
 
-    /// Asks the namenode again when no replica is left, a few times.
-    async fn refresh(&mut self, block: &LocatedBlock) -> Result<(), Fault> {
-        let Some(pause) = REFRESHES.get(self.refreshed).filter(|_| self.block.is_none()) else {
-            let mut tried: Vec<String> = self.tried.iter().map(|(storage, why)| format!("{storage}: {why}")).collect();
+    /// Refreshes the block map after all replicas have failed. Fails once the retries are exhausted.
+    async fn refresh(&mut self, block: &LocatedExtent) -> Result<(), Fault> {
+        let Some(pause) = REFRESH_DELAYS.get(self.refreshed).filter(|_| self.block.is_none()) else {
+            let mut tried: Vec<String> =
+                self.tried.iter().map(|(storage, reason)| format!("{storage}: {reason}")).collect();
             if tried.is_empty() {
                 tried.push("the namenode lists no replicas".to_owned());
             }
@@ -313,16 +319,16 @@ impl Range {
         self.refreshed += 1;
         tokio::time::sleep(*pause).await;
         self.file.refresh(self.position).await?;
-        // If nothing new is known, the reasons from before are still those to tell.
+        // If the new map has no replicas, keep the earlier reasons for the error message.
         match self.file.locate(self.position).await? {
-            Piece::Block(known) if known.replicas.is_empty() => {}
-            Piece::Block(_) | Piece::Hole { .. } => self.tried.clear(),
+            MapPiece::Block(known) if known.replicas.is_empty() => {}
+            MapPiece::Block(_) | MapPiece::Hole { .. } => self.tried.clear(),
         }
         Ok(())
     }
 
-    /// Goes on without a replica.
-    async fn leave(&mut self, block: &LocatedBlock, replica: &Replica, error: ReplicaError) {
+    /// Excludes a failed replica from this read, and reports it if it is damaged.
+    async fn exclude_replica(&mut self, block: &LocatedExtent, replica: &ReplicaSource, error: ReplicaError) {
         let id = block.block;
         let storage = replica.hop.storage;
         let address = replica.hop.address;
@@ -331,7 +337,7 @@ impl Range {
         self.damage.take_if(|(damaged, _)| *damaged != id);
         let (_, chunks) = self.damage.get_or_insert_with(|| (id, DamagedChunks::default()));
         chunks.record(storage, if let ReplicaError::Read(error) = &error { Some(error) } else { None });
-        if error.is_of_node() {
+        if error.is_node_failure() {
             info!(block = %id, %storage, %address, %error, "reading from another replica");
             self.file.client.0.datanodes.suspect(address);
         }
@@ -346,14 +352,14 @@ impl Range {
         }
     }
 
-    async fn report(&self, block: &LocatedBlock, storage: StorageId) {
+    async fn report(&self, block: &LocatedExtent, storage: StorageId) {
         let report = v1::ReportBadReplica {
             block: Some(block.block.into()),
             generation: block.generation.get(),
             storage: storage.as_bytes().to_vec(),
         };
-        let told = self.file.client.0.metadata.ask_leader(v1::op::Kind::ReportBadReplica(report));
-        match tokio::time::timeout(REPORTING, told).await {
+        let reply = self.file.client.0.metadata.call_leader(v1::op::Kind::ReportBadReplica(report));
+        match tokio::time::timeout(REPORT_TIMEOUT, reply).await {
             Ok(Ok(_)) => {}
             Ok(Err(fault)) => warn!(block = %block.block, %storage, %fault, "cannot report the damaged replica"),
             Err(_) => warn!(block = %block.block, %storage, "timed out reporting the damaged replica"),

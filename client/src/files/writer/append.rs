@@ -2,12 +2,12 @@
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use tokio::time::Instant;
 use types::Code;
 
-use super::file::{FileTask, Naming};
-use super::{OpenedFile, Running, recovery, run};
+use super::file::{FileNaming, FileTask};
+use super::{FileOpenedForWrite, WriterTaskHandle, recovery, run};
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::Fault;
@@ -17,18 +17,18 @@ use crate::model::wire;
 /// No cluster stores a longer file inline.
 const MAX_INLINE: u64 = 64 << 10;
 
-/// Opens the file at its end, and starts the task that writes it. Gives the position, too.
+/// Opens the file at its end and starts the task that writes it. Returns the task and the length of the file.
 pub(super) async fn start(
     client: &Client,
     (metadata, gateway): (&Metadata, Option<&Client>),
     op: Op,
     options: AppendOptions,
-) -> Result<(Running, u64), Fault> {
+) -> Result<(WriterTaskHandle, u64), Fault> {
     let deadline = Instant::now() + client.0.config.op_timeout;
     let (created, session) = loop {
         match metadata.call(op.clone(), Scope::Update).await? {
-            (Answer::Created(created), session) => break (created, session),
-            (Answer::Lease(_), _) => recovery::wait(client, deadline).await?,
+            (Reply::Created(created), session) => break (created, session),
+            (Reply::Lease(_), _) => recovery::wait(client, deadline).await?,
             (other, _) => return Err(Metadata::unexpected(&other)),
         }
     };
@@ -37,11 +37,11 @@ pub(super) async fn start(
         problem: "an open file has no attributes".to_owned(),
     })?;
     let attributes = wire::attributes(attributes)?;
-    let opened = OpenedFile { attributes: &attributes, session, durability: options.durability };
-    let task = FileTask::new(client.clone(), opened.facts(client), Naming::Named, None, None);
+    let opened = FileOpenedForWrite { attributes: &attributes, session, durability: options.durability };
+    let task = FileTask::new(client.clone(), opened.settings(client), FileNaming::Named, None, None);
     let repeated = Some(attributes.length.get()).filter(|length| *length <= MAX_INLINE).unwrap_or(0);
     let mut running = run(client, if gateway.is_some() { task.relayed(repeated) } else { task });
-    // If this fails, the task is left alone, and closes the file as it was.
+    // If this fails, the handle is dropped, and the task closes the file unchanged.
     let content = match (inline(client, &attributes).await, gateway) {
         // The user may write the file without the right to read it. The content does not leave the gateway.
         (Err(fault), Some(gateway)) if fault.code() == Code::Denied => inline(gateway, &attributes).await?,
@@ -55,7 +55,7 @@ pub(super) async fn start(
     Ok((running, attributes.length.get()))
 }
 
-/// What lives with the inode: the first block has to repeat it. Nobody else changes it while the lease is held.
+/// Returns the inline content, if any, which the first block must repeat. The lease prevents concurrent changes to it.
 async fn inline(client: &Client, attributes: &crate::model::attributes::Attributes) -> Result<Option<Vec<u8>>, Fault> {
     if !(1..=MAX_INLINE).contains(&attributes.length.get()) {
         return Ok(None);
@@ -63,7 +63,7 @@ async fn inline(client: &Client, attributes: &crate::model::attributes::Attribut
     let place = Some(wire::inode(attributes.inode));
     let open = v1::Open { place, offset: 0, length: 1, ..Default::default() };
     match client.0.metadata.call(Op::Open(open), Scope::Read).await?.0 {
-        Answer::Opened(opened) => Ok(opened.inline.filter(|content| !content.is_empty())),
+        Reply::Opened(opened) => Ok(opened.inline.filter(|content| !content.is_empty())),
         other => Err(Metadata::unexpected(&other)),
     }
 }

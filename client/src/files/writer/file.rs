@@ -1,4 +1,4 @@
-//! The task behind an open writer: turns what the application writes into blocks, and tells the namenode of them.
+//! The task of an open writer. It splits the written data into blocks and commits them at the namenode.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use types::{ByteSize, Code, InodeId, NodeId, Timestamp};
 
-use super::pipeline::{FileFacts, Pipeline, PipelineError};
+use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
 use super::recovery;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
@@ -20,51 +20,51 @@ use crate::model::error;
 use crate::model::error::Fault;
 use crate::model::wire::{self, NewBlock};
 
-/// A node that failed in a chain is not written to for so long; by then the namenode has missed its heartbeats, or has
-/// heard that it is back.
-const EXCLUDED: Duration = Duration::from_secs(8);
-/// One that was too slow, or stopped answering, may send heartbeats all the same.
-const EXCLUDED_AS_SLOW: Duration = Duration::from_secs(300);
-/// A leader that has just begun may not have heard of the datanodes yet: it is given this long,
-pub(super) const TARGETS_WITHIN: Duration = Duration::from_secs(3);
-/// and asked this often.
-pub(super) const NO_TARGETS: Duration = Duration::from_millis(250);
-/// A file that has been written to waits longer: datanodes that were lost may be on their way back.
-const REPLACED_WITHIN: Duration = Duration::from_secs(30);
-/// Between two looks whether a block that was committed in need has been copied.
-const COPIED: Duration = Duration::from_millis(250);
-/// After so many chains that failed to come up, one after the other, the next ones wait a little,
-pub(super) const SETUPS: usize = 8;
-/// and after so long the writer gives up: by then the namenode has missed the heartbeats of datanodes that are gone, however
-/// many, and chooses others.
-const SETUPS_WITHIN: Duration = Duration::from_secs(15);
+/// The time for which a datanode that failed in a pipeline is excluded. By then the namenode has either missed its
+/// heartbeats or seen it return.
+const EXCLUSION_TIME: Duration = Duration::from_secs(8);
+/// The exclusion time of a slow or unresponsive datanode. It is longer because such a node may still send heartbeats.
+const SLOW_EXCLUSION_TIME: Duration = Duration::from_secs(300);
+/// The time for which placement is retried, because a new leader may not have received heartbeats yet.
+pub(super) const PLACEMENT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause between two attempts at placement.
+pub(super) const PLACEMENT_RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// The placement timeout of a file that already has data. It is longer because lost datanodes may be restarting.
+const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval at which the writer checks whether a block with too few replicas has been repaired.
+const REPAIR_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The number of consecutive failed pipeline setups after which the writer pauses between attempts.
+pub(super) const SETUPS_BEFORE_BACKOFF: usize = 8;
+/// The time for which pipeline setup is retried. By then the namenode has detected any number of lost datanodes, and
+/// chooses others.
+const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The longest wait for the leader to confirm the session of a writer that has failed.
-const SESSION_CHECK: Duration = Duration::from_secs(5);
+const SESSION_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The longest time for which a relayed stream leaves a flushed length uncommitted.
 const COMMIT_DELAY: Duration = Duration::from_secs(1);
 
-/// What the handle asks for.
+/// A request from the handle to its task.
 #[derive(Debug)]
-pub(super) enum Command {
+pub(super) enum WriterCommand {
     Write(Bytes),
     Flush { sync: bool, may_defer: bool, done: oneshot::Sender<()> },
-    Close { finish: Finish, done: oneshot::Sender<Closed> },
+    Close { finish: CloseMode, done: oneshot::Sender<ClosedFile> },
     Abort { done: oneshot::Sender<()> },
 }
 
-/// What a file becomes that is closed. But for a file it had no name.
+/// The form in which a closed file is published. Objects and parts have no name until then.
 #[derive(Debug)]
-pub(super) enum Finish {
+pub(super) enum CloseMode {
     File,
     Object(Box<v1::Publish>),
     Part(Box<v1::PutPart>),
 }
 
-/// What a file became.
+/// The result of closing a file.
 #[derive(Debug)]
-pub(crate) enum Closed {
+pub(crate) enum ClosedFile {
     File(Attributes),
     Object { attributes: Attributes, etag: String, version: Option<v1::ObjectVersion> },
     Part(StoredPart),
@@ -89,60 +89,63 @@ impl StoredPart {
     }
 }
 
-impl Closed {
+impl ClosedFile {
     pub(crate) fn object(object: v1::Object) -> Result<Self, Fault> {
-        let attributes = object.attributes.ok_or_else(|| error::broken("a stored object has no attributes"))?;
+        let attributes = object.attributes.ok_or_else(|| error::protocol_fault("a stored object has no attributes"))?;
         Ok(Self::Object { attributes: wire::attributes(attributes)?, etag: object.etag, version: object.version })
     }
 
     pub(super) fn into_file(self) -> Result<Attributes, Fault> {
         match self {
             Self::File(attributes) | Self::Object { attributes, .. } => Ok(attributes),
-            Self::Part(_) => Err(error::broken("the reply to closing a file describes a part")),
+            Self::Part(_) => Err(error::protocol_fault("the reply to closing a file describes a part")),
         }
     }
 
     pub(super) fn into_part(self) -> Result<StoredPart, Fault> {
         match self {
             Self::Part(part) => Ok(part),
-            Self::File(_) | Self::Object { .. } => Err(error::broken("the reply to storing a part describes a file")),
+            Self::File(_) | Self::Object { .. } => {
+                Err(error::protocol_fault("the reply to storing a part describes a file"))
+            }
         }
     }
 }
 
-/// How the file gets its name.
+/// The way in which a file gets its name.
 #[derive(Debug, Clone)]
-pub(super) enum Naming {
-    /// It has one.
+pub(super) enum FileNaming {
+    /// The file already has its name.
     Named,
-    /// When it is closed.
+    /// The file is linked at this destination when it is closed.
     At(v1::Destination),
-    /// When it is closed, which says it.
-    ToldAtClose,
+    /// The close command supplies the name.
+    SuppliedAtClose,
 }
 
-/// A file being written.
+/// The state of the task that writes one file.
 pub(super) struct FileTask {
     client: Client,
-    facts: FileFacts,
-    naming: Naming,
+    settings: PipelineSettings,
+    naming: FileNaming,
     mtime: Option<Timestamp>,
-    /// The block that came with the file.
+    /// The block that was allocated with the file, until it is used.
     first: Option<NewBlock>,
     pipeline: Option<Pipeline>,
-    /// Complete on the datanodes, and not yet known to the namenode as such.
+    /// The block that is complete on the datanodes but not committed at the namenode yet.
     previous: Option<v1::BlockDone>,
-    /// Nodes that failed in a chain of this file, and until when they are avoided.
+    /// The datanodes that failed in a pipeline of this file, each with the end of its exclusion.
     excluded: Vec<(NodeId, Instant)>,
-    /// Bytes of the present block that readers were promised.
-    extended: u64,
-    /// Whether a block was ended on fewer replicas than the file needs. The namenode promises nothing until it is copied.
-    in_need: bool,
-    /// Whether a block was written.
-    begun: bool,
+    /// The number of bytes of the current block that are committed and visible to readers.
+    committed_length: u64,
+    /// Whether a block was finished below the minimum of replicas. The namenode confirms no flush or close until it is
+    /// repaired.
+    awaits_repair: bool,
+    /// Whether at least one block has been finished.
+    has_finished_block: bool,
     /// The reason why the present block could not be ended. A pipeline is finished only once.
     end_fault: Option<Fault>,
-    /// Present for a relayed stream.
+    /// The state of deferred commits; `None` unless the stream is relayed.
     deferral: Option<CommitDeferral>,
 }
 
@@ -156,8 +159,8 @@ struct CommitDeferral {
 impl FileTask {
     pub(super) fn new(
         client: Client,
-        facts: FileFacts,
-        naming: Naming,
+        settings: PipelineSettings,
+        naming: FileNaming,
         mtime: Option<Timestamp>,
         first: Option<NewBlock>,
     ) -> Self {
@@ -165,39 +168,40 @@ impl FileTask {
         let previous = None;
         Self {
             client,
-            facts,
+            settings,
             naming,
             mtime,
             first,
             pipeline,
             previous,
             excluded: Vec::new(),
-            extended: 0,
-            in_need: false,
-            begun: false,
+            committed_length: 0,
+            awaits_repair: false,
+            has_finished_block: false,
             end_fault: None,
             deferral: None,
         }
     }
 
-    /// Makes this the task of a relayed stream, whose first block may repeat so many bytes of inline content.
+    /// Makes this the task of a relayed stream, whose first block may repeat up to `repeated` bytes of inline content.
     pub(super) fn relayed(self, repeated: u64) -> Self {
         Self { deferral: Some(CommitDeferral { repeated, due: None }), ..self }
     }
 
-    /// Serves the handle until it closes, aborts, goes away, or something fails; the reason is then in `fault`.
-    pub(super) async fn run(mut self, mut commands: mpsc::Receiver<Command>, fault: Arc<OnceLock<Fault>>) {
+    /// Runs commands until the file is closed or aborted, the handle is dropped, or an error occurs, which is stored in
+    /// `fault`.
+    pub(super) async fn run(mut self, mut commands: mpsc::Receiver<WriterCommand>, fault: Arc<OnceLock<Fault>>) {
         match self.serve(&mut commands).await {
             Ok(Some(done)) => {
-                self.give_up().await;
+                self.abort().await;
                 done.send(()).ok();
             }
             Ok(None) => {}
             Err(failed) => {
                 fault.set(self.root_cause(failed).await).expect("a task fails once");
-                // The handle learns of it now, not after the cleaning up.
+                // Closing the channel reports the failure to the handle before the cleanup.
                 drop(commands);
-                self.give_up().await;
+                self.abort().await;
             }
         }
     }
@@ -205,8 +209,11 @@ impl FileTask {
     /// Reports an ended session instead of a lost pipeline, because datanodes drop the connections of a writer that was silent that long.
     async fn root_cause(&mut self, fault: Fault) -> Fault {
         if matches!(fault, Fault::PipelineLost { .. }) {
-            let confirmed =
-                tokio::time::timeout(SESSION_CHECK, self.client.0.metadata.confirm_session(self.facts.session)).await;
+            let confirmed = tokio::time::timeout(
+                SESSION_CHECK_TIMEOUT,
+                self.client.0.metadata.confirm_session(self.settings.session),
+            )
+            .await;
             if matches!(confirmed, Ok(Err(Fault::SessionLost))) {
                 return Fault::SessionLost;
             }
@@ -214,37 +221,41 @@ impl FileTask {
         fault
     }
 
-    /// True: closed. False: to be given up.
-    async fn serve(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<Option<oneshot::Sender<()>>, Fault> {
+    /// Runs commands. Returns `None` once the file is closed, or the sender to notify after the file is aborted.
+    async fn serve(
+        &mut self,
+        commands: &mut mpsc::Receiver<WriterCommand>,
+    ) -> Result<Option<oneshot::Sender<()>>, Fault> {
         loop {
             match self.next(commands).await? {
-                Some(Command::Write(bytes)) => self.write(bytes).await?,
-                Some(Command::Flush { sync, may_defer, done }) => {
+                Some(WriterCommand::Write(bytes)) => self.write(bytes).await?,
+                Some(WriterCommand::Flush { sync, may_defer, done }) => {
                     if !(may_defer && self.flush_replicas(sync).await?) {
                         self.flush(sync).await?;
                     }
                     done.send(()).ok();
                 }
-                Some(Command::Close { finish, done }) => {
+                Some(WriterCommand::Close { finish, done }) => {
                     let closed = self.close(finish).await?;
                     done.send(closed).ok();
                     return Ok(None);
                 }
-                Some(Command::Abort { done }) => return Ok(Some(done)),
+                Some(WriterCommand::Abort { done }) => return Ok(Some(done)),
                 // The handle was dropped.
                 None => return Ok(Some(oneshot::channel().0)),
             }
         }
     }
 
-    /// The next command, once there is room for what it may bring.
-    async fn next(&mut self, commands: &mut mpsc::Receiver<Command>) -> Result<Option<Command>, Fault> {
+    /// Drives the pipeline, and returns the next command once there is room for its data. Returns `None` if the handle
+    /// is dropped.
+    async fn next(&mut self, commands: &mut mpsc::Receiver<WriterCommand>) -> Result<Option<WriterCommand>, Fault> {
         loop {
             let Some(pipeline) = &mut self.pipeline else { return Ok(commands.recv().await) };
             let has_room = pipeline.has_room();
             let due = self.deferral.as_ref().and_then(|deferral| deferral.due);
             tokio::select! {
-                turned = pipeline.turn() => turned.map_err(fault)?,
+                stepped = pipeline.step() => stepped.map_err(fault)?,
                 command = commands.recv(), if has_room => return Ok(command),
                 () = async { tokio::time::sleep_until(due.expect("checked by the guard")).await }, if due.is_some() => {
                     self.flush(true).await?;
@@ -255,13 +266,13 @@ impl FileTask {
 
     async fn write(&mut self, mut bytes: Bytes) -> Result<(), Fault> {
         while !bytes.is_empty() {
-            // A block that lost a hop is ended where it is: the next one has all its replicas again, and so survives the
-            // loss of another hop. The repair of the short one can begin.
-            if self.pipeline.as_ref().is_some_and(|pipeline| pipeline.left() == 0 || pipeline.is_degraded()) {
+            // A block that has lost a hop ends early, so that its repair can start. The next block has all its replicas
+            // again, and survives the loss of another hop.
+            if self.pipeline.as_ref().is_some_and(|pipeline| pipeline.remaining() == 0 || pipeline.is_degraded()) {
                 self.end_block().await?;
             }
             let pipeline = self.open_block().await?;
-            let part = bytes.split_to(pipeline.left().min(bytes.len() as u64) as usize);
+            let part = bytes.split_to(pipeline.remaining().min(bytes.len() as u64) as usize);
             pipeline.write(part).map_err(fault)?;
         }
         Ok(())
@@ -270,116 +281,117 @@ impl FileTask {
     /// Flushes a relayed stream and defers the commit. Returns `false` if the commit is needed now.
     async fn flush_replicas(&mut self, sync: bool) -> Result<bool, Fault> {
         let (Some(pipeline), Some(deferral)) = (&mut self.pipeline, &mut self.deferral) else { return Ok(false) };
-        if self.in_need || self.extended <= deferral.repeated {
+        if self.awaits_repair || self.committed_length <= deferral.repeated {
             return Ok(false);
         }
         pipeline.flush(sync).await.map_err(fault)?;
-        if pipeline.length().get() > self.extended {
+        if pipeline.length().get() > self.committed_length {
             deferral.due.get_or_insert_with(|| Instant::now() + COMMIT_DELAY);
         }
-        Ok(!pipeline.is_in_need())
+        Ok(!pipeline.is_below_min_replicas())
     }
 
     async fn flush(&mut self, mut sync: bool) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
         if let Some(deferral) = &mut self.deferral {
             // Recovery waits for a replica with the committed length, so that length has to survive a power cut.
-            sync |= pipeline.length().get() > self.extended;
+            sync |= pipeline.length().get() > self.committed_length;
             deferral.due = None;
         }
         pipeline.flush(sync).await.map_err(fault)?;
-        if pipeline.is_in_need() {
-            // What one datanode has is not safe. Another block takes the place of this one, which is copied meanwhile.
+        if pipeline.is_below_min_replicas() {
+            // Too few replicas are not durable. End the block so that it is repaired, and continue in a new one.
             self.end_block().await?;
             self.open_block().await?;
         }
         let pipeline = self.pipeline.as_ref().expect("one is open");
         let length = pipeline.length();
-        if length.get() == self.extended && !self.in_need {
+        if length.get() == self.committed_length && !self.awaits_repair {
             return Ok(());
         }
         let written = wire::block_done(pipeline.block(), pipeline.generation(), length, &pipeline.replicas());
-        self.call_when_copied(Op::Extend(v1::Extend { inode: self.facts.inode.get(), written: Some(written) })).await?;
-        self.extended = length.get();
+        self.call_after_repair(Op::Extend(v1::Extend { inode: self.settings.inode.get(), written: Some(written) }))
+            .await?;
+        self.committed_length = length.get();
         Ok(())
     }
 
-    async fn close(&mut self, finish: Finish) -> Result<Closed, Fault> {
+    async fn close(&mut self, finish: CloseMode) -> Result<ClosedFile, Fault> {
         self.end_unused();
         self.end_block().await?;
-        self.replace_in_need().await?;
+        self.commit_under_replicated().await?;
         let last = self.previous.clone();
         let closed = match finish {
-            Finish::Object(publish) => self.publish(*publish, last).await?,
-            Finish::Part(put) => self.put_part(*put, last).await?,
-            Finish::File => Closed::File(self.complete(last).await?),
+            CloseMode::Object(publish) => self.publish(*publish, last).await?,
+            CloseMode::Part(put) => self.put_part(*put, last).await?,
+            CloseMode::File => ClosedFile::File(self.complete(last).await?),
         };
         self.previous = None;
-        // What is complete is not given up any more.
-        self.naming = Naming::Named;
+        // A completed file must not be abandoned.
+        self.naming = FileNaming::Named;
         Ok(closed)
     }
 
-    async fn publish(&mut self, mut publish: v1::Publish, last: Option<v1::BlockDone>) -> Result<Closed, Fault> {
-        let complete = v1::Complete { inode: self.facts.inode.get(), last, publish: None, mtime: None };
+    async fn publish(&mut self, mut publish: v1::Publish, last: Option<v1::BlockDone>) -> Result<ClosedFile, Fault> {
+        let complete = v1::Complete { inode: self.settings.inode.get(), last, publish: None, mtime: None };
         publish.content = Some(v1::publish::Content::Written(complete));
-        match self.call_when_copied(Op::Publish(publish)).await? {
-            v1::reply::Result::Object(object) => Closed::object(*object),
+        match self.call_after_repair(Op::Publish(publish)).await? {
+            v1::reply::Result::Object(object) => ClosedFile::object(*object),
             other => Err(Metadata::unexpected(&other)),
         }
     }
 
-    async fn put_part(&mut self, mut put: v1::PutPart, last: Option<v1::BlockDone>) -> Result<Closed, Fault> {
-        let complete = v1::Complete { inode: self.facts.inode.get(), last, publish: None, mtime: None };
+    async fn put_part(&mut self, mut put: v1::PutPart, last: Option<v1::BlockDone>) -> Result<ClosedFile, Fault> {
+        let complete = v1::Complete { inode: self.settings.inode.get(), last, publish: None, mtime: None };
         put.content = Some(v1::put_part::Content::Written(complete));
-        match self.call_when_copied(Op::PutPart(put)).await? {
-            v1::reply::Result::Part(part) => Ok(Closed::Part(StoredPart::of(&part))),
+        match self.call_after_repair(Op::PutPart(put)).await? {
+            v1::reply::Result::Part(part) => Ok(ClosedFile::Part(StoredPart::of(&part))),
             other => Err(Metadata::unexpected(&other)),
         }
     }
 
     async fn complete(&mut self, last: Option<v1::BlockDone>) -> Result<Attributes, Fault> {
         let publish = match &self.naming {
-            Naming::At(destination) => Some(destination.clone()),
-            Naming::Named | Naming::ToldAtClose => None,
+            FileNaming::At(destination) => Some(destination.clone()),
+            FileNaming::Named | FileNaming::SuppliedAtClose => None,
         };
         let complete = v1::Complete {
-            inode: self.facts.inode.get(),
+            inode: self.settings.inode.get(),
             last,
             publish,
             mtime: self.mtime.map(Timestamp::signed_nanos),
         };
-        match self.call_when_copied(Op::Complete(complete)).await? {
+        match self.call_after_repair(Op::Complete(complete)).await? {
             v1::reply::Result::Attributes(attributes) => wire::attributes(attributes),
             v1::reply::Result::Done(_) => {
-                let stat = Op::Stat(v1::Stat { place: Some(wire::inode(self.facts.inode)), with_writers: false });
+                let stat = Op::Stat(v1::Stat { place: Some(wire::inode(self.settings.inode)), with_writers: false });
                 self.client.0.metadata.attributes(stat, Scope::Read).await
             }
             other => Err(Metadata::unexpected(&other)),
         }
     }
 
-    /// A last block on too few replicas cannot close the file. It is committed as any other, and an empty one follows it,
-    /// which the namenode drops.
-    async fn replace_in_need(&mut self) -> Result<(), Fault> {
-        let is_short =
-            |done: &v1::BlockDone| done.length > 0 && (1..self.facts.min_replicas).contains(&done.replicas.len());
-        if self.previous.as_ref().is_some_and(is_short) {
-            self.in_need = true;
+    /// Commits a last block that has too few replicas to close the file, by adding an empty block that the namenode
+    /// drops.
+    async fn commit_under_replicated(&mut self) -> Result<(), Fault> {
+        let is_under_replicated =
+            |done: &v1::BlockDone| done.length > 0 && (1..self.settings.min_replicas).contains(&done.replicas.len());
+        if self.previous.as_ref().is_some_and(is_under_replicated) {
+            self.awaits_repair = true;
             self.first = Some(self.add_block().await?);
             self.end_unused();
         }
         Ok(())
     }
 
-    /// A block that came with the file and was never written to ends empty: the namenode drops it.
+    /// Marks an allocated block that was never written as empty, so that the namenode drops it.
     fn end_unused(&mut self) {
         if let Some(unused) = self.first.take() {
             self.previous = Some(wire::block_done(unused.block, unused.generation, ByteSize::ZERO, &[]));
         }
     }
 
-    /// Ends the present block, if there is one.
+    /// Finishes the current block, if there is one.
     async fn end_block(&mut self) -> Result<(), Fault> {
         let Some(pipeline) = &mut self.pipeline else { return Ok(()) };
         if let Some(failed) = &self.end_fault {
@@ -387,25 +399,25 @@ impl FileTask {
         }
         let done = pipeline.finish().await.map_err(|error| self.end_fault.insert(fault(error)).clone())?;
         let lost = pipeline.lost_nodes().to_vec();
-        self.facts.slow_hop = pipeline.slow_hop();
+        self.settings.slow_hop = pipeline.slow_hop();
         for (node, code) in lost {
             self.exclude(node, code);
         }
-        if done.replicas.len() < self.facts.min_replicas {
+        if done.replicas.len() < self.settings.min_replicas {
             warn!(block = %done.block, replicas = done.replicas.len(), "a block was finished with too few replicas; it will be repaired");
-            self.in_need = true;
+            self.awaits_repair = true;
         }
         self.previous = Some(wire::block_done(done.block, done.generation, done.length, &done.replicas));
         self.pipeline = None;
-        self.begun = true;
-        self.extended = 0;
+        self.has_finished_block = true;
+        self.committed_length = 0;
         if let Some(deferral) = &mut self.deferral {
             *deferral = CommitDeferral { repeated: 0, due: None };
         }
         Ok(())
     }
 
-    /// The present block, or a new one whose chain has come up.
+    /// Returns the pipeline of the current block, and sets up a new block if there is none.
     async fn open_block(&mut self) -> Result<&mut Pipeline, Fault> {
         if self.pipeline.is_none() {
             self.pipeline = Some(self.new_pipeline().await?);
@@ -415,7 +427,7 @@ impl FileTask {
 
     async fn new_pipeline(&mut self) -> Result<Pipeline, Fault> {
         let mut setups = 0;
-        let began = Instant::now();
+        let started = Instant::now();
         loop {
             let new = match self.first.take() {
                 Some(first) => first,
@@ -424,7 +436,7 @@ impl FileTask {
             let block = new.block;
             let targets = new.targets.len();
             let attempt = async {
-                let mut pipeline = Pipeline::start(self.client.clone(), self.facts.clone(), new)?;
+                let mut pipeline = Pipeline::start(self.client.clone(), self.settings.clone(), new)?;
                 pipeline.ready().await?;
                 Ok(pipeline)
             };
@@ -435,9 +447,10 @@ impl FileTask {
                     info!(%block, reason = %failed, "cannot set up a pipeline; trying other datanodes");
                     self.abandon_block(block).await?;
                     setups += 1;
-                    let patience = if self.begun { REPLACED_WITHIN } else { setups_within(&self.client) };
-                    if setups >= SETUPS && began.elapsed() >= patience {
-                        let wanted = self.facts.min_replicas;
+                    let timeout =
+                        if self.has_finished_block { REPLACEMENT_TIMEOUT } else { setup_timeout(&self.client) };
+                    if setups >= SETUPS_BEFORE_BACKOFF && started.elapsed() >= timeout {
+                        let wanted = self.settings.min_replicas;
                         return Err(Fault::PipelineLost {
                             block,
                             left: targets.saturating_sub(1),
@@ -448,22 +461,22 @@ impl FileTask {
                     if let Some(node) = node {
                         self.exclude(node, failed.code);
                     }
-                    if setups >= SETUPS {
-                        tokio::time::sleep(NO_TARGETS).await;
+                    if setups >= SETUPS_BEFORE_BACKOFF {
+                        tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
                     }
                 }
             }
         }
     }
 
-    /// Asks for the next block. Where there are too few datanodes for it, those that failed here before are taken too.
+    /// Allocates the next block. If too few datanodes are available, it retries without the exclusions.
     async fn add_block(&mut self) -> Result<NewBlock, Fault> {
-        let patience = if self.begun { REPLACED_WITHIN } else { TARGETS_WITHIN };
-        let deadline = Instant::now() + patience;
+        let timeout = if self.has_finished_block { REPLACEMENT_TIMEOUT } else { PLACEMENT_TIMEOUT };
+        let deadline = Instant::now() + timeout;
         loop {
             self.excluded.retain(|(_, until)| Instant::now() < *until);
             let add = v1::AddBlock {
-                inode: self.facts.inode.get(),
+                inode: self.settings.inode.get(),
                 previous: self.previous.clone(),
                 exclude: wire::excluded(self.excluded.iter().map(|(node, _)| *node)),
                 client_host: self.client.0.config.host.clone(),
@@ -476,34 +489,35 @@ impl FileTask {
                 Ok(other) => return Err(Metadata::unexpected(&other)),
                 Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
                     self.excluded.clear();
-                    tokio::time::sleep(NO_TARGETS).await;
+                    tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
                 }
                 Err(fault) => return Err(fault),
             }
         }
     }
 
-    fn exclude(&mut self, node: NodeId, why: Code) {
-        let time = if why == Code::TimedOut { EXCLUDED_AS_SLOW } else { EXCLUDED };
+    fn exclude(&mut self, node: NodeId, code: Code) {
+        let time = if code == Code::TimedOut { SLOW_EXCLUSION_TIME } else { EXCLUSION_TIME };
         self.excluded.push((node, Instant::now() + time));
     }
 
     async fn abandon_block(&mut self, block: types::BlockId) -> Result<(), Fault> {
-        let abandon = v1::AbandonBlock { inode: self.facts.inode.get(), block: Some(block.into()) };
+        let abandon = v1::AbandonBlock { inode: self.settings.inode.get(), block: Some(block.into()) };
         self.call(Op::AbandonBlock(abandon)).await.map(|_| ())
     }
 
-    /// Gives up a file without a name. One with a name keeps what was written, if the datanodes still take it, and at
-    /// least what is complete; its lease is free afterwards.
-    async fn give_up(&mut self) {
-        let outcome = if !matches!(self.naming, Naming::Named) {
+    /// Aborts the write and releases the lease.
+    ///
+    /// An unnamed file is discarded. A named file keeps its complete blocks, and the current one if it can be finished.
+    async fn abort(&mut self) {
+        let outcome = if !matches!(self.naming, FileNaming::Named) {
             self.pipeline = None;
-            self.call(Op::Abandon(v1::Abandon { inode: self.facts.inode.get() })).await.map(|_| ())
+            self.call(Op::Abandon(v1::Abandon { inode: self.settings.inode.get() })).await.map(|_| ())
         } else {
             self.close_early().await
         };
         if let Err(fault) = outcome {
-            warn!(inode = %self.facts.inode, %fault, "cannot abandon a file; its lease ends with the session");
+            warn!(inode = %self.settings.inode, %fault, "cannot abandon a file; its lease ends with the session");
         }
     }
 
@@ -512,11 +526,11 @@ impl FileTask {
         let block = self.pipeline.as_ref().map(Pipeline::block);
         if let Err(failed) = self.end_block().await {
             self.pipeline = None;
-            // Bytes that readers were promised must not go.
-            let Some(block) = block.filter(|_| self.extended == 0) else { return Err(failed) };
+            // A block with bytes that are visible to readers must not be abandoned.
+            let Some(block) = block.filter(|_| self.committed_length == 0) else { return Err(failed) };
             self.abandon_block(block).await?;
         }
-        self.replace_in_need().await?;
+        self.commit_under_replicated().await?;
         match self.complete(self.previous.clone()).await {
             Err(fault) if fault.code() == Code::QuotaExceeded => self.close_without_last_block(fault).await,
             closed => closed.map(drop),
@@ -526,41 +540,41 @@ impl FileTask {
     /// Releases the lease of a file whose last block exceeds a quota. The file would otherwise stay open until the session ends.
     async fn close_without_last_block(&mut self, refusal: Fault) -> Result<(), Fault> {
         let Some(block) = self.previous.take().and_then(|done| done.block) else { return Err(refusal) };
-        let abandon = v1::AbandonBlock { inode: self.facts.inode.get(), block: Some(block) };
+        let abandon = v1::AbandonBlock { inode: self.settings.inode.get(), block: Some(block) };
         match self.call(Op::AbandonBlock(abandon)).await {
             Ok(_) => self.complete(None).await.map(drop),
             // A part of the block is visible, which recovery keeps. The lease of a relayed stream belongs to its named writer.
             Err(fault) if fault.code() == Code::InvalidArgument && self.deferral.is_none() => {
-                recovery::recover(&self.client, &self.facts.inode.into(), true).await
+                recovery::recover(&self.client, &self.settings.inode.into(), true).await
             }
             Err(fault) => Err(fault),
         }
     }
 
-    /// Asks again while blocks that were ended in need are being copied.
-    async fn call_when_copied(&mut self, op: Op) -> Result<v1::reply::Result, Fault> {
+    /// Sends an operation, and retries it while blocks with too few replicas are being repaired.
+    async fn call_after_repair(&mut self, op: Op) -> Result<v1::reply::Result, Fault> {
         let deadline = Instant::now() + self.client.0.config.op_timeout;
         loop {
             match self.call(op.clone()).await {
-                Err(fault) if self.in_need && fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
-                    tokio::time::sleep(COPIED).await;
+                Err(fault) if self.awaits_repair && fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
+                    tokio::time::sleep(REPAIR_POLL_INTERVAL).await;
                 }
-                answer => return answer,
+                reply => return reply,
             }
         }
     }
 
     async fn call(&mut self, op: Op) -> Result<v1::reply::Result, Fault> {
-        self.client.0.metadata.call(op, Scope::Lease(self.facts.session)).await.map(|(result, _)| result)
+        self.client.0.metadata.call(op, Scope::Lease(self.settings.session)).await.map(|(result, _)| result)
     }
 }
 
-/// How long a writer that has stored nothing yet tries to set a chain up.
-pub(super) fn setups_within(client: &Client) -> Duration {
-    SETUPS_WITHIN.min(client.0.config.op_timeout)
+/// Returns the time for which a writer without stored data retries pipeline setup.
+pub(super) fn setup_timeout(client: &Client) -> Duration {
+    SETUP_TIMEOUT.min(client.0.config.op_timeout)
 }
 
-/// The reason, where a chain that does not come up is not expected any more.
+/// Converts a pipeline error at a point where a failed setup is no longer retried.
 fn fault(error: PipelineError) -> Fault {
     match error {
         PipelineError::Fault(fault) => fault,

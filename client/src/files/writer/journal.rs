@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info};
@@ -18,7 +18,7 @@ use types::journal::{MAX_LENGTH, PREAMBLE, RecordHeader, is_valid_range};
 use types::{BlockId, Code, InodeId, NodeId, SessionId, Timestamp};
 
 use super::StoredBlock;
-use super::pipeline::{FileFacts, Pipeline, PipelineError};
+use super::pipeline::{Pipeline, PipelineError, PipelineSettings};
 use crate::boxed;
 use crate::client::Client;
 use crate::files::content::{Edit, write_extents};
@@ -111,7 +111,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
     let exclude = exclude.iter().map(|node| node.get()).collect();
     let open = v1::OpenJournal { inode: inode.get(), exclude, client_host: client.0.config.host.clone() };
     let (file, new, session) = match metadata.call(Op::OpenJournal(open), Scope::Update).await? {
-        (Answer::Created(v1::Created { attributes: Some(file), block: Some(new) }), session) => {
+        (Reply::Created(v1::Created { attributes: Some(file), block: Some(new) }), session) => {
             (wire::attributes(file)?, wire::new_block(new)?, session)
         }
         (other, _) => return Err(Metadata::unexpected(&other).into()),
@@ -119,24 +119,24 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
     let block = new.block;
     let capacity = file.block_size.min(MAX_LENGTH);
     let start = PREAMBLE.len() as u64;
-    let facts = FileFacts {
+    let settings = PipelineSettings {
         inode,
         session,
         level: Level::Close,
         block_size: capacity,
         replicas: file.replication.into(),
         min_replicas: client.defaults().min_replicas.min(file.replication).max(1).into(),
-        once: true,
+        single_generation: true,
         slow_hop: None,
     };
     let started = async {
         // A slow datanode would end one journal after the other.
         let suspect = new.targets.iter().find(|hop| client.0.datanodes.is_suspect(hop.address));
-        if let Some(hop) = suspect.filter(|_| new.targets.len() > facts.min_replicas) {
+        if let Some(hop) = suspect.filter(|_| new.targets.len() > settings.min_replicas) {
             let failed = Failed::new(hop.storage, Code::Io, "it has failed recently");
             return Err(PipelineError::Setup { node: Some(hop.node), failed });
         }
-        let mut pipeline = Pipeline::start(client.clone(), facts, new)?;
+        let mut pipeline = Pipeline::start(client.clone(), settings, new)?;
         pipeline.ready().await?;
         pipeline.write(Bytes::from_static(&PREAMBLE))?;
         pipeline.flush(true).await?;
@@ -188,7 +188,7 @@ async fn send_records(
                 pipeline.flush(true).await?;
                 durable.send_replace(pipeline.length().get());
             }
-            turned = pipeline.turn() => turned?,
+            stepped = pipeline.step() => stepped?,
         }
     }
 }
@@ -261,13 +261,13 @@ impl FileJournal {
     ) -> Result<Attributes, Error> {
         let inode = self.block.inode();
         let committed = async {
-            if blocks.iter().any(|block| block.taken.session != self.session) {
+            if blocks.iter().any(|block| block.allocation.session != self.session) {
                 return Err(Fault::SessionLost);
             }
             let write = write_extents(&inode.into(), &blocks, edits, options)?;
             let attributes =
                 self::checkpoint(&writer.0.metadata, (self.block, self.session), checkpoint, Some(write)).await?;
-            blocks.into_iter().for_each(|block| block.taken.used());
+            blocks.into_iter().for_each(|block| block.allocation.mark_committed());
             Ok(attributes)
         };
         committed.await.map_err(|fault| Error::new("write", inode, fault))
@@ -301,7 +301,7 @@ async fn checkpoint(
 ) -> Result<Attributes, Fault> {
     let op = Op::CheckpointJournal(v1::CheckpointJournal { block: Some(block.into()), checkpoint, write });
     match metadata.call(op, Scope::Lease(session)).await?.0 {
-        Answer::Written(v1::Written { attributes: Some(attributes), .. }) => wire::attributes(attributes),
+        Reply::Written(v1::Written { attributes: Some(attributes), .. }) => wire::attributes(attributes),
         other => Err(Metadata::unexpected(&other)),
     }
 }

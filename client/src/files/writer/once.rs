@@ -1,4 +1,4 @@
-//! A block that is written once, from bytes that are all here: when its chain fails, the bytes go into another block.
+//! Stores a block whose bytes are all in memory. If its pipeline fails, the bytes are written to a new block.
 
 use bytes::Bytes;
 use proto::v1;
@@ -9,8 +9,8 @@ use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, NodeId, Rejection};
 
-use super::file::{NO_TARGETS, SETUPS, setups_within};
-use super::pipeline::{FileFacts, FinishedBlock, Pipeline, PipelineError};
+use super::file::{PLACEMENT_RETRY_INTERVAL, SETUPS_BEFORE_BACKOFF, setup_timeout};
+use super::pipeline::{FinishedBlock, Pipeline, PipelineError, PipelineSettings};
 use super::spares::{AllocatedBlock, allocate_one};
 use crate::boxed;
 use crate::client::Client;
@@ -19,7 +19,7 @@ use crate::model::error::Fault;
 use crate::model::placement::Copies;
 use crate::model::wire;
 
-/// Fills many packets of the network, and needs a file of its own on the datanode.
+/// The length of a test block. It spans many network packets and needs its own file on the datanode.
 const PROBE_LENGTH: usize = 256 << 10;
 const PROBE_BYTE: u8 = 0xa5;
 
@@ -28,7 +28,7 @@ const PROBE_BYTE: u8 = 0xa5;
 /// Pass it to `Client::commit`. Dropping it uncommitted releases the block.
 #[derive(Debug)]
 pub struct StoredBlock {
-    pub(crate) taken: AllocatedBlock,
+    pub(crate) allocation: AllocatedBlock,
     finished: FinishedBlock,
 }
 
@@ -48,7 +48,7 @@ impl StoredBlock {
     }
 }
 
-/// Writes a block of these bytes, at least one and at most [`MAX_BLOCK`].
+/// Stores `data` as one block of 1 to [`MAX_BLOCK`] bytes.
 #[boxed]
 pub(crate) async fn store(
     client: &Client,
@@ -62,68 +62,71 @@ pub(crate) async fn store(
     }
     let min_replicas = usize::from(client.defaults().min_replicas.min(copies.replication).max(1));
     let mut excluded: Vec<NodeId> = Vec::new();
-    let mut chains = 0;
-    let mut began = None;
+    let mut failures = 0;
+    let mut first_failure = None;
     loop {
-        let taken = client.0.spares.take(client, copies, &excluded).await?;
-        let facts = FileFacts {
-            inode: taken.new.block.inode(),
-            session: taken.session,
+        let allocation = client.0.spares.take(client, copies, &excluded).await?;
+        let settings = PipelineSettings {
+            inode: allocation.new.block.inode(),
+            session: allocation.session,
             level,
             block_size: MAX_BLOCK,
             replicas: copies.replication.into(),
             min_replicas,
-            once: true,
+            single_generation: true,
             slow_hop: None,
         };
-        let block = taken.new.block;
-        let targets = taken.new.targets.len();
-        match write(Pipeline::start(client.clone(), facts, taken.new.clone()), data.clone()).await {
-            Ok(finished) => return Ok(StoredBlock { taken, finished }),
+        let block = allocation.new.block;
+        let targets = allocation.new.targets.len();
+        match write(Pipeline::start(client.clone(), settings, allocation.new.clone()), data.clone()).await {
+            Ok(finished) => return Ok(StoredBlock { allocation, finished }),
             Err(PipelineError::Fault(fault)) => return Err(fault),
             Err(PipelineError::Setup { node, failed }) => {
                 info!(%block, reason = %failed, "a pipeline failed; writing another block");
-                chains += 1;
-                let began = *began.get_or_insert_with(Instant::now);
-                if chains >= SETUPS && began.elapsed() >= setups_within(client) {
+                failures += 1;
+                let first_failure = *first_failure.get_or_insert_with(Instant::now);
+                if failures >= SETUPS_BEFORE_BACKOFF && first_failure.elapsed() >= setup_timeout(client) {
                     let left = targets.saturating_sub(1);
                     return Err(Fault::PipelineLost { block, left, wanted: min_replicas, failed: Box::new(failed) });
                 }
                 excluded.extend(node);
-                if chains >= SETUPS {
-                    tokio::time::sleep(NO_TARGETS).await;
+                if failures >= SETUPS_BEFORE_BACKOFF {
+                    tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
                 }
             }
         }
     }
 }
 
-/// Stores a test block durably on `node`, reads it, and gives it back. A failure has the code of the datanode.
+/// Stores a test block durably on `node`, reads it back and releases it. A failure has the code of the datanode.
 ///
 /// It succeeds without a write if the leader has no target, which is reported otherwise, or is too old to select this one.
 #[boxed]
 pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> Result<(), Rejection> {
-    let taken = match allocate_one(client, node, others).await {
-        Ok(Some(taken)) if taken.new.targets.iter().all(|hop| hop.node == node) => taken,
+    let allocation = match allocate_one(client, node, others).await {
+        Ok(Some(allocation)) if allocation.new.targets.iter().all(|hop| hop.node == node) => allocation,
         Err(fault) if fault.code() != Code::NoDatanodes => return Err(Rejection::new(fault.code(), fault)),
         Ok(_) | Err(_) => return Ok(()),
     };
-    let inode = taken.new.block.inode();
-    let session = taken.session;
-    let facts = FileFacts {
+    let inode = allocation.new.block.inode();
+    let session = allocation.session;
+    let settings = PipelineSettings {
         inode,
         session,
         level: Level::Close,
         block_size: MAX_BLOCK,
         replicas: 1,
         min_replicas: 1,
-        once: true,
+        single_generation: true,
         slow_hop: None,
     };
-    match write(Pipeline::start(client.clone(), facts, taken.new.clone()), vec![vec![PROBE_BYTE; PROBE_LENGTH].into()])
-        .await
+    match write(
+        Pipeline::start(client.clone(), settings, allocation.new.clone()),
+        vec![vec![PROBE_BYTE; PROBE_LENGTH].into()],
+    )
+    .await
     {
-        Ok(_) => read_back(client, &taken.new)
+        Ok(_) => read_back(client, &allocation.new)
             .await
             .map_err(|reason| Rejection::new(Code::Io, format!("it cannot be read back: {reason}"))),
         Err(PipelineError::Fault(ref fault @ Fault::PipelineLost { ref failed, .. })) => {
@@ -134,14 +137,14 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
     }
 }
 
-/// Does nothing with a leader that is too old to issue a token for it.
+/// Reads the test block and compares its content. Does nothing if the leader is too old to issue a read token.
 async fn read_back(client: &Client, written: &wire::NewBlock) -> Result<(), String> {
     let (Some(token), [hop]) = (written.read_token.clone(), &written.targets[..]) else { return Ok(()) };
-    let replica = wire::Replica { hop: hop.clone(), distance: 0, silent: false, socket: None, decodes: false };
+    let replica = wire::ReplicaSource { hop: hop.clone(), distance: 0, silent: false, socket: None, decodes: false };
     let block = written.block;
     let generation = written.generation;
     let length = PROBE_LENGTH as u64;
-    let block = wire::LocatedBlock {
+    let block = wire::LocatedExtent {
         block,
         generation,
         offset: 0,
@@ -160,7 +163,7 @@ async fn write(pipeline: Result<Pipeline, PipelineError>, pieces: Vec<Bytes>) ->
     for mut data in pieces {
         while !data.is_empty() {
             while !pipeline.has_room() {
-                pipeline.turn().await?;
+                pipeline.step().await?;
             }
             pipeline.write(data.split_to(data.len().min(MAX_DATA)))?;
         }

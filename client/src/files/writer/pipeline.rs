@@ -1,4 +1,4 @@
-//! One block on its way to its datanodes: moves the bytes between the machine of [`transfer`] and a socket.
+//! The write pipeline of one block. It moves bytes between the state machine of [`transfer`] and a socket.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -21,39 +21,39 @@ use transfer::{ASKED_AFTER, Control, Failed, Frame, Hop, Level, SlowHop, Writer,
 use types::{BlockId, ByteSize, Code, ErrorKind as Kind, GenStamp, InodeId, NodeId, SessionId, StorageId};
 
 use crate::blocks::datanode::{DataConnection, LinkError};
-use crate::blocks::memory::Part;
+use crate::blocks::memory::MemoryShare;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
 use crate::model::error::Fault;
 use crate::model::wire::{self, NewBlock, NextGeneration};
 
-/// Slices given to the kernel at a time: a few packets.
-const SLICES: usize = 24;
-/// Room for what the first hop says; control frames are small.
-const RECEIVE: usize = 16 << 10;
+/// The maximum number of slices in one vectored write, which covers a few packets.
+const MAX_IO_SLICES: usize = 24;
+/// The buffer space for replies from the first hop, which are small control frames.
+const RECEIVE_BYTES: usize = 16 << 10;
 /// The longest wait for the only datanode that has the acknowledged bytes of a block, and the pause between the attempts.
 const LAST_HOP_TIMEOUT: Duration = Duration::from_secs(30);
 const LAST_HOP_PAUSE: Duration = Duration::from_millis(500);
 
-/// What a pipeline needs to know of its file.
+/// The properties of a file that its pipelines need.
 #[derive(Debug, Clone)]
-pub(super) struct FileFacts {
+pub(super) struct PipelineSettings {
     pub(super) inode: InodeId,
     pub(super) session: SessionId,
     pub(super) level: Level,
     pub(super) block_size: ByteSize,
     pub(super) replicas: usize,
     pub(super) min_replicas: usize,
-    /// The block has one generation: when its chain fails, its bytes go into another block.
-    pub(super) once: bool,
+    /// Whether a failed pipeline is replaced by a new block instead of resuming in a new generation.
+    pub(super) single_generation: bool,
     /// A hop that was slow at the end of an earlier block of the file.
     pub(super) slow_hop: Option<SlowHop>,
 }
 
-/// Why a block cannot go on.
+/// The reason why writing a block cannot continue.
 #[derive(Debug)]
 pub(super) enum PipelineError {
-    /// The chain never came up, or the block is written only once. Another block, without this node, may do better.
+    /// The setup failed, or the block has a single generation. A new block without this node may succeed.
     Setup {
         node: Option<NodeId>,
         failed: Failed,
@@ -67,7 +67,7 @@ impl From<Fault> for PipelineError {
     }
 }
 
-/// A block that is complete on these storages.
+/// A block that is complete on the storages in `replicas`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FinishedBlock {
     pub(super) block: BlockId,
@@ -76,10 +76,11 @@ pub(super) struct FinishedBlock {
     pub(super) replicas: Vec<StorageId>,
 }
 
+/// The client's end of the pipeline of one block.
 pub(super) struct Pipeline {
     client: Client,
-    memory: Part,
-    facts: FileFacts,
+    memory: MemoryShare,
+    settings: PipelineSettings,
     block: BlockId,
     hops: Vec<Hop>,
     machine: Writer,
@@ -90,18 +91,18 @@ pub(super) struct Pipeline {
     /// Whether the setup was sent on a second connection.
     reconnected: bool,
     outgoing: VecDeque<Bytes>,
-    /// Whether the stream may hold back some of what was sent.
+    /// Whether the stream may still buffer some of the sent bytes.
     unflushed: bool,
-    /// Whether the first hop takes nothing any more.
+    /// Whether sending to the first hop has failed.
     write_closed: bool,
     dialing: Option<BoxFuture<'static, Result<DataConnection, LinkError>>>,
-    /// Of the first hop, from the attempt to connect on.
+    /// The reachability check of the first hop, which starts with the connection attempt.
     first: Option<PeerWatch>,
     renewing: Option<BoxFuture<'static, Result<NextGeneration, Fault>>>,
     survivors: Vec<Hop>,
-    /// Nodes that the chain lost, and why.
+    /// The datanodes that the pipeline has lost, each with its error code.
     lost: Vec<(NodeId, Code)>,
-    /// Whether a chain was ready once: from then on the machine holds bytes that only this block can take.
+    /// Whether a setup has ever succeeded. From then on the state machine holds bytes that only this block can take.
     ready: bool,
     /// The time of the first failure of the last hop since it acknowledged a packet.
     waiting_since: Option<Instant>,
@@ -111,34 +112,34 @@ pub(super) struct Pipeline {
 }
 
 impl Pipeline {
-    /// Begins to set the chain up.
-    pub(super) fn start(client: Client, facts: FileFacts, new: NewBlock) -> Result<Self, PipelineError> {
+    /// Starts setting up the pipeline of a new block.
+    pub(super) fn start(client: Client, settings: PipelineSettings, new: NewBlock) -> Result<Self, PipelineError> {
         let NewBlock { block, generation, targets, token, .. } = new;
         let memory = client.0.write_memory.join();
         let packet = memory.piece();
-        let wanted = facts.replicas;
-        let least = facts.min_replicas;
+        let wanted = settings.replicas;
+        let least = settings.min_replicas;
         if targets.len() < wanted {
             warn!(%block, replicas = targets.len(), wanted, "starting a block on fewer datanodes than the file's replication");
         }
         let slow_hop_after = client.0.config.slow_hop_after;
-        let defaults = WriterOptions::new(block, facts.level, facts.block_size);
-        let slow_before = facts.slow_hop;
-        let early_packet = facts.once;
+        let defaults = WriterOptions::new(block, settings.level, settings.block_size);
+        let slow_before = settings.slow_hop;
+        let early_packet = settings.single_generation;
         let options = WriterOptions {
             packet,
             least,
             slow_hop_after,
             slow_before,
             early_packet,
-            keeps_last_hop: !facts.once,
+            keeps_last_hop: !settings.single_generation,
             ..defaults
         };
         let machine = Writer::new(options, (generation, token), targets.clone(), client.0.buffers.clone());
         let mut pipeline = Self {
             client,
             memory,
-            facts,
+            settings,
             block,
             hops: targets,
             machine,
@@ -176,26 +177,26 @@ impl Pipeline {
         self.machine.replicas()
     }
 
-    /// How many bytes the block still takes.
-    pub(super) fn left(&self) -> u64 {
-        self.facts.block_size.get() - self.machine.length().get()
+    /// Returns the number of bytes that still fit in the block.
+    pub(super) fn remaining(&self) -> u64 {
+        self.settings.block_size.get() - self.machine.length().get()
     }
 
     pub(super) fn length(&self) -> ByteSize {
         self.machine.length()
     }
 
-    /// Whether a hop is lost while the block holds something.
+    /// Returns whether the block has data and has lost a hop.
     pub(super) fn is_degraded(&self) -> bool {
         !self.lost.is_empty() && self.ready && self.length() > ByteSize::ZERO
     }
 
-    /// Whether fewer hops are left than the file needs replicas.
-    pub(super) fn is_in_need(&self) -> bool {
-        self.machine.replicas().len() < self.facts.min_replicas
+    /// Returns whether fewer hops remain than the file's minimum of replicas.
+    pub(super) fn is_below_min_replicas(&self) -> bool {
+        self.machine.replicas().len() < self.settings.min_replicas
     }
 
-    /// Nodes that the chain lost so far, and why.
+    /// Returns the datanodes that the pipeline has lost, each with its error code.
     pub(super) fn lost_nodes(&self) -> &[(NodeId, Code)] {
         &self.lost
     }
@@ -203,24 +204,25 @@ impl Pipeline {
     /// Returns the slow hop for the next block. One that is not in this pipeline keeps its time.
     pub(super) fn slow_hop(&self) -> Option<SlowHop> {
         let is_absent = |slow: &SlowHop| self.hops.iter().all(|hop| hop.storage != slow.storage);
-        self.machine.slow_hop().or(self.facts.slow_hop.filter(is_absent))
+        self.machine.slow_hop().or(self.settings.slow_hop.filter(is_absent))
     }
 
-    /// Whether it takes more bytes now. One write may go past the window. When nothing is on its way no acknowledgement will make
-    /// room: then it takes more however small its part of the memory has become meanwhile.
+    /// Returns whether the pipeline accepts more bytes. One write may exceed the window.
+    ///
+    /// An idle pipeline always has room, however small its memory share, because no acknowledgement would free any.
     pub(super) fn has_room(&self) -> bool {
         self.machine.is_idle() || self.machine.outstanding() < window(&self.client, &self.memory)
     }
 
-    /// Waits for the first chain to come up.
+    /// Waits until the first setup has succeeded.
     pub(super) async fn ready(&mut self) -> Result<(), PipelineError> {
         while !self.ready {
-            self.turn().await?;
+            self.step().await?;
         }
         Ok(())
     }
 
-    /// Appends bytes, of which the block takes at least so many.
+    /// Appends bytes, which must fit in the block.
     pub(super) fn write(&mut self, bytes: Bytes) -> Result<(), PipelineError> {
         self.machine.set_packet(self.memory.piece());
         self.feed(Input::Write(bytes))
@@ -232,7 +234,7 @@ impl Pipeline {
         self.next_ticket += 1;
         self.feed(Input::Flush { ticket, sync })?;
         while self.flushed != Some(ticket) {
-            self.turn().await?;
+            self.step().await?;
         }
         Ok(())
     }
@@ -244,19 +246,19 @@ impl Pipeline {
             if let Some((length, replicas)) = self.finished.take() {
                 return Ok(FinishedBlock { block: self.block, generation: self.generation(), length, replicas });
             }
-            self.turn().await?;
+            self.step().await?;
         }
     }
 
-    /// Waits for one thing to happen, and applies it. May be given up at any time.
-    pub(super) async fn turn(&mut self) -> Result<(), PipelineError> {
+    /// Waits for one event and applies it. This method is cancel safe.
+    pub(super) async fn step(&mut self) -> Result<(), PipelineError> {
         let deadline = self.machine.deadline().map(|deadline| self.started + deadline);
-        let silent_since = self.machine.silent_since().map(|heard| self.started + heard);
+        let silent_since = self.machine.silent_since().map(|since| self.started + since);
         tokio::select! {
             biased;
             dialled = async { self.dialing.as_mut().expect("checked by the guard").await }, if self.dialing.is_some() => {
                 self.dialing = None;
-                self.dialled(dialled)
+                self.handle_dial(dialled)
             }
             renewed = async { self.renewing.as_mut().expect("checked by the guard").await }, if self.renewing.is_some() => {
                 self.renewing = None;
@@ -271,8 +273,8 @@ impl Pipeline {
             }
             exchanged = exchange(self.connection.as_mut(), &self.outgoing, &mut self.unflushed) => {
                 match exchanged {
-                    Exchanged::Received(result) => self.receive(result),
-                    Exchanged::Sent(result) => self.sent(result),
+                    StreamProgress::Received(result) => self.receive(result),
+                    StreamProgress::Sent(result) => self.handle_sent(result),
                 }
             }
             () = async { self.first.as_mut().expect("checked by the guard").gone(silent_since).await },
@@ -282,7 +284,7 @@ impl Pipeline {
         }
     }
 
-    fn dialled(&mut self, dialled: Result<DataConnection, LinkError>) -> Result<(), PipelineError> {
+    fn handle_dial(&mut self, dialled: Result<DataConnection, LinkError>) -> Result<(), PipelineError> {
         match dialled {
             Ok(connection) => {
                 self.unconfirmed = connection.reused;
@@ -295,7 +297,7 @@ impl Pipeline {
         }
     }
 
-    /// Gives the machine what was received, frame by frame.
+    /// Passes the received frames to the state machine.
     fn receive(&mut self, result: io::Result<usize>) -> Result<(), PipelineError> {
         match result {
             Ok(0) | Err(_) if self.unconfirmed => {
@@ -304,7 +306,7 @@ impl Pipeline {
             }
             Ok(0) => return self.disconnected(Code::Io, "closed by the datanode"),
             Ok(_) => self.unconfirmed = false,
-            // The chain continues with the same datanodes.
+            // The data was damaged in transit, so the pipeline resumes with the same datanodes.
             Err(error) if tls::is_damage(&error) => return self.disconnected(Code::Corrupt, error),
             Err(error) => return self.disconnected(Code::Io, error),
         }
@@ -328,7 +330,7 @@ impl Pipeline {
         self.feed(Input::Disconnected { code, reason: reason.to_string() })
     }
 
-    fn sent(&mut self, result: io::Result<usize>) -> Result<(), PipelineError> {
+    fn handle_sent(&mut self, result: io::Result<usize>) -> Result<(), PipelineError> {
         match result {
             Ok(mut sent) => {
                 while sent > 0 {
@@ -342,8 +344,8 @@ impl Pipeline {
                 }
                 Ok(())
             }
-            // What the datanode said before it went is still to be read: it may name the hop that failed. The end of
-            // that shows that the connection is lost.
+            // Keep reading, because the datanode's last frames may name the hop that failed. The end of the stream then
+            // reports the lost connection.
             Err(_) => {
                 self.write_closed = true;
                 self.unflushed = false;
@@ -379,8 +381,8 @@ impl Pipeline {
                     self.finished = Some((length, replicas));
                     self.keep_connection();
                 }
-                Output::Lost { failed, survivors, .. } => self.lost(failed, &survivors)?,
-                Output::Broken { failed } => return Err(self.broken(failed)),
+                Output::Lost { failed, survivors, .. } => self.handle_loss(failed, &survivors)?,
+                Output::Broken { failed } => return Err(self.handle_broken(failed)),
             }
         }
         Ok(())
@@ -389,7 +391,7 @@ impl Pipeline {
     /// Returns the connection of a finished block to the pool.
     fn keep_connection(&mut self) {
         if let Some(connection) = self.connection.take().filter(|_| !self.write_closed && self.outgoing.is_empty()) {
-            self.client.0.datanodes.put_back(connection);
+            self.client.0.datanodes.release(connection);
         }
     }
 
@@ -407,10 +409,10 @@ impl Pipeline {
         }
     }
 
-    /// A chain is lost: goes on with the hops that survive, under a new generation.
-    fn lost(&mut self, failed: Failed, survivors: &[StorageId]) -> Result<(), PipelineError> {
+    /// Handles a pipeline failure by requesting a new generation for the surviving hops.
+    fn handle_loss(&mut self, failed: Failed, survivors: &[StorageId]) -> Result<(), PipelineError> {
         let node = self.suspect(&failed);
-        if !self.ready || self.facts.once {
+        if !self.ready || self.settings.single_generation {
             return Err(PipelineError::Setup { node, failed });
         }
         let mut pause = None;
@@ -420,7 +422,7 @@ impl Pipeline {
             if self.waiting_since.get_or_insert_with(Instant::now).elapsed()
                 >= LAST_HOP_TIMEOUT.min(self.client.0.config.op_timeout)
             {
-                return Err(self.too_few(0, &failed).into());
+                return Err(self.lost_fault(0, &failed).into());
             }
             warn!(block = %self.block, storage = %failed.storage, reason = %failed, "waiting for the last datanode of a pipeline");
         } else if survivors.contains(&failed.storage) {
@@ -429,22 +431,22 @@ impl Pipeline {
             self.lost.extend(node.map(|node| (node, failed.code)));
             warn!(block = %self.block, storage = %failed.storage, reason = %failed, "a pipeline lost a datanode");
         }
-        // One that is left is enough to end the block on: it holds all that was acknowledged.
+        // One survivor is enough to finish the block, because it has all acknowledged bytes.
         self.survivors = self.hops.iter().filter(|hop| survivors.contains(&hop.storage)).cloned().collect();
         self.hops = self.survivors.clone();
-        let ask = v1::NextGeneration {
-            inode: self.facts.inode.get(),
+        let request = v1::NextGeneration {
+            inode: self.settings.inode.get(),
             block: Some(self.block.into()),
             generation: self.generation().get(),
             survivors: survivors.iter().map(|storage| storage.as_bytes().to_vec()).collect(),
         };
         let client = self.client.clone();
-        let scope = Scope::Lease(self.facts.session);
+        let scope = Scope::Lease(self.settings.session);
         self.renewing = Some(Box::pin(async move {
             if let Some(pause) = pause {
                 tokio::time::sleep(pause).await;
             }
-            match client.0.metadata.call(v1::op::Kind::NextGeneration(ask), scope).await?.0 {
+            match client.0.metadata.call(v1::op::Kind::NextGeneration(request), scope).await?.0 {
                 v1::reply::Result::Generation(generation) => wire::next_generation(generation),
                 other => Err(Metadata::unexpected(&other)),
             }
@@ -452,7 +454,7 @@ impl Pipeline {
         Ok(())
     }
 
-    fn broken(&mut self, failed: Failed) -> PipelineError {
+    fn handle_broken(&mut self, failed: Failed) -> PipelineError {
         let is_fenced = failed.code.kind() == Kind::Fenced;
         if is_fenced && self.reconnected && !self.ready {
             // The first setup may have arrived after all. A real fence also refuses the next block.
@@ -462,19 +464,19 @@ impl Pipeline {
         if is_fenced {
             return Fault::refused(failed.code, failed).into();
         }
-        if !self.ready || self.facts.once {
+        if !self.ready || self.settings.single_generation {
             return PipelineError::Setup { node, failed };
         }
-        self.too_few(0, &failed).into()
+        self.lost_fault(0, &failed).into()
     }
 
-    fn too_few(&self, left: usize, failed: &Failed) -> Fault {
+    fn lost_fault(&self, left: usize, failed: &Failed) -> Fault {
         let block = self.block;
-        let wanted = self.facts.min_replicas;
+        let wanted = self.settings.min_replicas;
         Fault::PipelineLost { block, left, wanted, failed: Box::new(failed.clone()) }
     }
 
-    /// Notes that the member that failed is not to be read from first. Gives its node.
+    /// Marks the failed hop as suspect, so that reads prefer others. Returns its node, if it is in the pipeline.
     fn suspect(&self, failed: &Failed) -> Option<NodeId> {
         let hop = self.hops.iter().find(|hop| hop.storage == failed.storage)?;
         info!(block = %self.block, node = %hop.node, reason = %failed, "a datanode failed in a pipeline");
@@ -483,41 +485,42 @@ impl Pipeline {
     }
 }
 
-/// How many bytes a pipeline may hold now: less than its owner wants when many have one.
-fn window(client: &Client, memory: &Part) -> usize {
+/// Returns the limit on unacknowledged bytes: the configured window, or the memory share if that is smaller.
+fn window(client: &Client, memory: &MemoryShare) -> usize {
     memory.bytes().min(client.0.config.window.clamp(1, 256) * MAX_DATA)
 }
 
-/// What moved over a stream.
-enum Exchanged {
-    /// So many bytes are behind those that were received before.
+/// The result of one read or write on the stream.
+enum StreamProgress {
+    /// This many bytes were appended to the receive buffer.
     Received(io::Result<usize>),
-    /// So many of the outgoing bytes are gone.
+    /// This many outgoing bytes were sent.
     Sent(io::Result<usize>),
 }
 
-/// Waits until something was received or sent; forever without a stream. Given up, it has moved nothing.
+/// Waits until bytes are received or sent, or forever without a connection. This function is cancel safe.
 async fn exchange(
     connection: Option<&mut DataConnection>,
     outgoing: &VecDeque<Bytes>,
     unflushed: &mut bool,
-) -> Exchanged {
+) -> StreamProgress {
     let Some((stream, received)) = connection.map(DataConnection::parts) else { return std::future::pending().await };
     poll_fn(|cx| {
-        received.reserve(RECEIVE);
+        received.reserve(RECEIVE_BYTES);
         if let Poll::Ready(result) = poll_read_buf(Pin::new(&mut *stream), cx, received) {
-            return Poll::Ready(Exchanged::Received(result));
+            return Poll::Ready(StreamProgress::Received(result));
         }
         if !outgoing.is_empty() {
-            let slices: Vec<IoSlice<'_>> = outgoing.iter().take(SLICES).map(|bytes| IoSlice::new(bytes)).collect();
+            let slices: Vec<IoSlice<'_>> =
+                outgoing.iter().take(MAX_IO_SLICES).map(|bytes| IoSlice::new(bytes)).collect();
             let sent = ready!(Pin::new(&mut *stream).poll_write_vectored(cx, &slices));
             *unflushed = true;
-            return Poll::Ready(Exchanged::Sent(sent));
+            return Poll::Ready(StreamProgress::Sent(sent));
         }
         if *unflushed {
             let flushed = ready!(Pin::new(&mut *stream).poll_flush(cx));
             *unflushed = false;
-            return Poll::Ready(Exchanged::Sent(flushed.map(|()| 0)));
+            return Poll::Ready(StreamProgress::Sent(flushed.map(|()| 0)));
         }
         Poll::Pending
     })

@@ -1,10 +1,10 @@
-//! Takes a file from its writer.
+//! Recovers the lease of a file from its writer.
 
 use std::time::Duration;
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use proto::v1::reply::Result as Answer;
+use proto::v1::reply::Result as Reply;
 use tokio::time::Instant;
 
 use crate::boxed;
@@ -16,7 +16,7 @@ use crate::model::wire;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Takes a file from its writer, and waits until it is closed.
+/// Recovers the lease of a file, and waits until the file is closed.
 #[boxed(Sync)]
 pub(crate) async fn recover(client: &Client, place: &Place, force: bool) -> Result<(), Fault> {
     let deadline = Instant::now() + client.0.config.op_timeout;
@@ -26,11 +26,11 @@ pub(crate) async fn recover(client: &Client, place: &Place, force: bool) -> Resu
     Ok(())
 }
 
-/// Takes a file from its writer, and returns whether it is closed.
+/// Starts the recovery of a file's lease, and returns whether the file is already closed.
 pub(crate) async fn start_recovery(client: &Client, place: &Place, force: bool) -> Result<bool, Fault> {
     let recover = Op::RecoverLease(v1::RecoverLease { place: Some(wire::place(place)), force });
     match client.0.metadata.call(recover, Scope::Update).await?.0 {
-        Answer::Lease(lease) => Ok(!lease.recovering),
+        Reply::Lease(lease) => Ok(!lease.recovering),
         other => Err(Metadata::unexpected(&other)),
     }
 }

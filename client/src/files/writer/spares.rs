@@ -1,7 +1,7 @@
-//! Blocks taken in advance, for what is written whole: the namenode is asked for several at a time, more the more are used.
+//! Preallocates blocks for atomic writes, in batches that grow with the demand.
 //!
-//! 1. A block that was taken ends in a file or is given back, also when whoever took it goes away.
-//! 2. What lies here is young, of the present session, and on datanodes that nobody suspects.
+//! 1. Every allocated block is committed to a file or released, even if its caller is cancelled.
+//! 2. A block from the pool is recent, belongs to the current session, and has no suspect datanode.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,8 +16,8 @@ use tokio::time::Instant;
 use tracing::debug;
 use types::{Code, NodeId, SessionId};
 
-use super::file::{NO_TARGETS, TARGETS_WITHIN};
-use crate::blocks::preallocated::{Spare, Spares, State};
+use super::file::{PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT};
+use crate::blocks::preallocated::{SpareBlock, SpareBlockPool, SparePoolState};
 use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};
@@ -26,44 +26,47 @@ use crate::model::placement;
 use crate::model::placement::Copies;
 use crate::model::wire::{self, NewBlock};
 
-/// Older ones are given back: the datanodes chosen for them may not be the best any more.
-const AGE: Duration = Duration::from_secs(20);
-/// The most that are asked for at once,
-const BATCH: usize = 32;
-/// and that lie here or are asked for, well below what a session may hold.
-const KEPT: usize = 256;
+/// The age at which an unused block is released, because its placement may be outdated.
+const MAX_AGE: Duration = Duration::from_secs(20);
+/// The maximum number of blocks in one allocation request.
+const MAX_BATCH: usize = 32;
+/// The maximum number of pooled and requested blocks, well below the limit of a session.
+const MAX_POOLED: usize = 256;
 
-impl Spare {
+impl SpareBlock {
     fn take(self, client: &Client) -> AllocatedBlock {
-        AllocatedBlock { client: client.clone(), new: self.new, session: self.session, used: false }
+        AllocatedBlock { client: client.clone(), new: self.new, session: self.session, is_committed: false }
     }
 }
 
-/// A block of the session, to be written. Given back when it is dropped unused (invariant 1).
+/// A block that is allocated to the session. Dropping it uncommitted releases it (invariant 1).
 pub(crate) struct AllocatedBlock {
     client: Client,
     pub(super) new: NewBlock,
     pub(crate) session: SessionId,
-    used: bool,
+    is_committed: bool,
 }
 
 impl fmt::Debug for AllocatedBlock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Taken").field("block", &self.new.block).field("used", &self.used).finish_non_exhaustive()
+        f.debug_struct("Taken")
+            .field("block", &self.new.block)
+            .field("used", &self.is_committed)
+            .finish_non_exhaustive()
     }
 }
 
 impl AllocatedBlock {
-    /// It is in a file.
-    pub(crate) fn used(mut self) {
-        self.used = true;
+    /// Marks the block as part of a file, so that it is not released.
+    pub(crate) fn mark_committed(mut self) {
+        self.is_committed = true;
     }
 }
 
 impl Drop for AllocatedBlock {
     fn drop(&mut self) {
-        // Without a runtime there is nobody to tell the namenode: the session's end does.
-        if self.used || tokio::runtime::Handle::try_current().is_err() {
+        // Without a runtime no request can be sent; the block is released when the session ends.
+        if self.is_committed || tokio::runtime::Handle::try_current().is_err() {
             return;
         }
         let client = self.client.clone();
@@ -78,12 +81,13 @@ impl Drop for AllocatedBlock {
     }
 }
 
-impl Spares {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl SpareBlockPool {
+    fn state(&self) -> MutexGuard<'_, SparePoolState> {
         self.state.lock()
     }
 
-    /// A block for a file that wants these copies, on none of the nodes in `exclude`.
+    /// Returns a block with the given copies that avoids the nodes in `exclude`. It allocates a batch if the pool has
+    /// none.
     #[boxed(Sync)]
     pub(crate) async fn take(
         &self,
@@ -91,103 +95,105 @@ impl Spares {
         copies: Copies,
         exclude: &[NodeId],
     ) -> Result<AllocatedBlock, Fault> {
-        if let Some(taken) = self.ready(client, copies, exclude) {
-            return Ok(taken);
+        if let Some(block) = self.take_pooled(client, copies, exclude) {
+            return Ok(block);
         }
         let count = {
             let mut state = self.state();
-            let room = KEPT.saturating_sub(state.ready.len() + state.asked).max(1);
-            state.batch = (state.batch * 2).clamp(1, BATCH).min(room);
-            state.asked += state.batch;
+            let room = MAX_POOLED.saturating_sub(state.ready.len() + state.requested).max(1);
+            state.batch = (state.batch * 2).clamp(1, MAX_BATCH).min(room);
+            state.requested += state.batch;
             state.batch
         };
         let (sender, first) = oneshot::channel();
         let client = client.clone();
         let exclude = exclude.to_vec();
-        // In a task of its own: blocks that come when nobody waits any more are kept, not lost.
+        // A separate task adds the blocks to the pool even if the caller is cancelled.
         client.0.tasks.spawn({
             let client = client.clone();
             async move {
-                let answer = allocate(&client, count, copies, &exclude).await;
-                client.0.spares.take_in(&client, answer, count, sender);
+                let reply = allocate(&client, count, copies, &exclude).await;
+                client.0.spares.add_batch(&client, reply, count, sender);
             }
         });
         first.await.unwrap_or(Err(Fault::Closed))
     }
 
-    fn take_in(
+    fn add_batch(
         &self,
         client: &Client,
-        answer: Result<Vec<Spare>, Fault>,
+        reply: Result<Vec<SpareBlock>, Fault>,
         count: usize,
         first: oneshot::Sender<Result<AllocatedBlock, Fault>>,
     ) {
         let mut state = self.state();
-        state.asked -= count;
-        let taken = answer.and_then(|spares| {
+        state.requested -= count;
+        let block = reply.and_then(|spares| {
             state.ready.extend(spares);
             state.ready.pop_back().ok_or_else(|| Fault::Protocol {
                 peer: "the namenode".to_owned(),
                 problem: "it allocated no block".to_owned(),
             })
         });
-        let kept = !state.ready.is_empty();
+        let has_spares = !state.ready.is_empty();
         drop(state);
-        if kept {
-            give_back_later(client);
+        if has_spares {
+            schedule_release(client);
         }
-        // If nobody waits any more, it is given back.
-        drop(first.send(taken.map(|spare| spare.take(client))));
+        // If the caller was cancelled, dropping the block releases it.
+        drop(first.send(block.map(|spare| spare.take(client))));
     }
 
-    /// Forgets the blocks of a session that has ended: they went with it.
+    /// Drops the blocks of an ended session, which the namenode has already released.
     pub(crate) fn forget(&self, session: SessionId) {
         self.state().ready.retain(|spare| spare.session != session);
     }
 
-    /// Gives back what is too old (invariant 2).
-    fn give_back(&self, client: &Client) {
+    /// Releases the blocks that are too old (invariant 2).
+    fn release_expired(&self, client: &Client) {
         let mut state = self.state();
-        let (stale, young) =
-            std::mem::take(&mut state.ready).into_iter().partition(|spare| spare.since.elapsed() >= AGE);
-        state.ready = young;
+        let (stale, fresh) =
+            std::mem::take(&mut state.ready).into_iter().partition(|spare| spare.since.elapsed() >= MAX_AGE);
+        state.ready = fresh;
         drop(state);
-        let stale: VecDeque<Spare> = stale;
+        let stale: VecDeque<SpareBlock> = stale;
         stale.into_iter().for_each(|spare| drop(spare.take(client)));
     }
 
-    /// One that lies here (invariant 2).
-    fn ready(&self, client: &Client, copies: Copies, exclude: &[NodeId]) -> Option<AllocatedBlock> {
+    /// Takes a matching block from the pool, and releases the unusable blocks that it passes (invariant 2).
+    fn take_pooled(&self, client: &Client, copies: Copies, exclude: &[NodeId]) -> Option<AllocatedBlock> {
         let mut stale = Vec::new();
         let mut state = self.state();
         let mut found = None;
-        let mut at = 0;
-        while found.is_none() && at < state.ready.len() {
-            let Spare { new, copies: of, storage_class, since, session } = &state.ready[at];
+        let mut index = 0;
+        while found.is_none() && index < state.ready.len() {
+            let SpareBlock { new, copies: spare_copies, storage_class, since, session } = &state.ready[index];
             let is_bad =
                 new.targets.iter().any(|hop| exclude.contains(&hop.node) || client.0.datanodes.is_suspect(hop.address));
-            if since.elapsed() >= AGE || is_bad {
-                stale.extend(state.ready.remove(at));
+            if since.elapsed() >= MAX_AGE || is_bad {
+                stale.extend(state.ready.remove(index));
                 state.batch = 0;
-            } else if (*of, storage_class) == (copies, &client.0.storage_class) && client.0.metadata.may_use(*session) {
-                found = state.ready.remove(at);
+            } else if (*spare_copies, storage_class) == (copies, &client.0.storage_class)
+                && client.0.metadata.may_use(*session)
+            {
+                found = state.ready.remove(index);
             } else {
-                at += 1;
+                index += 1;
             }
         }
         drop(state);
-        stale.into_iter().for_each(|spare: Spare| drop(spare.take(client)));
+        stale.into_iter().for_each(|spare: SpareBlock| drop(spare.take(client)));
         found.map(|spare| spare.take(client))
     }
 }
 
-/// A client that writes nothing more gives its blocks back all the same: the datanodes that they are on may want to leave.
-fn give_back_later(client: &Client) {
+/// Schedules the release of expired blocks, so that an idle client does not delay a decommission.
+fn schedule_release(client: &Client) {
     let client = Arc::downgrade(&client.0);
     tokio::spawn(async move {
-        tokio::time::sleep(AGE).await;
+        tokio::time::sleep(MAX_AGE).await;
         if let Some(shared) = client.upgrade() {
-            shared.spares.give_back(&Client(shared.clone()));
+            shared.spares.release_expired(&Client(shared.clone()));
         }
     });
 }
@@ -203,20 +209,25 @@ pub(super) async fn allocate_one(
     Ok(spares.into_iter().next().map(|spare| spare.take(client)))
 }
 
-/// Asks for blocks. A leader that has just begun may not have heard of the datanodes yet.
-async fn allocate(client: &Client, mut count: usize, copies: Copies, exclude: &[NodeId]) -> Result<Vec<Spare>, Fault> {
-    let deadline = Instant::now() + TARGETS_WITHIN;
+/// Allocates up to `count` blocks. It retries because a new leader may not have received heartbeats yet.
+async fn allocate(
+    client: &Client,
+    mut count: usize,
+    copies: Copies,
+    exclude: &[NodeId],
+) -> Result<Vec<SpareBlock>, Fault> {
+    let deadline = Instant::now() + PLACEMENT_TIMEOUT;
     let mut exclude = wire::excluded(exclude.iter().copied());
     loop {
         match request(client, count, copies, &exclude, None).await {
             Err(fault) if fault.code() == Code::NoDatanodes && Instant::now() < deadline => {
-                // Where there are too few others, those that failed here before are taken too.
+                // Too few other datanodes are available, so retry without the exclusions.
                 exclude.clear();
-                tokio::time::sleep(NO_TARGETS).await;
+                tokio::time::sleep(PLACEMENT_RETRY_INTERVAL).await;
             }
             // The session has no room for a batch, but may have room for the block that is needed.
             Err(fault) if fault.code() == Code::TooLarge && count > 1 => count = 1,
-            answer => return answer,
+            reply => return reply,
         }
     }
 }
@@ -227,7 +238,7 @@ async fn request(
     copies: Copies,
     exclude: &[u64],
     only_node: Option<NodeId>,
-) -> Result<Vec<Spare>, Fault> {
+) -> Result<Vec<SpareBlock>, Fault> {
     let allocate = v1::AllocateBlocks {
         count: u32::try_from(count).expect("few are asked for"),
         replication: copies.replication.into(),
@@ -240,7 +251,7 @@ async fn request(
     match client.0.metadata.call(Op::AllocateBlocks(allocate), Scope::Update).await? {
         (v1::reply::Result::Blocks(v1::NewBlocks { blocks }), session) => {
             let since = Instant::now();
-            let spare = |new| Spare { new, session, copies, storage_class: client.0.storage_class.clone(), since };
+            let spare = |new| SpareBlock { new, session, copies, storage_class: client.0.storage_class.clone(), since };
             blocks.into_iter().map(|wire| wire::new_block(wire).map(spare)).collect()
         }
         (other, _) => Err(Metadata::unexpected(&other)),

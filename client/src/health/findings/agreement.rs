@@ -1,4 +1,4 @@
-//! What all nodes should have in common: the time, the version, the settings.
+//! Checks that all nodes agree on the time, the version and the settings.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,11 +7,11 @@ use crate::Liveness;
 
 use super::{Assessment, Cause, HealthFinding, name};
 
-/// Clocks that are further apart than this make times of files and of leases wrong.
-const SKEW: Duration = Duration::from_secs(2);
+/// The maximum clock skew. A larger one distorts the times of files and leases.
+const MAX_SKEW: Duration = Duration::from_secs(2);
 
 impl Assessment {
-    /// Everybody is compared with the middle one, so that the odd one is found whoever leads.
+    /// Reports clocks that differ from the median, which finds the outlier even if it is the leader.
     pub(super) fn check_clocks(&self, found: &mut Vec<HealthFinding>) {
         let members = self.facts.namenodes.iter().filter_map(|answer| {
             let examined = self.examined.get(&answer.address)?;
@@ -28,19 +28,19 @@ impl Assessment {
         clocks.extend(datanodes);
         let mut skews: Vec<i64> = clocks.iter().map(|(_, skew, _)| *skew).collect();
         skews.sort_unstable();
-        let Some(middle) = skews.get(skews.len() / 2) else { return };
-        for (at, (who, skew, doubt)) in clocks.iter().enumerate() {
-            let apart = Duration::from_nanos(skew.abs_diff(*middle));
-            if apart > SKEW + *doubt {
-                let way = if skew > middle { "ahead of" } else { "behind" };
-                let apart = humantime::format_duration(Duration::from_secs_f64(apart.as_secs_f64().round()));
-                let what = format!("the clock of {who} is {apart} {way} the others");
+        let Some(median) = skews.get(skews.len() / 2) else { return };
+        for (index, (node, skew, uncertainty)) in clocks.iter().enumerate() {
+            let offset = Duration::from_nanos(skew.abs_diff(*median));
+            if offset > MAX_SKEW + *uncertainty {
+                let direction = if skew > median { "ahead of" } else { "behind" };
+                let offset = humantime::format_duration(Duration::from_secs_f64(offset.as_secs_f64().round()));
+                let what = format!("the clock of {node} is {offset} {direction} the others");
                 let mut finding = HealthFinding::notice(
                     Cause::ClockSkew,
                     what,
                     "synchronize its clock with NTP, as on the other hosts",
                 );
-                if at < namenodes {
+                if index < namenodes {
                     finding.explains.push(
                         "if it becomes the leader, file times jump and data expires too early or too late".to_owned(),
                     );
@@ -60,39 +60,40 @@ impl Assessment {
             .filter(|datanode| datanode.liveness != Liveness::Dead)
             .filter_map(|datanode| Some((name(datanode), self.signs(datanode.node)?.version.clone())));
         let mut versions: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for (who, version) in members.chain(datanodes) {
-            versions.entry(version).or_default().push(who);
+        for (node, version) in members.chain(datanodes) {
+            versions.entry(version).or_default().push(node);
         }
-        let Some((most, _)) = versions.iter().max_by_key(|(version, who)| (who.len(), (*version).clone())) else {
+        let Some((prevalent, _)) = versions.iter().max_by_key(|(version, nodes)| (nodes.len(), (*version).clone()))
+        else {
             return;
         };
-        let most = most.clone();
-        for (version, who) in versions.iter().filter(|(version, _)| **version != most) {
+        let prevalent = prevalent.clone();
+        for (version, nodes) in versions.iter().filter(|(version, _)| **version != prevalent) {
             let version = if version.is_empty() { "an unknown version" } else { version };
             let what = format!(
-                "{} {} {version}, the others {most}",
-                super::list(who),
-                if who.len() == 1 { "runs" } else { "run" }
+                "{} {} {version}, the others {prevalent}",
+                super::list(nodes),
+                if nodes.len() == 1 { "runs" } else { "run" }
             );
             found.push(HealthFinding::notice(Cause::VersionSkew, what, "upgrade all nodes to the same version"));
         }
     }
 
-    /// Another leader would have other rules.
+    /// Reports settings that differ between namenodes, because a change of leader would change the behavior.
     pub(super) fn check_settings(&self, found: &mut Vec<HealthFinding>) {
         let names: BTreeSet<&String> = self.namenodes.values().flat_map(|details| details.settings.keys()).collect();
         for name in names {
             let mut values: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
             for (address, details) in &self.namenodes {
                 let value = match details.settings.get(name) {
-                    // Each may have a copy of its own.
+                    // Each namenode may have its copy of the map at a different path.
                     Some(_) if name == "rack_map" => "set",
                     value => value.map_or("not set", String::as_str),
                 };
                 values.entry(value).or_default().push(address);
             }
             if values.len() > 1 {
-                let values = values.iter().map(|(value, who)| format!("{value} on {}", who.join(", ")));
+                let values = values.iter().map(|(value, nodes)| format!("{value} on {}", nodes.join(", ")));
                 let what = format!("namenodes differ in {name}: {}", values.collect::<Vec<_>>().join("; "));
                 let way_out =
                     "the leader's value applies: set the same value in [namenode] on all, and restart them one by one";

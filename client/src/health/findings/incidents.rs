@@ -2,7 +2,7 @@
 
 use types::count;
 
-use super::{Assessment, Cause, HealthFinding, moment};
+use super::{Assessment, Cause, HealthFinding, format_time};
 use crate::admin::incidents::{Incident, IncidentKind};
 
 impl Assessment {
@@ -13,13 +13,13 @@ impl Assessment {
                 IncidentKind::LostReplicas => continue,
                 IncidentKind::LostWrites => {
                     let writes = count(*events, "write", "writes");
-                    let what = format!("{subject} lost {writes}, the last at {} in: {detail}", moment(*last));
+                    let what = format!("{subject} lost {writes}, the last at {} in: {detail}", format_time(*last));
                     HealthFinding::notice(Cause::LostWrites, what, "inform its users; its log has the cause")
                 }
                 IncidentKind::Restore => self.restored(format!(
                     "the cluster was restored at {} from a backup of {}",
-                    moment(*last),
-                    moment(*first)
+                    format_time(*last),
+                    format_time(*first)
                 )),
             };
             found.push(finding.run("ashlar admin acknowledge"));

@@ -9,14 +9,14 @@ use super::{Assessment, Cause, HealthFinding, list, name};
 use crate::{BrokenLink, Liveness};
 
 impl Assessment {
-    /// Whether the heartbeats of a datanode reach some namenodes and not others.
+    /// Returns whether the heartbeats of a datanode reach some namenodes but not others.
     pub(super) fn is_blocked(&self, node: NodeId) -> bool {
         let reports = || self.network.values();
         reports().any(|report| report.heard_datanodes.contains(&node))
             && reports().any(|report| report.silent_datanodes.contains(&node))
     }
 
-    /// Finds namenodes that answer this machine, but not all nodes that run.
+    /// Reports namenodes that this machine can reach but some running nodes cannot.
     pub(super) fn check_links_to_namenodes(&self, found: &mut Vec<HealthFinding>) {
         for (address, report) in &self.network {
             let members = self.network.iter().filter(|(_, other)| other.unreachable_members.contains(address));
@@ -35,19 +35,19 @@ impl Assessment {
         }
     }
 
-    /// A datanode that is alive but not reached has a firewall before it, or gives out a wrong address.
+    /// Reports datanodes that are alive but unreachable, which indicates a firewall or a wrong advertised address.
     pub(super) fn check_links(&self, found: &mut Vec<HealthFinding>) {
         let mut links: BTreeMap<SocketAddr, Vec<&BrokenLink>> = BTreeMap::new();
-        // What a datanode said before it was lost or removed is of no use.
-        let is_heard = |node| self.datanodes().any(|other| other.node == node && other.liveness == Liveness::Alive);
-        for link in self.links.iter().filter(|link| link.from.is_none_or(is_heard)) {
+        // Reports from datanodes that have since been lost or removed are stale.
+        let is_reporting = |node| self.datanodes().any(|other| other.node == node && other.liveness == Liveness::Alive);
+        for link in self.links.iter().filter(|link| link.from.is_none_or(is_reporting)) {
             links.entry(link.to).or_default().push(link);
         }
         for (address, links) in links {
             let is_alive = |datanode: &&crate::DatanodeReport| datanode.liveness == Liveness::Alive;
             let address = address.to_string();
-            let there = |datanode: &&crate::DatanodeReport| datanode.transfer == address;
-            let Some(datanode) = self.datanodes().find(there).filter(is_alive) else { continue };
+            let has_address = |datanode: &&crate::DatanodeReport| datanode.transfer == address;
+            let Some(datanode) = self.datanodes().find(has_address).filter(is_alive) else { continue };
             let sender = |link: &&BrokenLink| match link.from {
                 None => "this machine".to_owned(),
                 Some(node) => self
@@ -56,9 +56,9 @@ impl Assessment {
                     .map_or_else(|| format!("datanode {}", node.get()), name),
             };
             let from = list(&links.iter().map(sender).collect::<Vec<_>>());
-            let who = name(datanode);
+            let target = name(datanode);
             let reason = &links[0].reason;
-            let what = format!("{who} is alive, but {address} does not answer {from}: {reason}");
+            let what = format!("{target} is alive, but {address} does not answer {from}: {reason}");
             let way_out = "open that port in the firewalls between them; if it is not the address of the datanode on this network, \
                            set `advertise` in its configuration and restart it";
             let mut finding = HealthFinding::degraded(Cause::BlockedConnection, what, way_out);

@@ -1,4 +1,4 @@
-//! Namenodes that are lost or in trouble, and addresses where none listens.
+//! Findings about lost or unhealthy namenodes, and about configured addresses without a namenode.
 
 use types::count;
 
@@ -6,7 +6,7 @@ use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT};
 use crate::admin::status::MemberStatus;
 use crate::health::{AddressOrigin, Answer};
 
-/// A member that is further behind cannot keep up.
+/// The number of log entries by which a member may lag before it is reported.
 const MAX_LAG: u64 = 10_000;
 
 impl Assessment {
@@ -16,18 +16,18 @@ impl Assessment {
         if answering == 0 {
             return found.push(self.no_answer());
         }
-        let leads = self.facts.leader().is_some();
+        let has_leader = self.facts.leader().is_some();
         for answer in &self.facts.namenodes {
             if let Err(reason) = &answer.status {
                 let mut finding = self.lost_namenode(&answer.address, reason);
-                finding.explains.extend(leads.then(|| match answering.saturating_sub(all / 2 + 1) {
+                finding.explains.extend(has_leader.then(|| match answering.saturating_sub(all / 2 + 1) {
                     0 => "one more lost namenode stops the cluster".to_owned(),
                     spare => format!("the cluster survives the loss of {spare} more"),
                 }));
                 found.push(finding);
             }
         }
-        if !leads {
+        if !has_leader {
             found.push(self.no_majority(answering));
         }
         if let Err(reason) = &self.facts.datanodes {
@@ -48,7 +48,7 @@ impl Assessment {
     }
 
     fn no_majority(&self, answering: usize) -> HealthFinding {
-        const WAY_OUT: &str = "start the others until a majority runs; if a majority has lost its directories, continue with the metadata \
+        const REMEDY: &str = "start the others until a majority runs; if a majority has lost its directories, continue with the metadata \
                                that is left: copy BACKUP to the host of a lost namenode, run the second command there with its \
                                configuration FILE, and do what it prints";
         let answers =
@@ -60,11 +60,11 @@ impl Assessment {
                     leader.node.get()
                 );
                 let way_out = format!(
-                    "check the names and the ports of the others from this machine; if they are down, {WAY_OUT}"
+                    "check the names and the ports of the others from this machine; if they are down, {REMEDY}"
                 );
                 HealthFinding::unavailable(Cause::NoMajority, what, way_out).so("the state of the cluster is unknown")
             }
-            None => HealthFinding::unavailable(Cause::NoMajority, format!("no leader: {answers}"), WAY_OUT)
+            None => HealthFinding::unavailable(Cause::NoMajority, format!("no leader: {answers}"), REMEDY)
                 .so("nothing can be written, and nothing is repaired"),
         };
         finding
@@ -103,7 +103,7 @@ impl Assessment {
         })
     }
 
-    /// Either all of them are down, or this is the wrong place to ask.
+    /// Returns the finding for a cluster where no namenode replies: all are down, or the addresses are wrong.
     fn no_answer(&self) -> HealthFinding {
         let silent = self.facts.namenodes.iter().map(|Answer { address, status }| {
             let reason = status.as_ref().err().map_or("", String::as_str);
@@ -144,7 +144,7 @@ impl Assessment {
             .run(format!("ashlar admin raft remove {node}"))
     }
 
-    /// Addresses that are configured here and belong to no member.
+    /// Reports configured addresses that belong to no member.
     pub(super) fn check_addresses(&self, found: &mut Vec<HealthFinding>) {
         let Some(leader) = self.facts.leader().filter(|_| !self.strangers.is_empty()) else { return };
         let strangers = self.strangers.iter().map(|Answer { address, status }| match status {

@@ -1,4 +1,4 @@
-//! Racks that are missing or contradict each other.
+//! Findings about missing or inconsistent rack assignments.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::{DatanodeReport, Service};
 use super::{Assessment, Cause, HealthFinding, name};
 use types::count;
 
-/// The rack of those that were told of none.
+/// The rack of datanodes that have none configured.
 const NO_RACK: &str = "/default";
 
 impl Assessment {
@@ -37,10 +37,10 @@ impl Assessment {
             racks.entry(&datanode.rack).or_default().push(datanode);
             hosts.entry(&datanode.host).or_default().push(datanode);
         }
-        if let Some(lost) = racks.get(NO_RACK).filter(|_| racks.len() > 1) {
-            let who: Vec<String> = lost.iter().map(|datanode| name(datanode)).collect();
-            let stand = if who.len() == 1 { "stands" } else { "stand" };
-            let what = format!("{} {stand} in no rack ({NO_RACK}), while others have one", who.join(", "));
+        if let Some(unassigned) = racks.get(NO_RACK).filter(|_| racks.len() > 1) {
+            let names: Vec<String> = unassigned.iter().map(|datanode| name(datanode)).collect();
+            let verb = if names.len() == 1 { "stands" } else { "stand" };
+            let what = format!("{} {verb} in no rack ({NO_RACK}), while others have one", names.join(", "));
             let mut finding =
                 HealthFinding::notice(Cause::WrongRackMap, what, "set `rack` in [datanode] on these datanodes");
             finding.explains.push("the loss of one rack may affect more replicas than expected".to_owned());

@@ -18,7 +18,7 @@ impl Assessment {
         let volumes =
             || self.datanodes().filter(|datanode| is_serving(datanode)).flat_map(|datanode| &datanode.storages);
         let all_used: u128 = volumes().map(|volume| u128::from(volume.used.get())).sum();
-        // Where the replicas are is not known. A volume is taken to have its share of them.
+        // The locations of the replicas are unknown, so a volume is assumed to have its share of them.
         let makes_room = |bytes: u64| {
             volumes().filter(|volume| self.can_store(volume)).any(|volume| {
                 let needed = (volume.capacity.get() / 100 * LOW_PERCENT).max(block.saturating_mul(BLOCKS));

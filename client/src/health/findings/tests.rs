@@ -9,12 +9,12 @@ use crate::{
     TaskPause, Writable, WriteRefusal,
 };
 
-/// What each namenode sees.
-type Seen = BTreeMap<String, Examined>;
+/// The diagnostics of each namenode, keyed by address.
+type DiagnosticsByAddress = BTreeMap<String, Examined>;
 
 const HOUR: i64 = 3_600_000_000_000;
 
-fn seen(facts: &Facts) -> Seen {
+fn healthy_diagnostics(facts: &Facts) -> DiagnosticsByAddress {
     let signs = facts.datanodes.iter().flatten().map(|datanode| DatanodeSigns {
         node: datanode.node,
         skew: Some(1_000_000),
@@ -32,47 +32,47 @@ fn seen(facts: &Facts) -> Seen {
     facts.namenodes.iter().map(|answer| (answer.address.clone(), examined.clone())).collect()
 }
 
-/// What is found when something is done to a healthy cluster.
-fn found(change: impl Fn(&mut Facts, &mut Seen)) -> Vec<HealthFinding> {
+/// Returns the findings after `change` is applied to a healthy cluster.
+fn findings_after(change: impl Fn(&mut Facts, &mut DiagnosticsByAddress)) -> Vec<HealthFinding> {
     let mut facts = healthy();
-    let mut examined = seen(&facts);
+    let mut examined = healthy_diagnostics(&facts);
     change(&mut facts, &mut examined);
     Assessment { examined, ..facts.into() }.findings()
 }
 
-fn all(examined: &mut Seen, change: impl Fn(&mut Examined)) {
+fn change_all(examined: &mut DiagnosticsByAddress, change: impl Fn(&mut Examined)) {
     examined.values_mut().for_each(change);
 }
 
-fn datanode(facts: &mut Facts, at: usize) -> &mut DatanodeReport {
-    &mut facts.datanodes.as_mut().expect("they are known")[at]
+fn datanode(facts: &mut Facts, index: usize) -> &mut DatanodeReport {
+    &mut facts.datanodes.as_mut().expect("they are known")[index]
 }
 
-fn short(facts: &mut Facts) {
+fn under_replicate(facts: &mut Facts) {
     let leader = facts.namenodes[1].status.as_mut().expect("it leads");
     leader.redundancy.as_mut().expect("it knows").under_replicated = 4;
 }
 
 #[test]
-fn nothing_is_found_where_nothing_is_wrong() {
-    assert_eq!(found(|_, _| {}), []);
+fn healthy_cluster_has_no_findings() {
+    assert_eq!(findings_after(|_, _| {}), []);
 }
 
 #[test]
-fn what_follows_from_a_cause_is_told_with_it() {
-    let found_ = found(|facts, _| {
+fn symptom_is_attached_to_its_cause() {
+    let findings = findings_after(|facts, _| {
         datanode(facts, 0).storages[0].failed = true;
-        short(facts);
+        under_replicate(facts);
     });
-    let [HealthFinding { cause: Cause::DeadDisk, what, explains, .. }] = &found_[..] else { panic!("{found_:?}") };
+    let [HealthFinding { cause: Cause::DeadDisk, what, explains, .. }] = &findings[..] else { panic!("{findings:?}") };
     assert!(what.contains("of datanode 1 (dn1) is out of service"), "{what}");
     assert_eq!(explains[..], ["4 blocks with too few replicas"]);
-    let alone = found(|facts, _| short(facts));
+    let alone = findings_after(|facts, _| under_replicate(facts));
     assert!(matches!(&alone[..], [HealthFinding { cause: Cause::TooFewReplicas, .. }]), "{alone:?}");
 }
 
 #[test]
-fn a_datanode_behind_a_firewall_is_named_with_those_that_it_does_not_answer() {
+fn blocked_datanode_is_reported_with_its_peers() {
     let cluster = Assessment::from(healthy());
     let to =
         cluster.facts.datanodes.iter().flatten().next().expect("there is one").transfer.parse().expect("an address");
@@ -85,9 +85,9 @@ fn a_datanode_behind_a_firewall_is_named_with_those_that_it_does_not_answer() {
 }
 
 #[test]
-fn each_trouble_has_its_name() {
-    let causes = |change: &dyn Fn(&mut Facts, &mut Seen)| -> Vec<Cause> {
-        found(change).into_iter().map(|finding| finding.cause).collect()
+fn each_fault_maps_to_its_cause() {
+    let causes = |change: &dyn Fn(&mut Facts, &mut DiagnosticsByAddress)| -> Vec<Cause> {
+        findings_after(change).into_iter().map(|finding| finding.cause).collect()
     };
     assert_eq!(
         causes(&|facts, examined| {
@@ -100,14 +100,14 @@ fn each_trouble_has_its_name() {
         causes(&|facts, _| {
             let leader = facts.namenodes[1].status.as_mut().expect("it leads");
             leader.safe_mode = Some(crate::SafeMode { since: None, by: None });
-            short(facts);
+            under_replicate(facts);
         }),
         [Cause::SafeMode]
     );
     assert_eq!(
         causes(&|facts, _| {
-            for at in [0, 2] {
-                facts.namenodes[at].status = Err("refused".to_owned());
+            for index in [0, 2] {
+                facts.namenodes[index].status = Err("refused".to_owned());
             }
         }),
         [Cause::NoMajority, Cause::LostNamenode, Cause::LostNamenode]
@@ -125,15 +125,18 @@ fn each_trouble_has_its_name() {
         causes(&|facts, _| facts.namenodes[0].status.as_mut().expect("it answers").stalled = true),
         [Cause::StalledNamenode]
     );
-    assert_eq!(causes(&|_, examined| all(examined, |seen| seen.datanodes[2].returns = 3)), [Cause::FlappingDatanode]);
+    assert_eq!(
+        causes(&|_, examined| change_all(examined, |view| view.datanodes[2].returns = 3)),
+        [Cause::FlappingDatanode]
+    );
     assert_eq!(causes(&|facts, _| datanode(facts, 2).liveness = Liveness::Dead), [Cause::LostDatanode]);
     let returns = |facts: &mut Facts, examined: &mut BTreeMap<_, _>| {
         datanode(facts, 2).liveness = Liveness::Suspect;
-        all(examined, |seen| seen.datanodes[2].returns = 9);
+        change_all(examined, |view| view.datanodes[2].returns = 9);
     };
     assert_eq!(causes(&returns), [Cause::LostDatanode, Cause::FlappingDatanode]);
     assert_eq!(
-        causes(&|_, examined| all(examined, |seen| seen.datanodes[1].pause = Duration::from_secs(4))),
+        causes(&|_, examined| change_all(examined, |view| view.datanodes[1].pause = Duration::from_secs(4))),
         [Cause::SlowDatanode]
     );
     assert_eq!(causes(&|facts, _| datanode(facts, 0).storages[0].free = ByteSize::gib(4)), [Cause::FullVolume]);
@@ -150,18 +153,18 @@ fn each_trouble_has_its_name() {
 }
 
 #[test]
-fn the_odd_clock_is_named_whoever_leads() {
-    let datanode = found(|_, examined| all(examined, |seen| seen.datanodes[0].skew = Some(HOUR)));
+fn skewed_clock_is_found_even_on_leader() {
+    let datanode = findings_after(|_, examined| change_all(examined, |view| view.datanodes[0].skew = Some(HOUR)));
     assert!(
         matches!(&datanode[..], [HealthFinding { cause: Cause::ClockSkew, what, .. }]
         if what == "the clock of datanode 1 (dn1) is 1h ahead of the others"),
         "{datanode:?}"
     );
-    // The leader is off: all datanodes seem to be off to it.
-    let leader = found(|_, examined| {
-        let seen = examined.get_mut("127.0.0.1:8021").expect("it is there");
-        seen.skew += HOUR;
-        seen.datanodes.iter_mut().for_each(|signs| signs.skew = Some(-HOUR));
+    // If the leader's clock is wrong, it measures a skew for every datanode.
+    let leader = findings_after(|_, examined| {
+        let view = examined.get_mut("127.0.0.1:8021").expect("it is there");
+        view.skew += HOUR;
+        view.datanodes.iter_mut().for_each(|signs| signs.skew = Some(-HOUR));
     });
     assert!(
         matches!(&leader[..], [HealthFinding { cause: Cause::ClockSkew, what, .. }]
@@ -171,16 +174,17 @@ fn the_odd_clock_is_named_whoever_leads() {
 }
 
 #[test]
-fn the_odd_version_is_named() {
-    let older = found(|_, examined| all(examined, |seen| seen.datanodes[1].version = "ashlar-0".to_owned()));
+fn minority_version_is_reported() {
+    let older =
+        findings_after(|_, examined| change_all(examined, |view| view.datanodes[1].version = "ashlar-0".to_owned()));
     assert_eq!(older[0].cause, Cause::VersionSkew);
     assert_eq!(older[0].what, "datanode 2 (dn2) runs ashlar-0, the others ashlar-1");
-    let silent = found(|_, examined| all(examined, |seen| seen.datanodes[1].version = String::new()));
+    let silent = findings_after(|_, examined| change_all(examined, |view| view.datanodes[1].version = String::new()));
     assert!(silent[0].what.contains("an unknown version"), "{silent:?}");
 }
 
 #[test]
-fn files_that_nobody_can_write_are_named() {
+fn stuck_files_are_reported() {
     let file = |recovering| StuckFile {
         inode: InodeId::new(7),
         path: b"/a/b".to_vec(),
@@ -189,37 +193,37 @@ fn files_that_nobody_can_write_are_named() {
         recovering,
         nodes: vec![NodeId::new(1), NodeId::new(2)],
     };
-    let held = found(|_, examined| all(examined, |seen| seen.stuck = vec![file(false)]));
+    let held = findings_after(|_, examined| change_all(examined, |view| view.stuck = vec![file(false)]));
     assert_eq!(held[0].what, "/a/b is held by a writer that has been silent for 40s: host:1");
     assert_eq!(held[0].commands, ["ashlar fs recover -f /a/b"]);
-    let lost = found(|_, examined| all(examined, |seen| seen.stuck = vec![file(true)]));
+    let lost = findings_after(|_, examined| change_all(examined, |view| view.stuck = vec![file(true)]));
     assert!(lost[0].what.contains("is on datanodes 1, 2 only"), "{lost:?}");
 }
 
 #[test]
-fn namenodes_with_other_settings_or_a_full_disk_are_named() {
+fn differing_settings_and_full_namenode_are_reported() {
     let mut cluster = Assessment::from(healthy());
     let mut details = NamenodeDetails::default();
     details.settings.insert("dead_after".to_owned(), "\"30s\"".to_owned());
     (details.capacity, details.free) = (ByteSize::gib(100), ByteSize::gib(50));
     cluster.namenodes = ["nn1", "nn2", "nn3"].map(|address| (address.to_owned(), details.clone())).into();
     assert_eq!(cluster.findings(), []);
-    let odd = cluster.namenodes.get_mut("nn3").expect("it is there");
-    odd.settings.insert("dead_after".to_owned(), "\"10s\"".to_owned());
-    odd.free = ByteSize::gib(4);
-    odd.rack_map_problem = Some("rack_map /etc/racks:1: no rack".to_owned());
+    let outlier = cluster.namenodes.get_mut("nn3").expect("it is there");
+    outlier.settings.insert("dead_after".to_owned(), "\"10s\"".to_owned());
+    outlier.free = ByteSize::gib(4);
+    outlier.rack_map_problem = Some("rack_map /etc/racks:1: no rack".to_owned());
     let found = cluster.findings();
     let causes: Vec<(Cause, &str)> = found.iter().map(|finding| (finding.cause, finding.what.as_str())).collect();
-    let wanted = [
+    let expected = [
         (Cause::FullNamenode, "the disk of namenode nn3 has 4.00GiB of 100GiB left"),
         (Cause::DifferentSettings, "namenodes differ in dead_after: \"10s\" on nn3; \"30s\" on nn1, nn2"),
         (Cause::WrongRackMap, "namenode nn3 uses its last valid rack map: rack_map /etc/racks:1: no rack"),
     ];
-    assert_eq!(causes, wanted);
+    assert_eq!(causes, expected);
 }
 
 #[test]
-fn addresses_without_a_namenode_come_with_the_right_ones() {
+fn wrong_address_finding_lists_correct_addresses() {
     let mut cluster = Assessment::from(healthy());
     cluster.origin = AddressOrigin::CommandLine;
     cluster.strangers = vec![Answer { address: "127.0.0.1:9".to_owned(), status: Err("refused".to_owned()) }];
@@ -230,9 +234,9 @@ fn addresses_without_a_namenode_come_with_the_right_ones() {
 }
 
 #[test]
-fn a_datanode_that_cannot_leave_is_named_with_the_reason() {
+fn blocked_decommission_is_reported_with_reason() {
     let leaves = |tally: Tally| {
-        found(|facts, _| {
+        findings_after(|facts, _| {
             datanode(facts, 1).service = Service::Decommissioning;
             datanode(facts, 1).tally = Some(tally);
         })
@@ -275,7 +279,7 @@ fn refusing(is_full: bool) -> Writable {
 fn only_a_paused_repair_explains_too_few_replicas() {
     let causes = |task: &str| {
         let mut cluster = Assessment { tasks: vec![paused(task)], ..healthy().into() };
-        short(&mut cluster.facts);
+        under_replicate(&mut cluster.facts);
         cluster.findings().iter().map(|finding| (finding.cause, finding.severity)).collect::<Vec<_>>()
     };
     assert_eq!(causes("repair"), [(Cause::PausedTask, Severity::Degraded)]);
@@ -288,8 +292,8 @@ fn only_a_paused_repair_explains_too_few_replicas() {
 #[test]
 fn maintenance_that_stops_writes_is_named_with_its_remedy() {
     let mut cluster = Assessment { writable: Some(refusing(false)), ..healthy().into() };
-    for at in [0, 1] {
-        datanode(&mut cluster.facts, at).service = Service::Maintenance { until: types::Timestamp::EPOCH };
+    for index in [0, 1] {
+        datanode(&mut cluster.facts, index).service = Service::Maintenance { until: types::Timestamp::EPOCH };
     }
     let [finding] = &cluster.findings()[..] else { panic!("{:?}", cluster.findings()) };
     assert_eq!((finding.cause, finding.severity), (Cause::TooFewDatanodes, Severity::Unavailable));
@@ -298,7 +302,7 @@ fn maintenance_that_stops_writes_is_named_with_its_remedy() {
 }
 
 #[test]
-fn a_refused_datanode_is_not_called_lost() {
+fn refused_datanode_is_not_reported_as_lost() {
     let mut cluster = Assessment::from(healthy());
     datanode(&mut cluster.facts, 0).liveness = Liveness::Dead;
     cluster.absences.insert(NodeId::new(1), Absence::Refused("upgrade it".to_owned()));
@@ -307,7 +311,7 @@ fn a_refused_datanode_is_not_called_lost() {
 }
 
 #[test]
-fn the_trash_is_emptied_only_if_that_makes_room() {
+fn reclaim_is_suggested_only_if_it_frees_space() {
     let commands = |used: u64, trash: u64, deleted: u64| {
         let removed =
             RemovedSpace { trash: ByteSize::gib(trash), deleted: ByteSize::gib(deleted), ..RemovedSpace::default() };
@@ -322,7 +326,7 @@ fn the_trash_is_emptied_only_if_that_makes_room() {
 }
 
 #[test]
-fn an_isolated_namenode_degrades_the_cluster_and_is_no_part_of_a_majority() {
+fn isolated_namenode_does_not_count_toward_majority() {
     let mut cluster = Assessment::from(healthy());
     let stop = |cluster: &Assessment, node| cluster.lost_majority(&[NodeId::new(node)]);
     assert_eq!(stop(&cluster, 1), None);
@@ -334,17 +338,17 @@ fn an_isolated_namenode_degrades_the_cluster_and_is_no_part_of_a_majority() {
 }
 
 /// Applies a fault, and returns whether it takes function or redundancy away.
-fn inject(cluster: &mut Assessment, fault: u8, at: usize) -> bool {
+fn inject(cluster: &mut Assessment, fault: u8, index: usize) -> bool {
     match fault {
-        0 => cluster.facts.namenodes[at].status = Err("refused".to_owned()),
-        1 => datanode(&mut cluster.facts, at).liveness = Liveness::Dead,
-        2 => datanode(&mut cluster.facts, at).storages[0].failed = true,
-        3 => datanode(&mut cluster.facts, at).storages[0].free = ByteSize::ZERO,
-        4 => datanode(&mut cluster.facts, at).service = Service::Maintenance { until: types::Timestamp::EPOCH },
-        5 => cluster.writable = Some(refusing(at == 0)),
-        6 if cluster.facts.namenodes[1].status.is_ok() => short(&mut cluster.facts),
+        0 => cluster.facts.namenodes[index].status = Err("refused".to_owned()),
+        1 => datanode(&mut cluster.facts, index).liveness = Liveness::Dead,
+        2 => datanode(&mut cluster.facts, index).storages[0].failed = true,
+        3 => datanode(&mut cluster.facts, index).storages[0].free = ByteSize::ZERO,
+        4 => datanode(&mut cluster.facts, index).service = Service::Maintenance { until: types::Timestamp::EPOCH },
+        5 => cluster.writable = Some(refusing(index == 0)),
+        6 if cluster.facts.namenodes[1].status.is_ok() => under_replicate(&mut cluster.facts),
         _ => {
-            cluster.tasks.push(paused(["repair", "trash", "compaction"][at]));
+            cluster.tasks.push(paused(["repair", "trash", "compaction"][index]));
             return false;
         }
     }
@@ -357,7 +361,7 @@ proptest! {
     #[test]
     fn health_is_the_worst_finding_and_no_reason_is_dropped(faults in prop::collection::vec((0_u8..8, 0_usize..3), 0..6)) {
         let mut cluster = Assessment::from(healthy());
-        let harmful = faults.into_iter().filter(|(fault, at)| inject(&mut cluster, *fault, *at)).count();
+        let harmful = faults.into_iter().filter(|(fault, index)| inject(&mut cluster, *fault, *index)).count();
         let (health, reasons) = cluster.health();
         let findings = cluster.findings();
         prop_assert_eq!(health == Health::Healthy, harmful == 0);
@@ -369,7 +373,7 @@ proptest! {
 }
 
 #[test]
-fn failed_test_write_blames_the_network_only_if_the_disk_is_not_full() {
+fn failed_probe_blames_network_unless_disk_is_full() {
     let way_out = |code: types::Code| {
         let mut cluster = Assessment::from(healthy());
         cluster.failed_writes.insert(NodeId::new(3), types::Rejection::new(code, "it failed"));
@@ -390,7 +394,7 @@ fn with_dead_datanodes(count: u64, per_rack: u64) -> Assessment {
         liveness: Liveness::Dead,
         ..model.clone()
     }));
-    short(&mut facts);
+    under_replicate(&mut facts);
     facts.into()
 }
 

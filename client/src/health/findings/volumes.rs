@@ -4,7 +4,7 @@ use std::cell::LazyCell;
 
 use types::{ByteSize, ClusterLevel, count, shell_word};
 
-use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT, moment, name};
+use super::{Assessment, Cause, CommandKind, HealthFinding, LOW_PERCENT, format_time, name};
 use crate::admin::incidents::IncidentKind;
 use crate::admin::protection::AbsentVolume;
 use crate::admin::status::{DatanodeReport, Liveness, Service, StorageReport};
@@ -119,7 +119,7 @@ impl Assessment {
             .iter()
             .find(|incident| incident.kind == IncidentKind::LostReplicas && incident.subject == *storage);
         let (lost, when) = match incident {
-            Some(incident) => (incident.count, format!(", the last at {}", moment(incident.last))),
+            Some(incident) => (incident.count, format!(", the last at {}", format_time(incident.last))),
             None if self.namenodes.values().any(|details| details.level >= Some(INCIDENTS_SINCE)) => return None,
             None => (volume.scrub.filter(|pass| pass.bad > 0)?.bad, String::new()),
         };

@@ -9,13 +9,13 @@ use std::sync::Arc;
 use proto::v1;
 use types::InodeId;
 
-use super::cache::{Cache, Caller, Node};
+use super::cache::{CachedInode, DelegationCache, LocalCaller};
 use super::footprint::Touch;
 
 /// The conditions under which a `NoteReads` command was applied.
 pub(super) struct AppliedReads<'a> {
     pub(super) reader: &'a Arc<v1::Principal>,
-    /// The client may act as the superuser.
+    /// Whether the client may act as the superuser.
     pub(super) is_root: bool,
     /// The changes up to this number were committed before the command. Later ones may have overtaken it.
     pub(super) barrier: u64,
@@ -23,11 +23,12 @@ pub(super) struct AppliedReads<'a> {
     pub(super) passed: i64,
 }
 
-impl Cache {
+impl DelegationCache {
     /// Applies an ended `NoteReads` command. Without `applied`, its effect is unknown.
     pub(super) fn note_reads(&mut self, reads: &[v1::NotedRead], applied: Option<&AppliedReads<'_>>) {
         for read in reads {
-            let Some(Node { root, attributes, last_change, .. }) = self.nodes.get_mut(&InodeId::new(read.inode)) else {
+            let Some(CachedInode { root, attributes, last_change, .. }) = self.nodes.get_mut(&InodeId::new(read.inode))
+            else {
                 continue;
             };
             let is_certain = |found: &v1::Attributes| {
@@ -35,7 +36,7 @@ impl Cache {
                     *last_change <= applied.barrier
                         && read.at <= applied.passed
                         && self.delegations[root].serves(applied.reader, applied.is_root)
-                        && Caller(applied.reader.uid).may(found, 0o400)
+                        && LocalCaller(applied.reader.uid).may(found, 0o400)
                 })
             };
             match attributes {

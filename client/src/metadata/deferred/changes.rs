@@ -1,5 +1,5 @@
-//! Applies a change to the cache as the state machine will. It takes the common cases, in which the change cannot fail, and checks
-//! everything before it changes anything.
+//! Applies a change to the cache as the state machine will. It handles only the common cases, in which the change
+//! cannot fail, and does all checks before the first modification.
 
 use proto::v1;
 use proto::v1::op::Kind as Op;
@@ -7,56 +7,56 @@ use proto::v1::reply::Result as Reply;
 use types::acl::Acl;
 use types::{InodeId, WATCHED_NAMES};
 
-use super::cache::{Body, Cache, Caller, Delegation, Miss, Node, require};
-use super::directory::{Dentry, Directory};
-use super::footprint::Target;
+use super::cache::{CacheMiss, CachedContent, CachedInode, Delegation, DelegationCache, LocalCaller, require};
+use super::directory::{CachedDirectory, Dentry};
+use super::footprint::CacheTarget;
 
 const SETGID: u32 = 0o2000;
 /// The bits of a mode without setuid and setgid.
-const PLAIN: u32 = 0o1777;
-const LONGEST_TARGET: usize = 4095;
-/// Storing a longer block takes more time than its commit.
+const PLAIN_MODE_BITS: u32 = 0o1777;
+const MAX_SYMLINK_TARGET: usize = 4095;
+/// The maximum length of a block with a deferred commit. Storing a longer block takes more time than committing it.
 pub(super) const LONGEST_BLOCK: u64 = 1 << 20;
-/// A block takes at least so much of the queue, because a session may have few that are not committed.
+/// The minimum charge of a block against the queue's byte limit, because a session may hold few uncommitted blocks.
 const BLOCK_COST: u64 = 256 << 10;
 
-/// One change at work.
+/// The context in which one change is applied to the cache.
 pub(super) struct LocalChange<'a> {
-    pub(super) cache: &'a mut Cache,
+    pub(super) cache: &'a mut DelegationCache,
     /// The delegation that covers it.
     pub(super) root: InodeId,
-    pub(super) caller: Caller,
+    pub(super) caller: LocalCaller,
     pub(super) time: i64,
-    /// For what it creates.
+    /// The inode number to use if the change creates an inode.
     pub(super) next_inode: Option<InodeId>,
-    pub(super) effects: Effects,
+    pub(super) effects: ChangeEffects,
 }
 
-/// What the queue has to know of a change.
+/// The effects of a change that the queue tracks.
 #[derive(Debug, Default)]
-pub(super) struct Effects {
-    /// What is committed, if not the operation itself.
+pub(super) struct ChangeEffects {
+    /// The operation to commit in place of the original one, if any.
     pub(super) instead: Option<Op>,
     pub(super) created: Option<InodeId>,
     pub(super) removed: Option<InodeId>,
     pub(super) moved_directory: Option<InodeId>,
-    /// It may change the mode or the owner of a directory, and with that the rights of other users below.
+    /// Whether the mode or the owner of a directory changes, which affects the rights of other users below it.
     pub(super) changes_rights: bool,
-    /// Includes the directories whose entries change.
+    /// The changed inodes, including the directories whose entries change.
     pub(super) changed: Vec<InodeId>,
-    /// An upper bound of what it adds to the usage of a quota.
+    /// An upper bound of the bytes that the change adds to the usage of a quota.
     pub(super) raw_bytes: u64,
 }
 
-/// A name in a covered directory, and what it stands for.
-struct Entry {
+/// A name in a covered directory, with its inode if it exists.
+struct CoveredEntry {
     directory: InodeId,
     name: Vec<u8>,
     inode: Option<InodeId>,
 }
 
 impl LocalChange<'_> {
-    pub(super) fn apply(&mut self, op: &Op) -> Result<Reply, Miss> {
+    pub(super) fn apply(&mut self, op: &Op) -> Result<Reply, CacheMiss> {
         let inode = match op {
             Op::Mkdir(op) if !op.parents => self.mkdir(op)?,
             Op::MakeSymlink(op) => self.symlink(op)?,
@@ -69,7 +69,7 @@ impl LocalChange<'_> {
             Op::RemoveXattr(op) => self.remove_default_acl(op)?,
             Op::WriteExtents(op) if op.inline.is_none() => return self.write(op),
             Op::Truncate(op) => return self.truncate(op),
-            _ => return Err(Miss::Unsupported),
+            _ => return Err(CacheMiss::Unsupported),
         };
         Ok(match op {
             Op::Rename(_) | Op::Delete(_) | Op::SetXattr(_) | Op::RemoveXattr(_) => Reply::Done(v1::Done {}),
@@ -77,36 +77,36 @@ impl LocalChange<'_> {
         })
     }
 
-    fn mkdir(&mut self, op: &v1::Mkdir) -> Result<InodeId, Miss> {
+    fn mkdir(&mut self, op: &v1::Mkdir) -> Result<InodeId, CacheMiss> {
         let entry = self.entry(op.place.as_ref())?;
         let mut new = self.new_inode(&entry, v1::Kind::Directory, op.ownership)?;
         require(self.stays_covered(&new))?;
         new.mode |= self.attributes(entry.directory)?.mode & SETGID;
         let new = v1::Attributes { links: 2, usage: Some(v1::Usage::default()), ..new };
-        let directory = Directory::new(Some(entry.directory), Some(0));
-        Ok(self.create(&entry, new, Body::Directory(directory)))
+        let directory = CachedDirectory::new(Some(entry.directory), Some(0));
+        Ok(self.create(&entry, new, CachedContent::Directory(directory)))
     }
 
-    fn symlink(&mut self, op: &v1::MakeSymlink) -> Result<InodeId, Miss> {
-        require((1..=LONGEST_TARGET).contains(&op.target.len()) && !op.target.contains(&0))?;
+    fn symlink(&mut self, op: &v1::MakeSymlink) -> Result<InodeId, CacheMiss> {
+        require((1..=MAX_SYMLINK_TARGET).contains(&op.target.len()) && !op.target.contains(&0))?;
         let entry = self.entry(op.place.as_ref())?;
         let new = self.new_inode(&entry, v1::Kind::Symlink, op.ownership)?;
         let new = v1::Attributes { mode: 0o777, length: op.target.len() as u64, target: op.target.clone(), ..new };
         self.cache.charge(self.root, op.target.len());
-        Ok(self.create(&entry, new, Body::Unknown))
+        Ok(self.create(&entry, new, CachedContent::Unknown))
     }
 
-    fn open_handle(&mut self, op: &v1::OpenHandle) -> Result<InodeId, Miss> {
+    fn open_handle(&mut self, op: &v1::OpenHandle) -> Result<InodeId, CacheMiss> {
         let inode = if let Some(create) = &op.create {
             require(create.layout.as_ref().is_none_or(|layout| *layout == v1::Layout::default()))?;
             let entry = self.entry(op.place.as_ref())?;
             let new = self.new_inode(&entry, v1::Kind::File, create.ownership)?;
             let grant = &self.delegation().grant;
-            let &v1::Layout { replication, block_size, .. } = grant.layout.as_ref().ok_or(Miss::Unsupported)?;
+            let &v1::Layout { replication, block_size, .. } = grant.layout.as_ref().ok_or(CacheMiss::Unsupported)?;
             let spread = grant.spread;
             let storage_class = grant.storage_class.clone();
             let new = v1::Attributes { replication, block_size, spread, storage_class, ..new };
-            self.create(&entry, new, Body::Inline(Vec::new()))
+            self.create(&entry, new, CachedContent::Inline(Vec::new()))
         } else {
             let place = op.place.as_ref();
             let (inode, found) = if op.is_writer { self.writable(place)? } else { self.existing(place)? };
@@ -117,7 +117,7 @@ impl LocalChange<'_> {
         Ok(inode)
     }
 
-    fn link(&mut self, op: &v1::Link) -> Result<InodeId, Miss> {
+    fn link(&mut self, op: &v1::Link) -> Result<InodeId, CacheMiss> {
         let (inode, found) = self.existing(op.from.as_ref())?;
         let to = self.entry(op.to.as_ref())?;
         require(found.kind() != v1::Kind::Directory && found.links < WATCHED_NAMES && to.inode.is_none())?;
@@ -126,10 +126,10 @@ impl LocalChange<'_> {
         Ok(inode)
     }
 
-    fn rename(&mut self, op: &v1::Rename) -> Result<InodeId, Miss> {
+    fn rename(&mut self, op: &v1::Rename) -> Result<InodeId, CacheMiss> {
         let to = self.entry(op.to.as_ref())?;
         let from = self.entry(op.from.as_ref())?;
-        let inode = from.inode.ok_or(Miss::Unsupported)?;
+        let inode = from.inode.ok_or(CacheMiss::Unsupported)?;
         if self.is_directory(inode) {
             let mut above = std::iter::successors(Some(to.directory), |at| self.cache.directory(*at)?.parent);
             require(to.inode.is_none() && above.all(|at| at != inode) && !self.has_delegations_below(inode))?;
@@ -145,11 +145,11 @@ impl LocalChange<'_> {
         Ok(inode)
     }
 
-    fn delete(&mut self, op: &v1::Delete) -> Result<InodeId, Miss> {
+    fn delete(&mut self, op: &v1::Delete) -> Result<InodeId, CacheMiss> {
         let entry = self.entry(op.place.as_ref()).or_else(|miss| self.entry_of_root(op.place.as_ref()).ok_or(miss))?;
-        let inode = entry.inode.ok_or(Miss::Unsupported)?;
+        let inode = entry.inode.ok_or(CacheMiss::Unsupported)?;
         require(op.is_directory.is_none_or(|expected| expected == self.cache.directory(inode).is_some()))?;
-        require(self.cache.directory(inode).is_none_or(Directory::is_empty))?;
+        require(self.cache.directory(inode).is_none_or(CachedDirectory::is_empty))?;
         self.cache
             .evictions
             .delegations
@@ -159,7 +159,7 @@ impl LocalChange<'_> {
         Ok(inode)
     }
 
-    fn set_attr(&mut self, op: &v1::SetAttr) -> Result<InodeId, Miss> {
+    fn set_attr(&mut self, op: &v1::SetAttr) -> Result<InodeId, CacheMiss> {
         let (inode, old) = self.existing(op.place.as_ref())?;
         require(self.caller.may(old, 0) && op.replication.is_none())?;
         let now = |wanted: bool| (wanted || op.touch).then_some(self.time);
@@ -176,7 +176,7 @@ impl LocalChange<'_> {
         require(match old.kind() {
             _ if (op.mode, op.uid, op.gid) == (None, None, None) => true,
             v1::Kind::Directory => {
-                let settable = if self.may_own(new.uid, new.gid) { PLAIN | SETGID } else { PLAIN };
+                let settable = if self.may_own(new.uid, new.gid) { PLAIN_MODE_BITS | SETGID } else { PLAIN_MODE_BITS };
                 // Others may hold delegations below an older directory, unless it has no subdirectories.
                 let is_private =
                     (inode != self.root || old.links == 2 && !old.access_acl) && !self.has_delegations_below(inode);
@@ -191,38 +191,39 @@ impl LocalChange<'_> {
         Ok(inode)
     }
 
-    /// `cp -p` sets each mode as an access control list.
-    fn set_plain_acl(&mut self, op: &v1::SetXattr) -> Result<InodeId, Miss> {
+    /// Applies an ACL without named entries as a change of mode. `cp -p` sets every mode this way.
+    fn set_plain_acl(&mut self, op: &v1::SetXattr) -> Result<InodeId, CacheMiss> {
         require(op.name == b"system.posix_acl_access" && op.mode() == v1::XattrMode::Any)?;
-        let acl = Acl::of_xattr(&op.value).ok().flatten().filter(|acl| !acl.is_extended()).ok_or(Miss::Unsupported)?;
+        let acl =
+            Acl::of_xattr(&op.value).ok().flatten().filter(|acl| !acl.is_extended()).ok_or(CacheMiss::Unsupported)?;
         let (_, old) = self.existing(op.place.as_ref())?;
         let chmod =
             v1::SetAttr { place: op.place.clone(), mode: Some(old.mode & !0o777 | acl.mode()), ..Default::default() };
         self.set_attr_instead(chmod)
     }
 
-    /// It also removes the default list of each directory. Covered ones have none.
-    fn remove_default_acl(&mut self, op: &v1::RemoveXattr) -> Result<InodeId, Miss> {
+    /// Applies the removal of a default ACL, which `cp -p` sends for each directory. Covered directories have none.
+    fn remove_default_acl(&mut self, op: &v1::RemoveXattr) -> Result<InodeId, CacheMiss> {
         require(op.name == b"system.posix_acl_default" && self.is_directory(self.existing(op.place.as_ref())?.0))?;
         self.set_attr_instead(v1::SetAttr { place: op.place.clone(), ..Default::default() })
     }
 
-    fn set_attr_instead(&mut self, op: v1::SetAttr) -> Result<InodeId, Miss> {
+    fn set_attr_instead(&mut self, op: v1::SetAttr) -> Result<InodeId, CacheMiss> {
         let inode = self.set_attr(&op)?;
         self.effects.instead = Some(Op::SetAttr(op));
         Ok(inode)
     }
 
-    /// Takes one edit: bytes for an inline file, or the first block of an empty one.
-    fn write(&mut self, op: &v1::WriteExtents) -> Result<Reply, Miss> {
-        let [edit] = &op.edits[..] else { return Err(Miss::Unsupported) };
+    /// Applies a write with one edit: bytes for an inline file, or the first block of an empty one.
+    fn write(&mut self, op: &v1::WriteExtents) -> Result<Reply, CacheMiss> {
+        let [edit] = &op.edits[..] else { return Err(CacheMiss::Unsupported) };
         if let [block] = &op.blocks[..] {
             require((edit.offset, edit.block_offset, edit.block, edit.length) == (0, 0, block.block, block.length))?;
             require((1..=LONGEST_BLOCK).contains(&block.length))?;
             let (inode, file) = self.writable(op.place.as_ref())?;
             require((file.length, file.holes) == (0, 0) && block.length <= file.block_size)?;
             self.effects.raw_bytes = BLOCK_COST;
-            return Ok(self.written(inode, (Body::Blocks { is_short: true }, block.length), op.terms, 0));
+            return Ok(self.finish_write(inode, (CachedContent::Blocks { is_short: true }, block.length), op.terms, 0));
         }
         require(op.blocks.is_empty() && !edit.content.is_empty())?;
         let (inode, _) = self.writable(op.place.as_ref())?;
@@ -232,36 +233,36 @@ impl LocalChange<'_> {
         require(length <= self.delegation().grant.inline_max)?;
         content.resize(length as usize, 0);
         content[start as usize..][..edit.content.len()].copy_from_slice(&edit.content);
-        Ok(self.written(inode, (Body::Inline(content), length), op.terms, start))
+        Ok(self.finish_write(inode, (CachedContent::Inline(content), length), op.terms, start))
     }
 
     /// Sets the length of an inline file, or empties a short file in blocks.
-    fn truncate(&mut self, op: &v1::Truncate) -> Result<Reply, Miss> {
+    fn truncate(&mut self, op: &v1::Truncate) -> Result<Reply, CacheMiss> {
         require(op.length <= self.delegation().grant.inline_max)?;
         let (inode, file) = self.writable(op.place.as_ref())?;
         if (op.length, file.holes) == (0, 0) {
             match self.cache.nodes[&inode].body {
                 // Only the namenodes know whether such a file accepts inline content afterwards.
-                Body::Blocks { is_short: true } => {
-                    return Ok(self.written(inode, (Body::Blocks { is_short: true }, 0), op.terms, 0));
+                CachedContent::Blocks { is_short: true } => {
+                    return Ok(self.finish_write(inode, (CachedContent::Blocks { is_short: true }, 0), op.terms, 0));
                 }
-                Body::Unknown if file.length <= LONGEST_BLOCK => return Err(Miss::Content(inode)),
+                CachedContent::Unknown if file.length <= LONGEST_BLOCK => return Err(CacheMiss::Content(inode)),
                 _ => {}
             }
         }
         let mut content = self.inline_content(inode)?;
         content.resize(op.length as usize, 0);
-        Ok(self.written(inode, (Body::Inline(content), op.length), op.terms, op.length))
+        Ok(self.finish_write(inode, (CachedContent::Inline(content), op.length), op.terms, op.length))
     }
 }
 
-/// What the changes share.
+/// Helpers that the changes share.
 impl LocalChange<'_> {
     fn delegation(&self) -> &Delegation {
         &self.cache.delegations[&self.root]
     }
 
-    fn attributes(&self, inode: InodeId) -> Result<&v1::Attributes, Miss> {
+    fn attributes(&self, inode: InodeId) -> Result<&v1::Attributes, CacheMiss> {
         self.cache.attributes(self.root, inode)
     }
 
@@ -270,67 +271,67 @@ impl LocalChange<'_> {
     }
 
     fn has_delegations_below(&self, directory: InodeId) -> bool {
-        self.cache.delegations.values().any(|delegation| delegation.lies_below(&Target::Inode(directory)))
+        self.cache.delegations.values().any(|delegation| delegation.lies_below(&CacheTarget::Inode(directory)))
     }
 
-    /// Whether the user of the delegation has all rights in such a directory.
+    /// Returns whether the user of the delegation has all rights in a directory with these attributes.
     fn stays_covered(&self, directory: &v1::Attributes) -> bool {
-        Caller(self.delegation().principal.uid).may(directory, 0o700)
+        LocalCaller(self.delegation().principal.uid).may(directory, 0o700)
     }
 
     fn may_own(&self, uid: u32, gid: u32) -> bool {
         self.caller.is_root() || (uid, gid) == (self.caller.0, self.delegation().grant.gid)
     }
 
-    fn entry(&self, place: Option<&v1::Where>) -> Result<Entry, Miss> {
-        let target = place.and_then(Target::of).ok_or(Miss::Unsupported)?;
+    fn entry(&self, place: Option<&v1::Where>) -> Result<CoveredEntry, CacheMiss> {
+        let target = place.and_then(CacheTarget::of).ok_or(CacheMiss::Unsupported)?;
         // A directory that does not count its subdirectories has one link.
         require(self.attributes(target.base())?.links >= 2)?;
         let inode = self.cache.lookup(self.root, &target)?.map(|found| InodeId::new(found.inode));
-        let Target::Name(directory, name) = target else { return Err(Miss::Unsupported) };
-        Ok(Entry { directory, name, inode })
+        let CacheTarget::Name(directory, name) = target else { return Err(CacheMiss::Unsupported) };
+        Ok(CoveredEntry { directory, name, inode })
     }
 
     /// Returns the entry of an older subdirectory that has a delegation of its own, as when `rm -r` has emptied it.
-    fn entry_of_root(&self, place: Option<&v1::Where>) -> Option<Entry> {
-        let target = Target::of(place?)?;
+    fn entry_of_root(&self, place: Option<&v1::Where>) -> Option<CoveredEntry> {
+        let target = CacheTarget::of(place?)?;
         let inode = self.cache.root_at(&target).filter(|root| self.cache.attributes(*root, *root).is_ok())?;
-        let Target::Name(directory, name) = target else { return None };
-        (self.attributes(directory).ok()?.links > 2).then_some(Entry { directory, name, inode: Some(inode) })
+        let CacheTarget::Name(directory, name) = target else { return None };
+        (self.attributes(directory).ok()?.links > 2).then_some(CoveredEntry { directory, name, inode: Some(inode) })
     }
 
-    fn existing(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), Miss> {
-        let target = place.and_then(Target::of).ok_or(Miss::Unsupported)?;
-        let found = self.cache.lookup(self.root, &target)?.ok_or(Miss::Unsupported)?;
+    fn existing(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
+        let target = place.and_then(CacheTarget::of).ok_or(CacheMiss::Unsupported)?;
+        let found = self.cache.lookup(self.root, &target)?.ok_or(CacheMiss::Unsupported)?;
         Ok((InodeId::new(found.inode), found))
     }
 
     /// Returns a file whose content the caller may change.
-    fn writable(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), Miss> {
+    fn writable(&self, place: Option<&v1::Where>) -> Result<(InodeId, &v1::Attributes), CacheMiss> {
         let (inode, found) = self.existing(place)?;
         let needed = if self.cache.nodes[&inode].is_open { 0 } else { 0o200 };
         require(found.kind() == v1::Kind::File && is_plain(found) && self.caller.may(found, needed))?;
         Ok((inode, found))
     }
 
-    fn inline_content(&self, inode: InodeId) -> Result<Vec<u8>, Miss> {
+    fn inline_content(&self, inode: InodeId) -> Result<Vec<u8>, CacheMiss> {
         let is_small = self.attributes(inode)?.length <= self.delegation().grant.inline_max;
         match &self.cache.nodes[&inode].body {
-            Body::Inline(content) => Ok(content.clone()),
-            Body::Unknown if is_small => Err(Miss::Content(inode)),
-            _ => Err(Miss::Unsupported),
+            CachedContent::Inline(content) => Ok(content.clone()),
+            CachedContent::Unknown if is_small => Err(CacheMiss::Content(inode)),
+            _ => Err(CacheMiss::Unsupported),
         }
     }
 
     fn new_inode(
         &self,
-        entry: &Entry,
+        entry: &CoveredEntry,
         kind: v1::Kind,
         ownership: Option<v1::Ownership>,
-    ) -> Result<v1::Attributes, Miss> {
+    ) -> Result<v1::Attributes, CacheMiss> {
         let (v1::Ownership { uid, gid, mode, umask }, inode) =
-            ownership.zip(self.next_inode).ok_or(Miss::Unsupported)?;
-        require(entry.inode.is_none() && mode & !PLAIN == 0 && self.may_own(uid, gid))?;
+            ownership.zip(self.next_inode).ok_or(CacheMiss::Unsupported)?;
+        require(entry.inode.is_none() && mode & !PLAIN_MODE_BITS == 0 && self.may_own(uid, gid))?;
         let parent = self.attributes(entry.directory)?;
         Ok(v1::Attributes {
             inode: inode.get(),
@@ -347,11 +348,11 @@ impl LocalChange<'_> {
         })
     }
 
-    fn node(&mut self, inode: InodeId) -> &mut Node {
+    fn node(&mut self, inode: InodeId) -> &mut CachedInode {
         self.cache.nodes.get_mut(&inode).expect("it was looked up")
     }
 
-    /// Returns attributes to be changed, with the new ctime.
+    /// Records an inode as changed, updates its ctime, and returns its attributes for modification.
     fn change(&mut self, inode: InodeId) -> &mut v1::Attributes {
         self.effects.changed.push(inode);
         let time = self.time;
@@ -360,7 +361,7 @@ impl LocalChange<'_> {
         attributes
     }
 
-    fn create(&mut self, entry: &Entry, attributes: v1::Attributes, body: Body) -> InodeId {
+    fn create(&mut self, entry: &CoveredEntry, attributes: v1::Attributes, body: CachedContent) -> InodeId {
         let inode = InodeId::new(attributes.inode);
         self.effects.created = Some(inode);
         self.effects.changed.push(inode);
@@ -369,26 +370,26 @@ impl LocalChange<'_> {
         inode
     }
 
-    fn attach(&mut self, entry: &Entry, inode: InodeId) {
+    fn attach(&mut self, entry: &CoveredEntry, inode: InodeId) {
         self.set_name(entry, Dentry::Inode(inode)).links += u32::from(self.is_directory(inode));
         if let Some(directory) = self.cache.directory_mut(inode) {
             directory.parent = Some(entry.directory);
         }
     }
 
-    fn detach(&mut self, entry: &Entry, inode: InodeId) {
+    fn detach(&mut self, entry: &CoveredEntry, inode: InodeId) {
         self.set_name(entry, Dentry::Absent).links -= u32::from(self.is_directory(inode));
     }
 
-    /// Returns the attributes of the directory.
-    fn set_name(&mut self, entry: &Entry, dentry: Dentry) -> &mut v1::Attributes {
+    /// Sets an entry, updates the times of its directory, and returns the directory's attributes.
+    fn set_name(&mut self, entry: &CoveredEntry, dentry: Dentry) -> &mut v1::Attributes {
         self.cache.set_name(entry.directory, &entry.name, dentry);
         let directory = self.change(entry.directory);
         directory.mtime = directory.ctime;
         directory
     }
 
-    /// Counts a name fewer. No delegation covers what has none.
+    /// Decrements the link count. An inode without names is evicted, because no delegation covers it.
     fn unlink(&mut self, inode: InodeId) {
         let attributes = self.change(inode);
         attributes.links -= 1;
@@ -398,14 +399,14 @@ impl LocalChange<'_> {
         }
     }
 
-    fn written(
+    fn finish_write(
         &mut self,
         inode: InodeId,
-        (body, length): (Body, u64),
+        (body, length): (CachedContent, u64),
         terms: Option<v1::ContentTerms>,
         offset: u64,
     ) -> Reply {
-        if let Body::Inline(content) = &body {
+        if let CachedContent::Inline(content) = &body {
             self.cache.charge(inode, content.len());
         }
         self.node(inode).body = body;
@@ -418,7 +419,7 @@ impl LocalChange<'_> {
     }
 }
 
-/// Whether a file has nothing that a change might take away or adjust: privileges, capabilities, an access control list.
+/// Returns whether a file has no setuid or setgid bit, extended attribute or ACL that a change might clear or adjust.
 const fn is_plain(attributes: &v1::Attributes) -> bool {
-    attributes.mode & !PLAIN == 0 && attributes.no_xattrs && !attributes.access_acl
+    attributes.mode & !PLAIN_MODE_BITS == 0 && attributes.no_xattrs && !attributes.access_acl
 }

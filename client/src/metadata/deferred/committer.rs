@@ -1,4 +1,4 @@
-//! The task that empties the queue, one batch at a time, and follows recalls.
+//! The task that commits the queue, one batch at a time, and handles recalls.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +13,12 @@ use types::{Code, InodeId};
 use super::Deferral;
 use super::clock;
 use super::footprint::Touch;
-use super::queue::{Batch, Item};
+use super::queue::{DeferredBatch, DeferredItem};
 use crate::metadata::{Metadata, NO_DEADLINE, Scope};
 use crate::model::error::Fault;
 
-/// A watch is in place when the leader has received it. Its reply may wait for another holder, who may wait for this one.
+/// The wait for the reply to a watch, which is active once the leader has received it. The reply may wait for another
+/// holder that waits for this one.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl Deferral {
@@ -59,15 +60,15 @@ impl Deferral {
         }
     }
 
-    async fn commit(&self, metadata: &Metadata, Batch { session, commit, items }: Batch) {
+    async fn commit(&self, metadata: &Metadata, DeferredBatch { session, commit, items }: DeferredBatch) {
         let sent = clock::now();
         let changes = commit.changes.len();
-        let answer = if changes == 0 && commit.returned.is_empty() {
+        let result = if changes == 0 && commit.returned.is_empty() {
             Ok((Reply::Committed(v1::Committed::default()), session))
         } else {
             metadata.send(Op::CommitDeferred(commit), Scope::Lease(session)).await
         };
-        let (fault, reply) = match answer {
+        let (fault, reply) = match result {
             Ok((Reply::Committed(reply), _)) => (reply.refusal.as_ref().map(Fault::from), reply),
             Ok((other, _)) => (Some(Metadata::unexpected(&other)), v1::Committed::default()),
             Err(fault) => (Some(fault), v1::Committed::default()),
@@ -78,9 +79,9 @@ impl Deferral {
             state.reservation.update(reply.reservation, sent..clock::now());
             for item in state.queue.pop(items, reply.applied as usize) {
                 match item {
-                    Item::Change(change) => state.confirm(InodeId::new(change.0.directory), sent),
-                    Item::Watch(inode, principal) => watches.push(watch(metadata, inode, principal)),
-                    Item::Return(_) => {}
+                    DeferredItem::Change(change) => state.confirm(InodeId::new(change.0.directory), sent),
+                    DeferredItem::Watch(inode, principal) => watches.push(watch(metadata, inode, principal)),
+                    DeferredItem::Return(_) => {}
                 }
             }
             reply.recalled.into_iter().for_each(|directory| state.recall(InodeId::new(directory), session));
@@ -92,7 +93,7 @@ impl Deferral {
         };
         if let Some(((directory, changes @ 1..), fault)) = loss {
             error!(%directory, changes, %fault, "deferred changes are lost");
-            metadata.watching().doubt_all();
+            metadata.watching().invalidate_all();
         }
         join_all(watches).await;
         self.done.send_replace(done);
@@ -101,8 +102,8 @@ impl Deferral {
 
 async fn watch(metadata: &Metadata, inode: InodeId, principal: Arc<v1::Principal>) {
     let metadata = Metadata { principal: Some(principal), ..metadata.with_op_timeout(WATCH_TIMEOUT) };
-    let answer = metadata.send(Op::Watch(v1::Watch { inode: inode.get() }), Scope::Read).await;
-    if answer.is_err_and(|fault| fault.code() != Code::NotFound) {
-        metadata.watching().doubt(inode);
+    let result = metadata.send(Op::Watch(v1::Watch { inode: inode.get() }), Scope::Read).await;
+    if result.is_err_and(|fault| fault.code() != Code::NotFound) {
+        metadata.watching().invalidate(inode);
     }
 }

@@ -5,8 +5,9 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use types::InodeId;
 
-/// Of a name and its node, and of a name that is trimmed, roughly.
+/// The approximate memory of a cached name and its inode.
 pub(super) const ENTRY_BYTES: usize = 512;
+/// The approximate memory of a trimmed name.
 const HASH_BYTES: usize = 16;
 /// The longest delegated directory that is read completely if lookups keep missing.
 const MAX_LISTED: u64 = 1 << 16;
@@ -16,27 +17,27 @@ const MISSES_PER_PAGE: u32 = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Dentry {
     Absent,
-    /// Its node is missing if that was evicted.
+    /// The name refers to this inode, which may have been evicted.
     Inode(InodeId),
-    /// Or not covered.
+    /// The name is not cached, or its inode is not covered.
     Unknown,
 }
 
 #[derive(Debug)]
-pub(super) struct Directory {
-    /// None for the delegated one.
+pub(super) struct CachedDirectory {
+    /// The parent; `None` for the delegated directory itself.
     pub(super) parent: Option<InodeId>,
     names: BTreeMap<Vec<u8>, Dentry>,
     /// Hashes of names that were dropped to save memory. With them, a new name needs no lookup however large the directory gets.
     trimmed: HashSet<u64>,
-    /// All other names are absent.
+    /// Whether all other names are known to be absent.
     is_complete: bool,
     /// While the directory is read in pages, `names` has all entries up to this one.
     cursor: Option<Vec<u8>>,
     misses: u32,
 }
 
-impl Directory {
+impl CachedDirectory {
     /// Creates a directory of which no name is known. `entries` is its length, if that is known.
     pub(super) fn new(parent: Option<InodeId>, entries: Option<u64>) -> Self {
         let cursor = entries.filter(|entries| (1..=MAX_LISTED).contains(entries)).map(|_| Vec::new());
@@ -48,13 +49,14 @@ impl Directory {
         self.cursor.is_some()
     }
 
-    /// Counts a lookup of an unknown name. If a page is due, returns the name behind which it begins.
+    /// Counts a lookup of an unknown name. If a page is due, returns the name after which it begins.
     pub(super) fn count_miss(&mut self) -> Option<Vec<u8>> {
         self.misses = (self.misses + 1) % MISSES_PER_PAGE;
         self.cursor.as_ref().filter(|_| self.misses == 0).cloned()
     }
 
-    /// Records that the entries behind `after` have been set, up to `last`, or to the end unless there are `more`.
+    /// Records that the entries following `after` are cached: up to `last` if there are `more`, and otherwise to the
+    /// end.
     pub(super) fn record_page(&mut self, after: &[u8], last: &[u8], more: bool) {
         if after > self.cursor.as_deref().unwrap_or_default() {
             return;
@@ -74,7 +76,7 @@ impl Directory {
         if self.is_complete && !self.trimmed.contains(&hash(name)) { Dentry::Absent } else { Dentry::Unknown }
     }
 
-    /// Returns whether that takes more memory.
+    /// Sets the entry of a name, and returns whether the map has grown.
     pub(super) fn set(&mut self, name: &[u8], dentry: Dentry) -> bool {
         if dentry == Dentry::Absent && self.default_of(name) == Dentry::Absent {
             self.names.remove(name);
@@ -83,7 +85,7 @@ impl Directory {
         self.names.insert(name.to_vec(), dentry).is_none()
     }
 
-    /// Returns the names, if no other may exist.
+    /// Returns all names, or `None` if the directory may have others.
     pub(super) fn all_names(&self) -> Option<&BTreeMap<Vec<u8>, Dentry>> {
         (self.is_complete && self.trimmed.is_empty()).then_some(&self.names)
     }
@@ -96,7 +98,7 @@ impl Directory {
         self.names.values().filter_map(|dentry| if let Dentry::Inode(inode) = dentry { Some(*inode) } else { None })
     }
 
-    /// Drops the names of all but some inodes. Returns the memory that the directory takes afterwards.
+    /// Drops all names except those of the inodes in `kept`. Returns the remaining memory in bytes.
     pub(super) fn trim(&mut self, kept: &HashSet<InodeId>) -> usize {
         self.cursor = None;
         self.names.retain(|name, dentry| {
@@ -110,7 +112,7 @@ impl Directory {
     }
 }
 
-/// A collision costs a lookup.
+/// Hashes a trimmed name. A collision only costs a lookup.
 fn hash(name: &[u8]) -> u64 {
     BuildHasherDefault::<DefaultHasher>::new().hash_one(name)
 }
@@ -120,8 +122,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trimmed_name_is_unknown_and_a_new_one_is_still_absent() {
-        let mut directory = Directory::new(None, Some(0));
+    fn trimmed_name_is_unknown_and_new_name_is_absent() {
+        let mut directory = CachedDirectory::new(None, Some(0));
         let [file, subdirectory] = [5, 6].map(InodeId::new);
         directory.set(b"file", Dentry::Inode(file));
         directory.set(b"kept", Dentry::Inode(subdirectory));
@@ -136,8 +138,9 @@ mod tests {
 
     #[test]
     fn only_contiguous_pages_complete_a_directory() {
-        let mut directory = Directory::new(None, Some(2500));
-        let due = |directory: &mut Directory| (0..MISSES_PER_PAGE).filter_map(|_| directory.count_miss()).collect();
+        let mut directory = CachedDirectory::new(None, Some(2500));
+        let due =
+            |directory: &mut CachedDirectory| (0..MISSES_PER_PAGE).filter_map(|_| directory.count_miss()).collect();
         directory.record_page(b"", b"f", true);
         directory.record_page(b"g", b"z", false);
         let pages: Vec<_> = due(&mut directory);
@@ -148,7 +151,7 @@ mod tests {
 
     #[test]
     fn trimming_discards_the_pages_read_so_far() {
-        let mut directory = Directory::new(None, Some(1500));
+        let mut directory = CachedDirectory::new(None, Some(1500));
         directory.set(b"f", Dentry::Inode(InodeId::new(5)));
         directory.record_page(b"", b"f", true);
         directory.trim(&HashSet::new());

@@ -1,4 +1,4 @@
-//! What direct operations touch, and which of them overlap in time.
+//! Tracks the state that direct operations touch, and which of them overlap in time.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -8,18 +8,18 @@ use types::InodeId;
 
 use crate::metadata::{Scope, follow};
 
-/// Ended commands that are remembered.
-const REMEMBERED: usize = 256;
+/// The number of ended commands that the log retains.
+const MAX_ENDED_COMMANDS: usize = 256;
 
-/// A place of the kinds that the cache knows.
+/// A place that the cache can resolve: an inode, or one name in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Target {
+pub(super) enum CacheTarget {
     Inode(InodeId),
     Name(InodeId, Vec<u8>),
 }
 
-impl Target {
-    /// None for a path of several names.
+impl CacheTarget {
+    /// Converts a place. Returns `None` for a path with several components.
     pub(super) fn of(place: &v1::Where) -> Option<Self> {
         let base = InodeId::new(place.base).max(InodeId::ROOT);
         match place.path.strip_prefix(b"/").unwrap_or(&place.path) {
@@ -39,7 +39,7 @@ impl Target {
     }
 }
 
-/// What a direct command may change.
+/// A part of the state that a direct command may change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Touch {
     /// Whether the session has a file open.
@@ -47,27 +47,28 @@ pub(super) enum Touch {
     Times(InodeId),
     /// The access time alone. The cache keeps the other attributes; see `access_times`.
     AccessTime(InodeId),
-    /// Anything about an object. For a directory that affects all below.
-    Object(Target),
-    /// The place of a directory, by a local change.
+    /// Any property of an inode. For a directory, this includes all descendants.
+    Object(CacheTarget),
+    /// The path of a directory, which a local change has moved.
     Path(InodeId),
     /// Whether the session holds the delegation of a directory.
     Delegation(InodeId),
     Everything,
 }
 
+/// The part of the namespace that an operation reads or changes.
 #[derive(Debug)]
 pub(super) enum Footprint {
-    /// It is not about the tree.
+    /// The operation does not access the namespace.
     None,
-    /// It reads one place, or places that are not known.
-    Reads(Option<Target>),
+    /// The operation reads this target, or unknown places if it is `None`.
+    Reads(Option<CacheTarget>),
     Changes(Vec<Touch>),
 }
 
 impl Footprint {
     pub(super) fn of(op: &mut Op, scope: Scope) -> Self {
-        let targets: Vec<_> = follow::places(op).into_iter().map(|place| Target::of(place)).collect();
+        let targets: Vec<_> = follow::places(op).into_iter().map(|place| CacheTarget::of(place)).collect();
         let first = targets.first().cloned().flatten();
         Self::Changes(match (&*op, first) {
             (
@@ -81,7 +82,7 @@ impl Footprint {
                 _,
             ) => return Self::None,
             (Op::Watch(v1::Watch { inode }) | Op::TestLock(v1::TestLock { inode, .. }), _) => {
-                return Self::Reads(Some(Target::Inode(InodeId::new(*inode))));
+                return Self::Reads(Some(CacheTarget::Inode(InodeId::new(*inode))));
             }
             (Op::OpenHandle(v1::OpenHandle { create: None, .. }), target) => return Self::Reads(target),
             // A delegation above a directory with snapshots must end, because a removal in it can be refused.
@@ -93,17 +94,17 @@ impl Footprint {
                 | Op::CheckpointJournal(v1::CheckpointJournal { block: Some(v1::BlockId { inode, .. }), .. })
                 | Op::CloseJournal(v1::CloseJournal { block: Some(v1::BlockId { inode, .. }), .. }),
                 _,
-            ) => vec![Touch::Object(Target::Inode(InodeId::new(*inode)))],
+            ) => vec![Touch::Object(CacheTarget::Inode(InodeId::new(*inode)))],
             (Op::CloseHandles(op), _) => {
                 op.closed.iter().map(|file| Touch::Handles(InodeId::new(file.inode))).collect()
             }
             (Op::NoteReads(op), _) => op.reads.iter().map(|read| Touch::AccessTime(InodeId::new(read.inode))).collect(),
-            (Op::SetAttr(v1::SetAttr { mode: None, uid: None, gid: None, .. }), Some(Target::Inode(inode))) => {
+            (Op::SetAttr(v1::SetAttr { mode: None, uid: None, gid: None, .. }), Some(CacheTarget::Inode(inode))) => {
                 vec![Touch::Times(inode)]
             }
-            // These remove a name without naming it.
+            // When addressed by inode, these operations remove a name that the request does not contain.
             (Op::Rename(_) | Op::Exchange(_) | Op::Delete(_) | Op::Trash(_) | Op::Concat(_), _)
-                if targets.iter().any(|target| matches!(target, Some(Target::Inode(_)))) =>
+                if targets.iter().any(|target| matches!(target, Some(CacheTarget::Inode(_)))) =>
             {
                 vec![Touch::Everything]
             }
@@ -115,43 +116,43 @@ impl Footprint {
 
 /// A point in the order of events.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(super) struct Ticket(u64);
+pub(super) struct CommandTicket(u64);
 
-/// The direct commands that are under way or have just ended.
+/// The direct commands that are in flight or have ended recently.
 #[derive(Debug, Default)]
 pub(super) struct CommandLog {
-    clock: Ticket,
-    /// By their beginning.
-    running: BTreeMap<Ticket, Vec<Touch>>,
-    /// With their end, the oldest first.
-    ended: VecDeque<(Ticket, Vec<Touch>)>,
-    /// The end of the last one that is not remembered.
-    forgotten: Ticket,
+    clock: CommandTicket,
+    /// The commands in flight, keyed by the ticket of their start.
+    running: BTreeMap<CommandTicket, Vec<Touch>>,
+    /// The ended commands with the ticket of their end, oldest first.
+    ended: VecDeque<(CommandTicket, Vec<Touch>)>,
+    /// The end of the newest command that was dropped from `ended`.
+    forgotten: CommandTicket,
 }
 
 impl CommandLog {
-    pub(super) const fn ticket(&mut self) -> Ticket {
+    pub(super) const fn ticket(&mut self) -> CommandTicket {
         self.clock.0 += 1;
         self.clock
     }
 
-    pub(super) fn begin(&mut self, touched: Vec<Touch>) -> Ticket {
+    pub(super) fn begin(&mut self, touched: Vec<Touch>) -> CommandTicket {
         let ticket = self.ticket();
         self.running.insert(ticket, touched);
         ticket
     }
 
-    pub(super) fn end(&mut self, began: Ticket) {
+    pub(super) fn end(&mut self, started: CommandTicket) {
         let ticket = self.ticket();
-        let touched = self.running.remove(&began).expect("a command ends once");
+        let touched = self.running.remove(&started).expect("a command ends once");
         self.ended.push_back((ticket, touched));
-        if self.ended.len() > REMEMBERED {
+        if self.ended.len() > MAX_ENDED_COMMANDS {
             (self.forgotten, _) = self.ended.pop_front().expect("there are many");
         }
     }
 
     /// Returns what may have changed since a ticket, or may still change.
-    pub(super) fn touched_since(&self, ticket: Ticket) -> impl Iterator<Item = &Touch> {
+    pub(super) fn touched_since(&self, ticket: CommandTicket) -> impl Iterator<Item = &Touch> {
         let ended = self.ended.iter().rev().take_while(move |(end, _)| *end > ticket).map(|(_, touched)| touched);
         self.running.values().chain(ended).flatten().chain((self.forgotten > ticket).then_some(&Touch::Everything))
     }

@@ -7,20 +7,20 @@ use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId};
 
-use super::cache::{Body, Cache, Caller, Miss};
-use super::footprint::Target;
+use super::cache::{CacheMiss, CachedContent, DelegationCache, LocalCaller};
+use super::footprint::CacheTarget;
 use crate::model::error::Fault;
 
-/// Attributes that everybody may read. The kernel asks for them before it writes or checks rights.
+/// The extended attributes that any user may read. The kernel queries them before writes and permission checks.
 const PUBLIC_XATTRS: [&[u8]; 3] = [b"security.capability", b"system.posix_acl_access", b"system.posix_acl_default"];
 
 /// Answers a query about a target that the delegation of `root` covers.
 pub(super) fn answer(
-    cache: &Cache,
-    (root, caller): (InodeId, Caller),
+    cache: &DelegationCache,
+    (root, caller): (InodeId, LocalCaller),
     query: &Op,
-    target: &Target,
-) -> Result<Result<Reply, Fault>, Miss> {
+    target: &CacheTarget,
+) -> Result<Result<Reply, Fault>, CacheMiss> {
     let refused = |code: Code| Ok(Err(Fault::refused(code, code)));
     let found = cache.lookup(root, target).or_else(|miss| {
         let below = cache.root_at(target).filter(|_| matches!(query, Op::Stat(_))).ok_or(miss)?;
@@ -30,22 +30,22 @@ pub(super) fn answer(
     let inode = InodeId::new(found.inode);
     let is_bare = found.no_xattrs && !found.access_acl && found.kind() != v1::Kind::Symlink;
     Ok(Ok(match (query, &cache.nodes[&inode].body) {
-        // Who looks at a quota needs the present sums.
+        // A directory with a quota needs its current usage, which only a namenode has.
         (Op::Stat(_), _) if found.quota.is_none() => Reply::Attributes(found.clone()),
-        (Op::Open(_), Body::Inline(content)) if caller.may(found, 0o400) => Reply::Opened(v1::Opened {
+        (Op::Open(_), CachedContent::Inline(content)) if caller.may(found, 0o400) => Reply::Opened(v1::Opened {
             attributes: Some(found.clone()),
             inline: Some(content.clone()),
             known_to: found.length,
             ..Default::default()
         }),
-        (Op::List(list), Body::Directory(directory)) => {
-            let names = directory.all_names().filter(|_| list.limit > 0).ok_or(Miss::Unsupported)?;
+        (Op::List(list), CachedContent::Directory(directory)) => {
+            let names = directory.all_names().filter(|_| list.limit > 0).ok_or(CacheMiss::Unsupported)?;
             let mut names = names.range::<[u8], _>((Bound::Excluded(&list.after[..]), Bound::Unbounded));
             let mut entries = Vec::new();
             while entries.len() < list.limit as usize
                 && let Some((name, _)) = names.next()
             {
-                let found = cache.lookup(root, &Target::Name(inode, name.clone()))?;
+                let found = cache.lookup(root, &CacheTarget::Name(inode, name.clone()))?;
                 entries.extend(found.map(|found| v1::Entry { name: name.clone(), attributes: Some(found.clone()) }));
             }
             Reply::Listing(v1::Listing { entries, more: names.next().is_some() })
@@ -54,6 +54,6 @@ pub(super) fn answer(
             return refused(Code::NoAttribute);
         }
         (Op::ListXattrs(_), _) if is_bare => Reply::XattrNames(v1::XattrNames::default()),
-        _ => return Err(Miss::Unsupported),
+        _ => return Err(CacheMiss::Unsupported),
     }))
 }

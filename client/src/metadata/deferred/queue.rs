@@ -1,4 +1,4 @@
-//! What was answered locally and has to reach the leader, in order.
+//! The ordered queue of locally acknowledged operations that must still reach the leader.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -10,20 +10,20 @@ use tokio::time::Instant;
 use types::deferred::{BATCH_CHANGES, QUEUE_CHANGES, QUEUE_RAW_BYTES};
 use types::{InodeId, SessionId};
 
-use super::changes::Effects;
+use super::changes::ChangeEffects;
 use crate::model::error::Fault;
 
-/// How long a change waits for others to share its commit.
-const GATHER: Duration = Duration::from_millis(50);
-/// A batch ends behind the change that reaches this size.
+/// The time for which a change waits for others to share its commit.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
+/// The target size of a batch. The change that reaches it is the last one.
 const BATCH_BYTES: usize = 256 << 10;
-/// Inodes whose lost changes wait to be reported.
-const LOSSES: usize = 1 << 16;
+/// The maximum number of inodes with unreported lost changes.
+const MAX_LOSSES: usize = 1 << 16;
 
 #[derive(Debug)]
-pub(super) enum Item {
-    Change(Box<(v1::DeferredChange, Effects)>),
-    /// Of a directory that an earlier change may create.
+pub(super) enum DeferredItem {
+    Change(Box<(v1::DeferredChange, ChangeEffects)>),
+    /// A watch of a directory that an earlier change may create.
     Watch(InodeId, Arc<v1::Principal>),
     Return(InodeId),
 }
@@ -33,29 +33,31 @@ struct QueuedItem {
     number: u64,
     since: Instant,
     session: SessionId,
-    item: Item,
+    item: DeferredItem,
 }
 
 impl QueuedItem {
-    fn change(&self) -> Option<&(v1::DeferredChange, Effects)> {
-        if let Item::Change(change) = &self.item { Some(change) } else { None }
+    fn change(&self) -> Option<&(v1::DeferredChange, ChangeEffects)> {
+        if let DeferredItem::Change(change) = &self.item { Some(change) } else { None }
     }
 }
 
-/// The first items of the queue. They stay there until they are done.
+/// A commit of the first items of the queue. They stay queued until it completes.
 #[derive(Debug)]
-pub(super) struct Batch {
+pub(super) struct DeferredBatch {
     pub(super) session: SessionId,
     pub(super) commit: v1::CommitDeferred,
     pub(super) items: usize,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(super) struct DeferredQueue {
     items: VecDeque<QueuedItem>,
-    /// The numbers of the newest item, of the newest change, and of the newest item that somebody waits for.
+    /// The number of the newest item.
     last: u64,
+    /// The number of the newest change.
     last_change: u64,
+    /// The number of the newest item that a caller waits for.
     awaited: u64,
     raw_bytes: u64,
     /// Inodes whose removal is queued.
@@ -68,8 +70,8 @@ pub(super) struct Queue {
     lost: usize,
 }
 
-impl Queue {
-    pub(super) fn push(&mut self, session: SessionId, item: Item) {
+impl DeferredQueue {
+    pub(super) fn push(&mut self, session: SessionId, item: DeferredItem) {
         self.last += 1;
         let queued = QueuedItem { number: self.last, since: super::clock::now(), session, item };
         if let Some((_, effects)) = queued.change() {
@@ -101,8 +103,8 @@ impl Queue {
         self.removed.contains(&inode)
     }
 
-    /// Has the items up to a number sent without delay.
-    pub(super) fn hurry(&mut self, number: u64) {
+    /// Makes the items up to `number` due immediately.
+    pub(super) fn expedite(&mut self, number: u64) {
         self.awaited = self.awaited.max(number);
     }
 
@@ -110,11 +112,12 @@ impl Queue {
     pub(super) fn due(&self) -> Option<Instant> {
         let oldest = self.items.front()?;
         let is_urgent = oldest.number <= self.awaited || self.items.len() >= BATCH_CHANGES;
-        Some(if is_urgent { oldest.since } else { oldest.since + GATHER })
+        Some(if is_urgent { oldest.since } else { oldest.since + BATCH_DELAY })
     }
 
-    /// `unused` is the lowest inode number that later changes may get.
-    pub(super) fn batch(&self, unused: u64) -> Option<Batch> {
+    /// Builds the next batch, or returns `None` if the queue is empty. `unused` is the lowest inode number that later
+    /// changes may get.
+    pub(super) fn batch(&self, unused: u64) -> Option<DeferredBatch> {
         let session = self.items.front()?.session;
         let next_inode = self.items.iter().find_map(|queued| queued.change()?.0.inode).unwrap_or(unused);
         let mut commit = v1::CommitDeferred { next_inode, ..Default::default() };
@@ -124,23 +127,23 @@ impl Queue {
         for queued in self.items.iter().take(BATCH_CHANGES).take_while(|queued| queued.session == session) {
             match &queued.item {
                 // A refusal would also undo the return.
-                Item::Change(_) if bytes >= BATCH_BYTES || !commit.returned.is_empty() => break,
-                Item::Change(change) => {
+                DeferredItem::Change(_) if bytes >= BATCH_BYTES || !commit.returned.is_empty() => break,
+                DeferredItem::Change(change) => {
                     bytes += change.0.encoded_len();
                     commit.changes.push(change.0.clone());
                 }
-                Item::Watch(..) => has_watches = true,
-                // Watches are sent behind the commit, and must be in place before others can change anything.
-                Item::Return(_) if has_watches => break,
-                Item::Return(directory) => commit.returned.push(directory.get()),
+                DeferredItem::Watch(..) => has_watches = true,
+                // Watches are sent after the commit, and must be active before other clients can change anything.
+                DeferredItem::Return(_) if has_watches => break,
+                DeferredItem::Return(directory) => commit.returned.push(directory.get()),
             }
             items += 1;
         }
-        Some(Batch { session, commit, items })
+        Some(DeferredBatch { session, commit, items })
     }
 
-    /// Takes out the first `items`, as far as they come before the first change that was not applied.
-    pub(super) fn pop(&mut self, items: usize, applied: usize) -> Vec<Item> {
+    /// Removes and returns up to `items` items, stopping at the first change that was not applied.
+    pub(super) fn pop(&mut self, items: usize, applied: usize) -> Vec<DeferredItem> {
         let mut changes = self.items.iter().take(items).enumerate().filter(|(_, queued)| queued.change().is_some());
         let end = changes.nth(applied).map_or(items, |(index, _)| index);
         let popped: Vec<_> = self.items.drain(..end).collect();
@@ -148,7 +151,8 @@ impl Queue {
         popped.into_iter().map(|queued| queued.item).collect()
     }
 
-    /// Drops all changes of the delegation that the first item is a change of. Returns its directory, and the number of changes.
+    /// Drops the change at the front and all others of its delegation. Returns the directory and the number of lost
+    /// changes.
     pub(super) fn fail(&mut self, fault: Fault) -> Option<(InodeId, usize)> {
         let directory = self.items.front()?.change()?.0.directory;
         let is_lost = |queued: &QueuedItem| queued.change().is_some_and(|(change, _)| change.directory == directory);
@@ -160,14 +164,14 @@ impl Queue {
             lost.iter().filter_map(|queued| Some(&queued.change()?.1.changed)).filter(|inodes| !inodes.is_empty());
         let count = changed.clone().count();
         let fault = Arc::new(fault);
-        while self.losses.len() > LOSSES {
+        while self.losses.len() > MAX_LOSSES {
             self.losses.pop_first();
         }
         self.losses.extend(changed.flatten().map(|inode| (*inode, fault.clone())));
         self.lost += count;
         if count > 0 {
             self.unreported = Some(fault);
-            if self.untaken.len() < LOSSES {
+            if self.untaken.len() < MAX_LOSSES {
                 *self.untaken.entry(InodeId::new(directory)).or_default() += count;
             }
         }

@@ -7,17 +7,17 @@ use tokio::time::Instant;
 use types::{InodeId, Timestamp};
 
 #[derive(Debug, Default)]
-pub(super) struct Reservation {
+pub(super) struct InodeReservation {
     ranges: Vec<v1::InodeRange>,
-    /// Numbers below it are used.
+    /// The lowest inode number that has not been used.
     unused: u64,
     /// A time of the cluster, and the round trip during which it was read.
     reading: Option<(Timestamp, Range<Instant>)>,
-    /// No later change gets an earlier time.
+    /// The latest time so far, which is a lower bound for later changes.
     latest: Timestamp,
 }
 
-impl Reservation {
+impl InodeReservation {
     pub(super) fn update(&mut self, reply: Option<v1::Reservation>, round_trip: Range<Instant>) {
         let Some(v1::Reservation { time, inodes }) = reply else { return };
         // Replies may overtake each other.
@@ -40,7 +40,7 @@ impl Reservation {
         self.unused
     }
 
-    /// Takes in a time that the cluster has passed.
+    /// Records a time that the cluster has passed.
     pub(super) fn observe(&mut self, time: i64) {
         self.latest = self.latest.max(Timestamp::from_signed_nanos(time));
     }
@@ -51,7 +51,8 @@ impl Reservation {
         Some(read.saturating_add(super::clock::now() - trip.end).signed_nanos())
     }
 
-    /// Returns the time of this machine if the cluster may have it too, or else the nearest that it may have.
+    /// Returns the time of a change in nanoseconds: the local time, clamped to the possible range of the cluster's
+    /// clock. It never decreases.
     pub(super) fn time(&mut self, (now, local): (Instant, Timestamp)) -> i64 {
         let time = self.reading.as_ref().map_or(local, |(read, trip)| {
             local.clamp(read.saturating_add(now - trip.end), read.saturating_add(now - trip.start))
@@ -75,8 +76,8 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_clock_is_corrected_and_time_does_not_run_backwards() {
-        let mut reservation = Reservation::default();
+    fn time_is_clamped_to_cluster_clock_and_monotonic() {
+        let mut reservation = InodeReservation::default();
         let start = Instant::now();
         let at = |nanos| start + Duration::from_nanos(nanos);
         reservation.update(reply(5000, &[]), at(0)..at(10));
@@ -85,8 +86,8 @@ mod tests {
     }
 
     #[test]
-    fn no_number_comes_twice_whatever_the_order_of_replies() {
-        let mut reservation = Reservation::default();
+    fn reordered_replies_never_reuse_an_inode() {
+        let mut reservation = InodeReservation::default();
         let now = Instant::now();
         let mut taken = Vec::new();
         for ranges in [&[(5, 7)][..], &[(5, 7), (20, 21)], &[(5, 7)], &[]] {

@@ -1,4 +1,4 @@
-//! Keeps the cache and the queue in step. No IO here.
+//! Keeps the cache and the queue consistent. This module does no IO.
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
@@ -13,40 +13,40 @@ use types::deferred::LIFETIME;
 use types::{Code, InodeId, SessionId, Timestamp};
 
 use super::access_times::{self, AppliedReads};
-use super::cache::{Body, Cache, Caller, Delegation, Miss, require};
-use super::changes::{Effects, LocalChange};
-use super::directory::{Dentry, Directory};
-use super::footprint::{CommandLog, Target, Ticket, Touch};
+use super::cache::{CacheMiss, CachedContent, Delegation, DelegationCache, LocalCaller, require};
+use super::changes::{ChangeEffects, LocalChange};
+use super::directory::{CachedDirectory, Dentry};
+use super::footprint::{CacheTarget, CommandLog, CommandTicket, Touch};
 use super::queries;
-use super::queue::{Item, Queue};
-use super::reservation::Reservation;
-use crate::metadata::{Answer, Scope};
+use super::queue::{DeferredItem, DeferredQueue};
+use super::reservation::InodeReservation;
+use crate::metadata::{Scope, SessionReply};
 use crate::model::error::Fault;
 
-/// Between two requests for a directory that is not granted.
-const RETRY: Duration = Duration::from_secs(2);
-/// Delegations at once; the namenodes allow more.
-const DELEGATIONS: usize = 384;
-/// A cache of this size is trimmed. If more than half of it is left, all delegations are returned.
+/// The minimum time between two requests for a delegation that was not granted.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// The maximum number of delegations held at a time. The namenodes allow more.
+const MAX_DELEGATIONS: usize = 384;
+/// The size at which the cache is trimmed. If more than half of it remains, all delegations are returned.
 const CACHE_BYTES: usize = 128 << 20;
 
 #[derive(Debug, Default)]
-pub(super) struct State {
-    cache: Cache,
-    pub(super) queue: Queue,
-    pub(super) reservation: Reservation,
+pub(super) struct DeferralState {
+    cache: DelegationCache,
+    pub(super) queue: DeferredQueue,
+    pub(super) reservation: InodeReservation,
     commands: CommandLog,
-    /// Up to this number, the queue may be about inodes that are not cached.
+    /// The number up to which queued items may concern inodes that are not cached.
     evicted: u64,
     /// The numbers of the latest changes of the rights on directories, by the uid of the holder, who keeps all rights.
     changed_rights: HashMap<u32, u64>,
-    /// When directories were requested that have not been granted since.
+    /// The time of the last request for each delegation that has not been granted.
     requested: HashMap<InodeId, Instant>,
-    /// The client may act as the superuser.
+    /// Whether the client may act as the superuser.
     is_root: bool,
 }
 
-impl State {
+impl DeferralState {
     pub(super) fn new(is_root: bool) -> Self {
         Self { is_root, ..Self::default() }
     }
@@ -58,13 +58,13 @@ impl State {
         scope: Scope,
         principal: &Arc<v1::Principal>,
         now: (Instant, Timestamp),
-    ) -> Result<Result<Answer, Fault>, Miss> {
-        let (target, changes_name) = target_of(op).ok_or(Miss::Unsupported)?;
+    ) -> Result<Result<SessionReply, Fault>, CacheMiss> {
+        let (target, changes_name) = target_of(op).ok_or(CacheMiss::Unsupported)?;
         let Some(root) = self.root_of(target.base(), now.0) else {
             return Err(match target {
-                _ if changes_name => Miss::Delegation(target.base()),
-                Target::Inode(inode) if is_small_change(op) => Miss::Location(inode),
-                _ => Miss::Unsupported,
+                _ if changes_name => CacheMiss::Delegation(target.base()),
+                CacheTarget::Inode(inode) if is_small_change(op) => CacheMiss::Location(inode),
+                _ => CacheMiss::Unsupported,
             });
         };
         let session = self.cache.delegations[&root].session;
@@ -73,11 +73,11 @@ impl State {
         let reply = match op {
             Op::Watch(_) => {
                 require(!self.queue.is_full() && self.cache.directory(target.base()).is_some())?;
-                self.queue.push(session, Item::Watch(target.base(), principal.clone()));
+                self.queue.push(session, DeferredItem::Watch(target.base(), principal.clone()));
                 Ok(Reply::Done(v1::Done {}))
             }
-            _ if scope == Scope::Read => queries::answer(&self.cache, (root, Caller(principal.uid)), op, &target)?,
-            _ if self.queue.is_full() => return Err(Miss::Room { oldest: self.queue.done() + 1 }),
+            _ if scope == Scope::Read => queries::answer(&self.cache, (root, LocalCaller(principal.uid)), op, &target)?,
+            _ if self.queue.is_full() => return Err(CacheMiss::Room { oldest: self.queue.done() + 1 }),
             _ => Ok(self.defer(op, (root, session), principal, now)?),
         };
         Ok(reply.map(|reply| (reply, session)))
@@ -99,12 +99,12 @@ impl State {
         (root, session): (InodeId, SessionId),
         principal: &v1::Principal,
         now: (Instant, Timestamp),
-    ) -> Result<Reply, Miss> {
+    ) -> Result<Reply, CacheMiss> {
         let time = self.reservation.time(now);
         let next_inode = self.reservation.next_inode();
         let cache = &mut self.cache;
-        let caller = Caller(principal.uid);
-        let mut local = LocalChange { cache, root, caller, time, next_inode, effects: Effects::default() };
+        let caller = LocalCaller(principal.uid);
+        let mut local = LocalChange { cache, root, caller, time, next_inode, effects: ChangeEffects::default() };
         let reply = local.apply(op)?;
         let mut effects = local.effects;
         let inode = effects.created.inspect(|inode| self.reservation.take(*inode)).map(InodeId::get);
@@ -120,24 +120,26 @@ impl State {
             self.changed_rights.retain(|_, number| *number > self.queue.done());
             self.changed_rights.insert(self.cache.delegations[&root].principal.uid, number);
         }
-        self.queue.push(session, Item::Change(Box::new((change, effects))));
+        self.queue.push(session, DeferredItem::Change(Box::new((change, effects))));
         self.queue_returns();
         if let Some(directory) = moved {
-            // A grant that is under way may have the old path.
+            // A grant in flight may have the old path.
             self.touch(Touch::Path(directory));
         }
         Ok(reply)
     }
 
-    /// Returns up to which number a direct query waits for the queue, and its ticket.
+    /// Returns the queue number that a direct query must wait for, and its ticket.
     pub(super) fn begin_query(
         &mut self,
         query: &Op,
-        target: Option<&Target>,
+        target: Option<&CacheTarget>,
         principal: &v1::Principal,
-    ) -> (u64, Ticket) {
+    ) -> (u64, CommandTicket) {
         let visible = match target.map(|target| (target, self.cache.nodes.get(&target.base()))) {
-            Some((Target::Inode(_), Some(node))) if !matches!(node.body, Body::Directory(_)) => node.last_change,
+            Some((CacheTarget::Inode(_), Some(node))) if !matches!(node.body, CachedContent::Directory(_)) => {
+                node.last_change
+            }
             Some((target, _)) if !self.sees_queue(query, target) => 0,
             _ => self.queue.last(),
         };
@@ -147,29 +149,29 @@ impl State {
     }
 
     /// Returns whether a target is a name in a covered directory, of which the cache knows nothing.
-    pub(super) fn is_unknown_name(&self, target: &Target) -> bool {
-        let Target::Name(directory, name) = target else { return false };
+    pub(super) fn is_unknown_name(&self, target: &CacheTarget) -> bool {
+        let CacheTarget::Name(directory, name) = target else { return false };
         self.cache.directory(*directory).is_some_and(|directory| directory.get(name) == Dentry::Unknown)
     }
 
     /// Returns whether a directory is being read in pages.
     pub(super) fn is_listing(&self, directory: InodeId) -> bool {
-        self.cache.directory(directory).is_some_and(Directory::is_listing)
+        self.cache.directory(directory).is_some_and(CachedDirectory::is_listing)
     }
 
-    /// See [`Directory::count_miss`].
+    /// See [`CachedDirectory::count_miss`].
     pub(super) fn count_miss(&mut self, directory: InodeId) -> Option<Vec<u8>> {
         self.cache.directory_mut(directory)?.count_miss()
     }
 
-    fn sees_queue(&self, query: &Op, target: &Target) -> bool {
+    fn sees_queue(&self, query: &Op, target: &CacheTarget) -> bool {
         let base = target.base();
         let is_listing = matches!(query, Op::List(_));
         let shows = |entry: &v1::Where| match target {
-            Target::Inode(_) => is_listing && entry.base == base.get(),
-            Target::Name(_, name) => is_listing || entry.base == base.get() && entry.path == *name,
+            CacheTarget::Inode(_) => is_listing && entry.base == base.get(),
+            CacheTarget::Name(_, name) => is_listing || entry.base == base.get() && entry.path == *name,
         };
-        let is_untouched = matches!((target, self.cache.directory(base)), (Target::Name(_, name), Some(directory))
+        let is_untouched = matches!((target, self.cache.directory(base)), (CacheTarget::Name(_, name), Some(directory))
             if directory.parent.is_none() && directory.get(name) == Dentry::Unknown);
         self.cache.nodes.contains_key(&base) && !is_untouched
             || self.queue.removes(base)
@@ -177,22 +179,34 @@ impl State {
     }
 
     /// Fills the cache from the answer to a direct query.
-    pub(super) fn learn(&mut self, began: Ticket, query: &Op, target: &Target, answer: &Result<Answer, Fault>) {
+    pub(super) fn learn(
+        &mut self,
+        started: CommandTicket,
+        query: &Op,
+        target: &CacheTarget,
+        result: &Result<SessionReply, Fault>,
+    ) {
         let Some(node) = self.cache.nodes.get(&target.base()) else { return };
-        if self.cache.delegations[&node.root].since > began {
+        if self.cache.delegations[&node.root].since > started {
             return;
         }
-        let doubted = &access_times::in_doubt(self.commands.touched_since(began));
-        match (query, target, answer.as_ref().map(|(reply, _)| reply)) {
-            (Op::Stat(_), _, Ok(Reply::Attributes(found))) => self.found(target, Some(found), doubted),
-            (Op::Stat(_), _, Err(fault)) if fault.code() == Code::NotFound => self.found(target, None, doubted),
-            (Op::Open(open), Target::Inode(inode), Ok(Reply::Opened(opened))) => {
-                self.found(target, opened.attributes.as_ref(), doubted);
+        let uncertain = &access_times::in_doubt(self.commands.touched_since(started));
+        match (query, target, result.as_ref().map(|(reply, _)| reply)) {
+            (Op::Stat(_), _, Ok(Reply::Attributes(found))) => self.record_lookup(target, Some(found), uncertain),
+            (Op::Stat(_), _, Err(fault)) if fault.code() == Code::NotFound => {
+                self.record_lookup(target, None, uncertain)
+            }
+            (Op::Open(open), CacheTarget::Inode(inode), Ok(Reply::Opened(opened))) => {
+                self.record_lookup(target, opened.attributes.as_ref(), uncertain);
                 self.cache.learn_content(*inode, open.offset, opened);
             }
-            (Op::List(list), Target::Inode(inode), Ok(Reply::Listing(page))) => {
+            (Op::List(list), CacheTarget::Inode(inode), Ok(Reply::Listing(page))) => {
                 for entry in &page.entries {
-                    self.found(&Target::Name(*inode, entry.name.clone()), entry.attributes.as_ref(), doubted);
+                    self.record_lookup(
+                        &CacheTarget::Name(*inode, entry.name.clone()),
+                        entry.attributes.as_ref(),
+                        uncertain,
+                    );
                 }
                 if let Some(directory) = self.cache.directory_mut(*inode) {
                     let last = page.entries.last().map_or(&list.after, |entry| &entry.name);
@@ -201,15 +215,15 @@ impl State {
             }
             _ => return,
         }
-        self.forget_since(began);
+        self.forget_since(started);
     }
 
-    /// Takes in what is at a target. The access times of the inodes in `doubted` may be outdated.
-    fn found(&mut self, target: &Target, found: Option<&v1::Attributes>, doubted: &HashSet<InodeId>) {
+    /// Caches the result of a lookup. The access times of the inodes in `uncertain` may be outdated.
+    fn record_lookup(&mut self, target: &CacheTarget, found: Option<&v1::Attributes>, uncertain: &HashSet<InodeId>) {
         self.reservation.observe(found.map_or(0, |found| found.ctime));
         let is_unknown = |inode: &InodeId| self.cache.nodes.get(inode).is_none_or(|node| node.attributes.is_none());
         let outdated =
-            found.map(|found| InodeId::new(found.inode)).filter(|inode| doubted.contains(inode) && is_unknown(inode));
+            found.map(|found| InodeId::new(found.inode)).filter(|inode| uncertain.contains(inode) && is_unknown(inode));
         self.cache.learn(target, found);
         if let Some(inode) = outdated {
             self.cache.forget(&Touch::Times(inode));
@@ -229,72 +243,72 @@ impl State {
         self.cache.note_reads(reads, applied.as_ref());
     }
 
-    /// Invariant 3.
-    fn forget_since(&mut self, ticket: Ticket) {
+    /// Invalidates everything that commands have touched since `ticket` (invariant 3).
+    fn forget_since(&mut self, ticket: CommandTicket) {
         self.commands.touched_since(ticket).for_each(|touch| self.cache.forget(touch));
         self.queue_returns();
     }
 
-    /// Invariant 4.
+    /// Queues the return of evicted delegations after their changes (invariant 4).
     fn queue_returns(&mut self) {
         let evictions = std::mem::take(&mut self.cache.evictions);
         for (directory, session) in evictions.delegations {
-            self.queue.push(session, Item::Return(directory));
+            self.queue.push(session, DeferredItem::Return(directory));
         }
         if evictions.any {
             self.evicted = self.queue.last();
         }
     }
 
-    /// Returns up to which number a direct command waits for the queue, and its ticket.
-    pub(super) fn begin_command(&mut self, touched: Vec<Touch>) -> (u64, Ticket) {
+    /// Invalidates what a direct command touches. Returns the queue number that it must wait for, and its ticket.
+    pub(super) fn begin_command(&mut self, touched: Vec<Touch>) -> (u64, CommandTicket) {
         touched.iter().for_each(|touch| self.cache.forget(touch));
         self.queue_returns();
         (self.queue.last(), self.commands.begin(touched))
     }
 
-    /// One that is not decided may still change what the cache learns from now on.
-    pub(super) fn end_command(&mut self, ticket: Ticket, is_decided: bool) {
+    /// Ends a direct command. An undecided one may still take effect later, so it invalidates everything.
+    pub(super) fn end_command(&mut self, ticket: CommandTicket, is_decided: bool) {
         self.commands.end(ticket);
         if !is_decided {
             self.touch(Touch::Everything);
         }
     }
 
-    /// Forgets something, also in replies that are under way.
+    /// Invalidates a part of the cache, including in replies that are in flight.
     pub(super) fn touch(&mut self, touch: Touch) {
         let (_, ticket) = self.begin_command(vec![touch]);
         self.commands.end(ticket);
     }
 
-    /// As [`Self::begin_query`], if it is time to request a directory.
-    pub(super) fn begin_acquire(&mut self, directory: InodeId, now: Instant) -> Option<(u64, Ticket)> {
-        self.requested.retain(|_, requested| now < *requested + RETRY);
+    /// Starts a request for a delegation like [`Self::begin_query`]. Returns `None` if it should not be requested now.
+    pub(super) fn begin_acquire(&mut self, directory: InodeId, now: Instant) -> Option<(u64, CommandTicket)> {
+        self.requested.retain(|_, requested| now < *requested + RETRY_INTERVAL);
         let is_known = self.requested.contains_key(&directory) || self.cache.nodes.contains_key(&directory);
         if directory == InodeId::ROOT
             || is_known
             || self.queue.removes(directory)
-            || self.requested.len() >= DELEGATIONS
+            || self.requested.len() >= MAX_DELEGATIONS
         {
             return None;
         }
         self.requested.insert(directory, now);
-        // The reply to an earlier request, which is late, must not count.
+        // A late reply to an earlier request must be ignored.
         self.touch(Touch::Delegation(directory));
         Some((self.evicted, self.commands.ticket()))
     }
 
     pub(super) fn granted(
         &mut self,
-        began: Ticket,
+        started: CommandTicket,
         directory: InodeId,
         mut grant: v1::Grant,
         (session, principal): (SessionId, Arc<v1::Principal>),
         round_trip: Range<Instant>,
     ) {
-        // The leader recalls a delegation that is not taken up as soon as it is in somebody's way.
+        // Ignoring a grant is safe: the leader recalls it as soon as another client needs the directory.
         let ends = [Touch::Delegation(directory), Touch::Everything];
-        let is_overtaken = self.commands.touched_since(began).any(|touch| ends.contains(touch));
+        let is_overtaken = self.commands.touched_since(started).any(|touch| ends.contains(touch));
         let Some(attributes) = grant.attributes.take().filter(|found| found.inode == directory.get() && !is_overtaken)
         else {
             return;
@@ -305,22 +319,22 @@ impl State {
         self.cache.end_delegations(|delegation| delegation.session != session);
         let delegation = Delegation { session, principal, grant, since: self.commands.ticket(), expires, bytes: 0 };
         self.cache.delegations.insert(directory, delegation);
-        let body = Body::Directory(Directory::new(None, attributes.usage.map(|usage| usage.entries)));
+        let body = CachedContent::Directory(CachedDirectory::new(None, attributes.usage.map(|usage| usage.entries)));
         self.cache.insert(directory, attributes, body);
-        if access_times::in_doubt(self.commands.touched_since(began)).contains(&directory) {
+        if access_times::in_doubt(self.commands.touched_since(started)).contains(&directory) {
             self.cache.forget(&Touch::Times(directory));
         }
-        self.forget_since(began);
+        self.forget_since(started);
     }
 
-    /// Returns a delegation at once, whether or not its grant has arrived.
+    /// Queues the immediate return of a delegation, whether or not its grant has arrived.
     pub(super) fn recall(&mut self, directory: InodeId, session: SessionId) {
         if !self.cache.delegations.contains_key(&directory) {
-            self.queue.push(session, Item::Return(directory));
+            self.queue.push(session, DeferredItem::Return(directory));
             self.evicted = self.queue.last();
         }
         self.touch(Touch::Delegation(directory));
-        self.queue.hurry(self.queue.last());
+        self.queue.expedite(self.queue.last());
     }
 
     /// Extends a delegation that the cluster had when a request was sent.
@@ -328,7 +342,7 @@ impl State {
         self.cache.delegations.entry(directory).and_modify(|delegation| delegation.expires = sent + LIFETIME);
     }
 
-    /// Returns the delegations that have expired or exceed a limit. Gives the time at which the next one expires.
+    /// Ends the delegations that have expired or exceed a limit. Returns the time at which the next one expires.
     pub(super) fn expire(&mut self, now: Instant) -> Option<Instant> {
         if self.cache.bytes() > CACHE_BYTES {
             self.cache.trim(self.commands.ticket());
@@ -336,7 +350,7 @@ impl State {
             self.cache.end_delegations(|_| is_too_large);
         }
         let expiries = self.cache.delegations.values().map(|held| held.expires);
-        let oldest = expiries.clone().min().filter(|_| expiries.len() > DELEGATIONS);
+        let oldest = expiries.clone().min().filter(|_| expiries.len() > MAX_DELEGATIONS);
         self.cache.end_delegations(|held| held.expires <= now || Some(held.expires) == oldest);
         self.queue_returns();
         self.cache.delegations.values().map(|held| held.expires).min()
@@ -354,10 +368,10 @@ fn is_small_change(op: &Op) -> bool {
     }
 }
 
-/// Returns what an operation is about, if it may be local, and whether it changes the names of that one directory.
-fn target_of(op: &Op) -> Option<(Target, bool)> {
+/// Returns the target of an operation that may be local, and whether it changes the names of that one directory.
+fn target_of(op: &Op) -> Option<(CacheTarget, bool)> {
     let (place, changes_name) = match op {
-        Op::Watch(watch) => return Some((Target::Inode(InodeId::new(watch.inode)), false)),
+        Op::Watch(watch) => return Some((CacheTarget::Inode(InodeId::new(watch.inode)), false)),
         Op::Mkdir(v1::Mkdir { place, .. })
         | Op::MakeSymlink(v1::MakeSymlink { place, .. })
         | Op::Delete(v1::Delete { place, .. }) => (place, true),
@@ -376,5 +390,5 @@ fn target_of(op: &Op) -> Option<(Target, bool)> {
         | Op::ListXattrs(v1::ListXattrs { place }) => (place, false),
         _ => return None,
     };
-    Some((Target::of(place.as_ref()?)?, changes_name))
+    Some((CacheTarget::of(place.as_ref()?)?, changes_name))
 }

@@ -7,7 +7,7 @@ use proto::v1::reply::Result as Reply;
 use types::{Code, InodeId};
 
 use super::{NO_SESSION, find, query_snapshot, reference};
-use crate::metadata::{Answer, Metadata, Scope};
+use crate::metadata::{Metadata, Scope, SessionReply};
 use crate::model::error::Fault;
 use crate::model::snapshot::is_in_snapshot;
 
@@ -45,23 +45,23 @@ fn split(key: &[u8]) -> Option<(String, &[u8])> {
     Some((String::from_utf8(rest[..slash].to_vec()).unwrap_or_default(), &rest[slash + 1..]))
 }
 
-pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Result<Answer, Fault> {
+pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Result<SessionReply, Fault> {
     if let Some(source) = source_of(&mut op) {
         let (snapshot, inode) = metadata.snapshot_inodes().decode(InodeId::new(source.inode))?;
         source.key = split(&source.key).map(|(_, key)| key.to_vec()).unwrap_or_default();
         (source.inode, source.snapshot) = (inode.get(), Some(snapshot.snapshot));
-        return metadata.ask_present(op, scope).await;
+        return metadata.call_untranslated(op, scope).await;
     }
     let (Op::OpenKey(v1::OpenKey { bucket, key, .. })
     | Op::ListKeys(v1::ListKeys { bucket, prefix: key, .. })
     | Op::DeleteKey(v1::DeleteKey { bucket, key, .. })
     | Op::DeleteVersion(v1::DeleteVersion { bucket, key, .. })) = &op
     else {
-        return metadata.ask_present(op, scope).await;
+        return metadata.call_untranslated(op, scope).await;
     };
     let (name, inside) = split(key).map(|(name, inside)| (name, inside.to_vec())).unzip();
     let Some(directory) = find_of_bucket(metadata, bucket, name).await? else {
-        return metadata.ask_present(op, scope).await;
+        return metadata.call_untranslated(op, scope).await;
     };
     match (op, inside.zip(directory.snapshots.first().map(reference))) {
         (Op::OpenKey(open), Some((key, snapshot))) if !key.is_empty() && open.version.unwrap_or(0) == 0 => {
@@ -80,7 +80,7 @@ async fn find_of_bucket(
     name: Option<String>,
 ) -> Result<Option<v1::SnapshotDirectory>, Fault> {
     let kind = Some(v1::find_buckets::Kind::Name(bucket.to_owned()));
-    let base = match metadata.ask_present(Op::FindBuckets(v1::FindBuckets { kind }), Scope::Read).await?.0 {
+    let base = match metadata.call_untranslated(Op::FindBuckets(v1::FindBuckets { kind }), Scope::Read).await?.0 {
         Reply::Buckets(found) => {
             found.buckets.first().and_then(|bucket| bucket.attributes.as_ref()).map(|directory| directory.inode)
         }
@@ -98,7 +98,7 @@ async fn list_snapshot(
     snapshot: v1::SnapshotRef,
     list: v1::ListKeys,
     prefix: Vec<u8>,
-) -> Result<Answer, Fault> {
+) -> Result<SessionReply, Fault> {
     let top = list.prefix[..list.prefix.len() - prefix.len()].to_vec();
     let after = match list.after.strip_prefix(&top[..]) {
         Some(after) => after.to_vec(),

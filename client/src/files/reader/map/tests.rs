@@ -8,7 +8,7 @@ fn time(nanos: u64) -> Timestamp {
 
 /// Returns a page with a piece between each two `borders`. Each change of the file has advanced its time by 10.
 fn page(borders: &[u64], changes: u64) -> MapPage {
-    let pieces = borders.windows(2).map(|pair| (pair[0], Piece::Hole { end: pair[1] })).collect();
+    let pieces = borders.windows(2).map(|pair| (pair[0], MapPiece::Hole { end: pair[1] })).collect();
     let version = Some(ContentVersion { changes, ctime: time(10 * changes) });
     MapPage { pieces, range: borders[0]..borders[borders.len() - 1], version }
 }
@@ -21,7 +21,7 @@ fn commit(cache: &ExtentCache, changes: u64, written: Range<u64>) -> ExtentCache
     cache.after_commit(time(10 * changes), [written]).expect("the cache is older than the commit")
 }
 
-/// Invariant 1.
+/// Checks invariant 1.
 #[test]
 fn page_replaces_the_pieces_that_it_overlaps() {
     let mut cache = ExtentCache::new(page(&[0, 10, 20, 30, 40, 50], 1));
@@ -29,7 +29,7 @@ fn page_replaces_the_pieces_that_it_overlaps() {
     assert_eq!(ranges(&cache), [(0, 5), (5, 35), (35, 40), (40, 50)]);
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
 fn own_commits_remove_only_the_written_ranges() {
     let cache = ExtentCache::new(page(&[0, 10, 20, 30], 1));
@@ -37,10 +37,10 @@ fn own_commits_remove_only_the_written_ranges() {
     assert_eq!(cache.get(0), None);
     cache.insert(page(&[40, 50], 3));
     assert_eq!(ranges(&cache), [(0, 5), (22, 25), (26, 30), (40, 50)]);
-    assert_eq!((cache.get(4), cache.get(5)), (Some(Piece::Hole { end: 5 }), None));
+    assert_eq!((cache.get(4), cache.get(5)), (Some(MapPiece::Hole { end: 5 }), None));
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
 fn change_by_another_client_removes_all_pieces() {
     let cache = ExtentCache::new(page(&[0, 10, 20], 1));
@@ -51,7 +51,7 @@ fn change_by_another_client_removes_all_pieces() {
     }
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
 fn late_reply_does_not_hide_a_change_by_another_client() {
     let mut cache = commit(&ExtentCache::new(page(&[0, 10], 1)), 2, 5..6);
