@@ -8,7 +8,7 @@ use types::SessionId;
 /// The properties of a writer that affect how its data is stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct WriteOrigin {
-    /// The write clears setuid and setgid.
+    /// Whether the write clears setuid and setgid.
     pub clear_suid: bool,
     /// The session under which the writer holds locks. The data is stored only while that session is alive.
     pub session: Option<SessionId>,

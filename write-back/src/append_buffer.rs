@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::{Bytes, BytesMut};
 
 use crate::actor::WriteOrigin;
-use crate::dirty::Piece;
+use crate::dirty::DirtyPiece;
 
 /// The size of the writes into which an interface splits a long call.
 pub const MAX_WRITE: u32 = 1 << 20;
@@ -20,9 +20,11 @@ const TARGET_COMMIT: usize = 4 << 20;
 const MAX_FINAL_WRITE: usize = MAX_WRITE as usize - 4096;
 /// The longest call that is appended in one piece.
 const MAX_ATOMIC_CALL: usize = 64 << 20;
-/// The wait for the next write of a split call. It arrives at once, unless the program is stopped or memory runs out.
+/// The wait for the next write of a split call. It arrives immediately, unless the program is stopped or memory runs
+/// out.
 const CONTINUATION_TIMEOUT: Duration = Duration::from_secs(1);
-/// The same while a caller waits for the appends: usually the writer, whose call ended with a write of the maximum size.
+/// The shorter wait that applies while a caller is flushing. That is usually the writer, whose call ended with a write
+/// of the maximum size.
 const AWAITED_CONTINUATION_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// The appended data of one file that is not stored yet.
@@ -35,13 +37,13 @@ pub(crate) struct AppendBuffer {
     pending_writes: u64,
     /// The number of writes that were ever accepted.
     accepted: u64,
-    /// The data of the commit that is under way.
+    /// The data of the commit in flight.
     in_flight: Bytes,
-    /// A task commits the pending data.
+    /// Whether a task is committing the pending data.
     has_committer: bool,
-    /// When the last write arrived, if its call may continue.
+    /// The time of the last write, if its call may continue.
     open_call: Option<Instant>,
-    /// A caller waits for the pending data.
+    /// Whether a caller is waiting for the pending data.
     is_awaited: bool,
 }
 
@@ -63,13 +65,13 @@ impl AppendBuffer {
     }
 
     /// Returns the buffered data within `range` of a file that ends at `end` without it.
-    pub(crate) fn pieces(&self, end: u64, range: Range<u64>) -> impl Iterator<Item = (u64, Piece)> {
+    pub(crate) fn pieces(&self, end: u64, range: Range<u64>) -> impl Iterator<Item = (u64, DirtyPiece)> {
         let parts = [(end, &self.in_flight[..]), (end + self.in_flight.len() as u64, &self.pending[..])];
         parts.into_iter().filter_map(move |(start, data)| {
             let from = range.start.max(start);
             let to = range.end.min(start + data.len() as u64);
             let part = || Bytes::copy_from_slice(&data[(from - start) as usize..(to - start) as usize]);
-            (from < to).then(|| (from, Piece::Data(part())))
+            (from < to).then(|| (from, DirtyPiece::Data(part())))
         })
     }
 
@@ -135,7 +137,7 @@ mod tests {
     fn split_call_is_committed_in_one_piece() {
         let mut appends = AppendBuffer::default();
         let longest = vec![7; MAX_WRITE as usize];
-        // Memory that malloc(3) returns begins behind its header.
+        // A buffer from malloc(3) starts after a header, so it is not page-aligned.
         appends.push(&longest[16..], WriteOrigin::default());
         for part in 2..=5 {
             appends.push(&longest, WriteOrigin::default());

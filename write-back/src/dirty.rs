@@ -1,13 +1,13 @@
-//! Bytes of one file that are not in the cluster yet.
+//! The written bytes of one file that the cluster has not stored yet.
 //!
-//! What programs write gathers in *runs*: ranges that do not overlap. To be stored, runs are frozen into a *batch*,
-//! and what is written after that lies above it. Batches are stored side by side, and committed in their order.
-//! A *hole* is a range that is to be punched. It lies below the runs that are frozen with it, and above earlier batches.
+//! Writes are collected in *runs*, which are non-overlapping ranges. For storing, runs are frozen into a *batch*, which
+//! later writes overlay. Batches are uploaded concurrently and committed in order. A *hole* is a range to punch. It is
+//! older than the runs that are frozen with it, and newer than earlier batches.
 //!
 //! Invariants, cited by tests:
-//! 1. A read sees the newest byte of each offset: of the runs, else of the newest batch that has it.
-//! 2. A batch never changes. It is let go when the cluster has it, and not before.
-//! 3. What is held is counted exactly: each byte of a run or batch once, and [`HOLE_COST`] for each hole.
+//! 1. A read sees the newest byte at each offset: from the runs, or else from the newest batch that has it.
+//! 2. A batch is immutable, and is not released before the cluster has stored or finally refused it.
+//! 3. Memory is accounted exactly: each byte of a run or batch once, and [`HOLE_COST`] for each hole.
 
 mod run;
 
@@ -16,10 +16,10 @@ use std::ops::Range;
 
 use bytes::{Bytes, BytesMut};
 
-use run::Run;
+use run::DirtyRun;
 
-/// A run of this length gets room for the longest. What is not written of that is not memory yet.
-const GROWN: usize = 1 << 20;
+/// The length from which a growing run reserves its maximum capacity. Unwritten capacity uses no physical memory.
+const RESERVE_THRESHOLD: usize = 1 << 20;
 const LARGE_WRITE: usize = 512 << 10;
 pub(crate) const PAGE: usize = 4096;
 /// The memory that a hole is charged. Each needs a command of its own, so this limits the work that a flush can find.
@@ -30,31 +30,32 @@ pub(crate) fn is_sent_as_is(data: &[u8]) -> bool {
     data.len() > LARGE_WRITE && data.len().is_multiple_of(PAGE)
 }
 
-/// See the module.
+/// The dirty runs, holes and frozen batches of one file.
 #[derive(Debug, Default)]
-pub(crate) struct Dirty {
-    /// By offset. Copied runs touch only if the two together would be too long. Adopted ones that touch count as one run.
-    runs: BTreeMap<u64, Run>,
+pub(crate) struct DirtyData {
+    /// The runs, keyed by offset. Copied runs are adjacent only if merging would exceed the maximum length. Adjacent
+    /// adopted runs count as one.
+    runs: BTreeMap<u64, DirtyRun>,
     holes: Vec<Range<u64>>,
-    /// No run is longer. Spares each small write a search for runs to freeze.
+    /// An upper bound on the length of any run, which saves each small write a search for runs to freeze.
     longest_run: usize,
-    /// Oldest first.
-    batches: VecDeque<Batch>,
+    /// The frozen batches, oldest first.
+    batches: VecDeque<DirtyBatch>,
     next_batch: u64,
     bytes: u64,
 }
 
-/// Runs on their way.
+/// Frozen runs and holes that are being stored.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Batch {
+pub(crate) struct DirtyBatch {
     pub(crate) id: u64,
-    /// By offset, without overlaps.
+    /// The offset and data of each run, sorted and non-overlapping.
     pub(crate) runs: Vec<(u64, Bytes)>,
-    /// Older than the runs that they overlap.
+    /// The ranges to punch, which are older than any runs that they overlap.
     pub(crate) holes: Vec<Range<u64>>,
 }
 
-impl Batch {
+impl DirtyBatch {
     pub(crate) fn bytes(&self) -> u64 {
         self.runs.iter().map(|(_, data)| data.len() as u64).sum::<u64>() + (self.holes.len() * HOLE_COST) as u64
     }
@@ -66,7 +67,7 @@ impl Batch {
 
 /// The content that a read finds in memory at some offset.
 #[derive(Debug)]
-pub(crate) enum Piece {
+pub(crate) enum DirtyPiece {
     Data(Bytes),
     /// A hole of this length.
     Zeros(usize),
@@ -91,8 +92,8 @@ fn end_of(offset: u64, run: &[u8]) -> u64 {
     offset + run.len() as u64
 }
 
-impl Dirty {
-    /// All that is held, batches included.
+impl DirtyData {
+    /// Returns the accounted memory in bytes, including that of batches.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -101,14 +102,14 @@ impl Dirty {
         self.bytes == 0
     }
 
-    /// Where the last byte ends.
+    /// Returns the offset after the last dirty byte, or 0 if there is none.
     pub(crate) fn end(&self) -> u64 {
         let runs = self.runs.last_key_value().map_or(0, |(offset, run)| end_of(*offset, run));
-        self.batches.iter().map(Batch::end).max().unwrap_or(0).max(runs)
+        self.batches.iter().map(DirtyBatch::end).max().unwrap_or(0).max(runs)
     }
 
-    /// Takes in written bytes. A run that would become longer than `longest` begins another.
-    pub(crate) fn write(&mut self, offset: u64, data: &[u8], longest: usize) {
+    /// Adds a copy of written bytes. It starts a new run if merging would exceed `max_run` bytes.
+    pub(crate) fn write(&mut self, offset: u64, data: &[u8], max_run: usize) {
         if data.is_empty() {
             return;
         }
@@ -117,42 +118,44 @@ impl Dirty {
         self.bytes += data.len() as u64;
         let before = self.runs.range_mut(..offset).next_back();
         let at = match before {
-            Some((start, Run::Copied(run))) if end_of(*start, run) == offset && run.len() + data.len() <= longest => {
-                // A run that got so far is one of a long file: it grows to the end without being copied again and again.
-                if run.len() >= GROWN && run.capacity() - run.len() < data.len() {
-                    run.reserve(longest - run.len());
+            Some((start, DirtyRun::Copied(run)))
+                if end_of(*start, run) == offset && run.len() + data.len() <= max_run =>
+            {
+                // Such a long run belongs to a large file. Reserving the maximum avoids repeated reallocation.
+                if run.len() >= RESERVE_THRESHOLD && run.capacity() - run.len() < data.len() {
+                    run.reserve(max_run - run.len());
                 }
                 run.extend_from_slice(data);
                 *start
             }
             _ => {
-                self.runs.insert(offset, Run::Copied(BytesMut::from(data)));
+                self.runs.insert(offset, DirtyRun::Copied(BytesMut::from(data)));
                 offset
             }
         };
         let joined = self.runs[&at].len();
-        if matches!(self.runs.get(&end), Some(Run::Copied(next)) if joined + next.len() <= longest)
-            && let (Some(next), Some(Run::Copied(run))) = (self.runs.remove(&end), self.runs.get_mut(&at))
+        if matches!(self.runs.get(&end), Some(DirtyRun::Copied(next)) if joined + next.len() <= max_run)
+            && let (Some(next), Some(DirtyRun::Copied(run))) = (self.runs.remove(&end), self.runs.get_mut(&at))
         {
             run.extend_from_slice(&next);
         }
         self.longest_run = self.longest_run.max(self.runs[&at].len());
     }
 
-    /// Takes in written bytes without copying them.
+    /// Adds written bytes without copying them.
     pub(crate) fn adopt(&mut self, offset: u64, data: Bytes) {
         let mut start = offset;
         let end = end_of(offset, &data);
         self.cut(offset, end);
         for (at, run) in self.runs.range(..offset).rev() {
             match run {
-                Run::Adopted(run) if end_of(*at, run) == start => start = *at,
+                DirtyRun::Adopted(run) if end_of(*at, run) == start => start = *at,
                 _ => break,
             }
         }
         self.bytes += data.len() as u64;
         self.longest_run = self.longest_run.max(index(end - start));
-        self.runs.insert(offset, Run::Adopted(data));
+        self.runs.insert(offset, DirtyRun::Adopted(data));
     }
 
     /// Replaces a range with a hole. It does not extend the file.
@@ -184,7 +187,7 @@ impl Dirty {
         changes
     }
 
-    /// Takes `[from, to)` out of the runs.
+    /// Removes `from..to` from the runs.
     fn cut(&mut self, from: u64, to: u64) {
         let first = self.runs.range(..from).next_back().filter(|(start, run)| end_of(**start, run) > from);
         let first = first.map_or(from, |(start, _)| *start);
@@ -202,9 +205,10 @@ impl Dirty {
         }
     }
 
-    /// What is held of a range, to be laid over what the cluster has of it, in this order. It must be taken before the
-    /// cluster is asked: a batch may be committed and let go meanwhile.
-    pub(crate) fn pieces(&self, offset: u64, length: u64) -> Vec<(u64, Piece)> {
+    /// Returns the dirty pieces of a range, oldest first, to overlay on the stored content.
+    ///
+    /// Call it before reading from the cluster, because a batch may be committed and released during that read.
+    pub(crate) fn pieces(&self, offset: u64, length: u64) -> Vec<(u64, DirtyPiece)> {
         let end = offset.saturating_add(length);
         let part = |start: u64, run: &[u8]| {
             let from = start.max(offset);
@@ -212,16 +216,16 @@ impl Dirty {
             (from < to).then(|| (from, index(from - start)..index(to - start)))
         };
         let mut pieces = Vec::new();
-        let zeros = |hole: Range<u64>| (hole.start, Piece::Zeros(index(hole.end - hole.start)));
+        let zeros = |hole: Range<u64>| (hole.start, DirtyPiece::Zeros(index(hole.end - hole.start)));
         for batch in &self.batches {
             pieces.extend(overlaps(&batch.holes, offset..end).map(zeros));
-            pieces.extend(slices(&batch.runs, offset..end).map(|(start, data)| (start, Piece::Data(data))));
+            pieces.extend(slices(&batch.runs, offset..end).map(|(start, data)| (start, DirtyPiece::Data(data))));
         }
         pieces.extend(overlaps(&self.holes, offset..end).map(zeros));
         let first = self.runs.range(..=offset).next_back().map_or(offset, |(start, _)| *start);
         for (start, run) in self.runs.range(first..end.max(first)) {
             pieces.extend(
-                part(*start, run).map(|(from, range)| (from, Piece::Data(Bytes::copy_from_slice(&run[range])))),
+                part(*start, run).map(|(from, range)| (from, DirtyPiece::Data(Bytes::copy_from_slice(&run[range])))),
             );
         }
         pieces
@@ -243,7 +247,7 @@ impl Dirty {
         self.longest_run >= length
     }
 
-    /// Whether every byte of the range is held, so that the cluster need not be asked.
+    /// Returns whether every byte of the range is dirty, so that a read needs no request.
     pub(crate) fn covers(&self, offset: u64, length: u64) -> bool {
         let mut at = offset;
         let end = offset + length;
@@ -264,30 +268,32 @@ impl Dirty {
         true
     }
 
-    /// Freezes runs: all of them, or those of at least `shortest` bytes. Nothing if there are none. A batch takes all holes.
-    pub(crate) fn freeze(&mut self, shortest: usize) -> Option<Batch> {
-        if !self.may_have_run_of(shortest) {
+    /// Freezes the runs of at least `min_length` bytes into a batch, together with all holes.
+    ///
+    /// Returns `None` if no run qualifies, unless `min_length` is 0 and there are holes.
+    pub(crate) fn freeze(&mut self, min_length: usize) -> Option<DirtyBatch> {
+        if !self.may_have_run_of(min_length) {
             return None;
         }
-        self.longest_run = shortest.saturating_sub(1);
+        self.longest_run = min_length.saturating_sub(1);
         let runs: Vec<_> = self.runs.iter().collect();
         let groups = runs.chunk_by(|(at, run), (next_at, next)| {
-            matches!((run, next), (Run::Adopted(run), Run::Adopted(_)) if end_of(**at, run) == **next_at)
+            matches!((run, next), (DirtyRun::Adopted(run), DirtyRun::Adopted(_)) if end_of(**at, run) == **next_at)
         });
-        let long = groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= shortest);
-        let taken: Vec<u64> = long.flatten().map(|(at, _)| **at).collect();
-        if taken.is_empty() && (shortest > 0 || self.holes.is_empty()) {
+        let long = groups.filter(|group| group.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
+        let offsets: Vec<u64> = long.flatten().map(|(at, _)| **at).collect();
+        if offsets.is_empty() && (min_length > 0 || self.holes.is_empty()) {
             return None;
         }
         let run = |at: u64| (at, self.runs.remove(&at).expect("just listed").freeze());
-        let runs = taken.into_iter().map(run).collect();
-        let batch = Batch { id: self.next_batch, runs, holes: std::mem::take(&mut self.holes) };
+        let runs = offsets.into_iter().map(run).collect();
+        let batch = DirtyBatch { id: self.next_batch, runs, holes: std::mem::take(&mut self.holes) };
         self.next_batch += 1;
         self.batches.push_back(batch.clone());
         Some(batch)
     }
 
-    /// The cluster has a batch, or never will: it is let go. Tells how many bytes that were.
+    /// Drops a batch that was stored or discarded, and returns the number of bytes freed.
     pub(crate) fn release(&mut self, id: u64) -> u64 {
         let at = self.batches.iter().position(|batch| batch.id == id).expect("a batch is released once");
         let freed = self.batches.remove(at).expect("just found").bytes();
@@ -296,14 +302,14 @@ impl Dirty {
     }
 }
 
-/// Lays pieces over `buffer`, which begins at `offset` in the file. Holes may reach beyond its end.
-pub(crate) fn overlay(pieces: &[(u64, Piece)], offset: u64, buffer: &mut [u8]) {
+/// Overlays pieces on `buffer`, which begins at `offset` in the file. Holes may extend beyond its end.
+pub(crate) fn overlay(pieces: &[(u64, DirtyPiece)], offset: u64, buffer: &mut [u8]) {
     for (start, piece) in pieces {
         let at = index(start - offset).min(buffer.len());
         let rest = &mut buffer[at..];
         match piece {
-            Piece::Data(data) => rest[..data.len()].copy_from_slice(data),
-            Piece::Zeros(length) => rest.iter_mut().take(*length).for_each(|byte| *byte = 0),
+            DirtyPiece::Data(data) => rest[..data.len()].copy_from_slice(data),
+            DirtyPiece::Zeros(length) => rest.iter_mut().take(*length).for_each(|byte| *byte = 0),
         }
     }
 }

@@ -15,7 +15,7 @@ use std::ops::Range;
 use bytes::Bytes;
 use types::journal::{MAX_RECORD, MAX_UNCOMMITTED};
 
-use crate::dirty::{Batch, slices};
+use crate::dirty::{DirtyBatch, slices};
 use crate::range_set::RangeSet;
 
 /// The records that start a batch, so that a sync rarely waits for the checkpoint.
@@ -32,7 +32,7 @@ struct WriteSet {
 /// The writes that one batch contains.
 #[derive(Debug, Default)]
 pub(crate) struct BatchWrites {
-    /// Those in the journal, each with its length after their records.
+    /// The writes of each sync, with the length of the journal after their records.
     journaled: Vec<(u64, WriteSet)>,
     unsynced: WriteSet,
 }
@@ -48,7 +48,7 @@ pub(crate) enum RemainderPart {
 
 impl BatchWrites {
     /// Returns the runs of `batch` that a journal of length `durable` does not hold (invariant 3), in the order in which to store them.
-    pub(crate) fn remainder(&self, batch: &Batch, durable: u64) -> Vec<RemainderPart> {
+    pub(crate) fn remainder(&self, batch: &DirtyBatch, durable: u64) -> Vec<RemainderPart> {
         let in_doubt = self.journaled.iter().filter(|(end, _)| *end > durable).map(|(_, writes)| (writes, true));
         let mut fixed = RangeSet::default();
         let mut appends = Vec::new();

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_loss_fails_one_barrier_unless_its_writer_got_the_error() {
+    fn unreported_loss_fails_one_barrier() {
         let losses = Losses::default();
         let inode = InodeId::new(7);
         let cause = Cause::Refused(Code::QuotaExceeded.into());

@@ -12,36 +12,36 @@ use tracing::{info, warn};
 use types::{Code, InodeId};
 
 /// The timeout of a probe, and thus the time between two of them during an outage.
-const PROBE: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Tracks whether the namenodes are reachable.
 #[derive(Debug)]
 pub struct Outage {
     client: Client,
-    state: watch::Sender<State>,
+    state: watch::Sender<OutageState>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum OutageState {
     None,
-    /// A request timed out, and a probe is under way.
+    /// A request timed out, and a probe is in flight.
     Suspected,
     Declared,
 }
 
 impl Outage {
     pub fn new(client: &Client) -> Arc<Self> {
-        Arc::new(Self { client: client.with_op_timeout(PROBE), state: watch::Sender::new(State::None) })
+        Arc::new(Self { client: client.with_op_timeout(PROBE_TIMEOUT), state: watch::Sender::new(OutageState::None) })
     }
 
     pub fn is_declared(&self) -> bool {
-        *self.state.borrow() == State::Declared
+        *self.state.borrow() == OutageState::Declared
     }
 
     /// Resolves while there is an outage.
     pub async fn declared(&self) {
         let mut state = self.state.subscribe();
-        let mut notified = pin!(state.wait_for(|state| *state == State::Declared));
+        let mut notified = pin!(state.wait_for(|state| *state == OutageState::Declared));
         // Waiters are notified one after the other. Once one has resolved, the others must do so at their next poll.
         poll_fn(|context| if self.is_declared() { Poll::Ready(()) } else { notified.as_mut().poll(context).map(drop) })
             .await;
@@ -49,29 +49,29 @@ impl Outage {
 
     /// Starts probing after a request has timed out. Must be called on a runtime.
     pub fn suspect(self: &Arc<Self>) {
-        let begins = self.state.send_if_modified(|state| {
-            let begins = *state == State::None;
-            if begins {
-                *state = State::Suspected;
+        let is_new = self.state.send_if_modified(|state| {
+            let is_new = *state == OutageState::None;
+            if is_new {
+                *state = OutageState::Suspected;
             }
-            begins
+            is_new
         });
-        if begins {
+        if is_new {
             let outage = self.clone();
             tokio::spawn(async move { outage.probe().await });
         }
     }
 
-    /// Probes until a namenode answers, be it with an error.
+    /// Probes until a namenode replies, even if with an error.
     async fn probe(&self) {
         while let Err(error) = self.client.lstat(InodeId::ROOT).await
             && error.code() == Code::TimedOut
         {
-            if self.state.send_replace(State::Declared) != State::Declared {
+            if self.state.send_replace(OutageState::Declared) != OutageState::Declared {
                 warn!(%error, "no namenode answers: requests fail until one does");
             }
         }
-        if self.state.send_replace(State::None) == State::Declared {
+        if self.state.send_replace(OutageState::None) == OutageState::Declared {
             info!("a namenode answers again");
         }
     }

@@ -15,10 +15,10 @@ use futures::future::try_join_all;
 use types::{Code, MAX_FILE};
 
 use crate::boxed;
-use crate::dirty::{Batch, PAGE, slices};
+use crate::dirty::{DirtyBatch, PAGE, slices};
 use crate::error::{Cause, Error};
 use crate::state::JournalCheckpoint;
-use crate::store::{self, CommitTarget, Upload};
+use crate::store::{self, CommitTarget, UploadedBlocks};
 
 /// The limit of the namenode on the edits of one commit.
 const MAX_EDITS: usize = 1024;
@@ -32,7 +32,7 @@ const MAX_CONCURRENT_PUNCHES: usize = 64;
 #[derive(Debug)]
 struct CommitStep {
     runs: Vec<(u64, Bytes)>,
-    upload: Option<Upload>,
+    upload: Option<UploadedBlocks>,
 }
 
 impl CommitStep {
@@ -57,7 +57,7 @@ pub(crate) struct CommitPlan {
 
 impl CommitPlan {
     /// Plans a batch that is not empty. `inline_max` is absent if it must be stored in blocks.
-    pub(crate) fn new(batch: &Batch, target: CommitTarget, inline_max: Option<u64>) -> Self {
+    pub(crate) fn new(batch: &DirtyBatch, target: CommitTarget, inline_max: Option<u64>) -> Self {
         let longest = target.longest_block();
         let steps = split(&batch.runs, MAX_COMMIT_BLOCKS * longest, longest);
         let is_inline = steps.len() == 1 && inline_max.is_some_and(|max| batch.end().max(target.length) <= max);
@@ -146,7 +146,7 @@ impl CommitPlan {
         checkpoint: Option<&JournalCheckpoint>,
         options: ContentOptions,
     ) -> Result<Option<Attributes>, Error> {
-        let Upload { blocks, edits } = self.steps[0].upload.take().expect("the caller has uploaded the step");
+        let UploadedBlocks { blocks, edits } = self.steps[0].upload.take().expect("the caller has uploaded the step");
         let committed = match checkpoint {
             Some(JournalCheckpoint { journal, position, .. }) => {
                 // Only the whole batch supersedes the records.

@@ -11,21 +11,21 @@ use types::{ByteSize, SessionId, Timestamp};
 use crate::actor::{Actor, WriteOrigin};
 use crate::append_buffer::AppendBuffer;
 use crate::cache::Ticket;
-use crate::dirty::{Batch, Dirty, is_sent_as_is};
+use crate::dirty::{DirtyBatch, DirtyData, is_sent_as_is};
 use crate::error::Cause;
 use crate::ledger::{BatchWrites, JournalLedger};
 use crate::sync_rate::SyncRate;
 
 /// The maximum length of a run. A full run is stored at once, so this is also the block size of a large file.
 const MAX_RUN: usize = 16 << 20;
-/// Setuid and setgid.
+/// The setuid and setgid bits of a mode.
 const PRIVILEGES: u32 = 0o6000;
 
 /// A batch, and the session of the lock under which it was written.
 pub(crate) struct FrozenBatch {
-    pub(crate) batch: Batch,
+    pub(crate) batch: DirtyBatch,
     pub(crate) session: Option<SessionId>,
-    /// Present if the file had a write journal.
+    /// The journal records that the batch supersedes; `None` if the file had no write journal.
     pub(crate) checkpoint: Option<JournalCheckpoint>,
 }
 
@@ -50,13 +50,13 @@ pub(crate) struct BlockMap {
     pub(crate) reader: Arc<FileReader>,
     pub(crate) ticket: Ticket,
     pub(crate) fetched_at: Instant,
-    /// The reader was kept across a commit instead of being opened.
+    /// Whether the reader was kept across a commit instead of being opened.
     pub(crate) is_derived: bool,
 }
 
 #[derive(Debug)]
 pub(crate) struct FileState {
-    pub(crate) dirty: Dirty,
+    pub(crate) dirty: DirtyData,
     pub(crate) appends: AppendBuffer,
     /// The attributes that the cluster last returned.
     pub(crate) attributes: Attributes,
@@ -64,13 +64,14 @@ pub(crate) struct FileState {
     pub(crate) attributes_ticket: Option<Ticket>,
     /// The `ctime` that the last commit of this file set, or else that at its opening.
     pub(crate) last_commit: Timestamp,
-    /// When the newest dirty byte was written.
+    /// The time at which the newest dirty byte was written.
     pub(crate) written_at: Option<SystemTime>,
-    /// When the oldest dirty byte was written. With a journal, the time of the last batch if that is later.
+    /// The time at which the oldest dirty byte was written. With a journal, the time of the last batch if that is
+    /// later.
     pub(crate) dirty_since: Option<Instant>,
-    /// The next commit clears setuid and setgid.
+    /// Whether the next commit clears setuid and setgid.
     pub(crate) clear_suid: bool,
-    /// The session on which all dirty data depends that is not frozen.
+    /// The session on which the unfrozen dirty data depends, if any.
     pub(crate) session: Option<SessionId>,
     pub(crate) block_map: Option<BlockMap>,
     /// A map that newer attributes have superseded. It is used only if another client has removed the file.
@@ -81,7 +82,7 @@ pub(crate) struct FileState {
     pub(crate) failed: Option<Cause>,
     /// The share of this file in the pinned memory of the budget.
     pub(crate) pinned_bytes: u64,
-    /// Dirty data is dropped instead of stored, because the file is about to be emptied.
+    /// Whether dirty data is dropped instead of stored, because the file is about to be emptied.
     pub(crate) is_discarding: bool,
     pub(crate) frozen_batches: u64,
     pub(crate) journal: Option<OpenJournal>,
@@ -94,7 +95,7 @@ pub(crate) struct FileState {
 impl FileState {
     pub(crate) fn new(attributes: Attributes) -> Self {
         Self {
-            dirty: Dirty::default(),
+            dirty: DirtyData::default(),
             appends: AppendBuffer::default(),
             last_commit: attributes.ctime,
             attributes,
@@ -184,7 +185,7 @@ impl FileState {
     }
 
     /// Removes the ranges of a committed batch from the block map. The map keeps its ticket and its age.
-    pub(crate) fn update_block_map(&mut self, batch: &Batch, committed: &Attributes) {
+    pub(crate) fn update_block_map(&mut self, batch: &DirtyBatch, committed: &Attributes) {
         let before = self.block_map.take();
         self.invalidate_block_map();
         self.block_map = before.and_then(|map| {
@@ -219,7 +220,8 @@ impl FileState {
         attributes
     }
 
-    /// Freezes the runs of at least `min_length` bytes into a batch. With a journal, such a run takes all others along.
+    /// Freezes the runs of at least `min_length` bytes into a batch. With a journal, one such run freezes all others
+    /// too.
     pub(crate) fn freeze(&mut self, min_length: usize) -> Option<FrozenBatch> {
         let takes_all = self.journal.is_some() && self.dirty.may_have_run_of(min_length);
         let batch = self.dirty.freeze(if takes_all { 0 } else { min_length })?;

@@ -9,8 +9,8 @@ use crate::boxed;
 use crate::dirty::{PAGE, is_sent_as_is};
 use crate::error::Error;
 
-/// Runs share a block of up to so many bytes: the longest run, and the write that may have taken it beyond that.
-const SHARED: usize = 17 << 20;
+/// The maximum length of a block that runs share: the maximum run, plus one write that may exceed it.
+const MAX_SHARED_BLOCK: usize = 17 << 20;
 /// The most blocks of one append. A session may hold 1,024 uncommitted blocks.
 const MAX_APPENDED_BLOCKS: usize = 256;
 
@@ -34,7 +34,7 @@ impl CommitTarget {
 
     /// Returns the maximum length of a block that runs share.
     pub(crate) fn longest_block(self) -> usize {
-        self.block_size.clamp(1, SHARED)
+        self.block_size.clamp(1, MAX_SHARED_BLOCK)
     }
 
     /// Returns the maximum length of the data of one [`append`].
@@ -45,31 +45,36 @@ impl CommitTarget {
 
 /// Uploaded blocks, and the edits that place them in the file.
 #[derive(Debug)]
-pub(crate) struct Upload {
+pub(crate) struct UploadedBlocks {
     pub(crate) blocks: Vec<StoredBlock>,
     pub(crate) edits: Vec<Edit>,
 }
 
 /// Uploads the runs of one commit.
-pub(crate) async fn upload(client: &Client, target: CommitTarget, runs: &[(u64, Bytes)]) -> Result<Upload, Error> {
+pub(crate) async fn upload(
+    client: &Client,
+    target: CommitTarget,
+    runs: &[(u64, Bytes)],
+) -> Result<UploadedBlocks, Error> {
     let client = &client.for_blocks_of(target.inode);
     let packed = pack(runs, target.longest_block());
     let blocks = packed.blocks.into_iter().map(|pieces| client.store_block_from(pieces, target.copies, None));
-    Ok(Upload { blocks: try_join_all(blocks).await?, edits: packed.edits })
+    Ok(UploadedBlocks { blocks: try_join_all(blocks).await?, edits: packed.edits })
 }
 
-/// Runs as blocks.
+/// Runs that are packed into blocks, with the edits that place them in the file.
 #[derive(Debug, Default)]
-struct Packed {
+struct PackedRuns {
     /// The pieces of each block.
     blocks: Vec<Vec<Bytes>>,
     edits: Vec<Edit>,
 }
 
-/// Puts runs together into blocks of up to `longest` bytes, and copies only short ones. What is longer becomes several.
-fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
-    let longest = longest.max(1);
-    let mut packed = Packed::default();
+/// Packs runs into blocks of up to `max_length` bytes. Longer runs are split, and only short or unaligned ones are
+/// copied.
+fn pack(runs: &[(u64, Bytes)], max_length: usize) -> PackedRuns {
+    let max_length = max_length.max(1);
+    let mut packed = PackedRuns::default();
     let mut pieces = Vec::new();
     let mut copied = BytesMut::new();
     let mut filled = 0;
@@ -78,8 +83,8 @@ fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
     };
     for (mut offset, mut data) in runs.iter().cloned() {
         while !data.is_empty() {
-            let piece = data.split_to(data.len().min(longest));
-            if filled + piece.len() > longest {
+            let piece = data.split_to(data.len().min(max_length));
+            if filled + piece.len() > max_length {
                 end_copy(&mut pieces, &mut copied);
                 packed.blocks.push(std::mem::take(&mut pieces));
                 filled = 0;
@@ -111,7 +116,7 @@ fn pack(runs: &[(u64, Bytes)], longest: usize) -> Packed {
     packed
 }
 
-/// Appends data in one piece. A file that is known to be in blocks is not looked at first.
+/// Appends data atomically. It saves the lookup of the file if that is known to be stored in blocks.
 #[boxed]
 pub(crate) async fn append(
     client: &Client,
@@ -136,32 +141,32 @@ mod tests {
     #[test]
     fn large_writes_become_one_extent_without_a_copy() {
         let data = Bytes::from(vec![7; 1 << 20]);
-        let Packed { blocks, edits } = pack(&[0, 1, 2].map(|index| (index << 20, data.clone())), SHARED);
+        let PackedRuns { blocks, edits } = pack(&[0, 1, 2].map(|index| (index << 20, data.clone())), MAX_SHARED_BLOCK);
         assert_eq!(edits, [Edit::Block { offset: 0, length: 3 << 20, block: 0, block_offset: 0 }]);
         assert_eq!(blocks.concat().iter().map(|piece| piece.as_ptr()).collect::<Vec<_>>(), [data.as_ptr(); 3]);
     }
 
     proptest! {
-        /// The oracle: the file, written byte by byte.
+        /// Compares the packed blocks and edits with the written data, byte by byte.
         #[test]
-        fn packed_runs_are_what_was_written(
+        fn packing_preserves_written_bytes(
             lengths in proptest::collection::vec((0_u64..9, 1_usize..40), 1..20),
-            longest in 1_usize..32,
+            max_length in 1_usize..32,
         ) {
             let mut at = 0;
             let mut next = 0_u8;
-            let mut wanted = Vec::new();
+            let mut expected = Vec::new();
             let mut runs = Vec::new();
             for (gap, length) in lengths {
                 at += gap;
                 let data: Vec<u8> = (0..length).map(|_| { next = next.wrapping_add(1); next }).collect();
-                wanted.extend(data.iter().enumerate().map(|(index, byte)| (at + index as u64, *byte)));
+                expected.extend(data.iter().enumerate().map(|(index, byte)| (at + index as u64, *byte)));
                 runs.push((at, Bytes::from(data)));
                 at += length as u64;
             }
-            let Packed { blocks, edits } = pack(&runs, longest);
+            let PackedRuns { blocks, edits } = pack(&runs, max_length);
             let blocks: Vec<_> = blocks.iter().map(|pieces| pieces.concat()).collect();
-            prop_assert!(blocks.iter().all(|block| !block.is_empty() && block.len() <= longest));
+            prop_assert!(blocks.iter().all(|block| !block.is_empty() && block.len() <= max_length));
             let mut found = Vec::new();
             let mut used = std::collections::BTreeSet::new();
             for edit in edits {
@@ -170,7 +175,7 @@ mod tests {
                 let bytes = &blocks[block][block_offset as usize..(block_offset + length) as usize];
                 found.extend(bytes.iter().enumerate().map(|(index, byte)| (offset + index as u64, *byte)));
             }
-            prop_assert_eq!(found, wanted);
+            prop_assert_eq!(found, expected);
             prop_assert_eq!(used.len(), blocks.len(), "every block is used");
         }
     }

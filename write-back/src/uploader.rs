@@ -18,23 +18,24 @@ use types::{Code, ErrorClass, InodeId, SessionId, Timestamp};
 use crate::error::{Cause, Error};
 use crate::outage::Outage;
 use crate::renewal::SessionRenewal;
-use crate::verdict::Verdict;
+use crate::verdict::RetryVerdict;
 
 /// An `op_timeout` that no outage reaches: a commit that was sent gets its one reply, however late.
 pub const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 const MAX_CONCURRENT_UPLOADS: usize = 8;
-/// The most blocks that wait for the commits of earlier batches. They must leave those enough of the 1,024 that a session may hold.
+/// The maximum number of blocks that wait for earlier batches to commit. It leaves those batches enough of a session's
+/// 1,024 blocks.
 const MAX_EARLY_BLOCKS: usize = 128;
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The interval doubles up to this while data is blocked, because each attempt uploads it again.
+/// The limit up to which the retry interval doubles while data is blocked, because each attempt uploads it again.
 const MAX_RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The errors after which an attempt is repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RetryPolicy {
-    /// For data that only this engine has. A refusal that is not final blocks the file.
+    /// Retries until a final error, for data that only this engine has. Any other refusal blocks the file.
     UntilFinal,
-    /// For a caller that can handle a refusal.
+    /// Retries only transient errors, for a caller that can handle a refusal.
     WhileTransient,
 }
 
@@ -49,14 +50,14 @@ pub(crate) trait UploadSource: Sync {
     /// Fails the callers that wait for the file, until some of its data is stored.
     fn stall(&self);
 
-    /// Fails those callers and new writes with a refusal, or ends that.
+    /// Fails waiting callers and new writes with the refusal `class`, or unblocks the file with `None`.
     fn set_blocked(&self, class: Option<ErrorClass>);
 }
 
 /// Runs the uploads of all files.
 #[derive(Debug)]
 pub(crate) struct Uploader {
-    /// Its operations time out after [`FOREVER`].
+    /// A client whose operations time out after [`FOREVER`].
     client: Client,
     /// The same client, bound to the session under which locks are held.
     session_client: Mutex<Option<(SessionId, Client)>>,
@@ -64,7 +65,7 @@ pub(crate) struct Uploader {
     outage: Arc<Outage>,
     /// The time that callers wait while no file makes progress.
     pub(crate) timeout: Duration,
-    /// When the cluster last stored or refused a batch.
+    /// The time at which the cluster last stored or refused a batch.
     last_progress: Mutex<Instant>,
     slots: Semaphore,
     early_blocks: Semaphore,
@@ -89,7 +90,7 @@ impl Uploader {
         self.slots.acquire().await.expect("the semaphore is never closed")
     }
 
-    /// Waits until so many blocks may be uploaded before the turn of their batch.
+    /// Waits until `blocks` blocks may be uploaded ahead of their batch's turn to commit.
     pub(crate) async fn early_upload(&self, blocks: usize) -> SemaphorePermit<'_> {
         let blocks = u32::try_from(blocks).expect("a plan uploads few blocks at a time");
         self.early_blocks.acquire_many(blocks).await.expect("the semaphore is never closed")
@@ -106,7 +107,7 @@ impl Uploader {
         let session = self.renewal.get().map_or(session, |renewal| renewal.session());
         let mut cached = self.session_client.lock();
         match &*cached {
-            Some((of, client)) if *of == session => client.clone(),
+            Some((cached_session, client)) if *cached_session == session => client.clone(),
             // Cached, because a client returns its preallocated blocks when it is dropped.
             _ => cached.insert((session, self.client.under_session(session))).1.clone(),
         }
@@ -176,10 +177,12 @@ impl Uploader {
                 result => return result,
             };
             let verdict = self.verdict(file, error.class(), session).await;
-            let is_blocked = verdict == Verdict::Blocked;
+            let is_blocked = verdict == RetryVerdict::Blocked;
             match (verdict, policy) {
-                (Verdict::Final, _) | (Verdict::Blocked, RetryPolicy::WhileTransient) => return Err(error.into()),
-                (Verdict::Transient, RetryPolicy::WhileTransient) => {}
+                (RetryVerdict::Final, _) | (RetryVerdict::Blocked, RetryPolicy::WhileTransient) => {
+                    return Err(error.into());
+                }
+                (RetryVerdict::Transient, RetryPolicy::WhileTransient) => {}
                 (_, RetryPolicy::UntilFinal) => file.set_blocked(is_blocked.then(|| error.class())),
             }
             debug!(inode = %file.inode(), %error, "written data is not stored yet");
@@ -189,12 +192,12 @@ impl Uploader {
     }
 
     /// Returns the verdict on an error, and queries the cluster where the code is ambiguous.
-    async fn verdict(&self, file: &impl UploadSource, class: ErrorClass, session: Option<SessionId>) -> Verdict {
+    async fn verdict(&self, file: &impl UploadSource, class: ErrorClass, session: Option<SessionId>) -> RetryVerdict {
         match class.code() {
             // Blocks that a session held expire with it and are uploaded again, unless the session had the lock of the writer.
-            Code::SessionExpired if !self.has_lost_lock(file, session).await => Verdict::Transient,
-            Code::NoDatanodes if !self.is_full(file.replication()).await => Verdict::Transient,
-            _ => Verdict::of(class),
+            Code::SessionExpired if !self.has_lost_lock(file, session).await => RetryVerdict::Transient,
+            Code::NoDatanodes if !self.is_full(file.replication()).await => RetryVerdict::Transient,
+            _ => RetryVerdict::of(class),
         }
     }
 

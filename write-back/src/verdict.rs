@@ -4,7 +4,7 @@ use types::{Code, ErrorClass, Reason};
 
 /// The consequence of an error for the data that was to be stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum RetryVerdict {
     /// The cluster recovers by itself. The data is kept, and callers wait.
     Transient,
     /// The cause lasts until an operator or another client acts. The data is kept, and callers get the error.
@@ -13,7 +13,7 @@ pub(crate) enum Verdict {
     Final,
 }
 
-impl Verdict {
+impl RetryVerdict {
     /// Returns the verdict on an error. The match has no default, so that a new code needs a decision.
     pub(crate) fn of(class: ErrorClass) -> Self {
         match class.code() {
@@ -69,7 +69,7 @@ impl Verdict {
 
 /// Returns whether a request that failed with this error may succeed later.
 pub fn is_temporary(error: &client::Error) -> bool {
-    Verdict::of(error.class()) != Verdict::Final
+    RetryVerdict::of(error.class()) != RetryVerdict::Final
 }
 
 #[cfg(test)]
@@ -89,7 +89,11 @@ mod tests {
             Reason::ObjectLocked,
         ];
         for reason in Reason::ALL {
-            assert_eq!(Verdict::of((*reason).into()) == Verdict::Final, reviewed.contains(reason), "{reason:?}");
+            assert_eq!(
+                RetryVerdict::of((*reason).into()) == RetryVerdict::Final,
+                reviewed.contains(reason),
+                "{reason:?}"
+            );
         }
     }
 }

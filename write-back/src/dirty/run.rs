@@ -5,14 +5,14 @@ use std::ops::Deref;
 use bytes::{Bytes, BytesMut};
 
 #[derive(Debug)]
-pub(super) enum Run {
+pub(super) enum DirtyRun {
     /// Copies of small writes, which further ones extend.
     Copied(BytesMut),
     /// The buffer of one large write.
     Adopted(Bytes),
 }
 
-impl Run {
+impl DirtyRun {
     pub(super) fn split_off(&mut self, at: usize) -> Self {
         match self {
             Self::Copied(bytes) => Self::Copied(bytes.split_off(at)),
@@ -43,7 +43,7 @@ impl Run {
     }
 }
 
-impl Deref for Run {
+impl Deref for DirtyRun {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {

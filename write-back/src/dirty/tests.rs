@@ -2,12 +2,12 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Long enough for runs to meet, short enough for them to be apart.
-const SPACE: u64 = 200;
-const LONGEST: usize = 50;
+/// The range of offsets, chosen so that some runs touch and others do not.
+const OFFSET_RANGE: u64 = 200;
+const MAX_RUN: usize = 50;
 
 #[derive(Debug, Clone)]
-enum Step {
+enum DirtyDataOp {
     Write {
         offset: u64,
         data: Vec<u8>,
@@ -18,47 +18,47 @@ enum Step {
         length: u64,
     },
     Freeze {
-        shortest: usize,
+        min_length: usize,
     },
-    /// Of the batches that are there.
+    /// Releases the batch at this index, modulo the number of batches.
     Release {
-        which: usize,
+        index: usize,
     },
 }
 
-fn step() -> impl Strategy<Value = Step> {
-    let write = (0..SPACE, proptest::collection::vec(1_u8.., 0..60), any::<bool>());
+fn step() -> impl Strategy<Value = DirtyDataOp> {
+    let write = (0..OFFSET_RANGE, proptest::collection::vec(1_u8.., 0..60), any::<bool>());
     prop_oneof![
-        6 => write.prop_map(|(offset, data, is_adopted)| Step::Write { offset, data, is_adopted }),
-        1 => (0..SPACE, 1_u64..60).prop_map(|(offset, length)| Step::Punch { offset, length }),
-        1 => (0_usize..40).prop_map(|shortest| Step::Freeze { shortest }),
-        1 => any::<usize>().prop_map(|which| Step::Release { which }),
+        6 => write.prop_map(|(offset, data, is_adopted)| DirtyDataOp::Write { offset, data, is_adopted }),
+        1 => (0..OFFSET_RANGE, 1_u64..60).prop_map(|(offset, length)| DirtyDataOp::Punch { offset, length }),
+        1 => (0_usize..40).prop_map(|min_length| DirtyDataOp::Freeze { min_length }),
+        1 => any::<usize>().prop_map(|index| DirtyDataOp::Release { index }),
     ]
 }
 
-/// One optional byte for each offset, in layers. Zeros are holes.
+/// A reference model with one optional byte per offset in each layer. Zeros represent holes.
 #[derive(Default)]
-struct Model {
+struct DirtyDataModel {
     runs: Vec<Option<u8>>,
     batches: Vec<(u64, Vec<Option<u8>>)>,
 }
 
-impl Model {
+impl DirtyDataModel {
     fn layers(&self) -> impl Iterator<Item = &Vec<Option<u8>>> {
         self.batches.iter().map(|(_, layer)| layer).chain([&self.runs])
     }
 
-    fn seen(&self) -> Vec<Option<u8>> {
-        let mut seen = vec![None; 300];
+    fn visible(&self) -> Vec<Option<u8>> {
+        let mut visible = vec![None; 300];
         for layer in self.layers() {
             for (at, byte) in layer.iter().enumerate() {
-                seen[at] = byte.or(seen[at]);
+                visible[at] = byte.or(visible[at]);
             }
         }
-        seen
+        visible
     }
 
-    fn held(&self) -> u64 {
+    fn dirty_bytes(&self) -> u64 {
         self.layers().flatten().filter(|byte| is_data(**byte)).count() as u64
     }
 }
@@ -67,40 +67,40 @@ fn is_data(byte: Option<u8>) -> bool {
     byte.is_some_and(|byte| byte != 0)
 }
 
-fn hole_costs(dirty: &Dirty) -> u64 {
+fn hole_costs(dirty: &DirtyData) -> u64 {
     ((dirty.holes.len() + dirty.batches.iter().map(|batch| batch.holes.len()).sum::<usize>()) * HOLE_COST) as u64
 }
 
 proptest! {
-    /// Invariants 1 to 3, against bytes one by one.
+    /// Checks invariants 1 to 3 against the byte-wise model.
     #[test]
     fn every_byte_is_the_newest_and_counted_once(steps in proptest::collection::vec(step(), 0..40)) {
-        let mut dirty = Dirty::default();
-        let mut model = Model { runs: vec![None; 300], batches: Vec::new() };
+        let mut dirty = DirtyData::default();
+        let mut model = DirtyDataModel { runs: vec![None; 300], batches: Vec::new() };
         for step in steps {
             match step {
-                Step::Write { offset, data, is_adopted } => {
+                DirtyDataOp::Write { offset, data, is_adopted } => {
                     match is_adopted && !data.is_empty() {
                         true => dirty.adopt(offset, data.clone().into()),
-                        false => dirty.write(offset, &data, LONGEST),
+                        false => dirty.write(offset, &data, MAX_RUN),
                     }
                     for (at, byte) in data.into_iter().enumerate() {
                         model.runs[offset as usize + at] = Some(byte);
                     }
                 }
-                Step::Punch { offset, length } => {
+                DirtyDataOp::Punch { offset, length } => {
                     dirty.punch(offset..offset + length);
                     model.runs[offset as usize..(offset + length) as usize].fill(Some(0));
                 }
-                Step::Freeze { shortest } => {
-                    if let Some(batch) = dirty.freeze(shortest) {
+                DirtyDataOp::Freeze { min_length } => {
+                    if let Some(batch) = dirty.freeze(min_length) {
                         let mut layer = vec![None; 300];
                         for at in batch.holes.iter().cloned().flatten() {
                             model.runs[at as usize].take_if(|byte| *byte == 0);
                             layer[at as usize] = Some(0);
                         }
                         for touching in batch.runs.chunk_by(|(at, run), (next, _)| end_of(*at, run) == *next) {
-                            prop_assert!(touching.iter().map(|(_, run)| run.len()).sum::<usize>() >= shortest);
+                            prop_assert!(touching.iter().map(|(_, run)| run.len()).sum::<usize>() >= min_length);
                         }
                         for (offset, data) in &batch.runs {
                             for (at, byte) in data.iter().enumerate() {
@@ -111,25 +111,25 @@ proptest! {
                         model.batches.push((batch.id, layer));
                     }
                 }
-                Step::Release { which } if !model.batches.is_empty() => {
-                    let (id, layer) = model.batches.remove(which % model.batches.len());
+                DirtyDataOp::Release { index } if !model.batches.is_empty() => {
+                    let (id, layer) = model.batches.remove(index % model.batches.len());
                     let costs = hole_costs(&dirty);
                     let freed = dirty.release(id) - (costs - hole_costs(&dirty));
                     prop_assert_eq!(freed, layer.into_iter().filter(|byte| is_data(*byte)).count() as u64);
                 }
-                Step::Release { .. } => {}
+                DirtyDataOp::Release { .. } => {}
             }
-            let seen = model.seen();
+            let visible = model.visible();
             let mut buffer = vec![u8::MAX; 250];
             overlay(&dirty.pieces(10, 250), 10, &mut buffer);
-            let wanted: Vec<u8> = seen[10..260].iter().map(|byte| byte.unwrap_or(u8::MAX)).collect();
-            prop_assert_eq!(buffer, wanted);
+            let expected: Vec<u8> = visible[10..260].iter().map(|byte| byte.unwrap_or(u8::MAX)).collect();
+            prop_assert_eq!(buffer, expected);
             let mut has_data = vec![None; 300];
             for (range, is_data) in dirty.changes(10..260) {
                 has_data[range.start as usize..range.end as usize].fill(Some(is_data));
             }
-            prop_assert!((10..260).all(|at| has_data[at] == seen[at].map(|byte| byte != 0)));
-            prop_assert_eq!(dirty.bytes(), model.held() + hole_costs(&dirty));
+            prop_assert!((10..260).all(|at| has_data[at] == visible[at].map(|byte| byte != 0)));
+            prop_assert_eq!(dirty.bytes(), model.dirty_bytes() + hole_costs(&dirty));
             let written: Vec<bool> = (0..300).map(|at| model.layers().any(|layer| is_data(layer[at]))).collect();
             prop_assert_eq!(dirty.end(), written.iter().rposition(|is_written| *is_written).map_or(0, |at| at as u64 + 1));
             for (from, to) in [(0, 20), (30, 31), (50, 120)] {
@@ -141,10 +141,10 @@ proptest! {
 }
 
 #[test]
-fn sequential_writes_make_one_run_up_to_its_longest() {
-    let mut dirty = Dirty::default();
+fn sequential_writes_merge_up_to_maximum_run() {
+    let mut dirty = DirtyData::default();
     for at in 0..10 {
-        dirty.write(at * 10, &[7; 10], LONGEST);
+        dirty.write(at * 10, &[7; 10], MAX_RUN);
     }
     let lengths: Vec<_> = dirty.runs.iter().map(|(at, run)| (*at, run.len())).collect();
     assert_eq!(lengths, [(0, 50), (50, 50)]);
@@ -152,12 +152,12 @@ fn sequential_writes_make_one_run_up_to_its_longest() {
 
 #[test]
 fn adopted_writes_are_frozen_together_without_a_copy() {
-    let mut dirty = Dirty::default();
+    let mut dirty = DirtyData::default();
     let data = Bytes::from(vec![7; 10]);
     for at in 0..5 {
-        assert!(dirty.freeze(LONGEST).is_none());
+        assert!(dirty.freeze(MAX_RUN).is_none());
         dirty.adopt(at * 10, data.clone());
     }
-    let batch = dirty.freeze(LONGEST).expect("long enough");
+    let batch = dirty.freeze(MAX_RUN).expect("long enough");
     assert_eq!(batch.runs.iter().map(|(_, run)| run.as_ptr()).collect::<Vec<_>>(), [data.as_ptr(); 5]);
 }

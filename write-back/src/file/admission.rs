@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use super::BufferedFile;
 use crate::actor::WriteOrigin;
 use crate::boxed;
-use crate::dirty::Batch;
+use crate::dirty::DirtyBatch;
 use crate::error::{Cause, Error};
 use crate::uploader::RetryPolicy;
 
@@ -71,7 +71,7 @@ impl BufferedFile {
                 let length = self.commit_target().length;
                 return self.store_append(RetryPolicy::WhileTransient, origin.session, data, length, options).await;
             };
-            let plan = self.plan(&Batch { runs: vec![(offset, data.clone())], ..Batch::default() }, None);
+            let plan = self.plan(&DirtyBatch { runs: vec![(offset, data.clone())], ..DirtyBatch::default() }, None);
             let attempt = || async { self.commit_plan(&mut *plan.lock().await, origin.session, None, options).await };
             uploader.repeat(&**self, origin.session, RetryPolicy::WhileTransient, || attempt().boxed()).await
         };

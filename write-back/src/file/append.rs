@@ -154,13 +154,13 @@ impl BufferedFile {
     }
 }
 
-/// Searches the file behind `length` for appended data. Returns the attributes of the file if it is there.
+/// Searches the file after offset `length` for appended data. Returns the file's attributes if the data is found.
 async fn find(file: &FileReader, length: u64, data: &[u8]) -> Result<Option<Attributes>, Error> {
     let added = file.attributes().length.get().saturating_sub(length);
     let added =
         usize::try_from(added).ok().filter(|added| *added <= data.len() + MAX_SEARCH).ok_or(Cause::OutcomeUnknown)?;
     let mut tail = vec![0; added];
     let filled = file.read_at(length, &mut tail).await?;
-    let is_there = tail[..filled].windows(data.len()).any(|part| part == data);
-    Ok(is_there.then(|| file.attributes().clone()))
+    let is_found = tail[..filled].windows(data.len()).any(|part| part == data);
+    Ok(is_found.then(|| file.attributes().clone()))
 }

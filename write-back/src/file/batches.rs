@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 use types::{SessionId, Timestamp};
 
 use super::BufferedFile;
-use crate::dirty::Batch;
+use crate::dirty::DirtyBatch;
 use crate::error::Error;
 use crate::plan::CommitPlan;
 use crate::state::{FrozenBatch, JournalCheckpoint};
@@ -35,7 +35,7 @@ impl BufferedFile {
     /// Stores a batch without a journal. Fails only for a final reason.
     pub(super) async fn store_batch(
         &self,
-        batch: &Batch,
+        batch: &DirtyBatch,
         session: Option<SessionId>,
         options: ContentOptions,
     ) -> Result<Attributes, Error> {
@@ -45,7 +45,7 @@ impl BufferedFile {
     }
 
     /// Plans the commits of a batch. The mutex passes the plan from one attempt to the next.
-    pub(super) fn plan(&self, batch: &Batch, checkpoint: Option<&JournalCheckpoint>) -> Mutex<CommitPlan> {
+    pub(super) fn plan(&self, batch: &DirtyBatch, checkpoint: Option<&JournalCheckpoint>) -> Mutex<CommitPlan> {
         let inline_max = checkpoint.is_none().then(|| self.context.client.defaults().inline_max.get());
         Mutex::new(CommitPlan::new(batch, self.commit_target(), inline_max))
     }

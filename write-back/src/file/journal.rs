@@ -14,15 +14,15 @@ use tracing::{debug, info};
 use types::{Code, SessionId, Timestamp};
 
 use super::BufferedFile;
-use crate::dirty::Batch;
+use crate::dirty::DirtyBatch;
 use crate::error::Error;
 use crate::ledger::{JournalLedger, RemainderPart, SyncPlan};
 use crate::state::{FileState, FrozenBatch, JournalCheckpoint, OpenJournal};
 use crate::uploader::RetryPolicy;
 
-/// A journal without a new record for so long is closed.
+/// The time without a new record after which a journal is closed.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
-/// An older journal is replaced, so that it does not keep a datanode from being drained.
+/// The age at which a journal is replaced, so that it does not keep a datanode from being drained.
 const MAX_AGE: Duration = Duration::from_secs(300);
 /// The time without a journal after a refusal.
 const REFUSAL_PAUSE: Duration = Duration::from_secs(5);
@@ -76,9 +76,15 @@ impl BufferedFile {
         self.wait_for(|progress| !progress.has_journal).await;
     }
 
+    /// Queues the unsynced writes as journal records, without waiting, or returns what the sync must do instead.
+    ///
+    /// The state stays locked from planning the records until the ledger has recorded them. Otherwise a concurrent write
+    /// could count as journaled without a record, or a batch could get a checkpoint that does not match its data.
     fn append_to_journal(self: &Arc<Self>) -> SyncAttempt {
+        // This is read before locking. It only grows, so a stale value at worst causes a needless wait or commit.
         let committed = self.progress.borrow().next_batch;
         let mut state = self.lock();
+        // A commit reports an earlier failure and can clear setuid and setgid; a record does neither.
         let must_commit = state.failed.is_some() || state.has_privileges();
         let FileState { journal: Some(OpenJournal { journal, ledger }), dirty, session, written_at, .. } = &mut *state
         else {
@@ -89,21 +95,27 @@ impl BufferedFile {
             return SyncAttempt::NeedsCommit;
         }
         let journal = journal.clone();
+        // The bytes are copied before any freeze, because `newest` sees only unfrozen runs.
         let writes: Vec<(u64, Bytes)> = match ledger.plan_sync(committed) {
             SyncPlan::Append(ranges) => ranges.into_iter().map(|range| dirty.newest(range)).collect(),
             SyncPlan::WaitFor(end) => return SyncAttempt::Blocked(end),
             SyncPlan::Commit => return SyncAttempt::NeedsCommit,
         };
         if writes.is_empty() {
+            // A concurrent sync may have queued the records of this caller, so wait for the whole journal.
             let length = journal.length();
             return SyncAttempt::Queued(journal, length);
         }
         let Some(length) = journal.append(&writes, Timestamp::from(written_at.unwrap_or_else(SystemTime::now))) else {
+            // The journal is full or has ended. Nothing was queued, so the ledger still lists the writes as unsynced.
             drop(state);
             self.close_journal();
             return SyncAttempt::NeedsCommit;
         };
+        // Record the append before freezing, so that the batch counts these writes as journaled and its checkpoint
+        // covers their records.
         let due = if ledger.record_append(length) { state.freeze(0) } else { None };
+        // Unlock first, because the task that stores the batch needs the state.
         drop(state);
         due.into_iter().for_each(|frozen| self.store(frozen));
         SyncAttempt::Queued(journal, length)
@@ -188,12 +200,12 @@ impl BufferedFile {
         self.detach_journal(&checkpoint.journal);
         checkpoint.journal.hand_over().await?;
         if !batch.holes.is_empty() {
-            self.store_batch(&Batch { runs: Vec::new(), ..batch.clone() }, *session, options).await?;
+            self.store_batch(&DirtyBatch { runs: Vec::new(), ..batch.clone() }, *session, options).await?;
         }
         for part in checkpoint.writes.remainder(batch, checkpoint.journal.durable_length()) {
             match part {
                 RemainderPart::Runs(runs) => {
-                    self.store_batch(&Batch { id: batch.id, runs, holes: Vec::new() }, *session, options).await?;
+                    self.store_batch(&DirtyBatch { id: batch.id, runs, holes: Vec::new() }, *session, options).await?;
                 }
                 RemainderPart::Append(in_doubt, data) => {
                     uploader.watch(&**self, self.append_again(*session, in_doubt, &data, options)).await?;

@@ -119,13 +119,13 @@ struct StoreProgress {
     appended: u64,
     /// The id of the batch that may be committed next (invariant 2).
     next_batch: u64,
-    /// Nothing was stored within the timeout.
+    /// Whether nothing was stored within the timeout.
     is_stalled: bool,
     /// The refusal that keeps the oldest dirty data from being stored.
     blocked: Option<ErrorClass>,
-    /// A task opens, holds or closes a write journal.
+    /// Whether a task is opening, holding or closing a write journal.
     has_journal: bool,
-    /// That task is requested to close it.
+    /// Whether that task has been requested to close the journal.
     closes_journal: bool,
 }
 

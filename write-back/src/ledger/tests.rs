@@ -3,29 +3,29 @@ use std::collections::VecDeque;
 use proptest::prelude::*;
 
 use super::*;
-use crate::dirty::Dirty;
+use crate::dirty::DirtyData;
 
 const FILE: usize = 24;
 
 type Records = Vec<(u64, Bytes)>;
 
 #[derive(Debug, Clone)]
-enum Step {
+enum LedgerOp {
     Write(usize, usize),
     Sync,
-    /// The oldest record that is under way becomes durable.
+    /// The oldest record in flight becomes durable.
     Acknowledge,
     Freeze,
     Commit,
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = LedgerOp> {
     prop_oneof![
-        3 => (0..FILE - 6, 1_usize..6).prop_map(|(offset, length)| Step::Write(offset, length)),
-        2 => Just(Step::Sync),
-        2 => Just(Step::Acknowledge),
-        1 => Just(Step::Freeze),
-        1 => Just(Step::Commit),
+        3 => (0..FILE - 6, 1_usize..6).prop_map(|(offset, length)| LedgerOp::Write(offset, length)),
+        2 => Just(LedgerOp::Sync),
+        2 => Just(LedgerOp::Acknowledge),
+        1 => Just(LedgerOp::Freeze),
+        1 => Just(LedgerOp::Commit),
     ]
 }
 
@@ -34,10 +34,10 @@ fn apply(file: &mut [u8; FILE], runs: &[(u64, Bytes)]) {
 }
 
 /// A file whose bytes are the numbers of the writes that stored them. Positions in its journal count syncs.
-struct Model {
-    dirty: Dirty,
+struct LedgerModel {
+    dirty: DirtyData,
     ledger: JournalLedger,
-    batches: VecDeque<(Batch, BatchWrites, usize)>,
+    batches: VecDeque<(DirtyBatch, BatchWrites, usize)>,
     committed_batches: u64,
     written: [u8; FILE],
     stored: [u8; FILE],
@@ -49,10 +49,10 @@ struct Model {
     checkpoint: usize,
 }
 
-impl Model {
+impl LedgerModel {
     fn new() -> Self {
         Self {
-            dirty: Dirty::default(),
+            dirty: DirtyData::default(),
             ledger: JournalLedger::new(0),
             batches: VecDeque::new(),
             committed_batches: 0,
@@ -65,32 +65,32 @@ impl Model {
         }
     }
 
-    fn run(&mut self, step: &Step, number: u8) {
+    fn run(&mut self, step: &LedgerOp, number: u8) {
         match *step {
-            Step::Write(offset, length) => {
+            LedgerOp::Write(offset, length) => {
                 self.written[offset..offset + length].fill(number);
                 self.dirty.write(offset as u64, &vec![number; length], 8);
                 self.ledger.record_write(offset as u64..(offset + length) as u64, false);
             }
-            Step::Sync => {
+            LedgerOp::Sync => {
                 if let SyncPlan::Append(ranges) = self.ledger.plan_sync(self.committed_batches) {
                     self.journal
                         .push((ranges.into_iter().map(|range| self.dirty.newest(range)).collect(), self.written));
                     self.ledger.record_append(self.journal.len() as u64);
                 }
             }
-            Step::Acknowledge => {
+            LedgerOp::Acknowledge => {
                 if let Some((_, content)) = self.journal.get(self.durable) {
                     (self.promised, self.durable) = (*content, self.durable + 1);
                 }
             }
-            Step::Freeze => {
+            LedgerOp::Freeze => {
                 if let Some(batch) = self.dirty.freeze(0) {
                     let writes = self.ledger.freeze(batch.id);
                     self.batches.push_back((batch, writes, self.journal.len()));
                 }
             }
-            Step::Commit => {
+            LedgerOp::Commit => {
                 if let Some((batch, _, checkpoint)) = self.batches.pop_front() {
                     apply(&mut self.stored, &batch.runs);
                     self.dirty.release(batch.id);
@@ -110,7 +110,7 @@ proptest! {
 
     #[test]
     fn recovery_keeps_every_synced_byte(steps in prop::collection::vec(step(), 0..40), surviving in 0_usize..4) {
-        let mut model = Model::new();
+        let mut model = LedgerModel::new();
         for (number, step) in (1..).zip(&steps) {
             model.run(step, number);
         }
@@ -120,7 +120,7 @@ proptest! {
         prop_assert!(model.has_synced_bytes(&file), "after the replay: {file:?}");
 
         // The writer returns, and may crash after any batch.
-        model.run(&Step::Freeze, 0);
+        model.run(&LedgerOp::Freeze, 0);
         for (batch, writes, _) in &model.batches {
             for part in writes.remainder(batch, model.durable as u64) {
                 let RemainderPart::Runs(runs) = part else { panic!("nothing was appended") };
@@ -134,7 +134,7 @@ proptest! {
 
 #[test]
 fn remainder_omits_durable_records_and_separates_appends() {
-    let mut dirty = Dirty::default();
+    let mut dirty = DirtyData::default();
     let mut ledger = JournalLedger::new(0);
     for (offset, data, is_append, synced) in
         [(10, "aa", true, Some(1)), (12, "bb", true, Some(2)), (11, "c", false, None), (14, "dd", true, None)]
@@ -154,7 +154,7 @@ fn remainder_omits_durable_records_and_separates_appends() {
 
 #[test]
 fn write_beyond_an_append_keeps_its_offset() {
-    let mut dirty = Dirty::default();
+    let mut dirty = DirtyData::default();
     let mut ledger = JournalLedger::new(0);
     for (offset, data, is_append) in [(10, "aa", true), (20, "bb", false), (22, "cc", true)] {
         dirty.write(offset, data.as_bytes(), 100);
