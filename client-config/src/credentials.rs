@@ -1,4 +1,4 @@
-//! The secret key of the node or the user that a file belongs to.
+//! Reads the secret key of a node or a user from a configuration file.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ pub struct CredentialsSection {
     #[serde(skip_serializing)]
     pub key: Option<KeyPair>,
     pub key_file: Option<PathBuf>,
-    /// The key of the cluster that the one in `key_file` replaces.
+    /// The file of the previous cluster key, which the key in `key_file` replaces.
     pub old_key_file: Option<PathBuf>,
 }
 

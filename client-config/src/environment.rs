@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 const PREFIX: &str = "ASHLAR_";
 
-/// These are read by the command line itself.
+/// The variables that the command line reads itself.
 const RESERVED: [&str; 3] = ["ASHLAR_CLUSTER", "ASHLAR_CONFIG", "ASHLAR_READ_FROM"];
 
 /// An environment variable that overrides a key of a section.
@@ -15,8 +15,9 @@ pub struct Variable {
     pub value: String,
 }
 
-/// The variables that name a key of a section, in the order of their names. A name needs the double underscore: other
-/// variables of the prefix belong to scripts.
+/// Returns the variables that override a key of a section, sorted by name.
+///
+/// Names without a double underscore are ignored, because scripts use the same prefix.
 pub fn variables(all: impl Iterator<Item = (OsString, OsString)>) -> Vec<Variable> {
     let mut found: Vec<_> = all
         .filter_map(|(name, value)| {
@@ -39,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_names_of_sections_are_read() {
+    fn only_section_overrides_are_read() {
         let all = [
             ("ASHLAR_DATANODE__LISTEN", "127.0.0.1:1"),
             ("ASHLAR_CLUSTER", "127.0.0.1:2"),
@@ -47,11 +48,11 @@ mod tests {
             ("PATH", "/bin"),
         ];
         let found = variables(all.into_iter().map(|(name, value)| (name.into(), value.into())));
-        let wanted = Variable {
+        let expected = Variable {
             name: "ASHLAR_DATANODE__LISTEN".to_owned(),
             keys: vec!["datanode".to_owned(), "listen".to_owned()],
             value: "127.0.0.1:1".to_owned(),
         };
-        assert_eq!(found, [wanted]);
+        assert_eq!(found, [expected]);
     }
 }
