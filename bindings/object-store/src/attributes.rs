@@ -1,11 +1,11 @@
-//! What is kept with an object, as the interface and as S3 clients see it: the same.
+//! Converts between `object_store` attributes and the stored properties, which S3 clients see too.
 
 use client::objects::{Found, Objects, Properties, TAGS};
 use object_store::path::Path;
 use object_store::{Attribute, AttributeValue, Attributes, Result, TagSet};
 use types::Code;
 
-use crate::error::{not_supported, told};
+use crate::error::{not_supported, store_error};
 
 const STANDARD: &str = "STANDARD";
 
@@ -22,7 +22,7 @@ pub(crate) fn to_properties(attributes: &Attributes) -> Result<Properties> {
             Attribute::Metadata(name) => {
                 properties.metadata.insert(name.to_ascii_lowercase(), value);
             }
-            // It is not a property; see `storing_in`.
+            // The storage class is not a property; see `storing_in`.
             Attribute::StorageClass => {}
             other => return Err(not_supported(&format!("the attribute {other:?} with the value {value:?}"))),
         }
@@ -36,7 +36,7 @@ pub(crate) async fn storing_in(objects: &Objects, location: &Path, attributes: &
     match objects.with_storage_class(class).await {
         // Below cluster level 3, all objects have this class.
         Err(error) if error.code() == Code::NotSupported && class.as_ref() == STANDARD => Ok(objects.clone()),
-        objects => objects.map_err(|error| told(location, error)),
+        objects => objects.map_err(|error| store_error(location, error)),
     }
 }
 
@@ -60,7 +60,7 @@ pub(crate) fn of(found: &Found) -> Attributes {
     attributes
 }
 
-/// Tags as the attribute that keeps them.
+/// Returns the extended attribute that stores the tags, or nothing if there are none.
 pub(crate) fn of_tags(tags: &TagSet) -> Vec<(Vec<u8>, Vec<u8>)> {
     match tags.encoded() {
         "" => Vec::new(),
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn attributes_become_properties() {
-        let kept = Attributes::from_iter([
+        let attributes = Attributes::from_iter([
             (Attribute::ContentType, "text/html"),
             (Attribute::CacheControl, "no-store"),
             (Attribute::ContentEncoding, "gzip"),
@@ -82,7 +82,7 @@ mod tests {
             (Attribute::ContentDisposition, "inline"),
             (Attribute::Metadata("key".into()), "value"),
         ]);
-        let properties = to_properties(&kept).expect("all have a place");
+        let properties = to_properties(&attributes).expect("all have a place");
         assert_eq!(properties.metadata["key"], "value");
         assert_eq!(properties.content_type.as_deref(), Some("text/html"));
         let class = Attributes::from_iter([(Attribute::StorageClass, "STANDARD_IA")]);

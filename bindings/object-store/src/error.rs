@@ -1,4 +1,4 @@
-//! What an error of the client is to a user of the interface.
+//! Converts errors of the client into errors of `object_store`.
 
 use object_store::Error;
 use object_store::path::Path;
@@ -6,8 +6,8 @@ use types::{Code, Reason};
 
 pub(crate) const NAME: &str = "Ashlar";
 
-/// The error of an operation on what is at a location.
-pub(crate) fn told(location: &Path, error: client::Error) -> Error {
+/// Converts the error of an operation on `location`, based on its code.
+pub(crate) fn store_error(location: &Path, error: client::Error) -> Error {
     let path = location.to_string();
     let class = error.class();
     let source = error.into();
@@ -33,6 +33,6 @@ pub(crate) fn generic(source: impl Into<Box<dyn std::error::Error + Send + Sync>
     Error::Generic { store: NAME, source: source.into() }
 }
 
-pub(crate) fn not_supported(what: &str) -> Error {
-    Error::NotSupported { source: format!("{what} is not supported").into() }
+pub(crate) fn not_supported(feature: &str) -> Error {
+    Error::NotSupported { source: format!("{feature} is not supported").into() }
 }

@@ -34,7 +34,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use chrono::DateTime;
 use client::Client;
-use client::objects::{Condition, Objects, PutOptions as Kept, RenameConditions};
+use client::objects::{Condition, Objects, PutOptions as ClientPutOptions, RenameConditions};
 use futures::stream::{self, BoxStream, StreamExt as _};
 use object_store::path::Path;
 use object_store::{
@@ -44,10 +44,10 @@ use object_store::{
 };
 use types::Code;
 
-use crate::error::{NAME, not_supported, told};
+use crate::error::{NAME, not_supported, store_error};
 
-/// Objects that are deleted at a time.
-const AT_ONCE: usize = 10;
+/// The maximum number of concurrent deletions.
+const MAX_CONCURRENT_DELETES: usize = 10;
 
 /// An [`ObjectStore`] backed by one Ashlar bucket.
 ///
@@ -104,7 +104,7 @@ impl ObjectStore for AshlarStore {
                 Some(Condition::Matches(vec![etag]))
             }
         };
-        let kept = Kept {
+        let put_options = ClientPutOptions {
             etag: None,
             properties: attributes::to_properties(&attributes)?.encode(),
             attributes: attributes::of_tags(&tags),
@@ -117,15 +117,15 @@ impl ObjectStore for AshlarStore {
             for bytes in payload {
                 writer.write(bytes).await?;
             }
-            writer.finish(kept).await
+            writer.finish(put_options).await
         };
         match put.await {
             Ok(stored) => Ok(PutResult { e_tag: Some(stored.etag), version: None }),
             Err(error) => Err(match (mode, error.code()) {
                 (PutMode::Create, Code::PreconditionFailed) => error::exists(location, error),
-                // There is nothing of that version.
+                // A missing object cannot have the expected version.
                 (PutMode::Update(_), Code::NotFound) => error::precondition(location, error),
-                (_, _) => told(location, error),
+                (_, _) => store_error(location, error),
             }),
         }
     }
@@ -139,7 +139,7 @@ impl ObjectStore for AshlarStore {
         let properties = attributes::to_properties(&attributes)?;
         let store =
             Self { objects: attributes::storing_in(&self.objects, location, &attributes).await?, ..self.clone() };
-        let upload = multipart::Upload::begin(&store, location, properties, attributes::of_tags(&tags)).await?;
+        let upload = multipart::AshlarUpload::begin(&store, location, properties, attributes::of_tags(&tags)).await?;
         Ok(Box::new(upload))
     }
 
@@ -156,7 +156,7 @@ impl ObjectStore for AshlarStore {
                 Err(error) => (Err(error), None),
             }
         };
-        let found = found.map_err(|error| told(location, error))?;
+        let found = found.map_err(|error| store_error(location, error))?;
         let meta = meta(location.clone(), &found.attributes, &found.etag);
         options.check_preconditions(&meta)?;
         let range = match &options.range {
@@ -171,7 +171,8 @@ impl ObjectStore for AshlarStore {
                 stream::try_unfold(reader, move |mut reader| {
                     let location = location.clone();
                     async move {
-                        let chunk: Option<Bytes> = reader.next_chunk().await.map_err(|error| told(&location, error))?;
+                        let chunk: Option<Bytes> =
+                            reader.next_chunk().await.map_err(|error| store_error(&location, error))?;
                         Ok(chunk.map(|chunk| (chunk, reader)))
                     }
                 })
@@ -190,11 +191,11 @@ impl ObjectStore for AshlarStore {
             async move {
                 let location = location?;
                 let deleted = store.objects.delete(&store.bucket, location.as_ref().as_bytes(), None).await;
-                deleted.map_err(|error| told(&location, error))?;
+                deleted.map_err(|error| store_error(&location, error))?;
                 Ok(location)
             }
         };
-        locations.map(delete).buffered(AT_ONCE).boxed()
+        locations.map(delete).buffered(MAX_CONCURRENT_DELETES).boxed()
     }
 
     fn list(&self, prefix: Option<&Path>) -> BoxStream<'static, Result<ObjectMeta>> {
@@ -220,7 +221,7 @@ impl ObjectStore for AshlarStore {
         let copied = self.objects.duplicate((&self.bucket, source), (&self.bucket, target), condition).await.map(drop);
         copied.map_err(|error| match error.code() {
             Code::PreconditionFailed => error::exists(to, error),
-            _ => told(from, error),
+            _ => store_error(from, error),
         })
     }
 
@@ -236,7 +237,7 @@ impl ObjectStore for AshlarStore {
         let renamed = self.objects.rename(&self.bucket, source, target, conditions).await;
         renamed.map_err(|error| match error.code() {
             Code::PreconditionFailed => error::exists(to, error),
-            _ => told(from, error),
+            _ => store_error(from, error),
         })
     }
 }

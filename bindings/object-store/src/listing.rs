@@ -1,4 +1,4 @@
-//! Listings: the pages that the namenode gives, one behind the other.
+//! Lists objects by fetching consecutive pages from the namenode.
 
 use async_trait::async_trait;
 use client::objects::{KeyItem, KeyPage, ListKeys, MAX_KEYS};
@@ -7,37 +7,40 @@ use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedLis
 use object_store::path::Path;
 use object_store::{ListResult, ObjectMeta, Result};
 
-use crate::error::{generic, told};
+use crate::error::{generic, store_error};
 use crate::{AshlarStore, meta};
 
-/// What separates the names of a path.
+/// The separator of path components.
 const DELIMITER: &str = "/";
 
-/// The keys below a path, which is no key itself.
-fn below(prefix: Option<&Path>) -> Vec<u8> {
+/// Returns the key prefix of the objects below a path. It does not match the path itself.
+fn key_prefix(prefix: Option<&Path>) -> Vec<u8> {
     match prefix.map(AsRef::as_ref) {
         None | Some("") => Vec::new(),
         Some(path) => [path.as_bytes(), DELIMITER.as_bytes()].concat(),
     }
 }
 
-/// One page, and where the next begins.
+/// Fetches one page, and returns it with the request for the next page, if any.
 async fn page(store: &AshlarStore, list: ListKeys) -> Result<(KeyPage, Option<ListKeys>)> {
-    let shown = Path::from(String::from_utf8_lossy(&list.prefix).into_owned());
-    let page = store.objects.list(&store.bucket, list.clone()).await.map_err(|error| told(&shown, error))?;
+    let subject = Path::from(String::from_utf8_lossy(&list.prefix).into_owned());
+    let page = store.objects.list(&store.bucket, list.clone()).await.map_err(|error| store_error(&subject, error))?;
     let next = page.items.last().filter(|_| page.more).map(|last| ListKeys { after: last.name().to_vec(), ..list });
     Ok((page, next))
 }
 
-/// A key or prefix as a location. Keys such as `a//b` or `/a` have none, nor have names that are not UTF-8: they are left out,
-/// and do not fail the listing of the others.
+/// Converts a key or prefix to a location.
+///
+/// Returns `None` for keys such as `a//b` or `/a` and for invalid UTF-8, so that a listing skips them instead of
+/// failing.
 fn location(key: &[u8]) -> Option<Path> {
     let text = std::str::from_utf8(key).ok()?;
     let text = text.strip_suffix(DELIMITER).unwrap_or(text);
     Path::parse(text).ok().filter(|path| path.as_ref() == text)
 }
 
-/// An item as the interface has it. The object of a directory is none there: its location would be that of a file.
+/// Returns the metadata of a listed object. Returns `None` for a prefix, and for a directory object, whose location
+/// would denote a file.
 fn object(item: KeyItem) -> Option<ObjectMeta> {
     match item {
         KeyItem::Object { key, attributes, etag } if !key.ends_with(b"/") => {
@@ -47,14 +50,14 @@ fn object(item: KeyItem) -> Option<ObjectMeta> {
     }
 }
 
-/// Every object below a prefix whose location follows an offset, in the byte order of locations.
+/// Streams the objects below `prefix` whose locations follow `offset`, in byte order.
 pub(crate) fn objects(
     store: AshlarStore,
     prefix: Option<&Path>,
     offset: Option<&Path>,
 ) -> BoxStream<'static, Result<ObjectMeta>> {
     let after = offset.map(|offset| offset.as_ref().as_bytes().to_vec()).unwrap_or_default();
-    let first = ListKeys { prefix: below(prefix), after, max: MAX_KEYS, ..ListKeys::default() };
+    let first = ListKeys { prefix: key_prefix(prefix), after, max: MAX_KEYS, ..ListKeys::default() };
     let pages = stream::try_unfold((store, Some(first)), |(store, next)| async move {
         let Some(list) = next else { return Ok(None) };
         let (page, next) = page(&store, list).await?;
@@ -64,10 +67,10 @@ pub(crate) fn objects(
     pages.try_flatten().boxed()
 }
 
-/// What is directly below a prefix.
+/// Lists the objects and common prefixes directly below `prefix`.
 pub(crate) async fn directory(store: &AshlarStore, prefix: Option<&Path>) -> Result<ListResult> {
     let mut result = ListResult { common_prefixes: Vec::new(), objects: Vec::new() };
-    let prefix = below(prefix);
+    let prefix = key_prefix(prefix);
     let delimiter = DELIMITER.into();
     let mut next = Some(ListKeys { prefix, delimiter, max: MAX_KEYS, ..ListKeys::default() });
     while let Some(list) = next {
@@ -111,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_that_are_no_paths_have_no_location() {
+    fn invalid_paths_have_no_location() {
         let has_location = |key: &str| location(key.as_bytes()).is_some();
         assert!(["a/b", "a/", "a b"].into_iter().all(has_location));
         assert!(!["a//b", "/a", "a//", "a/./b", "a/../b"].into_iter().any(has_location));
@@ -119,9 +122,9 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_is_of_whole_names() {
-        assert_eq!(below(None), b"");
-        assert_eq!(below(Some(&Path::from(""))), b"");
-        assert_eq!(below(Some(&Path::from("a/b"))), b"a/b/");
+    fn prefix_matches_whole_components() {
+        assert_eq!(key_prefix(None), b"");
+        assert_eq!(key_prefix(Some(&Path::from(""))), b"");
+        assert_eq!(key_prefix(Some(&Path::from("a/b"))), b"a/b/");
     }
 }

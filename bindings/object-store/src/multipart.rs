@@ -1,4 +1,4 @@
-//! Objects that arrive in parts, which come at the same time and are put one behind the other without being copied.
+//! Multipart uploads. Parts are stored concurrently and then concatenated without copying.
 
 use std::sync::Arc;
 
@@ -12,41 +12,41 @@ use object_store::{MultipartId, MultipartUpload, PutPayload, PutResult, Result, 
 use types::InodeId;
 
 use crate::AshlarStore;
-use crate::error::{generic, told};
+use crate::error::{generic, store_error};
 
-type Kept = Vec<(Vec<u8>, Vec<u8>)>;
+type ExtendedAttributes = Vec<(Vec<u8>, Vec<u8>)>;
 
-/// An upload under way. Dropped without an end, it expires by itself.
+/// A multipart upload in progress. If it is dropped without being completed or aborted, it expires.
 #[derive(Debug)]
-pub(crate) struct Upload {
+pub(crate) struct AshlarUpload {
     store: AshlarStore,
     location: Path,
     name: UploadName,
     properties: Properties,
-    attributes: Kept,
-    /// Parts that were begun.
-    begun: u16,
-    /// Those that are there, by number.
-    there: Arc<Mutex<Vec<(u16, InodeId)>>>,
+    attributes: ExtendedAttributes,
+    /// The number of parts that were started.
+    started_parts: u16,
+    /// The number and inode of each stored part, in order of completion.
+    stored_parts: Arc<Mutex<Vec<(u16, InodeId)>>>,
 }
 
-impl Upload {
+impl AshlarUpload {
     pub(crate) async fn begin(
         store: &AshlarStore,
         location: &Path,
         properties: Properties,
-        attributes: Kept,
+        attributes: ExtendedAttributes,
     ) -> Result<Self> {
         let key = location.as_ref().as_bytes();
         let name = store.objects.create_upload(&store.bucket, key, Vec::new()).await;
-        let name = name.map_err(|error| told(location, error))?;
+        let name = name.map_err(|error| store_error(location, error))?;
         let store = store.clone();
         let location = location.clone();
-        Ok(Self { store, location, name, properties, attributes, begun: 0, there: Arc::default() })
+        Ok(Self { store, location, name, properties, attributes, started_parts: 0, stored_parts: Arc::default() })
     }
 }
 
-/// Stores a part; the inode tells it from others that have had its number.
+/// Stores a part and returns its inode, which distinguishes it from other parts with the same number.
 async fn put(
     store: &AshlarStore,
     name: &UploadName,
@@ -60,7 +60,7 @@ async fn put(
     Ok(writer.finish(format!("{}-{number}", name.id), Vec::new()).await?.inode)
 }
 
-/// The etag of an object in parts. No other upload has this id, and what is put at the key again has another etag.
+/// Returns the etag of a multipart object. The upload id is unique, so a replacement has a different etag.
 fn etag(name: &UploadName, parts: usize) -> String {
     format!("{}-{parts}", name.id)
 }
@@ -70,11 +70,11 @@ async fn complete(
     location: &Path,
     name: &UploadName,
     mut parts: Vec<(u16, InodeId)>,
-    (properties, attributes): (&Properties, &Kept),
+    (properties, attributes): (&Properties, &ExtendedAttributes),
 ) -> Result<PutResult> {
     if parts.is_empty() {
-        // An object without content is of one part without content.
-        let empty = put(store, name, 1, PutPayload::default()).await.map_err(|error| told(location, error))?;
+        // An upload needs at least one part, so an empty object gets an empty part.
+        let empty = put(store, name, 1, PutPayload::default()).await.map_err(|error| store_error(location, error))?;
         parts.push((1, empty));
     }
     let completion = Completion {
@@ -85,42 +85,42 @@ async fn complete(
         condition: None,
         part_list: Vec::new(),
     };
-    let stored = store.objects.complete_upload(name, completion).await.map_err(|error| told(location, error))?;
+    let stored = store.objects.complete_upload(name, completion).await.map_err(|error| store_error(location, error))?;
     Ok(PutResult { e_tag: Some(stored.etag), version: None })
 }
 
 #[async_trait]
-impl MultipartUpload for Upload {
+impl MultipartUpload for AshlarUpload {
     fn put_part(&mut self, payload: PutPayload) -> UploadPart {
-        self.begun = self.begun.saturating_add(1);
+        self.started_parts = self.started_parts.saturating_add(1);
         let store = self.store.clone();
         let location = self.location.clone();
         let name = self.name.clone();
-        let number = self.begun;
-        let there = Arc::clone(&self.there);
+        let number = self.started_parts;
+        let stored_parts = Arc::clone(&self.stored_parts);
         async move {
-            let inode = put(&store, &name, number, payload).await.map_err(|error| told(&location, error))?;
-            there.lock().push((number, inode));
+            let inode = put(&store, &name, number, payload).await.map_err(|error| store_error(&location, error))?;
+            stored_parts.lock().push((number, inode));
             Ok(())
         }
         .boxed()
     }
 
     async fn complete(&mut self) -> Result<PutResult> {
-        let mut parts = self.there.lock().clone();
+        let mut parts = self.stored_parts.lock().clone();
         parts.sort_unstable();
-        if parts.len() != usize::from(self.begun) {
+        if parts.len() != usize::from(self.started_parts) {
             return Err(generic(format!(
                 "cannot complete the upload: {} of {} parts are missing; wait for all parts to be stored",
-                usize::from(self.begun) - parts.len(),
-                self.begun
+                usize::from(self.started_parts) - parts.len(),
+                self.started_parts
             )));
         }
         complete(&self.store, &self.location, &self.name, parts, (&self.properties, &self.attributes)).await
     }
 
     async fn abort(&mut self) -> Result<()> {
-        self.store.objects.abort_upload(&self.name).await.map_err(|error| told(&self.location, error))
+        self.store.objects.abort_upload(&self.name).await.map_err(|error| store_error(&self.location, error))
     }
 }
 
@@ -128,29 +128,29 @@ impl MultipartUpload for Upload {
 impl MultipartStore for AshlarStore {
     async fn create_multipart(&self, path: &Path) -> Result<MultipartId> {
         let upload = self.objects.create_upload(&self.bucket, path.as_ref().as_bytes(), Vec::new()).await;
-        Ok(upload.map_err(|error| told(path, error))?.id.to_string())
+        Ok(upload.map_err(|error| store_error(path, error))?.id.to_string())
     }
 
     async fn put_part(&self, path: &Path, id: &MultipartId, part: usize, data: PutPayload) -> Result<PartId> {
         let name = self.upload(path, id)?;
         let number = number(part)?;
-        let inode = put(self, &name, number, data).await.map_err(|error| told(path, error))?;
+        let inode = put(self, &name, number, data).await.map_err(|error| store_error(path, error))?;
         Ok(PartId { content_id: inode.get().to_string() })
     }
 
     async fn complete_multipart(&self, path: &Path, id: &MultipartId, parts: Vec<PartId>) -> Result<PutResult> {
         let name = self.upload(path, id)?;
-        let inode = |(at, part): (usize, PartId)| {
+        let inode = |(index, part): (usize, PartId)| {
             let inode =
                 part.content_id.parse().map_err(|_| generic("invalid part id; use the id that put_part returned"))?;
-            Ok((number(at)?, InodeId::new(inode)))
+            Ok((number(index)?, InodeId::new(inode)))
         };
         let parts = parts.into_iter().enumerate().map(inode).collect::<Result<Vec<_>>>()?;
-        complete(self, path, &name, parts, (&Properties::default(), &Kept::new())).await
+        complete(self, path, &name, parts, (&Properties::default(), &ExtendedAttributes::new())).await
     }
 
     async fn abort_multipart(&self, path: &Path, id: &MultipartId) -> Result<()> {
-        self.objects.abort_upload(&self.upload(path, id)?).await.map_err(|error| told(path, error))
+        self.objects.abort_upload(&self.upload(path, id)?).await.map_err(|error| store_error(path, error))
     }
 }
 
@@ -161,7 +161,7 @@ impl AshlarStore {
     }
 }
 
-/// Parts count from 1 in the store.
-fn number(at: usize) -> Result<u16> {
-    u16::try_from(at + 1).map_err(|_| generic("an object has at most 10,000 parts"))
+/// Converts a zero-based part index to a part number, which starts at 1.
+fn number(index: usize) -> Result<u16> {
+    u16::try_from(index + 1).map_err(|_| generic("an object has at most 10,000 parts"))
 }
