@@ -15,7 +15,7 @@ use tokio::sync::OnceCell;
 use types::{Code, Path};
 
 use crate::copy::copy_file;
-use crate::destination::{self, Destination, FILE_MODE};
+use crate::destination::{self, FILE_MODE, WriteDestination};
 use crate::error::OperationError;
 use crate::operation::Operation;
 use crate::process::{self, ProcessLocal};
@@ -197,13 +197,13 @@ impl Connection {
         self.operation(py, move |client| async move {
             // A failed attempt to store an inline file costs only one request.
             if data.len() as u64 <= client.defaults().inline_max.get() {
-                let vacant = Destination::vacant(client.clone(), path.0.clone(), FILE_MODE).await?;
+                let vacant = WriteDestination::vacant(client.clone(), path.0.clone(), FILE_MODE).await?;
                 match client.put(&vacant.path, data.clone(), vacant.options).await {
                     Err(error) if error.code() == Code::Exists => {}
                     stored => return Ok(stored.map(|_| None::<()>)?),
                 }
             }
-            let destination = Destination::new(client.clone(), path.0, overwrite, FILE_MODE).await?;
+            let destination = WriteDestination::new(client.clone(), path.0, overwrite, FILE_MODE).await?;
             let file = client.put(&destination.path, data, destination.options.clone()).await?;
             destination.finish(&file).await?;
             Ok(None::<()>)
@@ -225,7 +225,7 @@ impl Connection {
     fn create(&self, py: Python<'_>, path: PathArgument, overwrite: bool) -> PyResult<Operation> {
         let runtime = process::runtime(py)?;
         self.operation(py, move |client| async move {
-            let destination = Destination::new(client, path.0, overwrite, FILE_MODE).await?;
+            let destination = WriteDestination::new(client, path.0, overwrite, FILE_MODE).await?;
             let file = destination.open().await?;
             Ok(Writer::new(runtime, file, Some(destination)))
         })
@@ -238,7 +238,7 @@ impl Connection {
             let file = match client.append(&path.0, AppendOptions::default()).await {
                 Err(error) if error.code() == Code::NotFound => {
                     let (path, _) = destination::follow_link(&client, path.0).await?;
-                    let mut destination = Destination::new(client.clone(), path, false, FILE_MODE).await?;
+                    let mut destination = WriteDestination::new(client.clone(), path, false, FILE_MODE).await?;
                     destination.options.atomic = false;
                     client.create(destination.path, destination.options).await?
                 }

@@ -3,7 +3,7 @@
 use client::{Client, Kind};
 use types::Path;
 
-use crate::destination::Destination;
+use crate::destination::WriteDestination;
 use crate::error::OperationError;
 
 /// Copies a file with its permissions. The copy shares the blocks of the source, unless the source is being written.
@@ -12,7 +12,7 @@ pub(crate) async fn copy_file(client: Client, source: Path, target: Path) -> Res
     if original.kind == Kind::Directory {
         return Err(OperationError::new(libc::EISDIR, format!("cannot copy {source}: is a directory")));
     }
-    let destination = Destination::new(client.clone(), target, true, original.mode).await?;
+    let destination = WriteDestination::new(client.clone(), target, true, original.mode).await?;
     if destination.replaced.as_ref().is_some_and(|replaced| replaced.inode == original.inode) {
         return Ok(());
     }

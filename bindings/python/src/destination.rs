@@ -111,7 +111,7 @@ pub(crate) async fn follow_link(client: &Client, path: Path) -> Result<(Path, Op
 ///
 /// It keeps the permissions of a file that it replaces, and also the owner and group if the user may assign them.
 #[derive(Debug, Clone)]
-pub(crate) struct Destination {
+pub(crate) struct WriteDestination {
     client: Client,
     pub(crate) path: Path,
     pub(crate) options: CreateOptions,
@@ -119,7 +119,7 @@ pub(crate) struct Destination {
     acl: Option<Acl>,
 }
 
-impl Destination {
+impl WriteDestination {
     /// Examines `path`. The umask restricts `mode`, which applies only if no file is replaced.
     pub(crate) async fn new(client: Client, path: Path, overwrite: bool, mode: u32) -> Result<Self, OperationError> {
         if !overwrite && if_found(client.lstat(&path).await)?.is_some() {

@@ -8,7 +8,7 @@ use pyo3::prelude::*;
 use tokio::runtime::Runtime;
 use tokio::sync::Mutex;
 
-use crate::destination::Destination;
+use crate::destination::WriteDestination;
 use crate::error::OperationError;
 use crate::operation::Operation;
 use crate::process::ProcessLocal;
@@ -19,14 +19,14 @@ use crate::process::ProcessLocal;
 pub(crate) struct Writer {
     file: ProcessLocal<Arc<Mutex<Option<FileWriter>>>>,
     /// `None` for an append.
-    destination: ProcessLocal<Option<Destination>>,
+    destination: ProcessLocal<Option<WriteDestination>>,
     /// The length of the file when it was opened.
     #[pyo3(get)]
     start: u64,
 }
 
 impl Writer {
-    pub(crate) fn new(runtime: &'static Runtime, file: FileWriter, destination: Option<Destination>) -> Self {
+    pub(crate) fn new(runtime: &'static Runtime, file: FileWriter, destination: Option<WriteDestination>) -> Self {
         Self {
             start: file.position(),
             file: ProcessLocal::new(runtime, Arc::new(Mutex::new(Some(file)))),
