@@ -4,12 +4,12 @@ use std::io;
 
 use client::{Client, NamedUser, User};
 
-/// The source that is asked first, and therefore wins if both know a name.
+/// The source that is queried first, and therefore wins if both define a name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Precedence {
-    /// For identities that outlive the command, and for gateways: all hosts agree on them.
+    /// The cluster wins. This suits identities that outlive the command, and gateways: all hosts agree on them.
     Cluster,
-    /// For commands that mirror those of Unix, such as `fs chown`.
+    /// This machine wins. This suits commands that mirror those of Unix, such as `fs chown`.
     Host,
 }
 
