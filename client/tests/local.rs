@@ -93,7 +93,7 @@ async fn pass_descriptor(mut stream: UnixStream, file: Arc<File>, opened: Opened
     }
     assert!(matches!(&frames[0], Control::Hello(hello) if hello.check(cluster::CLUSTER).is_ok()));
     let Control::OpenLocal(OpenLocal { block: requested, storage: storage_id, token, .. }) = &frames[1] else {
-        panic!("a file is asked for, not {:?}", frames[1])
+        panic!("expected OpenLocal, got {:?}", frames[1])
     };
     assert_eq!((*requested, *storage_id, token.as_bytes()), (block(), storage(1), TOKEN));
     let ack = Control::HelloAck(HelloAck { version: transfer::message::VERSION }).to_frame();

@@ -111,7 +111,7 @@ async fn timeout_names_the_unresponsive_namenode() {
     let config = Config { op_timeout: Duration::from_millis(2500), ..config(&[&namenode.address]) };
     let client = Client::connect(config).await.expect("connected");
     let start = Instant::now();
-    let error = client.stat(&path("/a")).await.expect_err("nobody answers");
+    let error = client.stat(&path("/a")).await.expect_err("the namenode never replies");
     assert!(start.elapsed() < Duration::from_secs(5));
     assert_eq!(error.code(), Code::TimedOut);
     assert!(error.to_string().contains(&namenode.address), "{error}");

@@ -84,14 +84,14 @@ async fn serve(
     active: Arc<ActiveOffsets>,
 ) {
     while let Some(Frame::Control(Control::Read(read))) = peer.receive().await {
-        assert_eq!(read.token.as_bytes(), b"to read", "what the namenode gave");
+        assert_eq!(read.token.as_bytes(), b"to read", "the token from the namenode");
         log.reads.lock().push(read.clone());
         let start = read.block.number() as usize * BLOCK;
         let block = content.slice(start..content.len().min(start + BLOCK));
         let total = if let RemoteReadFault::Short(length) = fault { length } else { block.len() };
         match fault {
             RemoteReadFault::Silent => {
-                assert_eq!(peer.receive().await, None, "nothing is sent on a connection that owes an answer");
+                assert_eq!(peer.receive().await, None, "nothing is sent on a connection with an outstanding reply");
                 log.closed.send_modify(|closed| *closed += 1);
                 return;
             }
@@ -328,7 +328,7 @@ async fn holes_read_as_zeros_and_extents_from_inside_their_blocks() {
         assert_eq!(buffer[..read], expected[offset..content.len().min(offset + length)], "{offset}+{length}");
         assert_eq!(reader.bytes_at(offset as u64, length).await.expect("reads"), buffer[..read], "{offset}+{length}");
     }
-    assert_eq!(cluster.opens(), 1, "a hole that is known is not asked for");
+    assert_eq!(cluster.opens(), 1, "a cached hole needs no request");
 }
 
 /// Checks invariants 3 and 4.
@@ -398,7 +398,7 @@ async fn read_error_lists_all_silent_replicas() {
     let content = content(100_000);
     let short_timeout = |config| Config { read_timeout: Duration::from_millis(50), ..config };
     let cluster = ReaderFixture::with(&content, &[RemoteReadFault::Silent; 2], |blocks| blocks, short_timeout).await;
-    let error = cluster.open().await.next_chunk().await.expect_err("nobody answers");
+    let error = cluster.open().await.next_chunk().await.expect_err("no datanode replies");
     let text = error.to_string();
     assert!(text.contains("/file") && text.matches("silent for 50ms").count() == 2, "{text}");
 }

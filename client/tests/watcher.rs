@@ -49,7 +49,7 @@ async fn reconnect_restores_watches_and_reports_everything() {
     client.mkdir(&path("/a"), client::MkdirOptions::default()).await.expect_err("an answer of another kind");
     assert_eq!(watcher.next().await, Some(Event::Everything));
 
-    watcher.unwatch(GONE).await.expect("it is not watched any more, and nobody is asked");
+    watcher.unwatch(GONE).await.expect("it is not watched any more, and no request is sent");
     watcher.unwatch(DIRECTORY).await.expect("unwatched");
     let requests: Vec<_> = namenode
         .received()
@@ -72,6 +72,6 @@ async fn refused_watch_is_not_registered() {
     let client = connect(&namenode).await;
     let watcher = client.watcher();
     assert_eq!(watcher.watch(DIRECTORY).await.expect_err("too many").code(), Code::NoSpace);
-    watcher.unwatch(DIRECTORY).await.expect("nobody is asked");
+    watcher.unwatch(DIRECTORY).await.expect("no request is sent");
     assert_eq!(namenode.received().len(), 1);
 }

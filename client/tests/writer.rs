@@ -67,7 +67,7 @@ async fn serve(mut peer: MockDataConnection, scenario: PipelineScenario, stored:
     let Some(Frame::Control(Control::Setup(setup))) = peer.receive().await else { return };
     let generation = setup.generation.get();
     let block = setup.block;
-    assert_eq!(setup.token.as_bytes(), write_token(generation).bytes, "what the namenode gave for this generation");
+    assert_eq!(setup.token.as_bytes(), write_token(generation).bytes, "the token of this generation");
     for hop in setup.downstream.iter().filter(|hop| hop.key.is_some()) {
         let token = hop.peer_token.as_ref().expect("hops with keys take nothing without a token");
         assert_eq!(
@@ -319,7 +319,7 @@ async fn write_survives_loss_of_a_hop() {
         assert_eq!(cluster.bytes(), content, "{scenario:?}");
         let ops = cluster.ops();
         let next = ops.iter().find_map(|op| if let Op::NextGeneration(next) = op { Some(next) } else { None });
-        assert_eq!(next.expect("asked for").survivors, replicas(&remaining));
+        assert_eq!(next.expect("a new generation was requested").survivors, replicas(&remaining));
         // The block is ended early if there is still something to write when the loss is known.
         let early = ops.iter().find_map(|op| if let Op::AddBlock(add) = op { add.previous.clone() } else { None });
         let done = early.unwrap_or_else(|| last_done(&ops));
@@ -431,7 +431,7 @@ async fn close_waits_for_repair_of_single_replica() {
     let under_replicated =
         ops.iter().find_map(|op| if let Op::AddBlock(add) = op { add.previous.clone() } else { None });
     assert_eq!(under_replicated.expect("it is committed before the file is closed").replicas, replicas(&[1]));
-    assert_eq!(ops.iter().filter(|op| matches!(op, Op::Complete(_))).count(), 3, "asked until it is copied");
+    assert_eq!(ops.iter().filter(|op| matches!(op, Op::Complete(_))).count(), 3, "retried until the block is repaired");
 }
 
 #[tokio::test]
@@ -622,7 +622,7 @@ async fn failed_put_releases_block_and_retries_with_another() {
             assert_eq!(put.expect("stored").blocks[0].replicas, replicas(&[1, 3]));
         } else {
             // Every pipeline fails in this scenario, so the put fails and commits nothing.
-            assert_eq!(stored.expect_err("no chain holds").code(), Code::NoDatanodes);
+            assert_eq!(stored.expect_err("every pipeline fails").code(), Code::NoDatanodes);
             assert!(!ops.iter().any(|op| matches!(op, Op::PutBlocks(_))), "{ops:?}");
         }
     }

@@ -82,7 +82,7 @@ mod tests {
             (Attribute::ContentDisposition, "inline"),
             (Attribute::Metadata("key".into()), "value"),
         ]);
-        let properties = to_properties(&attributes).expect("all have a place");
+        let properties = to_properties(&attributes).expect("all attributes are supported");
         assert_eq!(properties.metadata["key"], "value");
         assert_eq!(properties.content_type.as_deref(), Some("text/html"));
         let class = Attributes::from_iter([(Attribute::StorageClass, "STANDARD_IA")]);

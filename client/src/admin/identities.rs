@@ -206,6 +206,6 @@ mod tests {
         for invalid in ["", ".", "secret", &text[1..], &text[..116], &text.replace('.', ""), &format!("{text}.")] {
             assert_eq!(invalid.parse::<Invitation>(), Err(ParseInvitationError), "{invalid}");
         }
-        assert!(!format!("{invitation:?}").contains(&text[77..]), "a secret is in no debug output");
+        assert!(!format!("{invitation:?}").contains(&text[77..]), "debug output must not contain the secret");
     }
 }

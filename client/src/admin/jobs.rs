@@ -465,7 +465,7 @@ mod tests {
             silent: vec![101, 103],
             ..Default::default()
         };
-        let why = |wire| held(wire).expect("it makes sense").why();
+        let why = |wire| held(wire).expect("the message is valid").why();
         assert_eq!(why(wire(v1::HoldReason::Written)), "being written by session 5 (web)");
         let lost = v1::HeldBlock { session: 0, client: String::new(), ..wire(v1::HoldReason::Written) };
         assert!(why(lost).contains("its writer is lost"));
@@ -473,18 +473,18 @@ mod tests {
         assert_eq!(why(wire(v1::HoldReason::NoSource)), "no copy can be read: bring back datanode 101 or 103");
         let last = v1::HeldBlock { last: true, ..wire(v1::HoldReason::Waiting) };
         assert_eq!(why(last), "to be copied; the last good copy is here");
-        assert_eq!(held(wire(v1::HoldReason::NoHost)).expect("it makes sense").name(), "/a/b (blk_17.2)");
-        assert!(held(wire(v1::HoldReason::Unspecified)).is_err(), "of a later version");
+        assert_eq!(held(wire(v1::HoldReason::NoHost)).expect("the message is valid").name(), "/a/b (blk_17.2)");
+        assert!(held(wire(v1::HoldReason::Unspecified)).is_err(), "a value from a newer version");
         assert!(held(v1::HeldBlock { block: None, ..wire(v1::HoldReason::NoHost) }).is_err());
     }
 
     #[test]
     fn malformed_job_is_rejected() {
-        let decoded = job(wire()).expect("it makes sense");
+        let decoded = job(wire()).expect("the message is valid");
         assert_eq!((decoded.id, decoded.plan), (JobId::new(3), JobPlan::Scrub { node: None, pass: 7 }));
         assert_eq!((decoded.eta, decoded.result), (Some(Duration::from_millis(1500)), None));
         assert!(job(v1::Job { plan: None, ..wire() }).is_err());
         assert!(job(v1::Job { state: 0, ..wire() }).is_err());
-        assert!(job(v1::Job { state: 99, ..wire() }).is_err(), "of a later version");
+        assert!(job(v1::Job { state: 99, ..wire() }).is_err(), "a value from a newer version");
     }
 }

@@ -72,8 +72,8 @@ mod tests {
         };
         let root = Path::root();
         let expected = InForce { replication: Some((2, root.clone())), spread: Some((Spread::Wide, root)) };
-        assert_eq!(in_force(&reply(Some(2), 2, "/")).expect("makes sense"), expected);
-        assert_eq!(in_force(&reply(None, 0, "//")).expect("says nothing"), InForce::default());
+        assert_eq!(in_force(&reply(Some(2), 2, "/")).expect("the reply is valid"), expected);
+        assert_eq!(in_force(&reply(None, 0, "//")).expect("an empty policy is valid"), InForce::default());
         for invalid in [reply(Some(256), 0, "/"), reply(None, 9, "/"), reply(Some(2), 0, "a/../b")] {
             assert!(in_force(&invalid).is_err(), "{invalid:?}");
         }

@@ -47,7 +47,7 @@ fn leader_that_answers_alone_is_shown_with_its_claim() {
 fn total_outage_has_one_reason_with_all_members() {
     let mut facts = healthy();
     facts.namenodes.iter_mut().for_each(|answer| answer.status = Err("refused".into()));
-    facts.datanodes = Err("nobody knows".into());
+    facts.datanodes = Err("unavailable".into());
     let (health, reasons) = verdict(&facts);
     assert_eq!((health, reasons.len()), (Health::Unavailable, 1));
     assert!(reasons[0].starts_with("no namenode answers: 127.0.0.1:8020: refused, 127.0.0.1:8021"), "{reasons:?}");
@@ -63,8 +63,8 @@ fn deposed_leader_is_ignored() {
 #[test]
 fn missing_redundancy_is_reported() {
     let mut facts = healthy();
-    let leader = facts.namenodes[1].status.as_mut().expect("it answers");
-    let redundancy = leader.redundancy.as_mut().expect("it leads");
+    let leader = facts.namenodes[1].status.as_mut().expect("the namenode has a status");
+    let redundancy = leader.redundancy.as_mut().expect("the leader reports redundancy");
     (redundancy.missing, redundancy.under_replicated, redundancy.corrupt_replicas) = (1, 1200, 2);
     let reasons = [
         "1 block without any good replica: their files cannot be read",
@@ -77,7 +77,7 @@ fn missing_redundancy_is_reported() {
 #[test]
 fn dead_and_full_datanodes_are_reported() {
     let mut facts = healthy();
-    let datanodes = facts.datanodes.as_mut().expect("they are known");
+    let datanodes = facts.datanodes.as_mut().expect("the sample has datanodes");
     datanodes[0].liveness = Liveness::Dead;
     datanodes[1].storages[0].free = ByteSize::gib(4);
     datanodes[2].storages[0].failed = true;
@@ -99,9 +99,9 @@ fn dead_and_full_datanodes_are_reported() {
 #[test]
 fn lagging_member_is_reported() {
     let mut facts = healthy();
-    facts.namenodes[1].status.as_mut().expect("it answers").commit = 20_000;
-    facts.namenodes[1].status.as_mut().expect("it answers").applied = 20_000;
-    facts.namenodes[2].status.as_mut().expect("it answers").applied = 19_999;
+    facts.namenodes[1].status.as_mut().expect("the namenode has a status").commit = 20_000;
+    facts.namenodes[1].status.as_mut().expect("the namenode has a status").applied = 20_000;
+    facts.namenodes[2].status.as_mut().expect("the namenode has a status").applied = 19_999;
     assert_eq!(verdict(&facts), with_reason(Health::Degraded, "namenode 1 (127.0.0.1:8020) is 19,901 entries behind"));
 }
 
@@ -109,12 +109,12 @@ fn lagging_member_is_reported() {
 fn planned_absence_of_datanode_is_healthy() {
     let mut facts = healthy();
     facts.replication = Some(2);
-    let datanodes = facts.datanodes.as_mut().expect("they are known");
+    let datanodes = facts.datanodes.as_mut().expect("the sample has datanodes");
     datanodes[0].liveness = Liveness::Dead;
     datanodes[0].service = Service::Decommissioned;
     assert_eq!(verdict(&facts), (Health::Healthy, vec![]));
     let until = types::Timestamp::from_nanos(1);
-    facts.datanodes.as_mut().expect("they are known")[0].service = Service::Maintenance { until };
+    facts.datanodes.as_mut().expect("the sample has datanodes")[0].service = Service::Maintenance { until };
     assert_eq!(verdict(&facts), (Health::Healthy, vec![]));
     facts.replication = Some(3);
     let too_few = "2 datanodes are alive, but files need 3 replicas; out of service: datanode 1 (dn1)".to_owned();
@@ -125,14 +125,14 @@ fn planned_absence_of_datanode_is_healthy() {
 fn safe_mode_reason_has_operator_and_remedy() {
     let mut facts = healthy();
     let on = SafeMode { since: Some(Timestamp::from_nanos(1_000_000_000)), by: Some("ann".to_owned()) };
-    facts.namenodes[0].status.as_mut().expect("it answers").safe_mode = Some(on.clone());
+    facts.namenodes[0].status.as_mut().expect("the namenode has a status").safe_mode = Some(on.clone());
     assert_eq!(verdict(&facts), (Health::Healthy, vec![]), "a follower may lag behind");
-    facts.namenodes[1].status.as_mut().expect("it answers").safe_mode = Some(on);
+    facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(on);
     let rest = "nothing is changed or repaired; ashlar admin safemode leave ends it";
     let reason = format!("safe mode is on since 1970-01-01 00:00:01 UTC, by ann: {rest}");
     assert_eq!(verdict(&facts), with_reason(Health::Degraded, &reason));
     let unknown = SafeMode { since: None, by: None };
-    facts.namenodes[1].status.as_mut().expect("it answers").safe_mode = Some(unknown);
+    facts.namenodes[1].status.as_mut().expect("the namenode has a status").safe_mode = Some(unknown);
     assert_eq!(verdict(&facts), with_reason(Health::Degraded, &format!("safe mode is on: {rest}")));
 }
 
@@ -162,7 +162,7 @@ fn datanode_whose_volumes_are_drained_does_not_count() {
 #[test]
 fn volumes_are_named_by_their_directory_and_the_reason() {
     let mut facts = healthy();
-    let datanodes = facts.datanodes.as_mut().expect("they are known");
+    let datanodes = facts.datanodes.as_mut().expect("the sample has datanodes");
     datanodes[2].storages[0].failed = true;
     let details = |storage, path: &str, failure: &str| VolumeDetails {
         node: NodeId::new(3),
@@ -185,6 +185,6 @@ fn volumes_are_named_by_their_directory_and_the_reason() {
     ];
     assert_eq!(cluster.health(), (Health::Degraded, reasons.map(str::to_owned).to_vec()));
     // The volumes of a decommissioned datanode are not reported.
-    cluster.facts.datanodes.as_mut().expect("they are known")[2].service = Service::Decommissioned;
+    cluster.facts.datanodes.as_mut().expect("the sample has datanodes")[2].service = Service::Decommissioned;
     assert_eq!(cluster.health(), with_reason(Health::Degraded, "2 datanodes are alive, but files need 3 replicas"));
 }

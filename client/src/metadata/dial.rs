@@ -390,7 +390,7 @@ mod tests {
         search.succeeded();
         assert!(!search.is_rejected_by_all());
         search.revoked("b:1", "refuses this client".to_owned(), now);
-        assert!(search.is_rejected_by_all(), "one that knows is enough");
+        assert!(search.is_rejected_by_all(), "one report of a revoked key is enough");
     }
 
     #[test]

@@ -189,13 +189,13 @@ impl ClientWatches {
     pub(crate) fn add(&self, watcher: u64, inode: InodeId) {
         let mut state = self.state();
         state.by_inode.entry(inode).or_default().insert(watcher);
-        state.watchers.get_mut(&watcher).expect("it is dropped last").inodes.insert(inode);
+        state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped").inodes.insert(inode);
     }
 
     /// Removes a watch, and returns whether it was the last one on the inode.
     pub(crate) fn remove(&self, watcher: u64, inode: InodeId) -> bool {
         let mut state = self.state();
-        let watched = state.watchers.get_mut(&watcher).expect("it is dropped last");
+        let watched = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
         if let Some(pending) = watched.pending.remove(&inode) {
             watched.size -= pending.size();
         }
@@ -213,7 +213,7 @@ impl ClientWatches {
 
     pub(crate) fn watched_again(&self, watcher: u64, stream: u64) {
         let mut state = self.state();
-        let watched = state.watchers.get_mut(&watcher).expect("it is dropped last");
+        let watched = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
         watched.stream = stream;
         watched.invalidate();
     }
@@ -221,7 +221,7 @@ impl ClientWatches {
     pub(crate) fn next(&self, watcher: u64) -> WatcherPoll {
         let mut state = self.state();
         let streams = state.streams;
-        let watched = state.watchers.get_mut(&watcher).expect("it is dropped last");
+        let watched = state.watchers.get_mut(&watcher).expect("a watcher is registered until it is dropped");
         if watched.stream != streams {
             return WatcherPoll::NewStream { stream: streams, inodes: watched.inodes.iter().copied().collect() };
         }
@@ -284,7 +284,7 @@ impl WatchTable {
 
     fn for_each_watcher(&mut self, inode: InodeId, mut act: impl FnMut(&mut WatchedInodes)) {
         for watcher in self.by_inode.get(&inode).into_iter().flatten() {
-            act(self.watchers.get_mut(watcher).expect("it watches"));
+            act(self.watchers.get_mut(watcher).expect("an indexed watcher is registered"));
         }
     }
 }

@@ -113,7 +113,7 @@ mod tests {
         assert_eq!(race.handle(ms(10), RaceInput::Late { may_hedge: false }), None);
         assert_eq!(race.late_at(), None);
         assert_eq!(race.handle(ms(99), RaceInput::Failed), Some(RaceOutput::Start(1)));
-        assert_eq!(race.late_at(), None, "nobody is behind it");
+        assert_eq!(race.late_at(), None, "no competitor is left");
         assert_eq!(race.handle(ms(99), RaceInput::Failed), Some(RaceOutput::GiveUp));
     }
 

@@ -304,7 +304,7 @@ impl FileTask {
             self.end_block().await?;
             self.open_block().await?;
         }
-        let pipeline = self.pipeline.as_ref().expect("one is open");
+        let pipeline = self.pipeline.as_ref().expect("a block is open");
         let length = pipeline.length();
         if length.get() == self.committed_length && !self.awaits_repair {
             return Ok(());
@@ -422,7 +422,7 @@ impl FileTask {
         if self.pipeline.is_none() {
             self.pipeline = Some(self.new_pipeline().await?);
         }
-        Ok(self.pipeline.as_mut().expect("made above"))
+        Ok(self.pipeline.as_mut().expect("the pipeline was just created"))
     }
 
     async fn new_pipeline(&mut self) -> Result<Pipeline, Fault> {

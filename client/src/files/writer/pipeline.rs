@@ -334,7 +334,7 @@ impl Pipeline {
         match result {
             Ok(mut sent) => {
                 while sent > 0 {
-                    let first = self.outgoing.front_mut().expect("no more is sent than there was");
+                    let first = self.outgoing.front_mut().expect("only queued bytes are sent");
                     let part = sent.min(first.len());
                     first.advance(part);
                     sent -= part;

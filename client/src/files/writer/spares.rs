@@ -49,9 +49,9 @@ pub(crate) struct AllocatedBlock {
 
 impl fmt::Debug for AllocatedBlock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Taken")
+        f.debug_struct("AllocatedBlock")
             .field("block", &self.new.block)
-            .field("used", &self.is_committed)
+            .field("is_committed", &self.is_committed)
             .finish_non_exhaustive()
     }
 }
@@ -240,7 +240,7 @@ async fn request(
     only_node: Option<NodeId>,
 ) -> Result<Vec<SpareBlock>, Fault> {
     let allocate = v1::AllocateBlocks {
-        count: u32::try_from(count).expect("few are asked for"),
+        count: u32::try_from(count).expect("a batch is small"),
         replication: copies.replication.into(),
         spread: placement::to_wire(copies.spread).into(),
         storage_class: client.wire_class(),

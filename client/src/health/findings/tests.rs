@@ -45,12 +45,12 @@ fn change_all(examined: &mut DiagnosticsByAddress, change: impl Fn(&mut Examined
 }
 
 fn datanode(facts: &mut Facts, index: usize) -> &mut DatanodeReport {
-    &mut facts.datanodes.as_mut().expect("they are known")[index]
+    &mut facts.datanodes.as_mut().expect("the sample has datanodes")[index]
 }
 
 fn under_replicate(facts: &mut Facts) {
-    let leader = facts.namenodes[1].status.as_mut().expect("it leads");
-    leader.redundancy.as_mut().expect("it knows").under_replicated = 4;
+    let leader = facts.namenodes[1].status.as_mut().expect("the leader has a status");
+    leader.redundancy.as_mut().expect("the leader reports redundancy").under_replicated = 4;
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn each_fault_maps_to_its_cause() {
     );
     assert_eq!(
         causes(&|facts, _| {
-            let leader = facts.namenodes[1].status.as_mut().expect("it leads");
+            let leader = facts.namenodes[1].status.as_mut().expect("the leader has a status");
             leader.safe_mode = Some(crate::SafeMode { since: None, by: None });
             under_replicate(facts);
         }),
@@ -119,10 +119,10 @@ fn each_fault_maps_to_its_cause() {
             }
         }),
         [Cause::NoAnswer],
-        "one question is enough"
+        "one finding covers all namenodes"
     );
     assert_eq!(
-        causes(&|facts, _| facts.namenodes[0].status.as_mut().expect("it answers").stalled = true),
+        causes(&|facts, _| facts.namenodes[0].status.as_mut().expect("the namenode has a status").stalled = true),
         [Cause::StalledNamenode]
     );
     assert_eq!(
@@ -162,7 +162,7 @@ fn skewed_clock_is_found_even_on_leader() {
     );
     // If the leader's clock is wrong, it measures a skew for every datanode.
     let leader = findings_after(|_, examined| {
-        let view = examined.get_mut("127.0.0.1:8021").expect("it is there");
+        let view = examined.get_mut("127.0.0.1:8021").expect("the namenode exists");
         view.skew += HOUR;
         view.datanodes.iter_mut().for_each(|signs| signs.skew = Some(-HOUR));
     });
@@ -208,7 +208,7 @@ fn differing_settings_and_full_namenode_are_reported() {
     (details.capacity, details.free) = (ByteSize::gib(100), ByteSize::gib(50));
     cluster.namenodes = ["nn1", "nn2", "nn3"].map(|address| (address.to_owned(), details.clone())).into();
     assert_eq!(cluster.findings(), []);
-    let outlier = cluster.namenodes.get_mut("nn3").expect("it is there");
+    let outlier = cluster.namenodes.get_mut("nn3").expect("the namenode exists");
     outlier.settings.insert("dead_after".to_owned(), "\"10s\"".to_owned());
     outlier.free = ByteSize::gib(4);
     outlier.rack_map_problem = Some("rack_map /etc/racks:1: no rack".to_owned());
@@ -387,7 +387,7 @@ fn failed_probe_blames_network_unless_disk_is_full() {
 fn with_dead_datanodes(count: u64, per_rack: u64) -> Assessment {
     let mut facts = healthy();
     let model = datanode(&mut facts, 0).clone();
-    facts.datanodes.as_mut().expect("they are known").extend((0..count).map(|index| DatanodeReport {
+    facts.datanodes.as_mut().expect("the sample has datanodes").extend((0..count).map(|index| DatanodeReport {
         node: NodeId::new(100 + index),
         rack: format!("/lost{}", index / per_rack),
         transfer: format!("127.0.1.{index}:1"),

@@ -147,7 +147,7 @@ impl CommandLog {
         let touched = self.running.remove(&started).expect("a command ends once");
         self.ended.push_back((ticket, touched));
         if self.ended.len() > MAX_ENDED_COMMANDS {
-            (self.forgotten, _) = self.ended.pop_front().expect("there are many");
+            (self.forgotten, _) = self.ended.pop_front().expect("the log is not empty");
         }
     }
 

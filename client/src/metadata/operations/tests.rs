@@ -52,7 +52,7 @@ fn refusal(code: Code) -> v1::reply::Result {
 }
 
 fn open(operations: &mut OperationTracker, session: u64) {
-    let [(tag, 0)] = send(operations)[..] else { panic!("only a session is asked for") };
+    let [(tag, 0)] = send(operations)[..] else { panic!("expected only an OpenSession request") };
     deliver(operations, tag, 1, v1::reply::Result::Session(v1::Session { session }));
 }
 
@@ -170,7 +170,7 @@ fn reads_are_monotonic_across_streams() {
     let mut after = submit(&mut any, Scope::Read, 60);
     let [(late, _)] = send(&mut any)[..] else { panic!("one read") };
     assert_eq!(deliver(&mut any, early, 60, done()), MemberFreshness::Current);
-    assert!(before.is_done(), "it was asked before");
+    assert!(before.is_done(), "the read preceded the update");
     assert_eq!(deliver(&mut any, late, 69, done()), MemberFreshness::Behind);
     any.stream_lost();
     assert!(!after.is_done());
@@ -207,7 +207,7 @@ fn lock_wait_blocks_nothing_and_survives_reconnect() {
     deliver(&mut operations, tag, 2, done());
     assert!(first.is_done() && !operations.awaits_reply());
     operations.stream_lost();
-    let [(resent, 0)] = send(&mut operations)[..] else { panic!("asked again") };
+    let [(resent, 0)] = send(&mut operations)[..] else { panic!("the wait is resent") };
     assert_ne!(resent, waiting);
     deliver(&mut operations, resent, 3, done());
     assert!(wait.is_done());

@@ -45,7 +45,7 @@ fn changes_are_merged_per_watched_inode() {
     assert_eq!(drain_events(&watching, watcher), [Event::Changed(directory), Event::Changed(file.clone())]);
     assert_eq!(drain_events(&watching, second), [Event::Changed(file)]);
     notify(&watching, vec![(2, None)]);
-    assert_eq!(drain_events(&watching, second), [Event::Everything], "what is not understood may be anything");
+    assert_eq!(drain_events(&watching, second), [Event::Everything], "an unknown change invalidates everything");
     assert!(!watching.remove(watcher, InodeId::new(2)), "the other watches it");
     assert_eq!(watching.unregister(second), [InodeId::new(2)]);
 }
@@ -57,7 +57,9 @@ fn overflow_collapses_into_everything() {
     for number in 1..MAX_PENDING {
         notify(&watching, vec![(1, name(&number.to_string()))]);
     }
-    let Some(Event::Changed(changed)) = drain_events(&watching, watcher).pop() else { panic!("so many may wait") };
+    let Some(Event::Changed(changed)) = drain_events(&watching, watcher).pop() else {
+        panic!("the changes are within the limit")
+    };
     assert_eq!(changed.names.len(), MAX_PENDING - 1);
     for number in 0..MAX_PENDING {
         notify(&watching, vec![(1, name(&number.to_string()))]);
@@ -66,7 +68,7 @@ fn overflow_collapses_into_everything() {
     assert_eq!(drain_events(&watching, watcher), [Event::Everything]);
     notify(&watching, vec![(1, name("x"))]);
     watching.remove(watcher, InodeId::new(1));
-    assert_eq!(drain_events(&watching, watcher), [], "what is not watched any more is not told");
+    assert_eq!(drain_events(&watching, watcher), [], "unwatching drops pending events");
     assert_eq!(watching.state().watchers[&watcher].size, 0);
     let child = |inode| Some(What::Child(v1::ChangedChild { inode, content: true }));
     for number in 0..MAX_PENDING as u64 {
@@ -81,9 +83,9 @@ fn overflow_collapses_into_everything() {
 fn new_stream_requires_rewatch_before_events() {
     let (watching, watcher) = watching(&[1, 2]);
     watching.invalidate_all();
-    assert_eq!(drain_events(&watching, watcher), [Event::Everything], "nothing is told from now on");
+    assert_eq!(drain_events(&watching, watcher), [Event::Everything], "a lost stream invalidates everything");
     watching.stream_began();
-    let WatcherPoll::NewStream { stream, inodes } = watching.next(watcher) else { panic!("first things first") };
+    let WatcherPoll::NewStream { stream, inodes } = watching.next(watcher) else { panic!("expected a new stream") };
     assert_eq!((stream, inodes), (1, vec![InodeId::new(1), InodeId::new(2)]));
     watching.invalidate_all();
     watching.stream_began();
