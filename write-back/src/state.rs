@@ -180,7 +180,8 @@ impl FileState {
     }
 
     pub(crate) fn invalidate_block_map(&mut self) {
-        (self.block_map, self.superseded_map) = (None, None);
+        self.block_map = None;
+        self.superseded_map = None;
         self.block_map_version += 1;
     }
 

@@ -102,7 +102,8 @@ fn pack(runs: &[(u64, Bytes)], max_length: usize) -> PackedRuns {
                 }),
             }
             let is_shared = runs.len() == 1 || (filled.is_multiple_of(PAGE) && is_sent_as_is(&piece));
-            (offset, filled) = (offset + added, filled + piece.len());
+            offset += added;
+            filled += piece.len();
             if is_shared {
                 end_copy(&mut pieces, &mut copied);
                 pieces.push(piece);

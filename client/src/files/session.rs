@@ -187,7 +187,8 @@ impl Client {
     ///
     /// let path = Path::parse(b"/reports/today")?;
     /// let file = client.stat(&path).await?.inode;
-    /// let (family, kind) = (LockFamily::Whole, Some(LockKind::Write));
+    /// let family = LockFamily::Whole;
+    /// let kind = Some(LockKind::Write);
     /// let request = LockRequest { owner: 1, family, first: 0, last: u64::MAX, kind, pid: std::process::id() };
     /// client.lock_wait(file, request, std::future::pending()).await?;
     /// // Read and write the file here.

@@ -69,7 +69,8 @@ impl Client {
             let Some(next) = advance(op.offset, written.next)? else { return Ok(()) };
             // The path may name another file by the next step.
             let file = written.attributes.ok_or_else(|| protocol_fault("a changed file has no attributes"))?;
-            (op.place, op.offset) = (Some(v1::Where { base: file.inode, path: Vec::new() }), next);
+            op.place = Some(v1::Where { base: file.inode, path: Vec::new() });
+            op.offset = next;
         }
     }
 

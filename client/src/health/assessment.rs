@@ -148,21 +148,26 @@ impl Assessment {
             fetch_classes(&admin, cluster.stripes.as_ref()),
         );
         cluster.classes = classes;
-        (cluster.namenodes, cluster.network) = (successes(details), successes(network));
+        cluster.namenodes = successes(details);
+        cluster.network = successes(network);
         cluster.tasks = tasks.map(|(_, tasks)| tasks).unwrap_or_default();
         for (address, examination) in successes(examinations) {
             if leader.as_ref() == Some(&address) {
-                (cluster.links, cluster.incidents) = (examination.links, examination.incidents);
+                cluster.links = examination.links;
+                cluster.incidents = examination.incidents;
                 cluster.refused_hosts = examination.refused_hosts;
             }
             cluster.examined.insert(address, examination.examined);
         }
         match report {
             Ok(DetailedReport { datanodes, volumes, duplicates, absences, removed }) => {
-                (cluster.facts.datanodes, cluster.removed) = (Ok(datanodes), removed);
+                cluster.facts.datanodes = Ok(datanodes);
+                cluster.removed = removed;
                 cluster.volume_positions =
                     volumes.iter().zip(0..).filter_map(|(volume, at)| Some((volume.storage?, at))).collect();
-                (cluster.volumes, cluster.duplicates, cluster.absences) = (volumes, duplicates, absences);
+                cluster.volumes = volumes;
+                cluster.duplicates = duplicates;
+                cluster.absences = absences;
             }
             Err(fault) => {
                 cluster.facts.datanodes = Err(Error::new("get the report on", "the datanodes", fault).brief())
@@ -171,7 +176,8 @@ impl Assessment {
         if let Some(limits) = limits {
             let snapshots = limits.and_then(|(defaults, writable, snapshots)| {
                 cluster.facts.replication = Some(defaults.replication);
-                (cluster.defaults, cluster.writable) = (Some(defaults), writable);
+                cluster.defaults = Some(defaults);
+                cluster.writable = writable;
                 snapshots
             });
             cluster.record_snapshots(snapshots);

@@ -151,7 +151,8 @@ impl Overview {
                     Liveness::Dead => datanodes.dead += 1,
                 }
             }
-            (status.datanodes, status.space) = (Some(datanodes), Some(Space::of(reports, |_| None)));
+            status.datanodes = Some(datanodes);
+            status.space = Some(Space::of(reports, |_| None));
         }
         status
     }

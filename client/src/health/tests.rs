@@ -65,7 +65,9 @@ fn missing_redundancy_is_reported() {
     let mut facts = healthy();
     let leader = facts.namenodes[1].status.as_mut().expect("the namenode has a status");
     let redundancy = leader.redundancy.as_mut().expect("the leader reports redundancy");
-    (redundancy.missing, redundancy.under_replicated, redundancy.corrupt_replicas) = (1, 1200, 2);
+    redundancy.missing = 1;
+    redundancy.under_replicated = 1200;
+    redundancy.corrupt_replicas = 2;
     let reasons = [
         "1 block without any good replica: their files cannot be read",
         "2 damaged replicas, kept until good ones replace them",

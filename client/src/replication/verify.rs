@@ -143,7 +143,9 @@ impl MirrorVerifier<'_> {
         let mut wanted = InodeState::of(original, settings);
         let mut found = InodeState::of(copy, settings);
         if wanted.owner != found.owner && !self.is_superuser {
-            (found.owner, found.mode, wanted.mode) = (wanted.owner, found.mode & 0o1777, wanted.mode & 0o1777);
+            found.owner = wanted.owner;
+            found.mode &= 0o1777;
+            wanted.mode &= 0o1777;
         }
         let is_versioned = bucket_map::nearest(&scope.buckets, path, |bucket| Some(&bucket.path)).is_some();
         let has_other_version =

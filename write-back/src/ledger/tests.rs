@@ -81,7 +81,8 @@ impl LedgerModel {
             }
             LedgerOp::Acknowledge => {
                 if let Some((_, content)) = self.journal.get(self.durable) {
-                    (self.promised, self.durable) = (*content, self.durable + 1);
+                    self.promised = *content;
+                    self.durable += 1;
                 }
             }
             LedgerOp::Freeze => {
@@ -94,7 +95,8 @@ impl LedgerModel {
                 if let Some((batch, _, checkpoint)) = self.batches.pop_front() {
                     apply(&mut self.stored, &batch.runs);
                     self.dirty.release(batch.id);
-                    (self.checkpoint, self.committed_batches) = (checkpoint, batch.id + 1);
+                    self.checkpoint = checkpoint;
+                    self.committed_batches = batch.id + 1;
                 }
             }
         }

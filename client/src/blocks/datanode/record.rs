@@ -201,7 +201,8 @@ impl DatanodeStatsTracker {
         let stats = self.stats(node, now);
         stats.latencies(class).add(latency);
         stats.updated_at = now;
-        (stats.failures, stats.suspect_until) = (0, Duration::ZERO);
+        stats.failures = 0;
+        stats.suspect_until = Duration::ZERO;
         stats.late_until = Duration::ZERO;
     }
 
@@ -209,7 +210,8 @@ impl DatanodeStatsTracker {
     pub(crate) fn record_overtaken(&mut self, node: SocketAddr, class: ReadSizeClass, after: Duration, now: Duration) {
         let stats = self.stats(node, now);
         stats.latencies(class).add(after);
-        (stats.late, stats.late_until) = (after, now + after * LATE_PENALTY_FACTOR);
+        stats.late = after;
+        stats.late_until = now + after * LATE_PENALTY_FACTOR;
         stats.updated_at = now;
     }
 

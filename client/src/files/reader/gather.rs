@@ -186,7 +186,8 @@ async fn locate<'a>(
             MapPiece::Block(extent) => segments.push(Segment { extent, offset, buffer: part }),
             MapPiece::Hole { .. } => part.fill(0),
         }
-        (offset, buffer) = (next, rest);
+        offset = next;
+        buffer = rest;
     }
     Ok(segments)
 }

@@ -205,7 +205,8 @@ fn differing_settings_and_full_namenode_are_reported() {
     let mut cluster = Assessment::from(healthy());
     let mut details = NamenodeDetails::default();
     details.settings.insert("dead_after".to_owned(), "\"30s\"".to_owned());
-    (details.capacity, details.free) = (ByteSize::gib(100), ByteSize::gib(50));
+    details.capacity = ByteSize::gib(100);
+    details.free = ByteSize::gib(50);
     cluster.namenodes = ["nn1", "nn2", "nn3"].map(|address| (address.to_owned(), details.clone())).into();
     assert_eq!(cluster.findings(), []);
     let outlier = cluster.namenodes.get_mut("nn3").expect("the namenode exists");
@@ -317,7 +318,8 @@ fn reclaim_is_suggested_only_if_it_frees_space() {
             RemovedSpace { trash: ByteSize::gib(trash), deleted: ByteSize::gib(deleted), ..RemovedSpace::default() };
         let mut cluster = Assessment { removed: Some(removed), ..healthy().into() };
         let volume = &mut datanode(&mut cluster.facts, 0).storages[0];
-        (volume.used, volume.free) = (ByteSize::gib(used), ByteSize::ZERO);
+        volume.used = ByteSize::gib(used);
+        volume.free = ByteSize::ZERO;
         cluster.findings().into_iter().flat_map(|finding| finding.commands).collect::<Vec<_>>()
     };
     assert_eq!([commands(1, 50, 0), commands(90, 1, 0)], [[""; 0]; 2], "other files fill it, or the trash is small");

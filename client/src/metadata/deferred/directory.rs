@@ -62,7 +62,8 @@ impl CachedDirectory {
             return;
         }
         if !more {
-            (self.is_complete, self.cursor) = (true, None);
+            self.is_complete = true;
+            self.cursor = None;
         } else if let Some(cursor) = self.cursor.as_mut().filter(|cursor| cursor.as_slice() < last) {
             *cursor = last.to_vec();
         }

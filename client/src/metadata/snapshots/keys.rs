@@ -49,7 +49,8 @@ pub(super) async fn call(metadata: &Metadata, mut op: Op, scope: Scope) -> Resul
     if let Some(source) = source_of(&mut op) {
         let (snapshot, inode) = metadata.snapshot_inodes().decode(InodeId::new(source.inode))?;
         source.key = split(&source.key).map(|(_, key)| key.to_vec()).unwrap_or_default();
-        (source.inode, source.snapshot) = (inode.get(), Some(snapshot.snapshot));
+        source.inode = inode.get();
+        source.snapshot = Some(snapshot.snapshot);
         return metadata.call_untranslated(op, scope).await;
     }
     let (Op::OpenKey(v1::OpenKey { bucket, key, .. })

@@ -58,7 +58,8 @@ impl SnapshotInodes {
     /// Makes attributes those of a snapshot, which has no access times or writers.
     pub(crate) fn renumber(&self, snapshot: v1::SnapshotRef, attributes: &mut v1::Attributes) -> Result<(), Fault> {
         attributes.inode = self.encode(snapshot, InodeId::new(attributes.inode))?.get();
-        (attributes.atime, attributes.writing) = (attributes.mtime, false);
+        attributes.atime = attributes.mtime;
+        attributes.writing = false;
         Ok(())
     }
 }
