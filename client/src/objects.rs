@@ -4,7 +4,9 @@
 //! `a//b` or `a/../b`, the components that are not valid names (empty, `.` and `..`) map to directories named `.\xFF`,
 //! `..\xFF` and `...\xFF`.
 
+mod access_keys;
 mod attribute;
+mod buckets;
 mod condition;
 #[doc(hidden)]
 pub mod fuzzing;
@@ -21,16 +23,18 @@ mod writer;
 use bytes::Bytes;
 use proto::v1;
 use proto::v1::op::Kind as Op;
-use types::{Code, InodeId, Path, Timestamp, object_key as key};
+use types::{Code, InodeId, object_key as key};
 
 use crate::client::Client;
-use crate::metadata::{Metadata, Scope};
+use crate::metadata::Scope;
 use crate::model::attributes::Attributes;
 use crate::model::config::User;
-use crate::model::error::{Error, Fault};
-use crate::model::{error, wire};
+use crate::model::error::Error;
+use crate::model::wire;
 
 pub use crate::files::writer::StoredPart;
+pub use access_keys::AccessKey;
+pub use buckets::{Bucket, BucketSetting};
 pub use condition::Condition;
 pub use listing::{ClassifiedKeyPage, KeyItem, KeyPage, ListKeys};
 pub use properties::{Algorithm, Checksum, Properties};
@@ -153,69 +157,6 @@ impl Source {
     }
 }
 
-/// The metadata of a bucket.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bucket {
-    /// The name of the bucket.
-    pub name: String,
-    /// The time at which the bucket was created.
-    pub created: Timestamp,
-    /// The attributes of the bucket's directory.
-    pub attributes: Attributes,
-    /// The settings, which only [`Objects::bucket`] returns, and only to the owner and the superuser.
-    pub settings: Vec<(BucketSetting, Vec<u8>)>,
-}
-
-/// The kind of an S3 setting that is stored with a bucket. Its value is opaque to the cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum BucketSetting {
-    /// The bucket policy.
-    Policy,
-    /// The public access block configuration.
-    PublicAccessBlock,
-    /// The CORS configuration.
-    Cors,
-}
-
-impl BucketSetting {
-    fn of(kind: v1::BucketSettingKind) -> Option<Self> {
-        use v1::BucketSettingKind as Kind;
-        match kind {
-            Kind::Unspecified => None,
-            Kind::Policy => Some(Self::Policy),
-            Kind::PublicAccessBlock => Some(Self::PublicAccessBlock),
-            Kind::Cors => Some(Self::Cors),
-        }
-    }
-
-    const fn kind(self) -> v1::BucketSettingKind {
-        match self {
-            Self::Policy => v1::BucketSettingKind::Policy,
-            Self::PublicAccessBlock => v1::BucketSettingKind::PublicAccessBlock,
-            Self::Cors => v1::BucketSettingKind::Cors,
-        }
-    }
-}
-
-/// An access key with its encrypted secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AccessKey {
-    /// The identifier of the key.
-    pub id: String,
-    /// The principal on whose behalf signed requests run.
-    ///
-    /// For a key that follows a named user, this is that user's current principal.
-    pub user: User,
-    /// The name of the user that the key follows, if any.
-    pub name: Option<String>,
-    /// Whether the key is unusable because its user is disabled.
-    pub disabled: bool,
-    /// The encrypted secret, as it is stored.
-    pub sealed: Vec<u8>,
-    /// The time at which the key was created.
-    pub created: Timestamp,
-}
-
 impl Client {
     /// Returns a client that shares this connection and acts on behalf of another user.
     ///
@@ -235,86 +176,6 @@ impl Objects {
     /// Returns an object API that gives a storage class to every new object; see [`Client::with_storage_class`].
     pub async fn with_storage_class(&self, class: &str) -> Result<Self, Error> {
         self.0.with_storage_class(class).await.map(Self)
-    }
-
-    /// Creates a bucket backed by the directory at `place`, creating the directory if it does not exist.
-    ///
-    /// # Errors
-    ///
-    /// - [`Code::Exists`] if a bucket with this name exists.
-    /// - [`Code::InvalidArgument`] if the name violates the S3 rules for bucket names.
-    /// - [`Code::NotDirectory`] if `place` exists and is not a directory.
-    /// - [`Code::NotPermitted`] if the directory exists and belongs to another user.
-    pub async fn create_bucket(&self, bucket: &str, place: &Path, mode: u32) -> Result<Attributes, Error> {
-        let ownership = Some(wire::ownership(&self.0.0.config.user, mode, None, None));
-        let op = v1::CreateBucket { bucket: bucket.to_owned(), place: Some(wire::place(&place.into())), ownership };
-        let created = self.0.0.metadata.attributes(Op::CreateBucket(op), Scope::Update).await;
-        created.map_err(|fault| Error::new("create bucket", bucket, fault))
-    }
-
-    /// Deletes an empty bucket and its directory.
-    ///
-    /// # Errors
-    ///
-    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
-    /// - [`Code::NotEmpty`] if the bucket contains objects.
-    pub async fn delete_bucket(&self, bucket: &str) -> Result<(), Error> {
-        let op = Op::DeleteBucket(v1::DeleteBucket { bucket: bucket.to_owned() });
-        let result = self.0.0.metadata.call(op, Scope::Update).await;
-        result.map(|_| ()).map_err(|fault| Error::new("delete bucket", bucket, fault))
-    }
-
-    /// Stores a bucket setting of at most 64 KiB, or removes it with `None`. Requires ownership of the bucket.
-    pub async fn set_bucket_setting(
-        &self,
-        bucket: &str,
-        setting: BucketSetting,
-        value: Option<Vec<u8>>,
-    ) -> Result<(), Error> {
-        let op = v1::SetBucketSetting { bucket: bucket.to_owned(), kind: setting.kind().into(), value };
-        let result = self.0.0.metadata.call(Op::SetBucketSetting(op), Scope::Update).await;
-        result.map(|_| ()).map_err(|fault| Error::new("change the settings of bucket", bucket, fault))
-    }
-
-    /// Returns the metadata of a bucket.
-    ///
-    /// # Errors
-    ///
-    /// - [`Code::NoSuchBucket`] if the bucket does not exist.
-    pub async fn bucket(&self, bucket: &str) -> Result<Bucket, Error> {
-        self.bucket_details(bucket).await.map(|details| details.bucket)
-    }
-
-    /// Returns all buckets, regardless of their owner, ordered by name.
-    pub async fn buckets(&self) -> Result<Vec<Bucket>, Error> {
-        Ok(self.buckets_with_versioning().await?.into_iter().map(|(bucket, _)| bucket).collect())
-    }
-
-    /// Returns all buckets, and whether each has versioning.
-    pub(crate) async fn buckets_with_versioning(&self) -> Result<Vec<(Bucket, bool)>, Error> {
-        let describe = |wire: v1::Bucket| {
-            let is_versioned = wire.versioning.is_some();
-            Ok((bucket(wire)?, is_versioned))
-        };
-        let mut all: Vec<(Bucket, bool)> = Vec::new();
-        loop {
-            let after = all.last().map(|(last, _)| last.name.clone()).unwrap_or_default();
-            let page = self.find_buckets(v1::find_buckets::Kind::After(after)).await;
-            let page = page.and_then(|page| page.into_iter().map(describe).collect::<Result<Vec<_>, Fault>>());
-            let page = page.map_err(|fault| Error::new("list", "the buckets", fault))?;
-            if page.is_empty() {
-                return Ok(all);
-            }
-            all.extend(page);
-        }
-    }
-
-    async fn find_buckets(&self, kind: v1::find_buckets::Kind) -> Result<Vec<v1::Bucket>, Fault> {
-        let op = Op::FindBuckets(v1::FindBuckets { kind: Some(kind) });
-        match self.0.0.metadata.call(op, Scope::Read).await?.0 {
-            v1::reply::Result::Buckets(found) => Ok(found.buckets),
-            other => Err(Metadata::unexpected(&other)),
-        }
     }
 
     /// Atomically stores an object, replacing an existing one unless the condition forbids it.
@@ -512,85 +373,6 @@ impl Objects {
         let result = self.0.0.metadata.call(Op::RenameKey(op), Scope::Update).await;
         result.map(|_| ()).map_err(|fault| Error::new("rename", display_name(bucket, from), fault))
     }
-
-    /// Stores an access key for a fixed principal, with the encrypted secret `sealed`. Requires the superuser.
-    pub async fn put_access_key(&self, id: &str, user: &User, sealed: Vec<u8>) -> Result<(), Error> {
-        let principal = Some(wire::principal(user));
-        self.put_key(v1::AccessKey { id: id.to_owned(), principal, sealed, ..Default::default() }).await
-    }
-
-    /// Stores an access key that follows the named user. Requires the superuser.
-    pub async fn put_access_key_of(&self, id: &str, name: &str, sealed: Vec<u8>) -> Result<(), Error> {
-        let id = id.to_owned();
-        let user = name.to_owned();
-        self.put_key(v1::AccessKey { id, user, sealed, ..Default::default() }).await
-    }
-
-    async fn put_key(&self, key: v1::AccessKey) -> Result<(), Error> {
-        let id = key.id.clone();
-        let put = Op::PutAccessKey(v1::PutAccessKey { key: Some(key) });
-        let result = self.0.0.metadata.call(put, Scope::Update).await;
-        result.map(|_| ()).map_err(|fault| Error::new("store access key", id, fault))
-    }
-
-    /// Removes an access key. Requires the superuser.
-    pub async fn remove_access_key(&self, id: &str) -> Result<(), Error> {
-        let op = Op::RemoveAccessKey(v1::RemoveAccessKey { id: id.to_owned() });
-        let result = self.0.0.metadata.call(op, Scope::Update).await;
-        result.map(|_| ()).map_err(|fault| Error::new("remove access key", id, fault))
-    }
-
-    /// Returns an access key by its id.
-    ///
-    /// # Errors
-    ///
-    /// - [`Code::NotFound`] if the key does not exist.
-    pub async fn access_key(&self, id: &str) -> Result<AccessKey, Error> {
-        let found = self.find_access_keys(v1::find_access_keys::Kind::Id(id.to_owned())).await.and_then(|found| {
-            found.into_iter().next().ok_or_else(|| error::protocol_fault("the reply lacks the requested access key"))
-        });
-        found.map_err(|fault| Error::new("look up access key", id, fault))
-    }
-
-    /// Returns all access keys, ordered by id.
-    pub async fn access_keys(&self) -> Result<Vec<AccessKey>, Error> {
-        let mut all: Vec<AccessKey> = Vec::new();
-        loop {
-            let after = all.last().map(|last| last.id.clone()).unwrap_or_default();
-            let page = self.find_access_keys(v1::find_access_keys::Kind::After(after)).await;
-            let page = page.map_err(|fault| Error::new("list", "the access keys", fault))?;
-            if page.is_empty() {
-                return Ok(all);
-            }
-            all.extend(page);
-        }
-    }
-
-    async fn find_access_keys(&self, kind: v1::find_access_keys::Kind) -> Result<Vec<AccessKey>, Fault> {
-        let op = Op::FindAccessKeys(v1::FindAccessKeys { kind: Some(kind) });
-        match self.0.0.metadata.call(op, Scope::Read).await?.0 {
-            v1::reply::Result::AccessKeys(found) => found.keys.into_iter().map(access_key).collect(),
-            other => Err(Metadata::unexpected(&other)),
-        }
-    }
-}
-
-fn bucket(wire: v1::Bucket) -> Result<Bucket, Fault> {
-    let attributes = wire.attributes.ok_or_else(|| error::protocol_fault("a bucket has no attributes"))?;
-    let created = Timestamp::from_nanos(wire.created);
-    // Settings of a kind from a newer version are skipped.
-    let setting = |setting: v1::BucketSetting| Some((BucketSetting::of(setting.kind())?, setting.value));
-    let settings = wire.settings.into_iter().filter_map(setting).collect();
-    Ok(Bucket { name: wire.name, created, attributes: wire::attributes(attributes)?, settings })
-}
-
-fn access_key(wire: v1::AccessKey) -> Result<AccessKey, Fault> {
-    let v1::Principal { uid, gid, groups, .. } =
-        wire.principal.ok_or_else(|| error::protocol_fault("an access key has no principal"))?;
-    let created = Timestamp::from_nanos(wire.created);
-    let name = Some(wire.user).filter(|name| !name.is_empty());
-    let user = User { uid, gid, groups };
-    Ok(AccessKey { id: wire.id, user, name, disabled: wire.disabled, sealed: wire.sealed, created })
 }
 
 fn display_name(bucket: &str, key: &[u8]) -> String {

@@ -91,7 +91,7 @@ impl Objects {
             let versioning = wire.versioning.map(Versioning::try_from).transpose()?;
             let rules = Some(&wire.lifecycle).filter(|rules| !rules.is_empty()).map(|rules| lifecycle::decode(rules));
             let lifecycle = rules.transpose().map_err(|error| protocol_fault(error.to_string()))?.unwrap_or_default();
-            Ok(BucketDetails { bucket: super::bucket(wire)?, versioning, lifecycle })
+            Ok(BucketDetails { bucket: super::buckets::bucket(wire)?, versioning, lifecycle })
         };
         details.await.map_err(|fault| Error::new("look up bucket", bucket, fault))
     }
