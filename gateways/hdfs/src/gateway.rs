@@ -15,9 +15,9 @@ use crate::identity::accounts::Accounts;
 use crate::identity::kerberos::Kerberos;
 use crate::identity::key::{KeyError, SigningKey, random};
 use crate::identity::{Authenticator, Endpoints};
-use crate::metrics::Metrics;
+use crate::metrics::HdfsMetrics;
 use crate::operations::GatewayState;
-use crate::peers::{GatewayDescription, Peers};
+use crate::peers::{GatewayDescription, PeerGateways};
 use crate::settings::Settings;
 use crate::{data, rpc, web};
 
@@ -25,9 +25,9 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The reason why a gateway does not start.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub enum HdfsStartError {
     #[error("{0}")]
-    Settings(String),
+    InvalidSettings(String),
     #[error("Kerberos: {0}")]
     Kerberos(String),
     #[error("cannot listen on {address}: {error}")]
@@ -50,16 +50,16 @@ pub struct Gateway {
 impl Gateway {
     /// Connects to the cluster and begins to serve. The user of `config` must be allowed to act for the gateway's clients.
     #[boxed]
-    pub async fn start(settings: Settings, config: client::Config) -> Result<Self, StartError> {
-        settings.check().map_err(StartError::Settings)?;
+    pub async fn start(settings: Settings, config: client::Config) -> Result<Self, HdfsStartError> {
+        settings.check().map_err(HdfsStartError::InvalidSettings)?;
         let key = SigningKey::load(&settings.key_file)?;
-        let kerberos = settings.kerberos.as_ref().map(Kerberos::load).transpose().map_err(StartError::Kerberos)?;
-        let cannot_listen = |error| StartError::Listen { address: settings.listen, error };
+        let kerberos = settings.kerberos.as_ref().map(Kerberos::load).transpose().map_err(HdfsStartError::Kerberos)?;
+        let cannot_listen = |error| HdfsStartError::Listen { address: settings.listen, error };
         let listener = TcpListener::bind(settings.listen).await.map_err(cannot_listen)?;
         let address = listener.local_addr().map_err(cannot_listen)?;
         let instance = hex::encode(random::<8>());
         let host = config.host.clone();
-        let peers = Peers::new(GatewayDescription { instance, host, key_fingerprint: key.fingerprint() });
+        let peers = PeerGateways::new(GatewayDescription { instance, host, key_fingerprint: key.fingerprint() });
         let client = Client::connect(config).await?;
         let relay = client.relay().await?;
         let accounts = Accounts::new(client.clone(), settings.superusers.clone());
@@ -70,7 +70,7 @@ impl Gateway {
             identity: Authenticator { settings, relay, accounts, key, kerberos },
             peers,
             classes: client::ClassCache::new(client.admin()),
-            metrics: Metrics::new(),
+            metrics: HdfsMetrics::new(),
             streams: Default::default(),
             stop: stop.clone(),
         });

@@ -38,7 +38,7 @@ impl Endpoints {
 
 /// The way in which a client has proven its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Proof {
+pub(crate) enum AuthMethod {
     Simple,
     Kerberos,
     Token,
@@ -50,7 +50,7 @@ pub(crate) struct Login {
     pub(crate) name: String,
     /// The user who acts for `name`, if another one does.
     pub(crate) proxy: Option<String>,
-    pub(crate) proof: Proof,
+    pub(crate) method: AuthMethod,
 }
 
 /// Decides which names a client may use.
@@ -67,7 +67,7 @@ impl Authenticator {
     /// Accepts a name without proof, if the socket's owner or the client's network allows it.
     pub(crate) async fn simple(&self, endpoints: &Endpoints, name: &str) -> Result<Login> {
         let name = short_name(name);
-        let login = Login { name: name.to_owned(), proxy: None, proof: Proof::Simple };
+        let login = Login { name: name.to_owned(), proxy: None, method: AuthMethod::Simple };
         let ip = endpoints.client_ip();
         for rule in self.settings.simple.iter().filter(|rule| rule.from.contains(ip)) {
             if self.matches(&rule.users, name).await? {
@@ -75,9 +75,9 @@ impl Authenticator {
             }
         }
         let Some(uid) = endpoints.owner else {
-            let way_out = if self.kerberos.is_some() { "use Kerberos, or add" } else { "add" };
+            let remedy = if self.kerberos.is_some() { "use Kerberos, or add" } else { "add" };
             let message = format!(
-                "SIMPLE authentication is not enabled for {name} from {ip}; {way_out} a rule to [[hdfs.simple]]"
+                "SIMPLE authentication is not enabled for {name} from {ip}; {remedy} a rule to [[hdfs.simple]]"
             );
             return Err(ExceptionClass::AccessControl.with(message));
         };
@@ -99,9 +99,9 @@ impl Authenticator {
         if name == login.name {
             return Ok(login);
         }
-        let allowed = self.settings.proxy_users.get(&login.name).filter(|_| login.proof != Proof::Token);
+        let allowed = self.settings.proxy_users.get(&login.name).filter(|_| login.method != AuthMethod::Token);
         if self.matches(allowed.map_or(&[], Vec::as_slice), name).await? {
-            return Ok(Login { name: name.to_owned(), proxy: Some(login.name), proof: login.proof });
+            return Ok(Login { name: name.to_owned(), proxy: Some(login.name), method: login.method });
         }
         let message = format!("User: {} is not allowed to impersonate {name}; see proxy_users in [hdfs]", login.name);
         Err(ExceptionClass::Authorization.with(message))

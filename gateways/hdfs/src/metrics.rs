@@ -12,7 +12,7 @@ use prometheus_client::registry::Registry;
 type Labels<const N: usize> = [(&'static str, &'static str); N];
 
 #[derive(Debug)]
-pub(crate) struct Metrics {
+pub(crate) struct HdfsMetrics {
     registry: Registry,
     calls: Family<Labels<2>, Counter>,
     latencies: Family<Labels<1>, Histogram, fn() -> Histogram>,
@@ -25,7 +25,7 @@ pub(crate) struct Metrics {
     pub(crate) unavailable_peers: Gauge,
 }
 
-impl Metrics {
+impl HdfsMetrics {
     pub(crate) fn new() -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix("ashlar_hdfs"),
@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn documented_metrics_exist() {
-        let metrics = Metrics::new();
+        let metrics = HdfsMetrics::new();
         metrics.record_call("create", "ok", Instant::now());
         let text = metrics.text();
         let known = telemetry::names_in(&text, "ashlar_hdfs_");

@@ -21,8 +21,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::identity::accounts::Accounts;
 use crate::identity::{Authenticator, Endpoints, Login};
-use crate::metrics::Metrics;
-use crate::peers::Peers;
+use crate::metrics::HdfsMetrics;
+use crate::peers::PeerGateways;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{Empty, NumberResponse, TextMessage, TokenMessage};
 use crate::settings::Settings;
@@ -35,10 +35,10 @@ pub(crate) use writing::{CREATE, OVERWRITE};
 #[derive(Debug)]
 pub(crate) struct GatewayState {
     pub(crate) identity: Authenticator,
-    pub(crate) peers: Peers,
+    pub(crate) peers: PeerGateways,
     pub(crate) classes: ClassCache,
-    pub(crate) metrics: Metrics,
-    pub(crate) streams: streams::Streams,
+    pub(crate) metrics: HdfsMetrics,
+    pub(crate) streams: streams::OpenStreams,
     pub(crate) stop: CancellationToken,
 }
 

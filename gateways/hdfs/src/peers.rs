@@ -36,12 +36,12 @@ pub(crate) struct UnusablePeers {
 }
 
 #[derive(Debug)]
-pub(crate) struct Peers {
+pub(crate) struct PeerGateways {
     pub(crate) own: GatewayDescription,
     alive: RwLock<Vec<GatewayAddress>>,
 }
 
-impl Peers {
+impl PeerGateways {
     pub(crate) fn new(own: GatewayDescription) -> Self {
         Self { own, alive: RwLock::default() }
     }

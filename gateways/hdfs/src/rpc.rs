@@ -68,7 +68,7 @@ async fn serve_calls(
             }
             frame = reader.next(frames::rpc_call), if is_open && calls.len() < CONCURRENT_CALLS => match frame? {
                 Some((header, _)) if header.call == PING => {}
-                Some((header, rest)) => drop(calls.spawn(answer(state.clone(), endpoints, login.clone(), header, rest))),
+                Some((header, rest)) => drop(calls.spawn(handle_call(state.clone(), endpoints, login.clone(), header, rest))),
                 // Cancels the calls of a client that is gone. One that waits out an outage could otherwise undo the work of its successor.
                 None => return Ok(()),
             },
@@ -79,7 +79,7 @@ async fn serve_calls(
     Ok(())
 }
 
-async fn answer(
+async fn handle_call(
     state: Arc<GatewayState>,
     endpoints: Endpoints,
     login: Login,

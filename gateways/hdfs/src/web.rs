@@ -24,7 +24,7 @@ use crate::identity::{Endpoints, Login, accounts};
 use crate::operations::{Call, GatewayState};
 use crate::peers::PROBE_PATH;
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
-use query::Query;
+use query::WebHdfsQuery;
 
 const PREFIX: &str = "/webhdfs/v1";
 const PLAIN: &str = "text/plain; charset=utf-8";
@@ -37,12 +37,12 @@ pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints
     let limits = state.settings().limits();
     let stop = state.stop.clone();
     http_listener::converse(stream, endpoints.client, limits, stop, move |request| {
-        answer(state.clone(), endpoints, request)
+        handle_request(state.clone(), endpoints, request)
     })
     .await;
 }
 
-async fn answer(state: Arc<GatewayState>, endpoints: Endpoints, request: Request<Incoming>) -> Response<Body> {
+async fn handle_request(state: Arc<GatewayState>, endpoints: Endpoints, request: Request<Incoming>) -> Response<Body> {
     let peer = Peer { address: endpoints.client, tls: None };
     match request.uri().path() {
         "/-/health" => respond(StatusCode::OK, PLAIN, "ok\n"),
@@ -61,20 +61,20 @@ async fn answer(state: Arc<GatewayState>, endpoints: Endpoints, request: Request
                 result.as_ref().map_or_else(|error| error.class.simple_name(), |_| "ok"),
                 started,
             );
-            result.unwrap_or_else(|error| refuse(&error))
+            result.unwrap_or_else(|error| error_response(&error))
         }
         _ => respond(StatusCode::NOT_FOUND, PLAIN, HINT),
     }
 }
 
 async fn webhdfs(state: Arc<GatewayState>, endpoints: Endpoints, request: Request<Incoming>) -> Result<Response<Body>> {
-    let query = Query::parse(&request.uri().path()[PREFIX.len()..], request.uri().query().unwrap_or_default())?;
+    let query = WebHdfsQuery::parse(&request.uri().path()[PREFIX.len()..], request.uri().query().unwrap_or_default())?;
     let (login, proof) = match authenticate(&state, endpoints, &request, &query).await {
         Ok(authenticated) => authenticated,
         Err(error) if error.class == ExceptionClass::Retriable => return Err(error),
         Err(error) => {
             state.metrics.refused_logins.inc();
-            let mut response = refuse(&error);
+            let mut response = error_response(&error);
             if state.identity.kerberos.is_some() && query.get("delegation").is_none() {
                 *response.status_mut() = StatusCode::UNAUTHORIZED;
                 response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Negotiate"));
@@ -105,7 +105,7 @@ async fn authenticate(
     state: &GatewayState,
     mut endpoints: Endpoints,
     request: &Request<Incoming>,
-    query: &Query,
+    query: &WebHdfsQuery,
 ) -> Result<(Login, Option<HeaderValue>)> {
     let identity = &state.identity;
     let headers = request.headers();
@@ -140,7 +140,7 @@ async fn authenticate(
     Ok((identity.simple(&endpoints, &name).await?, None))
 }
 
-fn refuse(Exception { class, message }: &Exception) -> Response<Body> {
+fn error_response(Exception { class, message }: &Exception) -> Response<Body> {
     let status = match class {
         ExceptionClass::FileNotFound => StatusCode::NOT_FOUND,
         ExceptionClass::IllegalArgument | ExceptionClass::InvalidPath | ExceptionClass::Unsupported => {

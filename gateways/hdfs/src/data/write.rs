@@ -12,7 +12,7 @@ use super::DataConnection;
 use crate::operations::streams::StreamTurn;
 use crate::protocol::checksum;
 use crate::protocol::exception::{ExceptionClass, Result};
-use crate::protocol::frames::{self, Packet};
+use crate::protocol::frames::{self, DataPacket};
 use crate::protocol::messages::{BlockClaims, BlockResponse, ChunkChecksum, PacketAck, Status, WriteBlock, WriteStage};
 
 /// Half of the packets that Hadoop's client sends without an acknowledgement.
@@ -188,7 +188,7 @@ impl DataConnection<'_> {
 
     async fn store(
         &mut self,
-        Packet { header, checksums, data }: Packet,
+        DataPacket { header, checksums, data }: DataPacket,
         checksum: ChunkChecksum,
         claims: &BlockClaims,
         tail: &mut FileTail,

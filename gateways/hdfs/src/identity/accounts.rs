@@ -28,10 +28,10 @@ pub(crate) struct Account {
 pub(crate) struct Accounts {
     client: Client,
     superusers: Vec<String>,
-    accounts: Cache<String, Account>,
-    cluster_names: Cache<(), Arc<HashMap<u32, String>>>,
-    user_names: Cache<u32, String>,
-    group_names: Cache<u32, String>,
+    accounts: LookupCache<String, Account>,
+    cluster_names: LookupCache<(), Arc<HashMap<u32, String>>>,
+    user_names: LookupCache<u32, String>,
+    group_names: LookupCache<u32, String>,
 }
 
 impl Accounts {
@@ -39,10 +39,10 @@ impl Accounts {
         Self {
             client,
             superusers,
-            accounts: Cache::new(),
-            cluster_names: Cache::new(),
-            user_names: Cache::new(),
-            group_names: Cache::new(),
+            accounts: LookupCache::new(),
+            cluster_names: LookupCache::new(),
+            user_names: LookupCache::new(),
+            group_names: LookupCache::new(),
         }
     }
 
@@ -143,9 +143,9 @@ async fn blocking<T: Send + 'static>(lookup: impl FnOnce() -> Option<T> + Send +
 
 /// Keeps successful lookups for a short time.
 #[derive(Debug)]
-struct Cache<K, V>(Mutex<HashMap<K, (Instant, V)>>);
+struct LookupCache<K, V>(Mutex<HashMap<K, (Instant, V)>>);
 
-impl<K: Hash + Eq, V: Clone> Cache<K, V> {
+impl<K: Hash + Eq, V: Clone> LookupCache<K, V> {
     fn new() -> Self {
         Self(Mutex::default())
     }

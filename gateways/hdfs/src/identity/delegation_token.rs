@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
 use super::key::{SIGNATURE_LENGTH, random};
-use super::{Authenticator, Login, Proof, short_name};
+use super::{AuthMethod, Authenticator, Login, short_name};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::Token;
 use crate::protocol::{now_ms, writable};
@@ -61,12 +61,12 @@ impl TokenIdentifier {
 impl Authenticator {
     /// Returns a token, or none for a client that does not need one.
     pub(crate) fn issue_token(&self, login: &Login, renewer: &str) -> Result<Option<Token>> {
-        match login.proof {
-            Proof::Simple => return Ok(None),
-            Proof::Token => {
+        match login.method {
+            AuthMethod::Simple => return Ok(None),
+            AuthMethod::Token => {
                 return Err(ExceptionClass::Io.with("Delegation Token can be issued only with Kerberos authentication"));
             }
-            Proof::Kerberos => {}
+            AuthMethod::Kerberos => {}
         }
         let identifier = TokenIdentifier {
             owner: login.name.clone(),
@@ -87,13 +87,13 @@ impl Authenticator {
 
     pub(crate) async fn log_in_with_token(&self, token: &Token) -> Result<Login> {
         let (TokenIdentifier { owner, proxy, .. }, _) = self.verify_token(token).await?;
-        Ok(Login { name: owner, proxy: Some(proxy).filter(|proxy| !proxy.is_empty()), proof: Proof::Token })
+        Ok(Login { name: owner, proxy: Some(proxy).filter(|proxy| !proxy.is_empty()), method: AuthMethod::Token })
     }
 
     /// Returns the expiry of a token, which a renewal does not change.
     pub(crate) async fn renew_token(&self, login: &Login, token: &Token) -> Result<u64> {
         let (identifier, _) = self.verify_token(token).await?;
-        if identifier.renewer != login.name || login.proof == Proof::Token {
+        if identifier.renewer != login.name || login.method == AuthMethod::Token {
             let message =
                 format!("{} tries to renew a token with non-matching renewer {:?}", login.name, identifier.renewer);
             return Err(ExceptionClass::AccessControl.with(message));

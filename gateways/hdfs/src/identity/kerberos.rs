@@ -6,7 +6,7 @@ use std::ptr::{null, null_mut};
 
 use libloading::Library;
 
-use super::{Login, Proof, short_name};
+use super::{AuthMethod, Login, short_name};
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::settings::KerberosSettings;
 
@@ -23,12 +23,12 @@ type Unused = *mut c_void;
 
 /// `gss_buffer_desc`.
 #[repr(C)]
-struct Buffer {
+struct GssBuffer {
     length: usize,
     value: *mut c_void,
 }
 
-impl Buffer {
+impl GssBuffer {
     const EMPTY: Self = Self { length: 0, value: null_mut() };
 
     /// The library does not write to input buffers.
@@ -68,12 +68,12 @@ macro_rules! functions {
 
 functions! {
     gss_acquire_cred_from(Handle, u32, Unused, c_int, *const CredentialStore, *mut Handle, Unused, Unused);
-    gss_accept_sec_context(*mut Handle, Handle, *const Buffer, Unused, *mut Handle, Unused, *mut Buffer, Unused, Unused, Unused);
-    gss_display_name(Handle, *mut Buffer, Unused);
-    gss_display_status(u32, c_int, Unused, *mut u32, *mut Buffer);
-    gss_wrap(Handle, c_int, u32, *const Buffer, Unused, *mut Buffer);
-    gss_unwrap(Handle, *const Buffer, *mut Buffer, Unused, Unused);
-    gss_release_buffer(*mut Buffer);
+    gss_accept_sec_context(*mut Handle, Handle, *const GssBuffer, Unused, *mut Handle, Unused, *mut GssBuffer, Unused, Unused, Unused);
+    gss_display_name(Handle, *mut GssBuffer, Unused);
+    gss_display_status(u32, c_int, Unused, *mut u32, *mut GssBuffer);
+    gss_wrap(Handle, c_int, u32, *const GssBuffer, Unused, *mut GssBuffer);
+    gss_unwrap(Handle, *const GssBuffer, *mut GssBuffer, Unused, Unused);
+    gss_release_buffer(*mut GssBuffer);
     gss_release_name(*mut Handle);
     gss_release_cred(*mut Handle);
     gss_delete_sec_context(*mut Handle, Unused);
@@ -81,9 +81,9 @@ functions! {
 
 impl Gss {
     /// Calls a function that may fill a buffer, and returns the content.
-    fn call(&self, function: impl FnOnce(*mut u32, *mut Buffer) -> u32) -> Result<Vec<u8>, String> {
+    fn call(&self, function: impl FnOnce(*mut u32, *mut GssBuffer) -> u32) -> Result<Vec<u8>, String> {
         let mut minor = 0;
-        let mut output = Buffer::EMPTY;
+        let mut output = GssBuffer::EMPTY;
         let major = function(&raw mut minor, &raw mut output);
         let bytes = self.take(output);
         match (major, minor) {
@@ -94,14 +94,14 @@ impl Gss {
     }
 
     fn describe(&self, status: u32, kind: c_int) -> String {
-        let mut text = Buffer::EMPTY;
+        let mut text = GssBuffer::EMPTY;
         // SAFETY: all pointers are null or refer to live values.
         unsafe { (self.gss_display_status)(&mut 0, status, kind, null_mut(), &mut 0, &raw mut text) };
         String::from_utf8_lossy(&self.take(text)).into_owned()
     }
 
     /// Copies and frees a buffer that the library has allocated.
-    fn take(&self, mut buffer: Buffer) -> Vec<u8> {
+    fn take(&self, mut buffer: GssBuffer) -> Vec<u8> {
         if buffer.value.is_null() {
             return Vec::new();
         }
@@ -168,7 +168,7 @@ impl Kerberos {
     pub(crate) fn accept(&self, token: &[u8]) -> Result<(Login, Vec<u8>, SecurityContext<'_>)> {
         let mut accepted = self.context().map_err(failure)?;
         let gss = &self.gss;
-        let input = Buffer::input(token);
+        let input = GssBuffer::input(token);
         let no = null_mut();
         let credential = accepted.credential;
         let context = &raw mut accepted.context;
@@ -193,7 +193,7 @@ impl Kerberos {
         // SAFETY: a complete context has the name of its client.
         let name = gss.call(|minor, output| unsafe { (gss.gss_display_name)(minor, accepted.client, output, no) });
         let name = self.user_of(&String::from_utf8_lossy(&name.map_err(failure)?))?;
-        Ok((Login { name, proxy: None, proof: Proof::Kerberos }, reply, accepted))
+        Ok((Login { name, proxy: None, method: AuthMethod::Kerberos }, reply, accepted))
     }
 
     fn user_of(&self, principal: &str) -> Result<String> {
@@ -225,7 +225,7 @@ impl SecurityContext<'_> {
     /// Signs a message.
     pub(crate) fn wrap(&mut self, message: &[u8]) -> Result<Vec<u8>> {
         let gss = self.gss;
-        let input = Buffer::input(message);
+        let input = GssBuffer::input(message);
         // SAFETY: the context is established, and the input outlives the call.
         gss.call(|minor, output| unsafe {
             (gss.gss_wrap)(minor, self.context, 0, 0, &raw const input, null_mut(), output)
@@ -236,7 +236,7 @@ impl SecurityContext<'_> {
     /// Verifies a message of the client.
     pub(crate) fn verify(&mut self, message: &[u8]) -> Result<Vec<u8>> {
         let gss = self.gss;
-        let input = Buffer::input(message);
+        let input = GssBuffer::input(message);
         // SAFETY: as in `wrap`.
         gss.call(|minor, output| unsafe {
             (gss.gss_unwrap)(minor, self.context, &raw const input, output, null_mut(), null_mut())

@@ -7,7 +7,7 @@ use client::{Attributes, ByteSize, Code, ExtentLocation, InodeId, Kind, LocatedC
 
 use super::block_pool::BlockPool;
 use super::{Call, place};
-use crate::identity::{Proof, block_token};
+use crate::identity::{AuthMethod, block_token};
 use crate::peers::GatewayAddress;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
@@ -86,7 +86,7 @@ impl Call {
             block: Block { pool, id: claims.start, generation, length: Some(length) },
             offset: claims.start,
             corrupt: false,
-            token: block_token::issue(&self.state.identity.key, claims, self.login.proof != Proof::Simple),
+            token: block_token::issue(&self.state.identity.key, claims, self.login.method != AuthMethod::Simple),
             cached: vec![false; nodes.len()],
             storage_types: vec![STORAGE_DISK; nodes.len()],
             storage_ids: nodes.iter().map(|node| format!("DS-{}", node.address.uuid)).collect(),

@@ -66,7 +66,7 @@ fn class_of(catalog: &ClassCatalog, policy: &str) -> Result<String> {
 }
 
 /// The files below a directory that change their class with it.
-struct Inheritance {
+struct ClassInheritance {
     directory: InodeId,
     /// Files with this class or with none count as inheriting.
     old: Option<String>,
@@ -120,7 +120,7 @@ impl Call {
         let found = self.client().status(place(&request.path)?).await?;
         if found.attributes.is_directory() {
             let new = self.class_in_force(&found).await?;
-            self.change_tree(Inheritance { directory: found.attributes.inode, old: None, new }, true).await?;
+            self.change_tree(ClassInheritance { directory: found.attributes.inode, old: None, new }, true).await?;
         } else if found.storage_class.is_none()
             && let Some(class) = self.inherited_class(&request.path).await?
         {
@@ -176,14 +176,14 @@ impl Call {
         let client = self.client();
         // Setting the present value again checks the rights and the cluster level before any file changes.
         client.set_directory_class(directory, found.storage_class.as_deref()).await?;
-        self.change_tree(Inheritance { directory, old: self.class_in_force(found).await?, new }, false).await?;
+        self.change_tree(ClassInheritance { directory, old: self.class_in_force(found).await?, new }, false).await?;
         Ok(client.set_directory_class(directory, own.as_deref()).await?)
     }
 
     /// Changes the inheriting files below a directory. Subdirectories with a class of their own are skipped unless `enters_all` is set.
-    async fn change_tree(&self, top: Inheritance, enters_all: bool) -> Result<()> {
+    async fn change_tree(&self, top: ClassInheritance, enters_all: bool) -> Result<()> {
         let mut pending = vec![top];
-        while let Some(Inheritance { directory, old, new }) = pending.pop() {
+        while let Some(ClassInheritance { directory, old, new }) = pending.pop() {
             let mut after = Vec::new();
             let mut more = true;
             while more {
@@ -199,9 +199,11 @@ impl Call {
                     match attributes.kind {
                         Kind::File if class != new && (class.is_none() || class == old) => files.push(attributes.inode),
                         Kind::Directory if class.is_none() => {
-                            pending.push(Inheritance { directory, old: old.clone(), new: new.clone() });
+                            pending.push(ClassInheritance { directory, old: old.clone(), new: new.clone() });
                         }
-                        Kind::Directory if enters_all => pending.push(Inheritance { directory, old: None, new: class }),
+                        Kind::Directory if enters_all => {
+                            pending.push(ClassInheritance { directory, old: None, new: class })
+                        }
                         _ => {}
                     }
                 }

@@ -9,7 +9,7 @@ use tokio::sync::{Notify, OwnedMutexGuard};
 use tokio_util::sync::CancellationToken;
 
 #[derive(Debug, Default)]
-pub(crate) struct Streams(Mutex<HashMap<InodeId, NewestStream>>);
+pub(crate) struct OpenStreams(Mutex<HashMap<InodeId, NewestStream>>);
 
 #[derive(Debug, Default)]
 struct NewestStream {
@@ -23,7 +23,7 @@ struct NewestStream {
 /// The right to write a file, until it is dropped.
 #[derive(Debug)]
 pub(crate) struct StreamTurn<'a> {
-    streams: &'a Streams,
+    streams: &'a OpenStreams,
     inode: InodeId,
     guard: Option<OwnedMutexGuard<()>>,
     /// Cancelled when a newer stream waits.
@@ -32,7 +32,7 @@ pub(crate) struct StreamTurn<'a> {
     pub(crate) commit_requested: Arc<Notify>,
 }
 
-impl Streams {
+impl OpenStreams {
     fn entries(&self) -> MutexGuard<'_, HashMap<InodeId, NewestStream>> {
         self.0.lock()
     }
@@ -90,7 +90,7 @@ mod tests {
 
     #[tokio::test]
     async fn newer_stream_waits_for_the_one_that_it_replaces() {
-        let streams = Streams::default();
+        let streams = OpenStreams::default();
         let inode = InodeId::new(7);
         let first = streams.take_over(inode, None).await;
         let mut second = Box::pin(streams.take_over(inode, None));

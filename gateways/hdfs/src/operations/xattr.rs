@@ -27,7 +27,7 @@ impl Xattr {
     }
 }
 
-fn only(request: &XattrRequest) -> Result<&Xattr> {
+fn first_xattr(request: &XattrRequest) -> Result<&Xattr> {
     request.xattrs.first().ok_or_else(|| ExceptionClass::IllegalArgument.with("the attribute is missing"))
 }
 
@@ -49,14 +49,15 @@ impl Call {
             MAY_REPLACE => XattrMode::Replace,
             _ => XattrMode::Any,
         };
-        let xattr = only(&request)?;
+        let xattr = first_xattr(&request)?;
         let set =
             self.client().set_xattr(place(&request.path)?, xattr.full_name()?.as_bytes(), xattr.value(), mode).await;
         set.map(|()| Empty {}).map_err(xattr_error)
     }
 
     pub(crate) async fn remove_xattr(&self, request: XattrRequest) -> Result<Empty> {
-        let removed = self.client().remove_xattr(place(&request.path)?, only(&request)?.full_name()?.as_bytes()).await;
+        let removed =
+            self.client().remove_xattr(place(&request.path)?, first_xattr(&request)?.full_name()?.as_bytes()).await;
         removed.map(|()| Empty {}).map_err(xattr_error)
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn of_chunks(kind: ChecksumType, chunk: usize, data: &[u8]) -> impl I
 /// Computes the checksum of a block as a DataNode with the default settings does.
 pub(crate) struct BlockDigest {
     md5: Option<Md5>,
-    /// Of the present chunk, or without `md5` of everything.
+    /// The CRC of the current chunk, or of the whole block if `md5` is `None`.
     crc: Digest,
     in_chunk: usize,
 }

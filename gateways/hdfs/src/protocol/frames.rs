@@ -107,13 +107,13 @@ pub(crate) fn data_request(input: &mut BytesMut) -> Result<Option<DataRequest>> 
 
 /// A piece of a block.
 #[derive(Debug)]
-pub(crate) struct Packet {
+pub(crate) struct DataPacket {
     pub(crate) header: PacketHeader,
     pub(crate) checksums: Bytes,
     pub(crate) data: Bytes,
 }
 
-pub(crate) fn packet(input: &mut BytesMut) -> Result<Option<Packet>> {
+pub(crate) fn packet(input: &mut BytesMut) -> Result<Option<DataPacket>> {
     let Some(mut lengths) = input.get(..6) else { return Ok(None) };
     let payload = lengths.get_u32() as usize;
     let header = usize::from(lengths.get_u16());
@@ -128,7 +128,7 @@ pub(crate) fn packet(input: &mut BytesMut) -> Result<Option<Packet>> {
     let header = PacketHeader::decode(checksums.split_to(header))?;
     let start = usize::try_from(header.length).ok().and_then(|length| payload.checked_sub(length));
     let data = checksums.split_off(start.ok_or_else(inconsistent)?);
-    Ok(Some(Packet { header, checksums, data }))
+    Ok(Some(DataPacket { header, checksums, data }))
 }
 
 /// Encodes all of a packet but its data.

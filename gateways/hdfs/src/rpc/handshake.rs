@@ -24,10 +24,10 @@ pub(super) async fn run(
     reader: &mut FrameReader,
     writer: &mut FrameWriter,
 ) -> Result<Login> {
-    let mut exchange = Exchange { identity, reader, writer };
-    let has_sasl = exchange.reader.expect(frames::rpc_preamble, identity.settings.header_timeout).await?;
-    let proven = if has_sasl { exchange.sasl().await? } else { None };
-    let claimed = exchange.receive::<ConnectionContext>(CONTEXT_CALL).await?.user.unwrap_or_default();
+    let mut handshake = RpcHandshake { identity, reader, writer };
+    let has_sasl = handshake.reader.expect(frames::rpc_preamble, identity.settings.header_timeout).await?;
+    let proven = if has_sasl { handshake.sasl().await? } else { None };
+    let claimed = handshake.receive::<ConnectionContext>(CONTEXT_CALL).await?.user.unwrap_or_default();
     let login = match proven {
         Some(login) => login,
         None => identity.simple(endpoints, claimed.real.as_deref().unwrap_or(claimed.effective())).await?,
@@ -38,13 +38,13 @@ pub(super) async fn run(
     }
 }
 
-struct Exchange<'a> {
+struct RpcHandshake<'a> {
     identity: &'a Authenticator,
     reader: &'a mut FrameReader,
     writer: &'a mut FrameWriter,
 }
 
-impl Exchange<'_> {
+impl RpcHandshake<'_> {
     async fn receive<M: Message + Default>(&mut self, call: i32) -> Result<M> {
         let (header, rest) = self.reader.expect(frames::rpc_call, self.identity.settings.header_timeout).await?;
         if header.call != call {

@@ -8,7 +8,7 @@ use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::{Frame, Incoming};
 use serde_json::{Value, json};
 
-use super::query::Query;
+use super::query::WebHdfsQuery;
 use super::{Body, PLAIN, PREFIX, respond, respond_json};
 use crate::data::read::digest;
 use crate::operations::{CREATE, Call, OVERWRITE, creation_error, place};
@@ -18,7 +18,7 @@ use crate::protocol::messages::{BlockChecksumType, CreateRequest, Permission};
 
 const FILE_MODE: Permission = Permission { mode: 0o644 };
 
-pub(super) async fn open(call: &Call, query: &Query) -> Result<Response<Body>> {
+pub(super) async fn open(call: &Call, query: &WebHdfsQuery) -> Result<Response<Body>> {
     let mut file = call.open(&query.path).await?;
     let offset = query.value("offset")?.unwrap_or(0);
     let size = file.attributes().length.get();
@@ -41,7 +41,7 @@ pub(super) async fn open(call: &Call, query: &Query) -> Result<Response<Body>> {
     Ok(response)
 }
 
-pub(super) async fn checksum(call: &Call, query: &Query) -> Result<Value> {
+pub(super) async fn checksum(call: &Call, query: &WebHdfsQuery) -> Result<Value> {
     let mut file = call.open(&query.path).await?;
     let length = file.attributes().length.get();
     let block_size = file.attributes().block_size.get().max(1);
@@ -58,7 +58,7 @@ pub(super) async fn checksum(call: &Call, query: &Query) -> Result<Value> {
 }
 
 /// Creates a file or appends to one. Clients send the content only after a redirect.
-pub(super) async fn upload(call: &Call, query: &Query, request: Request<Incoming>) -> Result<Response<Body>> {
+pub(super) async fn upload(call: &Call, query: &WebHdfsQuery, request: Request<Incoming>) -> Result<Response<Body>> {
     if !query.flag("data")? {
         return redirect(query, &request);
     }
@@ -81,7 +81,7 @@ pub(super) async fn upload(call: &Call, query: &Query, request: Request<Incoming
     Ok(respond(if is_new { StatusCode::CREATED } else { StatusCode::OK }, PLAIN, ""))
 }
 
-fn redirect(query: &Query, request: &Request<Incoming>) -> Result<Response<Body>> {
+fn redirect(query: &WebHdfsQuery, request: &Request<Incoming>) -> Result<Response<Body>> {
     let no_host = || ExceptionClass::IllegalArgument.with("the request has no valid Host header");
     let host = http_listener::authority(request).ok_or_else(no_host)?;
     // Hadoop's client sends letters beyond ASCII unencoded, but reads the header as Latin-1.
@@ -97,7 +97,7 @@ fn redirect(query: &Query, request: &Request<Incoming>) -> Result<Response<Body>
 }
 
 /// The file appears when it is complete, so an upload that breaks leaves nothing.
-async fn create(call: &Call, query: &Query) -> Result<FileWriter> {
+async fn create(call: &Call, query: &WebHdfsQuery) -> Result<FileWriter> {
     let at = place(&query.path)?;
     let defaults = call.client().defaults();
     let overwrite = query.flag("overwrite")?

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::query::Query;
+use super::query::WebHdfsQuery;
 use super::results;
 use crate::operations::Call;
 use crate::protocol::exception::{Exception, ExceptionClass, Result};
@@ -18,7 +18,7 @@ const MAX_LISTING: usize = 100_000;
 const DIRECTORY_MODE: Permission = Permission { mode: 0o755 };
 
 /// Runs an operation, and returns its result if it has one.
-pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Option<Value>> {
+pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Result<Option<Value>> {
     if method == "GET" {
         return get(call, query).await.map(|result| Some(result).filter(|result| !result.is_null()));
     }
@@ -111,12 +111,12 @@ pub(super) async fn run(call: &Call, method: &str, query: &Query) -> Result<Opti
     })
 }
 
-fn unknown(method: &str, query: &Query) -> Exception {
+fn unknown(method: &str, query: &WebHdfsQuery) -> Exception {
     ExceptionClass::IllegalArgument
         .with(format!("Invalid value for webhdfs parameter \"op\": {method} {} is not supported", query.operation))
 }
 
-async fn get(call: &Call, query: &Query) -> Result<Value> {
+async fn get(call: &Call, query: &WebHdfsQuery) -> Result<Value> {
     let path = query.path.clone();
     let request = query.path_request();
     let home = format!("/user/{}", call.login.name);
@@ -202,16 +202,16 @@ async fn get(call: &Call, query: &Query) -> Result<Value> {
     })
 }
 
-fn missing(query: &Query) -> Exception {
+fn missing(query: &WebHdfsQuery) -> Exception {
     ExceptionClass::FileNotFound.with(format!("File does not exist: {}", query.path))
 }
 
-async fn list(call: &Call, query: &Query, after: Vec<u8>) -> Result<Listing> {
+async fn list(call: &Call, query: &WebHdfsQuery, after: Vec<u8>) -> Result<Listing> {
     let page = call.listing(ListingRequest { path: query.path.clone(), after, with_locations: false }).await?;
     page.listing.ok_or_else(|| missing(query))
 }
 
-async fn list_all(call: &Call, query: &Query) -> Result<Listing> {
+async fn list_all(call: &Call, query: &WebHdfsQuery) -> Result<Listing> {
     let mut all = list(call, query, Vec::new()).await?;
     while let Some(last) = all.entries.last().filter(|_| all.remaining > 0) {
         if all.entries.len() >= MAX_LISTING {

@@ -10,11 +10,11 @@ use crate::protocol::messages::{AclEntry, AclKind, PathRequest, Permission, Toke
 use crate::protocol::writable;
 
 #[derive(Debug)]
-pub(super) struct Query {
+pub(super) struct WebHdfsQuery {
     pub(super) path: String,
-    /// In upper case.
+    /// The value of `op`, in upper case.
     pub(super) operation: String,
-    /// With names in lower case.
+    /// The decoded parameters, with their names in lower case.
     parameters: Vec<(String, String)>,
 }
 
@@ -22,7 +22,7 @@ fn invalid(name: &str, value: &str) -> Exception {
     ExceptionClass::IllegalArgument.with(format!("Invalid value for webhdfs parameter \"{name}\": {value:?}"))
 }
 
-impl Query {
+impl WebHdfsQuery {
     pub(super) fn parse(path: &str, query: &str) -> Result<Self> {
         let path = urlencoding::decode(path).map_err(|_| ExceptionClass::InvalidPath.with("the path is not UTF-8"))?;
         let parameters =
