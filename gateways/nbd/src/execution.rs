@@ -7,8 +7,8 @@ use nonpoison::Mutex;
 
 use crate::disk::{Disk, DiskError};
 use crate::protocol::failure::{ErrorCode, RequestError};
-use crate::protocol::reply::Response;
-use crate::protocol::request::{Command, RequestHeader};
+use crate::protocol::reply::DiskResponse;
+use crate::protocol::request::{DiskCommand, RequestHeader};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The most that a suspension of this process takes from the time of a request.
@@ -18,10 +18,10 @@ const DEADLINE_STEP: Duration = Duration::from_secs(1);
 pub(crate) async fn execute(
     disk: &Disk,
     header: &RequestHeader,
-    command: Command,
+    command: DiskCommand,
     payload: Bytes,
-) -> Result<Response, RequestError> {
-    let retries = Retries::default();
+) -> Result<DiskResponse, RequestError> {
+    let retries = RequestRetries::default();
     let executing = async {
         let response = retries.run(|| apply(disk, header, command, &payload)).await?;
         if header.needs_flush() {
@@ -37,29 +37,34 @@ pub(crate) async fn execute(
     }
 }
 
-async fn apply(disk: &Disk, header: &RequestHeader, command: Command, payload: &Bytes) -> Result<Response, DiskError> {
+async fn apply(
+    disk: &Disk,
+    header: &RequestHeader,
+    command: DiskCommand,
+    payload: &Bytes,
+) -> Result<DiskResponse, DiskError> {
     let RequestHeader { offset, length, .. } = *header;
     match command {
-        Command::Read => return disk.read(offset, length).await.map(Response::Data),
-        Command::BlockStatus { max_extents } => {
-            return disk.allocation(offset, length, max_extents).await.map(Response::Extents);
+        DiskCommand::Read => return disk.read(offset, length).await.map(DiskResponse::Data),
+        DiskCommand::BlockStatus { max_extents } => {
+            return disk.allocation(offset, length, max_extents).await.map(DiskResponse::Extents);
         }
-        Command::Write => disk.write(offset, payload).await?,
-        Command::Flush => disk.flush().await?,
-        Command::Punch => disk.punch(offset, length).await?,
-        Command::WriteZeros => disk.write_zeros(offset, length).await?,
+        DiskCommand::Write => disk.write(offset, payload).await?,
+        DiskCommand::Flush => disk.flush().await?,
+        DiskCommand::Punch => disk.punch(offset, length).await?,
+        DiskCommand::WriteZeros => disk.write_zeros(offset, length).await?,
     }
-    Ok(Response::Done)
+    Ok(DiskResponse::Done)
 }
 
 /// The retries of one request.
 #[derive(Debug, Default)]
-struct Retries {
+struct RequestRetries {
     /// The last failure of the step that is running.
     last_error: Mutex<Option<RequestError>>,
 }
 
-impl Retries {
+impl RequestRetries {
     /// Repeats a step until it succeeds or fails permanently.
     async fn run<T, F>(&self, step: impl Fn() -> F) -> Result<T, RequestError>
     where

@@ -1,7 +1,7 @@
 //! Entry points for fuzzing. Each returns whether the input was accepted.
 
 use crate::protocol::option::{self, ClientOption, OptionHeader};
-use crate::protocol::request::{self, Capabilities, RequestHeader};
+use crate::protocol::request::{self, ExportCapabilities, RequestHeader};
 
 /// Parses an option of the negotiation, with its header.
 pub fn option(input: &[u8]) -> bool {
@@ -11,7 +11,8 @@ pub fn option(input: &[u8]) -> bool {
 
 /// Parses a request for a disk of 1 GiB.
 pub fn request(input: &[u8]) -> bool {
-    let export = Capabilities { size: 1 << 30, is_read_only: false, is_structured: true, reports_allocation: true };
+    let export =
+        ExportCapabilities { size: 1 << 30, is_read_only: false, is_structured: true, reports_allocation: true };
     let header = input.first_chunk::<{ request::HEADER_LENGTH }>().and_then(RequestHeader::parse);
     header.is_some_and(|header| header.command(&export).is_ok())
 }

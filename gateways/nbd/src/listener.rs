@@ -11,7 +11,7 @@ use rustix::net::sockopt;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
-use crate::peer::{Peer, PeerIdentity};
+use crate::peer::{NbdPeer, PeerIdentity};
 
 /// The silence after which a TCP connection is probed. A dead client would otherwise keep its disk locked.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
@@ -66,26 +66,26 @@ impl fmt::Display for ListenAddress {
 
 /// A listening socket. The file of a Unix socket is removed when it is dropped.
 #[derive(Debug)]
-pub(crate) enum Listener {
+pub(crate) enum NbdListener {
     Tcp(TcpListener),
     Unix(UnixListener, PathBuf),
 }
 
 /// An accepted connection.
-pub(crate) enum Accepted {
+pub(crate) enum AcceptedSocket {
     Tcp(TcpStream),
     Unix(UnixStream),
 }
 
-impl Accepted {
-    pub(crate) fn peer(&self) -> io::Result<Peer> {
+impl AcceptedSocket {
+    pub(crate) fn peer(&self) -> io::Result<NbdPeer> {
         let (identity, socket) = match self {
             Self::Tcp(stream) => (PeerIdentity::Address(stream.peer_addr()?.ip().to_canonical()), stream.as_fd()),
             Self::Unix(stream) => {
                 (stream.peer_cred()?.pid().map_or(PeerIdentity::Hidden, PeerIdentity::of_process), stream.as_fd())
             }
         };
-        Ok(Peer { identity, socket: socket.try_clone_to_owned()? })
+        Ok(NbdPeer { identity, socket: socket.try_clone_to_owned()? })
     }
 
     pub(crate) fn into_connection(self) -> Connection {
@@ -96,7 +96,7 @@ impl Accepted {
     }
 }
 
-impl Listener {
+impl NbdListener {
     /// Returns the listener and its address, in which a port of 0 is replaced.
     pub(crate) async fn bind(address: &ListenAddress) -> io::Result<(Self, ListenAddress)> {
         match address {
@@ -111,7 +111,7 @@ impl Listener {
         }
     }
 
-    pub(crate) async fn accept(&self) -> io::Result<Accepted> {
+    pub(crate) async fn accept(&self) -> io::Result<AcceptedSocket> {
         match self {
             Self::Tcp(listener) => {
                 let (stream, _) = listener.accept().await?;
@@ -119,14 +119,14 @@ impl Listener {
                 sockopt::set_socket_keepalive(&stream, true)?;
                 sockopt::set_tcp_keepidle(&stream, KEEPALIVE_IDLE)?;
                 sockopt::set_tcp_keepintvl(&stream, KEEPALIVE_INTERVAL)?;
-                Ok(Accepted::Tcp(stream))
+                Ok(AcceptedSocket::Tcp(stream))
             }
-            Self::Unix(listener, _) => Ok(Accepted::Unix(listener.accept().await?.0)),
+            Self::Unix(listener, _) => Ok(AcceptedSocket::Unix(listener.accept().await?.0)),
         }
     }
 }
 
-impl Drop for Listener {
+impl Drop for NbdListener {
     fn drop(&mut self) {
         if let Self::Unix(_, path) = self {
             // The next server removes a file that is left.

@@ -13,7 +13,7 @@ use crate::error::ExportError;
 use crate::exports::{Attachment, ExportInfo, Exports};
 use crate::listener::{Connection, discard};
 use crate::protocol::option::{self, ClientFlags, ClientOption, OptionError, OptionHeader, OptionReply};
-use crate::protocol::request::Capabilities;
+use crate::protocol::request::ExportCapabilities;
 
 /// The time in which a client must select an export.
 const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -22,7 +22,7 @@ const NEGOTIATION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(crate) struct SelectedExport {
     pub(crate) stream: Connection,
     pub(crate) attachment: Attachment,
-    pub(crate) capabilities: Capabilities,
+    pub(crate) capabilities: ExportCapabilities,
     /// The last reply of the negotiation, which is not sent yet.
     pub(crate) confirmation: Vec<u8>,
 }
@@ -32,7 +32,7 @@ enum OptionOutcome {
     Reply(Vec<OptionReply>),
     Abort,
     StartTls(TlsAcceptor),
-    Select(Attachment, Capabilities),
+    Select(Attachment, ExportCapabilities),
 }
 
 /// The state of a negotiation.
@@ -158,9 +158,9 @@ impl<'a> Negotiation<'a> {
         self.refusal.clone().map_or(Ok(self.exports), |reason| Err(OptionError::Policy(reason)))
     }
 
-    fn capabilities(&self, name: &[u8], ExportInfo { size, is_read_only }: ExportInfo) -> Capabilities {
+    fn capabilities(&self, name: &[u8], ExportInfo { size, is_read_only }: ExportInfo) -> ExportCapabilities {
         let reports_allocation = self.allocation_export.as_deref() == Some(name);
-        Capabilities { size, is_read_only, is_structured: self.is_structured, reports_allocation }
+        ExportCapabilities { size, is_read_only, is_structured: self.is_structured, reports_allocation }
     }
 
     async fn send(&self, stream: &mut Connection, bytes: &[u8]) -> io::Result<()> {

@@ -10,28 +10,28 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-use crate::peer::Peer;
+use crate::peer::NbdPeer;
 
 /// The connections of one disk, and their running changes.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionOrder {
     /// The changes that have started since the latest connection joined.
     changes: Mutex<TaskTracker>,
-    connections: Mutex<Vec<(Weak<Peer>, CancellationToken)>>,
+    connections: Mutex<Vec<(Weak<NbdPeer>, CancellationToken)>>,
 }
 
 /// Everything that must end before the first request of a connection.
 #[derive(Debug)]
 pub(crate) struct Predecessors {
     changes: TaskTracker,
-    connections: Vec<(Weak<Peer>, CancellationToken)>,
+    connections: Vec<(Weak<NbdPeer>, CancellationToken)>,
     /// Makes later connections wait for `changes` too.
     _token: TaskTrackerToken,
 }
 
 impl ConnectionOrder {
     /// Adds a connection. The guard must be dropped when its last request has ended.
-    pub(crate) fn join(&self, peer: &Arc<Peer>) -> (Predecessors, DropGuard) {
+    pub(crate) fn join(&self, peer: &Arc<NbdPeer>) -> (Predecessors, DropGuard) {
         let next = TaskTracker::new();
         let token = next.token();
         let ended = CancellationToken::new();
@@ -74,9 +74,9 @@ mod tests {
     use crate::peer::PeerIdentity;
 
     /// Returns the server's view of a client, and the client's socket.
-    fn connect() -> (Arc<Peer>, UnixStream) {
+    fn connect() -> (Arc<NbdPeer>, UnixStream) {
         let (server, client) = UnixStream::pair().expect("a socket pair");
-        (Arc::new(Peer { identity: PeerIdentity::Hidden, socket: server.into() }), client)
+        (Arc::new(NbdPeer { identity: PeerIdentity::Hidden, socket: server.into() }), client)
     }
 
     fn is_ready(future: Pin<&mut impl Future>) -> bool {

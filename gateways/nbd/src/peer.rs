@@ -9,13 +9,13 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 /// The client of one connection.
 #[derive(Debug)]
-pub(crate) struct Peer {
+pub(crate) struct NbdPeer {
     pub(crate) identity: PeerIdentity,
     /// A duplicate of the connection's socket.
     pub(crate) socket: OwnedFd,
 }
 
-impl Peer {
+impl NbdPeer {
     /// Returns whether the client has closed the connection, even if the server has not read all its requests.
     pub(crate) fn has_hung_up(&self) -> bool {
         let mut sockets = [PollFd::new(&self.socket, PollFlags::RDHUP)];

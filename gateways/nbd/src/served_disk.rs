@@ -13,15 +13,15 @@ use crate::execution::execute;
 use crate::ordering::ConnectionOrder;
 use crate::peer::PeerIdentity;
 use crate::protocol::failure::{ErrorCode, RequestError};
-use crate::protocol::reply::Response;
-use crate::protocol::request::{Command, RequestHeader};
+use crate::protocol::reply::DiskResponse;
+use crate::protocol::request::{DiskCommand, RequestHeader};
 
 /// An open disk, with the state that its connections share.
 #[derive(Debug)]
 pub(crate) struct ServedDisk {
     pub(crate) disk: Disk,
     pub(crate) order: ConnectionOrder,
-    /// A read-only disk has none.
+    /// The record of unflushed writes; `None` for a read-only disk or without shared memory.
     record: Option<CrashRecord>,
 }
 
@@ -88,19 +88,19 @@ impl DiskUser {
     pub(crate) async fn execute(
         &self,
         header: &RequestHeader,
-        command: Command,
+        command: DiskCommand,
         payload: Bytes,
-    ) -> Result<Response, RequestError> {
+    ) -> Result<DiskResponse, RequestError> {
         let ServedDisk { disk, record, .. } = &*self.served;
         if let Some(loss) = &self.loss
-            && (header.is_change() || command == Command::Flush)
+            && (header.is_change() || command == DiskCommand::Flush)
         {
             return Err(loss.clone());
         }
         let Some(record) = record else { return execute(disk, header, command, payload).await };
         let earlier_writes = record.write_count();
         let response = execute(disk, header, command, payload).await?;
-        if command == Command::Flush || header.needs_flush() {
+        if command == DiskCommand::Flush || header.needs_flush() {
             record.record_flush(earlier_writes);
         } else if header.is_change() {
             record.record_write(self.identity).map_err(|error| {

@@ -20,7 +20,7 @@ use crate::crash_record::CrashRecords;
 use crate::disk::DiskContext;
 use crate::error::ServerError;
 use crate::exports::Exports;
-use crate::listener::{Accepted, ListenAddress, Listener};
+use crate::listener::{AcceptedSocket, ListenAddress, NbdListener};
 use crate::negotiation::{Negotiation, SelectedExport};
 use crate::transmission;
 
@@ -52,7 +52,7 @@ pub struct ServerSettings {
 /// An NBD server that is listening.
 #[derive(Debug)]
 pub struct Server {
-    listener: Listener,
+    listener: NbdListener,
     address: ListenAddress,
     exports: Arc<Exports>,
     tls: Option<Arc<ServerConfig>>,
@@ -78,7 +78,7 @@ impl Server {
         let records = CrashRecords::new(client.cluster(), &listen);
         let exports = Arc::new(Exports::open(context, records, path, wait).await?);
         let (listener, address) =
-            Listener::bind(&listen).await.map_err(|source| ServerError::Listen { address: listen, source })?;
+            NbdListener::bind(&listen).await.map_err(|source| ServerError::Listen { address: listen, source })?;
         Ok(Self { listener, address, exports, tls: tls.map(Arc::new), authenticates_clients, fenced })
     }
 
@@ -109,7 +109,7 @@ impl Server {
 
     #[boxed]
     async fn accept(&self, connections: &TaskTracker, stop: &CancellationToken) {
-        let seats = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+        let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         loop {
             let accepted = match self.listener.accept().await {
                 Ok(accepted) => accepted,
@@ -120,25 +120,25 @@ impl Server {
                 }
             };
             let admission = match &accepted {
-                Accepted::Tcp(stream) if !self.authenticates_clients => check_owner(stream),
-                Accepted::Tcp(_) | Accepted::Unix(_) => Ok(()),
+                AcceptedSocket::Tcp(stream) if !self.authenticates_clients => check_owner(stream),
+                AcceptedSocket::Tcp(_) | AcceptedSocket::Unix(_) => Ok(()),
             };
-            let seat = admission.and_then(|()| {
+            let permit = admission.and_then(|()| {
                 let reason = || format!("the limit of {MAX_CONNECTIONS} connections is reached");
-                seats
+                permits
                     .clone()
                     .try_acquire_owned()
                     .map_err(|_| reason())
                     .inspect_err(|reason| warn!(reason, "connection refused"))
             });
-            if seat.is_err() && connections.len() >= MAX_CONNECTIONS + MAX_REFUSED_CONNECTIONS {
+            if permit.is_err() && connections.len() >= MAX_CONNECTIONS + MAX_REFUSED_CONNECTIONS {
                 continue;
             }
             let exports = self.exports.clone();
             let tls = self.tls.clone().map(TlsAcceptor::from);
             let stop = stop.clone();
             connections.spawn(async move {
-                let negotiation = Negotiation::new(&exports, tls, seat.as_ref().err().cloned(), &stop);
+                let negotiation = Negotiation::new(&exports, tls, permit.as_ref().err().cloned(), &stop);
                 match serve(negotiation, accepted, &exports, &stop).await {
                     Ok(()) => {}
                     Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -153,7 +153,7 @@ impl Server {
 
 async fn serve(
     negotiation: Negotiation<'_>,
-    accepted: Accepted,
+    accepted: AcceptedSocket,
     exports: &Exports,
     stop: &CancellationToken,
 ) -> io::Result<()> {

@@ -12,9 +12,9 @@ use tokio_util::task::TaskTracker;
 use tracing::warn;
 
 use crate::listener::{Connection, discard};
-use crate::peer::Peer;
-use crate::protocol::reply::Reply;
-use crate::protocol::request::{self, Capabilities, Command, RequestHeader};
+use crate::peer::NbdPeer;
+use crate::protocol::reply::EncodedReply;
+use crate::protocol::request::{self, DiskCommand, ExportCapabilities, RequestHeader};
 use crate::served_disk::{DiskUser, ServedDisk};
 
 /// The most bytes that the requests and unsent replies of one connection hold.
@@ -26,15 +26,15 @@ const SOCKET_BUFFER: usize = 64 << 10;
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// A reply that holds its share of the budget until it is sent, which bounds the queue.
-type QueuedReply = (Reply, OwnedSemaphorePermit);
+type QueuedReply = (EncodedReply, OwnedSemaphorePermit);
 
 /// Serves requests until the client disconnects or `stop` is cancelled. No request is running when it returns.
 pub(crate) async fn serve(
     stream: &mut Connection,
     confirmation: &[u8],
     disk: &Arc<ServedDisk>,
-    peer: &Arc<Peer>,
-    capabilities: Capabilities,
+    peer: &Arc<NbdPeer>,
+    capabilities: ExportCapabilities,
     stop: &CancellationToken,
 ) -> io::Result<()> {
     let (reader, writer) = tokio::io::split(stream);
@@ -76,7 +76,7 @@ pub(crate) async fn serve(
 /// Reads requests and starts them.
 struct RequestReader<'a> {
     user: Arc<DiskUser>,
-    capabilities: Capabilities,
+    capabilities: ExportCapabilities,
     budget: Arc<Semaphore>,
     running: &'a TaskTracker,
     replies: mpsc::UnboundedSender<QueuedReply>,
@@ -93,7 +93,7 @@ impl RequestReader<'_> {
                 return Ok(());
             }
             let command = header.command(&self.capabilities);
-            let cost = if matches!(command, Ok(Command::Read | Command::Write)) { header.length } else { 0 };
+            let cost = if matches!(command, Ok(DiskCommand::Read | DiskCommand::Write)) { header.length } else { 0 };
             let permit =
                 self.budget.clone().acquire_many_owned(cost.max(MIN_REQUEST_COST)).await.map_err(io::Error::other)?;
             let payload = match command {
@@ -113,7 +113,7 @@ impl RequestReader<'_> {
                     Err(error) => Err(error),
                 };
                 // The client may have disconnected.
-                drop(replies.send((Reply::new(&header, result, is_structured), permit)));
+                drop(replies.send((EncodedReply::new(&header, result, is_structured), permit)));
             });
         }
     }

@@ -2,7 +2,7 @@
 
 use bytes::{Buf as _, BufMut as _};
 
-use super::request::Capabilities;
+use super::request::ExportCapabilities;
 use super::{MAX_PAYLOAD, MAX_STRING, allocation, length_of, limited};
 
 /// The two magic numbers, and the flags for fixed newstyle and for no padding.
@@ -30,7 +30,7 @@ impl ClientFlags {
     }
 
     /// Returns the reply to [`ClientOption::ExportName`], which has no header.
-    pub(crate) fn export_reply(self, export: &Capabilities) -> Vec<u8> {
+    pub(crate) fn export_reply(self, export: &ExportCapabilities) -> Vec<u8> {
         let mut reply = Vec::new();
         reply.put_u64(export.size);
         reply.put_u16(export.flags());
@@ -181,7 +181,7 @@ impl OptionError {
 pub(crate) enum OptionReply {
     Done,
     ExportName(Vec<u8>),
-    Export(Capabilities),
+    Export(ExportCapabilities),
     BlockSizes,
     /// A context has an id only when it is selected.
     AllocationContext {
@@ -192,7 +192,7 @@ pub(crate) enum OptionReply {
 
 impl OptionReply {
     /// Returns all replies that describe an export.
-    pub(crate) fn describe(export: Capabilities) -> Vec<Self> {
+    pub(crate) fn describe(export: ExportCapabilities) -> Vec<Self> {
         vec![Self::Export(export), Self::BlockSizes, Self::Done]
     }
 

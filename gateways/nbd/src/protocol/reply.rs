@@ -18,7 +18,7 @@ const CHUNK_ERROR: u16 = 1 << 15 | 1;
 
 /// The result of a successful request.
 #[derive(Debug)]
-pub(crate) enum Response {
+pub(crate) enum DiskResponse {
     Done,
     Data(Bytes),
     Extents(Vec<AllocationExtent>),
@@ -26,33 +26,37 @@ pub(crate) enum Response {
 
 /// An encoded reply. The data of a read is kept apart, so that it is not copied.
 #[derive(Debug)]
-pub(crate) struct Reply {
+pub(crate) struct EncodedReply {
     pub(crate) head: Vec<u8>,
     pub(crate) data: Bytes,
 }
 
-impl Reply {
-    pub(crate) fn new(request: &RequestHeader, result: Result<Response, RequestError>, is_structured: bool) -> Self {
+impl EncodedReply {
+    pub(crate) fn new(
+        request: &RequestHeader,
+        result: Result<DiskResponse, RequestError>,
+        is_structured: bool,
+    ) -> Self {
         if is_structured { Self::structured(request, result) } else { Self::simple(request, result) }
     }
 
-    fn simple(request: &RequestHeader, result: Result<Response, RequestError>) -> Self {
+    fn simple(request: &RequestHeader, result: Result<DiskResponse, RequestError>) -> Self {
         let mut head = Vec::with_capacity(16);
         head.put_u32(SIMPLE_MAGIC);
         head.put_u32(result.as_ref().map_or_else(|error| error.code as u32, |_| 0));
         head.put_u64(request.cookie);
-        Self { head, data: if let Ok(Response::Data(data)) = result { data } else { Bytes::new() } }
+        Self { head, data: if let Ok(DiskResponse::Data(data)) = result { data } else { Bytes::new() } }
     }
 
-    fn structured(request: &RequestHeader, result: Result<Response, RequestError>) -> Self {
+    fn structured(request: &RequestHeader, result: Result<DiskResponse, RequestError>) -> Self {
         let mut fields = Vec::new();
         let (kind, data) = match result {
-            Ok(Response::Data(data)) if !data.is_empty() => {
+            Ok(DiskResponse::Data(data)) if !data.is_empty() => {
                 fields.put_u64(request.offset);
                 (CHUNK_DATA, data)
             }
-            Ok(Response::Done | Response::Data(_)) => (CHUNK_NONE, Bytes::new()),
-            Ok(Response::Extents(extents)) => {
+            Ok(DiskResponse::Done | DiskResponse::Data(_)) => (CHUNK_NONE, Bytes::new()),
+            Ok(DiskResponse::Extents(extents)) => {
                 fields.put_u32(allocation::CONTEXT_ID);
                 for extent in extents {
                     fields.put_u32(extent.length);

@@ -24,7 +24,7 @@ const FLAG_FAST_ZERO: u16 = 1 << 4;
 
 /// The properties of an export on one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Capabilities {
+pub(crate) struct ExportCapabilities {
     pub(crate) size: u64,
     pub(crate) is_read_only: bool,
     pub(crate) is_structured: bool,
@@ -32,7 +32,7 @@ pub(crate) struct Capabilities {
     pub(crate) reports_allocation: bool,
 }
 
-impl Capabilities {
+impl ExportCapabilities {
     /// Returns the transmission flags.
     pub(super) fn flags(&self) -> u16 {
         const HAS_FLAGS: u16 = 1;
@@ -52,7 +52,7 @@ impl Capabilities {
 
 /// The operation of a valid request. It applies to the range in the header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Command {
+pub(crate) enum DiskCommand {
     Read,
     Write,
     Flush,
@@ -103,20 +103,20 @@ impl RequestHeader {
     }
 
     /// Validates the request.
-    pub(crate) fn command(&self, export: &Capabilities) -> Result<Command, RequestError> {
+    pub(crate) fn command(&self, export: &ExportCapabilities) -> Result<DiskCommand, RequestError> {
         let invalid = |message: &str| Err(RequestError::new(ErrorCode::Invalid, message));
         let (command, allowed_flags) = match self.kind {
-            READ => (Command::Read, if export.is_structured { FLAG_DO_NOT_FRAGMENT } else { 0 }),
-            WRITE => (Command::Write, 0),
-            FLUSH => (Command::Flush, 0),
-            TRIM => (Command::Punch, 0),
-            WRITE_ZEROES if self.has(FLAG_NO_HOLE) => (Command::WriteZeros, FLAG_NO_HOLE | FLAG_FAST_ZERO),
-            WRITE_ZEROES => (Command::Punch, FLAG_FAST_ZERO),
+            READ => (DiskCommand::Read, if export.is_structured { FLAG_DO_NOT_FRAGMENT } else { 0 }),
+            WRITE => (DiskCommand::Write, 0),
+            FLUSH => (DiskCommand::Flush, 0),
+            TRIM => (DiskCommand::Punch, 0),
+            WRITE_ZEROES if self.has(FLAG_NO_HOLE) => (DiskCommand::WriteZeros, FLAG_NO_HOLE | FLAG_FAST_ZERO),
+            WRITE_ZEROES => (DiskCommand::Punch, FLAG_FAST_ZERO),
             BLOCK_STATUS if !export.reports_allocation => return invalid("no metadata context is selected"),
             BLOCK_STATUS if self.length == 0 => return invalid("the range is empty"),
             BLOCK_STATUS => {
                 let max_extents = if self.has(FLAG_ONE_EXTENT) { 1 } else { super::allocation::MAX_EXTENTS };
-                (Command::BlockStatus { max_extents }, FLAG_ONE_EXTENT)
+                (DiskCommand::BlockStatus { max_extents }, FLAG_ONE_EXTENT)
             }
             _ => return invalid("the command is not supported"),
         };
@@ -126,14 +126,14 @@ impl RequestHeader {
         if self.is_change() && export.is_read_only {
             return Err(RequestError::new(ErrorCode::NotPermitted, "the export is read-only"));
         }
-        if matches!(command, Command::Read | Command::Write) && self.length > MAX_PAYLOAD {
+        if matches!(command, DiskCommand::Read | DiskCommand::Write) && self.length > MAX_PAYLOAD {
             return invalid("the request is larger than 32 MiB");
         }
         if self.offset.checked_add(self.length.into()).is_none_or(|end| end > export.size) {
             let code = if matches!(self.kind, WRITE | WRITE_ZEROES) { ErrorCode::NoSpace } else { ErrorCode::Invalid };
             return Err(RequestError::new(code, "the range ends beyond the end of the export"));
         }
-        if command == Command::WriteZeros && self.has(FLAG_FAST_ZERO) {
+        if command == DiskCommand::WriteZeros && self.has(FLAG_FAST_ZERO) {
             return Err(RequestError::new(ErrorCode::NotSupported, "zeros without a hole are as slow as a write"));
         }
         Ok(command)
@@ -153,17 +153,23 @@ impl RequestHeader {
 mod tests {
     use super::*;
 
-    const EXPORT: Capabilities =
-        Capabilities { size: 1 << 30, is_read_only: false, is_structured: true, reports_allocation: false };
+    const EXPORT: ExportCapabilities =
+        ExportCapabilities { size: 1 << 30, is_read_only: false, is_structured: true, reports_allocation: false };
 
-    fn check(export: &Capabilities, kind: u16, flags: u16, offset: u64, length: u32) -> Result<Command, ErrorCode> {
+    fn check(
+        export: &ExportCapabilities,
+        kind: u16,
+        flags: u16,
+        offset: u64,
+        length: u32,
+    ) -> Result<DiskCommand, ErrorCode> {
         RequestHeader { flags, kind, cookie: 0, offset, length }.command(export).map_err(|error| error.code)
     }
 
     #[test]
     fn invalid_requests_get_the_error_of_the_specification() {
         let end = EXPORT.size;
-        assert_eq!(check(&EXPORT, READ, 0, end - 1, 1), Ok(Command::Read));
+        assert_eq!(check(&EXPORT, READ, 0, end - 1, 1), Ok(DiskCommand::Read));
         for (kind, flags, offset, length, expected) in [
             (READ, 0, end, 1, ErrorCode::Invalid),
             (READ, 0, u64::MAX, 2, ErrorCode::Invalid),
@@ -184,7 +190,7 @@ mod tests {
     fn read_only_export_refuses_every_change() {
         for kind in [WRITE, TRIM, WRITE_ZEROES] {
             assert_eq!(
-                check(&Capabilities { is_read_only: true, ..EXPORT }, kind, 0, 0, 1),
+                check(&ExportCapabilities { is_read_only: true, ..EXPORT }, kind, 0, 0, 1),
                 Err(ErrorCode::NotPermitted)
             );
         }
