@@ -7,12 +7,12 @@ use tls::NodeAddress;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
-use crate::node::Node;
+use crate::node::NodeContext;
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Resolves `advertise` periodically until `stop`. The leader has the node register again when its heartbeats have another address.
-pub(crate) async fn follow(node: Arc<Node>, stop: CancellationToken) {
+pub(crate) async fn follow(node: Arc<NodeContext>, stop: CancellationToken) {
     let Some(name @ NodeAddress::Name { .. }) = &node.settings.advertise else { return };
     stop.run_until_cancelled(async {
         loop {

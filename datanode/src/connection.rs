@@ -1,4 +1,4 @@
-//! Frames on a socket.
+//! Reads and writes the frames of the transfer protocol on a socket.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -18,17 +18,17 @@ use transfer::{Buffer, Buffers, Control, Failed, Frame, FrameError, Hop, Packet}
 use types::{ClusterId, Code};
 
 use crate::direct;
-use crate::unreachable::Unreachable;
+use crate::unreachable::UnreachablePeers;
 
-/// A frame that has begun is complete after this long, or the connection is closed.
+/// The time allowed for the rest of a frame after its first byte. When it expires, the connection is closed.
 const FRAME_DEADLINE: Duration = Duration::from_secs(30);
-/// A peer that takes nothing for so long is gone.
+/// The time after which a peer that accepts no bytes is considered dead.
 pub(crate) const SEND_DEADLINE: Duration = Duration::from_secs(30);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
-/// A peer that was told of a failure closes the connection within this time.
+/// The time that a peer has to close the connection after it was sent a failure.
 const DRAIN_DEADLINE: Duration = Duration::from_secs(2);
 
-/// Why a connection is of no more use.
+/// An error that makes a connection unusable.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ConnectionError {
     #[error(transparent)]
@@ -52,7 +52,7 @@ pub(crate) enum ConnectionError {
 }
 
 impl ConnectionError {
-    /// What a writer is to make of it.
+    /// Returns the error code to report to a writer.
     pub(crate) fn code(&self) -> Code {
         match self {
             Self::Frame(error) => error.code(),
@@ -60,31 +60,31 @@ impl ConnectionError {
             Self::Unexpected { .. } => Code::Incompatible,
             Self::DataWithoutRequest => Code::InvalidArgument,
             Self::Refused(failed) => failed.code,
-            // A record that does not decrypt was changed on its way, as a frame with a wrong checksum.
+            // A TLS record that fails to decrypt was corrupted in transit, like a frame with a wrong checksum.
             Self::Io(error) if tls::is_damage(error) => Code::Corrupt,
             Self::Io(_) | Self::Connect(_) | Self::Accept(_) | Self::Closed => Code::Io,
         }
     }
 }
 
-/// Both directions.
+/// A connection of the transfer protocol, split into its two directions.
 #[derive(Debug)]
-pub(crate) struct Connection {
+pub(crate) struct TransferConnection {
     pub(crate) reader: FrameReader,
     pub(crate) writer: FrameWriter,
 }
 
-impl Connection {
+impl TransferConnection {
     pub(crate) fn new(stream: DataStream, buffers: &Buffers) -> io::Result<Self> {
         let socket = match &stream {
             Either::Left(encrypted) => encrypted.get_ref().0,
             Either::Right(plain) => plain,
         };
         socket.set_nodelay(true)?;
-        // A peer whose machine is gone says nothing; the kernel finds out.
-        let alive =
+        // A host that has died does not close its connections, so the kernel has to probe it.
+        let keepalive =
             socket2::TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(10));
-        socket2::SockRef::from(socket).set_tcp_keepalive(&alive)?;
+        socket2::SockRef::from(socket).set_tcp_keepalive(&keepalive)?;
         let (reader, writer) = match stream {
             Either::Left(encrypted) => {
                 let (reader, writer) = tokio::io::split(encrypted);
@@ -99,9 +99,9 @@ impl Connection {
             stream: BufReader::with_capacity(READ_AHEAD, reader),
             buffers: buffers.clone(),
             head: [0; HEADER],
-            have: 0,
+            head_filled: 0,
             body: None,
-            begun: None,
+            frame_started: None,
         };
         Ok(Self { reader, writer: FrameWriter { stream: writer } })
     }
@@ -109,7 +109,7 @@ impl Connection {
     /// Connects to another datanode, and exchanges hellos.
     async fn open(
         connector: &Connector,
-        peer: Peer,
+        peer: DatanodePeer,
         cluster: ClusterId,
         buffers: &Buffers,
     ) -> Result<Self, ConnectionError> {
@@ -127,14 +127,17 @@ impl Connection {
         timeout(CONNECT_DEADLINE, opening).await.map_err(|_| ConnectionError::TimedOut { what: "connecting" })?
     }
 
-    /// Lets the peer read why an operation failed: a socket that is closed over unread bytes resets the connection, and
-    /// what was said last is lost. What still comes is not looked at, and the connection is of no further use.
+    /// Discards incoming bytes until the peer closes the connection or `DRAIN_DEADLINE` expires.
+    ///
+    /// This lets the peer read why an operation failed: closing a socket with unread bytes resets the connection, which
+    /// loses the last reply. The connection is unusable afterwards.
     pub(crate) async fn drain(&mut self) {
-        let mut nowhere = tokio::io::sink();
-        let _ = timeout(DRAIN_DEADLINE, tokio::io::copy(&mut self.reader.stream, &mut nowhere)).await;
+        let mut sink = tokio::io::sink();
+        let _ = timeout(DRAIN_DEADLINE, tokio::io::copy(&mut self.reader.stream, &mut sink)).await;
     }
 
-    /// The same after a record that did not decrypt: what was said last is the alert of TLS, and the stream gives no more.
+    /// Drains the raw socket after a TLS record failed to decrypt, so that the peer receives the TLS alert. The TLS
+    /// stream itself returns no more data.
     pub(crate) async fn drain_socket(self) {
         let (Either::Left(reader), Either::Left(writer)) = (self.reader.stream.into_inner(), self.writer.stream) else {
             return;
@@ -144,28 +147,29 @@ impl Connection {
     }
 }
 
-/// The receiving direction. [`FrameReader::next`] may be dropped at any time without losing bytes.
+/// The receiving half of a connection. [`FrameReader::next`] is cancellation safe.
 #[derive(Debug)]
 pub(crate) struct FrameReader {
-    stream: BufReader<Either<ReadHalf<Encrypted>, OwnedReadHalf>>,
+    stream: BufReader<Either<ReadHalf<EncryptedStream>, OwnedReadHalf>>,
     buffers: Buffers,
     head: [u8; HEADER],
-    have: usize,
-    body: Option<(Header, Body)>,
-    /// When the first byte of the current frame came.
-    begun: Option<Instant>,
+    head_filled: usize,
+    body: Option<(Header, FrameBody)>,
+    /// The arrival time of the first byte of the current frame.
+    frame_started: Option<Instant>,
 }
 
 /// The capacity of a pooled buffer: the longest body, and the padding that aligns its data.
 pub(crate) const BUFFER_SIZE: usize = frame::MAX_BODY + direct::ALIGNMENT;
 /// The bytes that are read with a header, so that a short frame takes one system call. Longer reads bypass the buffer.
 const READ_AHEAD: usize = 16 << 10;
-/// Bytes that are reserved for a control frame before they arrive.
-const USUAL_CONTROL: usize = 2048;
+/// The bytes allocated for a control frame before its body arrives.
+const CONTROL_CAPACITY: usize = 2048;
 
-/// Packets and pieces go into large buffers that are used again; control messages are small.
+/// The body of a partially received frame. Packets and pieces use large pooled buffers, control messages a small
+/// allocation.
 #[derive(Debug)]
-enum Body {
+enum FrameBody {
     /// The body follows `padding` unused bytes.
     Pooled {
         buffer: Buffer,
@@ -174,7 +178,7 @@ enum Body {
     Small(Vec<u8>),
 }
 
-impl Body {
+impl FrameBody {
     /// Returns a buffer in which large data begins at a page boundary, as direct writes require.
     fn pooled(header: Header, buffers: &Buffers) -> Self {
         let mut buffer = buffers.take();
@@ -208,19 +212,20 @@ impl Body {
 }
 
 impl FrameReader {
-    /// The next frame; none when the peer closed the connection between two frames.
+    /// Returns the next frame, or `None` if the peer closed the connection between two frames.
     pub(crate) async fn next(&mut self) -> Result<Option<Frame>, ConnectionError> {
         self.next_frame(true).await
     }
 
-    /// The same from a peer that has shown no token yet: it gets memory only for the bytes of a control frame that it has sent.
+    /// Like [`Self::next`], but rejects data frames. A peer that has not presented a token thus gets memory only for
+    /// the control bytes that it has actually sent.
     pub(crate) async fn next_request(&mut self) -> Result<Option<Frame>, ConnectionError> {
         self.next_frame(false).await
     }
 
-    async fn next_frame(&mut self, takes_data: bool) -> Result<Option<Frame>, ConnectionError> {
+    async fn next_frame(&mut self, accepts_data: bool) -> Result<Option<Frame>, ConnectionError> {
         loop {
-            let deadline = self.begun.map(|begun| begun + FRAME_DEADLINE);
+            let deadline = self.frame_started.map(|frame_started| frame_started + FRAME_DEADLINE);
             let received = match deadline {
                 None => self.receive().await?,
                 Some(deadline) => timeout_at(deadline, self.receive())
@@ -228,21 +233,21 @@ impl FrameReader {
                     .map_err(|_| ConnectionError::TimedOut { what: "receiving a frame" })??,
             };
             if received == 0 {
-                return if self.begun.is_none() { Ok(None) } else { Err(ConnectionError::Closed) };
+                return if self.frame_started.is_none() { Ok(None) } else { Err(ConnectionError::Closed) };
             }
-            self.begun.get_or_insert_with(Instant::now);
-            if self.body.is_none() && self.have == HEADER {
+            self.frame_started.get_or_insert_with(Instant::now);
+            if self.body.is_none() && self.head_filled == HEADER {
                 let header = Header::decode(&self.head)?;
                 let body = match header.kind {
-                    Kind::Control => Body::Small(Vec::with_capacity(header.length.min(USUAL_CONTROL))),
-                    Kind::Packet | Kind::Piece if !takes_data => return Err(ConnectionError::DataWithoutRequest),
-                    Kind::Packet | Kind::Piece => Body::pooled(header, &self.buffers),
+                    Kind::Control => FrameBody::Small(Vec::with_capacity(header.length.min(CONTROL_CAPACITY))),
+                    Kind::Packet | Kind::Piece if !accepts_data => return Err(ConnectionError::DataWithoutRequest),
+                    Kind::Packet | Kind::Piece => FrameBody::pooled(header, &self.buffers),
                 };
                 self.body = Some((header, body));
             }
             if let Some((header, body)) = self.body.take_if(|(header, body)| body.len() == header.length) {
-                self.have = 0;
-                self.begun = None;
+                self.head_filled = 0;
+                self.frame_started = None;
                 return Ok(Some(frame::decode_body(header, body.freeze())?));
             }
         }
@@ -251,8 +256,8 @@ impl FrameReader {
     async fn receive(&mut self) -> io::Result<usize> {
         match &mut self.body {
             None => {
-                let count = self.stream.read(&mut self.head[self.have..]).await?;
-                self.have += count;
+                let count = self.stream.read(&mut self.head[self.head_filled..]).await?;
+                self.head_filled += count;
                 Ok(count)
             }
             Some((header, body)) => {
@@ -263,13 +268,13 @@ impl FrameReader {
     }
 }
 
-/// The sending direction.
+/// The sending half of a connection.
 #[derive(Debug)]
 pub(crate) struct FrameWriter {
-    stream: Either<WriteHalf<Encrypted>, OwnedWriteHalf>,
+    stream: Either<WriteHalf<EncryptedStream>, OwnedWriteHalf>,
 }
 
-type Encrypted = Box<tls::TlsStream<TcpStream>>;
+type EncryptedStream = Box<tls::TlsStream<TcpStream>>;
 
 impl FrameWriter {
     pub(crate) async fn send(&mut self, control: &Control) -> Result<(), ConnectionError> {
@@ -277,8 +282,8 @@ impl FrameWriter {
     }
 
     pub(crate) async fn send_bytes(&mut self, bytes: &[u8]) -> Result<(), ConnectionError> {
-        in_time(self.stream.write_all(bytes)).await?;
-        in_time(self.stream.flush()).await
+        with_send_timeout(self.stream.write_all(bytes)).await?;
+        with_send_timeout(self.stream.flush()).await
     }
 
     pub(crate) async fn send_packet(&mut self, packet: &Packet) -> Result<(), ConnectionError> {
@@ -290,16 +295,16 @@ impl FrameWriter {
         let mut parts = parts.map(IoSlice::new);
         let mut left = &mut parts[..];
         while !left.is_empty() {
-            let sent = in_time(self.stream.write_vectored(left)).await?;
+            let sent = with_send_timeout(self.stream.write_vectored(left)).await?;
             if sent == 0 {
                 return Err(ConnectionError::Closed);
             }
             IoSlice::advance_slices(&mut left, sent);
         }
-        in_time(self.stream.flush()).await
+        with_send_timeout(self.stream.flush()).await
     }
 
-    /// The socket, if what is written to it is not encrypted.
+    /// Returns the socket, or `None` if the connection is encrypted.
     pub(crate) fn plain(&self) -> Option<&TcpStream> {
         match &self.stream {
             Either::Left(_) => None,
@@ -308,68 +313,68 @@ impl FrameWriter {
     }
 }
 
-async fn in_time<T>(sending: impl Future<Output = io::Result<T>>) -> Result<T, ConnectionError> {
+async fn with_send_timeout<T>(sending: impl Future<Output = io::Result<T>>) -> Result<T, ConnectionError> {
     let sent = timeout(SEND_DEADLINE, sending).await.map_err(|_| ConnectionError::TimedOut { what: "sending" })?;
     Ok(sent?)
 }
 
-/// Where another datanode is, and the key by which it is known.
+/// The address of another datanode and the public key that identifies it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Peer {
+pub(crate) struct DatanodePeer {
     pub(crate) address: SocketAddr,
     pub(crate) key: Option<PublicKey>,
 }
 
-impl From<&Hop> for Peer {
+impl From<&Hop> for DatanodePeer {
     fn from(hop: &Hop) -> Self {
         Self { address: hop.address, key: hop.key.map(|key| PublicKey::from_bytes(key.into())) }
     }
 }
 
-/// Connections to other datanodes that wait for their next use.
+/// A pool of idle connections to other datanodes.
 #[derive(Debug)]
-pub(crate) struct Peers {
+pub(crate) struct PeerPool {
     connector: Connector,
     cluster: ClusterId,
     buffers: Buffers,
-    idle: Arc<nonpoison::Mutex<Vec<Idle>>>,
-    /// Those whose machine did not answer, until it does again.
-    unreachable: Unreachable,
+    idle: Arc<nonpoison::Mutex<Vec<IdleConnection>>>,
+    /// The peers whose host currently does not respond.
+    unreachable: UnreachablePeers,
 }
 
 #[derive(Debug)]
-struct Idle {
-    peer: Peer,
+struct IdleConnection {
+    peer: DatanodePeer,
     since: Instant,
-    connection: Connection,
+    connection: TransferConnection,
 }
 
-/// More are closed rather than kept.
+/// The maximum number of idle connections. Further ones are closed.
 const MAX_IDLE: usize = 64;
-/// Well below the time after which the other side closes them.
+/// The time for which an idle connection is kept. It is well below the peer's idle timeout.
 const MAX_IDLE_TIME: Duration = Duration::from_secs(20);
 
-impl Peers {
+impl PeerPool {
     pub(crate) fn new(cluster: ClusterId, buffers: Buffers) -> Self {
         Self {
             connector: Connector::anonymous(),
             cluster,
             buffers,
             idle: Arc::default(),
-            unreachable: Unreachable::default(),
+            unreachable: UnreachablePeers::default(),
         }
     }
 
-    /// A connection that was used before. The other side may have closed it.
-    pub(crate) fn reuse(&self, peer: Peer) -> Option<Connection> {
+    /// Takes an idle connection to `peer` from the pool, if there is one. The peer may have closed it.
+    pub(crate) fn reuse(&self, peer: DatanodePeer) -> Option<TransferConnection> {
         let mut idle = self.lock();
         idle.retain(|idle| idle.since.elapsed() < MAX_IDLE_TIME);
         let at = idle.iter().rposition(|idle| idle.peer == peer)?;
         Some(idle.swap_remove(at).connection)
     }
 
-    pub(crate) async fn open(&self, peer: Peer) -> Result<Connection, ConnectionError> {
-        let opened = Connection::open(&self.connector, peer, self.cluster, &self.buffers).await;
+    pub(crate) async fn open(&self, peer: DatanodePeer) -> Result<TransferConnection, ConnectionError> {
+        let opened = TransferConnection::open(&self.connector, peer, self.cluster, &self.buffers).await;
         if let Err(ConnectionError::Connect(ConnectError::Io(_)) | ConnectionError::TimedOut { .. }) = &opened {
             self.unreachable.suspect(peer.address);
         }
@@ -381,20 +386,20 @@ impl Peers {
         self.unreachable.suspect(address);
     }
 
-    /// The addresses of those whose machine does not answer, with the reasons.
+    /// Returns the addresses of the unreachable peers, each with its error.
     pub(crate) fn unreachable(&self) -> Vec<(SocketAddr, String)> {
         self.unreachable.list()
     }
 
-    /// Keeps a connection whose last operation is over.
-    pub(crate) fn keep(&self, peer: Peer, connection: Connection) {
+    /// Returns a connection to the pool. Its last operation must have finished.
+    pub(crate) fn keep(&self, peer: DatanodePeer, connection: TransferConnection) {
         let mut idle = self.lock();
         if idle.len() < MAX_IDLE {
-            idle.push(Idle { peer, since: Instant::now(), connection });
+            idle.push(IdleConnection { peer, since: Instant::now(), connection });
         }
     }
 
-    fn lock(&self) -> nonpoison::MutexGuard<'_, Vec<Idle>> {
+    fn lock(&self) -> nonpoison::MutexGuard<'_, Vec<IdleConnection>> {
         self.idle.lock()
     }
 }
@@ -414,7 +419,7 @@ mod tests {
         peer.write_all(&Piece::head(BlockOffset::new(0), frame::MAX_DATA)).await.expect("sent");
         let (stream, _) = listener.accept().await.expect("accepted");
         let mut connection =
-            Connection::new(Either::Right(stream), &Buffers::new(frame::MAX_BODY, 1)).expect("a socket");
+            TransferConnection::new(Either::Right(stream), &Buffers::new(frame::MAX_BODY, 1)).expect("a socket");
         assert!(matches!(connection.reader.next_request().await, Err(ConnectionError::DataWithoutRequest)));
         assert!(connection.reader.body.is_none());
     }
@@ -425,8 +430,8 @@ mod tests {
         let connected = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
         let (accepted, _) = listener.accept().await.expect("accepted");
         let buffers = Buffers::new(BUFFER_SIZE, 1);
-        let [mut sender, mut receiver] =
-            [connected, accepted].map(|stream| Connection::new(Either::Right(stream), &buffers).expect("a socket"));
+        let [mut sender, mut receiver] = [connected, accepted]
+            .map(|stream| TransferConnection::new(Either::Right(stream), &buffers).expect("a socket"));
         for length in [direct::MIN_LENGTH, frame::MAX_DATA] {
             let words = vec![1; length / 1024].into();
             let data = vec![2; length].into();

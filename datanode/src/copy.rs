@@ -3,22 +3,22 @@
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
 
-use crate::making::{Begun, Making};
-use crate::node::Node;
-use crate::pull::{Part, Pulled, pull};
-use crate::source::Source;
+use crate::making::{BuildStart, ReplicaBuilder};
+use crate::node::NodeContext;
+use crate::pull::{PullOutcome, PullRange, pull};
+use crate::source::ReplicaSource;
 
-/// A task, read.
+/// A validated order to copy a replica.
 #[derive(Debug, Clone)]
-pub(crate) struct Copy {
+pub(crate) struct CopyTask {
     pub(crate) storage: StorageId,
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
-    whole: Part,
+    whole: PullRange,
     rate: u64,
 }
 
-impl Copy {
+impl CopyTask {
     pub(crate) fn read(task: &v1::CopyReplica) -> Result<Self, WireError> {
         let length = ByteSize::new(task.length);
         if length > transfer::message::MAX_BLOCK {
@@ -26,36 +26,37 @@ impl Copy {
         }
         let block = proto::block_id(task.block, "CopyReplica.block")?;
         let generation = GenStamp::new(task.generation);
-        let sources = task.sources.iter().map(Source::read).collect::<Result<_, _>>()?;
+        let sources = task.sources.iter().map(ReplicaSource::read).collect::<Result<_, _>>()?;
         let token = proto::token(task.token.clone());
         Ok(Self {
             storage: proto::storage_id(&task.storage, "CopyReplica.storage")?,
             block,
             generation,
-            whole: Part { block, generation, offset: 0, length, sources, token },
+            whole: PullRange { block, generation, offset: 0, length, sources, token },
             rate: task.rate,
         })
     }
 }
 
-pub(crate) async fn run(node: &Node, copy: &Copy) -> Pulled {
-    let Copy { storage, block, generation, whole, rate } = copy;
-    let nothing_bad = |result| Pulled { result, bad_sources: Vec::new() };
+/// Copies the replica, unless an intact one exists already. If the sources fail, the partial replica is deleted.
+pub(crate) async fn run(node: &NodeContext, copy: &CopyTask) -> PullOutcome {
+    let CopyTask { storage, block, generation, whole, rate } = copy;
+    let without_bad_sources = |result| PullOutcome { result, bad_sources: Vec::new() };
     let Some(volume) = node.volumes.get(storage) else {
-        return nothing_bad(Err((Code::NotFound, format!("storage {storage} is not on this node"))));
+        return without_bad_sources(Err((Code::NotFound, format!("storage {storage} is not on this node"))));
     };
-    let mut making = match Making::begin(volume, *block, *generation, whole.length).await {
-        Ok(Begun::Making(making)) => making,
-        Ok(Begun::AlreadyThere) => return nothing_bad(Ok(())),
-        Err(error) => return nothing_bad(Err(error)),
+    let mut builder = match ReplicaBuilder::begin(volume, *block, *generation, whole.length).await {
+        Ok(BuildStart::Started(builder)) => builder,
+        Ok(BuildStart::AlreadyExists) => return without_bad_sources(Ok(())),
+        Err(error) => return without_bad_sources(Err(error)),
     };
-    let Pulled { result, bad_sources } = pull(node, whole, *rate, &mut making).await;
+    let PullOutcome { result, bad_sources } = pull(node, whole, *rate, &mut builder).await;
     let result = match result {
-        Ok(()) => making.finish().await.map(drop),
+        Ok(()) => builder.finish().await.map(drop),
         Err(error) => {
-            making.abandon().await;
+            builder.abandon().await;
             Err(error)
         }
     };
-    Pulled { result, bad_sources }
+    PullOutcome { result, bad_sources }
 }

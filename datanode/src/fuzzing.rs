@@ -1,5 +1,5 @@
-//! Fuzzing targets for the formats of this crate, see the crate `fuzz`. Inputs lack checksums, which no change of an input would
-//! keep right.
+//! Fuzzing targets for the formats of this crate; see the crate `fuzz`. The targets add the checksums, because a
+//! mutated input would never match its own.
 
 use std::path::Path;
 
@@ -7,11 +7,11 @@ use prost::Message as _;
 use proto::v1;
 use types::{StorageId, Timestamp};
 
-use crate::replica::{Header, container, final_path, parse_name};
+use crate::replica::{ReplicaHeader, container, final_path, parse_name};
 use crate::store::ScrubRecord;
 use crate::stripe::StripeLayout;
 
-/// Puts the input at the beginning of zeros, with their CRC-32 behind them.
+/// Pads the input with zeros and appends the CRC-32, to `length` bytes in total. Returns `None` if it does not fit.
 fn with_checksum(input: &[u8], length: usize) -> Option<Vec<u8>> {
     let mut bytes = vec![0; length - 4];
     bytes.get_mut(..input.len())?.copy_from_slice(input);
@@ -27,12 +27,12 @@ pub fn container_index(input: &[u8]) -> bool {
 }
 
 pub fn replica_header(input: &[u8]) -> bool {
-    let Some(bytes) = with_checksum(input, Header::READ) else { return false };
+    let Some(bytes) = with_checksum(input, ReplicaHeader::READ) else { return false };
     // The same header in a container, whose id and offset are zeros.
     let in_container = [&bytes[..], &[0; 8192]].concat();
     assert!(container::scan(&in_container, 0).iter().all(|entry| entry.place.end() <= in_container.len() as u64));
-    let Ok(header) = Header::decode(bytes.first_chunk().expect("as long as a header")) else { return false };
-    assert_eq!(Header::decode(header.encode().first_chunk().expect("a header is longer")), Ok(header));
+    let Ok(header) = ReplicaHeader::decode(bytes.first_chunk().expect("as long as a header")) else { return false };
+    assert_eq!(ReplicaHeader::decode(header.encode().first_chunk().expect("a header is longer")), Ok(header));
     true
 }
 

@@ -1,36 +1,38 @@
-//! Makes a replica of a new block of parts of others, so that a file in many short pieces becomes one in few.
+//! Builds a replica of a new block from ranges of other blocks. Compaction uses this to merge the short extents of a
+//! file.
 
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
 
-use crate::making::{Begun, Making};
-use crate::node::Node;
-use crate::pull::{Part, pull};
-use crate::source::Source;
+use crate::making::{BuildStart, ReplicaBuilder};
+use crate::node::NodeContext;
+use crate::pull::{PullRange, pull};
+use crate::source::ReplicaSource;
 
-/// The most parts of one block.
+/// The maximum number of ranges in one new block.
 const MAX_PARTS: usize = 1024;
 
-/// A task, read.
+/// A validated order to build a replica from ranges of other blocks.
 #[derive(Debug, Clone)]
-pub(crate) struct Gather {
+pub(crate) struct GatherTask {
     pub(crate) storage: StorageId,
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
     length: ByteSize,
-    parts: Vec<Part>,
+    parts: Vec<PullRange>,
     rate: u64,
 }
 
-/// What became of it.
+/// The outcome of a gather task.
 #[derive(Debug)]
-pub(crate) struct Gathered {
-    /// Over the checksums of all its chunks.
+pub(crate) struct GatherOutcome {
+    /// The CRC-32 of all chunk checksums of the new replica, or the error.
     pub(crate) result: Result<u32, (Code, String)>,
+    /// The source replicas that turned out to be damaged or missing.
     pub(crate) bad: Vec<v1::BadReplica>,
 }
 
-impl Gather {
+impl GatherTask {
     pub(crate) fn read(task: &v1::GatherReplica) -> Result<Self, WireError> {
         if task.pieces.is_empty() || task.pieces.len() > MAX_PARTS {
             return Err(WireError { field: "GatherReplica.pieces", problem: "is empty or has too many items" });
@@ -52,7 +54,7 @@ impl Gather {
     }
 }
 
-fn part(piece: &v1::GatherPiece) -> Result<Part, WireError> {
+fn part(piece: &v1::GatherPiece) -> Result<PullRange, WireError> {
     let end = piece.offset.checked_add(piece.length);
     if piece.length == 0 || end.is_none_or(|end| end > transfer::message::MAX_BLOCK.get()) {
         return Err(WireError {
@@ -60,47 +62,48 @@ fn part(piece: &v1::GatherPiece) -> Result<Part, WireError> {
             problem: "is zero, or the piece ends beyond the maximum block size",
         });
     }
-    Ok(Part {
+    Ok(PullRange {
         block: proto::block_id(piece.block, "GatherPiece.block")?,
         generation: GenStamp::new(piece.generation),
         offset: piece.offset,
         length: ByteSize::new(piece.length),
-        sources: piece.sources.iter().map(Source::read).collect::<Result<_, _>>()?,
+        sources: piece.sources.iter().map(ReplicaSource::read).collect::<Result<_, _>>()?,
         token: proto::token(piece.token.clone()),
     })
 }
 
-pub(crate) async fn run(node: &Node, gather: &Gather) -> Gathered {
-    let Gather { storage, block, generation, length, parts, rate } = gather;
-    let nothing_bad = |result| Gathered { result, bad: Vec::new() };
+/// Builds the replica. Fails with `Code::Exists` if an intact one exists already.
+pub(crate) async fn run(node: &NodeContext, gather: &GatherTask) -> GatherOutcome {
+    let GatherTask { storage, block, generation, length, parts, rate } = gather;
+    let without_bad_sources = |result| GatherOutcome { result, bad: Vec::new() };
     let Some(volume) = node.volumes.get(storage) else {
-        return nothing_bad(Err((Code::NotFound, format!("storage {storage} is not on this node"))));
+        return without_bad_sources(Err((Code::NotFound, format!("storage {storage} is not on this node"))));
     };
-    let mut making = match Making::begin(volume, *block, *generation, *length).await {
-        Ok(Begun::Making(making)) => making,
-        // The result of an earlier attempt may have been heard, and the replica be in use.
-        Ok(Begun::AlreadyThere) => {
-            return nothing_bad(Err((
+    let mut builder = match ReplicaBuilder::begin(volume, *block, *generation, *length).await {
+        Ok(BuildStart::Started(builder)) => builder,
+        // The leader may have received the result of an earlier attempt, so the replica may be in use.
+        Ok(BuildStart::AlreadyExists) => {
+            return without_bad_sources(Err((
                 Code::Exists,
                 "the replica already exists, and its content is unknown".to_owned(),
             )));
         }
-        Err(error) => return nothing_bad(Err(error)),
+        Err(error) => return without_bad_sources(Err(error)),
     };
     let mut bad = Vec::new();
     for part in parts {
-        let pulled = pull(node, part, *rate, &mut making).await;
+        let pulled = pull(node, part, *rate, &mut builder).await;
         bad.extend(pulled.bad_sources.iter().map(|storage| v1::BadReplica {
             storage: storage.as_bytes().to_vec(),
             block: Some(part.block.into()),
             generation: part.generation.get(),
         }));
         if let Err(error) = pulled.result {
-            making.abandon().await;
-            return Gathered { result: Err(error), bad };
+            builder.abandon().await;
+            return GatherOutcome { result: Err(error), bad };
         }
     }
-    Gathered { result: making.finish().await, bad }
+    GatherOutcome { result: builder.finish().await, bad }
 }
 
 #[cfg(test)]
@@ -120,23 +123,23 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_about_what_is_to_be_gathered_is_refused() {
-        let read = |pieces| Gather::read(&task(pieces)).map(|gather| gather.length.get());
+    fn invalid_gather_task_is_rejected() {
+        let read = |pieces| GatherTask::read(&task(pieces)).map(|gather| gather.length.get());
         assert_eq!(read(vec![piece(5, 10), piece(0, 3)]), Ok(13));
-        let most = transfer::message::MAX_BLOCK.get();
+        let max_length = transfer::message::MAX_BLOCK.get();
         for bad in [
             vec![],
             vec![piece(0, 0)],
             vec![piece(u64::MAX, 2)],
-            vec![piece(1, most)],
-            vec![piece(0, most), piece(0, 1)],
+            vec![piece(1, max_length)],
+            vec![piece(0, max_length), piece(0, 1)],
             vec![piece(0, 1); MAX_PARTS + 1],
             vec![v1::GatherPiece { block: None, ..piece(0, 1) }],
         ] {
             assert!(read(bad.clone()).is_err(), "{:?}", bad.first());
         }
-        let elsewhere = v1::Location { transfer: "192.0.2.1:1".to_owned(), ..v1::Location::default() };
-        assert!(read(vec![v1::GatherPiece { sources: vec![elsewhere], ..piece(0, 1) }]).is_err());
-        assert!(Gather::read(&v1::GatherReplica { storage: vec![1], ..task(vec![piece(0, 1)]) }).is_err());
+        let remote = v1::Location { transfer: "192.0.2.1:1".to_owned(), ..v1::Location::default() };
+        assert!(read(vec![v1::GatherPiece { sources: vec![remote], ..piece(0, 1) }]).is_err());
+        assert!(GatherTask::read(&v1::GatherReplica { storage: vec![1], ..task(vec![piece(0, 1)]) }).is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! What this node tells the namenodes, and what it is told to do.
+//! Sends heartbeats to the namenodes and dispatches the orders in the leader's replies.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,10 +17,10 @@ use types::{ClusterLevel, Code, ErrorKind, NodeId, StorageId, Term};
 
 use crate::identity;
 use crate::inventory;
-use crate::namenodes::{self, Namenodes};
-use crate::node::{HeartbeatContent, Node};
-use crate::store::{Pass, Report, Volume};
-use crate::tasks::Tasks;
+use crate::namenodes::{self, KnownNamenodes};
+use crate::node::{HeartbeatContent, NodeContext};
+use crate::store::{ScrubPassProgress, Volume, VolumeReport};
+use crate::tasks::TaskSenders;
 use crate::volume_monitor::VolumeMonitor;
 
 const CONTAINERS_SINCE: ClusterLevel = ClusterLevel::new(2);
@@ -28,39 +28,44 @@ const ZEROS_AHEAD_SINCE: ClusterLevel = ClusterLevel::new(3);
 const CONNECT_DEADLINE: Duration = Duration::from_secs(2);
 const CALL_DEADLINE: Duration = Duration::from_secs(5);
 const NEIGHBOR_CHECK_INTERVAL: Duration = Duration::from_secs(10);
-/// A node without an id, or without keys, asks this often at least: nothing works before it has both.
-const REGISTER_EVERY: Duration = Duration::from_millis(250);
-/// News come in swarms, such as a thousand deletions: they share heartbeats.
-const NEWS_PAUSE: Duration = Duration::from_millis(20);
-/// After so many heartbeats without a leader, what followers say of the members counts as well.
+/// The longest heartbeat interval while the node lacks its id or its token keys. It cannot serve without both.
+const REGISTER_INTERVAL: Duration = Duration::from_millis(250);
+/// The shortest interval between two heartbeats, so that a burst of events, such as a thousand deletions, is batched.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+/// The number of heartbeat intervals without a leader after which the member lists of followers are accepted.
 const LEADER_SILENCE: u32 = 3;
-/// How long a process that stops waits for each namenode to receive that notice.
+/// The time that a stopping process waits for each namenode to receive its stop notice.
 const NOTICE_DEADLINE: Duration = Duration::from_secs(1);
 
-/// Looks at the volumes until `stop`, once every heartbeat.
-pub(crate) async fn probe(node: Arc<Node>, mut monitor: VolumeMonitor, stop: CancellationToken) {
+/// Probes the volumes once per heartbeat interval, until `stop` is cancelled.
+pub(crate) async fn probe(node: Arc<NodeContext>, mut monitor: VolumeMonitor, stop: CancellationToken) {
     loop {
-        let begun = Instant::now();
+        let started = Instant::now();
         let reports = monitor.reports(&node).await;
         node.set_reports(reports);
         tokio::select! {
             () = stop.cancelled() => return,
-            () = sleep_until(next_beat(begun, node.settings.heartbeat)) => {}
+            () = sleep_until(next_beat(started, node.settings.heartbeat)) => {}
         }
     }
 }
 
-/// The first moment after `begun` at which this process looks at its volumes and reports to all namenodes: one wake for all of it
-/// takes less CPU than one for each.
-fn next_beat(begun: Instant, every: Duration) -> Instant {
+/// Returns the first tick after `started`. All probes and heartbeats of the process share these ticks, because one
+/// wakeup costs less CPU than one for each.
+fn next_beat(started: Instant, interval: Duration) -> Instant {
     static FIRST: OnceLock<Instant> = OnceLock::new();
-    let since = begun.saturating_duration_since(*FIRST.get_or_init(|| begun));
-    let passed = since.as_nanos() % every.as_nanos().max(1);
-    begun + every.saturating_sub(Duration::from_nanos(u64::try_from(passed).unwrap_or_default()))
+    let since = started.saturating_duration_since(*FIRST.get_or_init(|| started));
+    let passed = since.as_nanos() % interval.as_nanos().max(1);
+    started + interval.saturating_sub(Duration::from_nanos(u64::try_from(passed).unwrap_or_default()))
 }
 
 /// Reports to all namenodes that are configured or members, until `stop`.
-pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, tasks: Tasks, stop: CancellationToken) {
+pub(crate) async fn report_to_all(
+    node: Arc<NodeContext>,
+    namenodes: Arc<KnownNamenodes>,
+    tasks: TaskSenders,
+    stop: CancellationToken,
+) {
     let mut members = namenodes.members();
     let mut reporters = JoinSet::new();
     let mut reported: BTreeMap<NodeAddress, CancellationToken> = BTreeMap::new();
@@ -68,19 +73,19 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
         let known = members.borrow_and_update().clone();
         let contacts = namenodes.contacts(&known);
         reported.retain(|address, reporter| {
-            let stays = contacts.contains(address);
-            if !stays {
+            let is_contact = contacts.contains(address);
+            if !is_contact {
                 info!(namenode = %address, "namenode is no longer a member");
                 reporter.cancel();
             }
-            stays
+            is_contact
         });
         for address in contacts {
             reported.entry(address.clone()).or_insert_with(|| {
-                let own = stop.child_token();
-                let stops = (own.clone(), stop.clone());
+                let reporter_stop = stop.child_token();
+                let stops = (reporter_stop.clone(), stop.clone());
                 reporters.spawn(report(Arc::clone(&node), address, tasks.clone(), Arc::clone(&namenodes), stops));
-                own
+                reporter_stop
             });
         }
         tokio::select! {
@@ -93,18 +98,18 @@ pub(crate) async fn report_to_all(node: Arc<Node>, namenodes: Arc<Namenodes>, ta
     while reporters.join_next().await.is_some() {}
 }
 
-/// Tells one namenode how this node is doing, until `stop`. `node_stop` is cancelled when the whole node stops.
+/// Sends heartbeats to one namenode until `stop` is cancelled. `node_stop` is cancelled when the whole node stops.
 async fn report(
-    node: Arc<Node>,
+    node: Arc<NodeContext>,
     namenode: NodeAddress,
-    tasks: Tasks,
-    namenodes: Arc<Namenodes>,
+    tasks: TaskSenders,
+    namenodes: Arc<KnownNamenodes>,
     (stop, node_stop): (CancellationToken, CancellationToken),
 ) {
     let endpoint = Endpoint::from_shared(format!("http://{namenode}")).expect("an address makes a URL");
     let endpoint = endpoint.connect_timeout(CONNECT_DEADLINE).timeout(CALL_DEADLINE).tcp_nodelay(true);
     let channel = namenodes.channel(&endpoint);
-    let mut reporter = Reporter {
+    let mut reporter = HeartbeatSender {
         client: DatanodesClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE),
         node,
         namenode,
@@ -112,58 +117,61 @@ async fn report(
         namenodes,
         reachable: true,
         refused: None,
-        leads: false,
+        is_leader: false,
         digests: Vec::new(),
         neighbor_checked: Instant::now(),
     };
-    let mut news = reporter.node.news.subscribe();
+    let mut wakeups = reporter.node.heartbeat_trigger.subscribe();
     loop {
-        news.mark_unchanged();
-        let begun = Instant::now();
-        let every = reporter.node.settings.heartbeat;
+        wakeups.mark_unchanged();
+        let started = Instant::now();
+        let interval = reporter.node.settings.heartbeat;
         let node = Arc::clone(&reporter.node);
         let interrupted = async {
             stop.cancelled().await;
-            // The namenode could handle an abandoned heartbeat after the last one, and take the volumes for healthy again.
+            // Let the call finish: the namenode could handle an abandoned heartbeat after the final one, and consider
+            // the volumes healthy again.
             if node.has_failed() {
                 std::future::pending().await
             }
         };
-        let every = tokio::select! {
+        let interval = tokio::select! {
             () = interrupted => break,
-            () = reporter.beat() => if reporter.node.is_useful() { every } else { every.min(REGISTER_EVERY) },
+            () = reporter.send_heartbeat() => if reporter.node.is_ready() { interval } else { interval.min(REGISTER_INTERVAL) },
         };
         tokio::select! {
             () = stop.cancelled() => break,
-            () = sleep_until(next_beat(begun, every)) => {}
-            changed = news.changed() => {
+            () = sleep_until(next_beat(started, interval)) => {}
+            changed = wakeups.changed() => {
                 changed.expect("the node holds the sender");
-                sleep_until(begun + NEWS_PAUSE).await;
+                sleep_until(started + MIN_INTERVAL).await;
             }
         }
     }
     reporter.announce_stop(node_stop.is_cancelled()).await;
 }
 
-struct Reporter {
+/// The state of the heartbeats to one namenode.
+struct HeartbeatSender {
     client: DatanodesClient<Channel>,
-    node: Arc<Node>,
+    node: Arc<NodeContext>,
     namenode: NodeAddress,
-    tasks: Tasks,
-    namenodes: Arc<Namenodes>,
-    /// Whether the last call arrived: a change is logged, every failure is not.
+    tasks: TaskSenders,
+    namenodes: Arc<KnownNamenodes>,
+    /// Whether the last call got a response. Only changes are logged above debug level.
     reachable: bool,
-    /// Why this node was last refused: told once, too.
+    /// The reason for the last refused registration, so that it is logged only once.
     refused: Option<String>,
-    /// Whether it led when it last answered: what changed on the disks is told to the leader only.
-    leads: bool,
-    /// The storages whose digests it asked for.
+    /// Whether the namenode was the leader at its last reply. Only the leader is sent inventory changes.
+    is_leader: bool,
+    /// The storages whose digests the namenode has requested.
     digests: Vec<StorageId>,
     neighbor_checked: Instant,
 }
 
-impl Reporter {
-    /// Without this, a blocked port would go unnoticed for as long as no pipeline or copy uses it.
+impl HeartbeatSender {
+    /// Checks periodically that the neighbor is reachable. Otherwise a blocked port would go unnoticed until a pipeline
+    /// or a copy uses it.
     fn check_neighbor(&mut self, address: &str) {
         if self.neighbor_checked.elapsed() >= NEIGHBOR_CHECK_INTERVAL
             && let Ok(address) = address.parse()
@@ -177,28 +185,28 @@ impl Reporter {
     async fn announce_stop(&mut self, node_stops: bool) {
         if self.node.has_failed() {
             self.node.set_reports(self.node.volumes.values().map(|volume| volume.report_failed()).collect());
-            self.beat().await;
+            self.send_heartbeat().await;
         } else if let Some(id) = self.node.id().filter(|_| node_stops && self.reachable) {
-            let notice = v1::HeartbeatRequest { stopping: true, ..self.request(id, &self.node.news()) };
-            // A namenode that misses it finds the node silent.
+            let notice = v1::HeartbeatRequest { stopping: true, ..self.request(id, &self.node.heartbeat_content()) };
+            // A namenode that misses the notice detects the missing heartbeats later.
             let _ = timeout(NOTICE_DEADLINE, self.client.heartbeat(notice)).await;
         }
     }
 
-    fn request(&mut self, id: NodeId, news: &HeartbeatContent) -> v1::HeartbeatRequest {
+    fn request(&mut self, id: NodeId, content: &HeartbeatContent) -> v1::HeartbeatRequest {
         let storages = self.node.reports().into_iter().map(storage_report).collect();
         v1::HeartbeatRequest {
             cluster: self.node.cluster.as_bytes().to_vec(),
             node: id.get(),
             storages,
             writers: self.node.writers(),
-            results: news.results.clone(),
+            results: content.results.clone(),
             bad: Vec::new(),
             transfer: self.node.address().to_string(),
             instance: self.node.instance,
-            deltas: if self.leads { inventory::deltas(&self.node) } else { Vec::new() },
+            deltas: if self.is_leader { inventory::deltas(&self.node) } else { Vec::new() },
             digests: inventory::digests(&self.node, &std::mem::take(&mut self.digests)),
-            pages: if self.leads { news.pages.clone() } else { Vec::new() },
+            pages: if self.is_leader { content.pages.clone() } else { Vec::new() },
             local: self.node.local.clone(),
             clock: wall_clock(),
             version: crate::VERSION.to_owned(),
@@ -208,31 +216,31 @@ impl Reporter {
             reads: Some(self.node.client_reads.wire()),
             writes: Some(self.node.client_writes.wire()),
             stopping: false,
-            suspects: news.suspects.clone(),
+            suspects: content.suspects.clone(),
             interval_ms: u64::try_from(self.node.settings.heartbeat.as_millis()).unwrap_or(u64::MAX),
         }
     }
 
-    async fn beat(&mut self) {
+    async fn send_heartbeat(&mut self) {
         let Some(id) = self.node.id() else {
             return self.register().await;
         };
-        let news = self.node.news();
-        let request = self.request(id, &news);
-        let answered = self.client.heartbeat(request).await;
-        let told = self.leads;
-        self.leads = false;
-        let Some(reply) = self.arrived(answered) else { return };
+        let content = self.node.heartbeat_content();
+        let request = self.request(id, &content);
+        let response = self.client.heartbeat(request).await;
+        let sent_to_leader = self.is_leader;
+        self.is_leader = false;
+        let Some(reply) = self.handle_response(response) else { return };
         if let Some(error) = &reply.error {
             self.node.metrics.heartbeat(Some(error.typed_code()));
             warn!(namenode = %self.namenode, code = %error.typed_code(), reason = error.message, "heartbeat refused");
-            self.node.note_refusal(&error.message);
+            self.node.record_refusal(&error.message);
             return;
         }
         self.node.metrics.heartbeat(None);
         let term = Term::new(reply.term);
         if !reply.leader {
-            return self.hear_follower(&reply.namenodes);
+            return self.handle_follower_members(&reply.namenodes);
         }
         if !self.node.is_current(term) {
             return;
@@ -241,8 +249,8 @@ impl Reporter {
             return self.register().await;
         }
         self.namenodes.learn_from_leader(&reply.namenodes);
-        self.leads = true;
-        self.node.hear_leader();
+        self.is_leader = true;
+        self.node.record_leader_reply();
         self.node.metrics.cluster_level.set(i64::from(ClusterLevel::reported(reply.level).get()));
         if self.node.settings.containers && ClusterLevel::reported(reply.level) >= CONTAINERS_SINCE {
             self.node.volumes.values().for_each(|volume| volume.allow_containers());
@@ -250,12 +258,13 @@ impl Reporter {
         if ClusterLevel::reported(reply.level) >= ZEROS_AHEAD_SINCE {
             self.node.volumes.values().for_each(|volume| volume.allow_zeros_ahead());
         }
-        self.node.tokens.hear(id, &reply);
+        self.node.tokens.update_keys(id, &reply);
         self.check_neighbor(&reply.neighbor);
-        if told {
-            self.node.heard(&news);
+        // Pages are sent only to a known leader, so nothing may be dropped after its first reply.
+        if sent_to_leader {
+            self.node.acknowledge(&content);
         }
-        inventory::heard(&self.node, &reply.heard);
+        inventory::acknowledge(&self.node, &reply.heard);
         self.digests = inventory::wanted_digests(&reply.want_digests);
         inventory::read_pages(&self.node, &reply.want_pages);
         for task in reply.tasks {
@@ -274,14 +283,15 @@ impl Reporter {
         }
     }
 
-    /// A follower may be behind, or removed: it counts only while no leader answers.
-    fn hear_follower(&self, namenodes: &[String]) {
+    /// Accepts a follower's member list only while no leader replies, because the follower may be lagging or removed.
+    fn handle_follower_members(&self, namenodes: &[String]) {
         if self.node.leader_silence() > self.node.settings.heartbeat * LEADER_SILENCE {
             self.namenodes.learn_from_follower(namenodes);
         }
     }
 
-    /// Nothing to wait for: the pass goes on by itself, and how far it is comes with every heartbeat.
+    /// Starts or cancels a scrub pass. A start succeeds at once: the pass runs in the background, and heartbeats report
+    /// its progress.
     fn scrub(&self, scrub: v1::Scrub) {
         if scrub.cancel {
             return self.node.volumes.values().for_each(|volume| volume.cancel_scrub(scrub.pass));
@@ -302,23 +312,23 @@ impl Reporter {
             rack: node.settings.rack.trim().to_owned(),
             storages: node.volumes.keys().map(|storage| storage.as_bytes().to_vec()).collect(),
         };
-        let answered = self.client.register(request).await;
-        let Some(reply) = self.arrived(answered) else { return };
+        let response = self.client.register(request).await;
+        let Some(reply) = self.handle_response(response) else { return };
         match reply.result {
             Some(v1::register_reply::Result::Node(id)) if id > 0 => {
                 self.namenodes.learn_from_leader(&reply.namenodes);
                 self.node.metrics.heartbeat(None);
-                self.node.hear_leader();
-                self.node.note_registered();
+                self.node.record_leader_reply();
+                self.node.mark_registered();
                 self.refused = None;
-                self.registered(NodeId::new(id)).await;
+                self.store_node_id(NodeId::new(id)).await;
             }
-            Some(v1::register_reply::Result::Error(refused)) if may_pass(refused.typed_code()) => {
-                self.hear_follower(&reply.namenodes);
-                // While another process has this identity, it is refused as long as that one runs.
+            Some(v1::register_reply::Result::Error(refused)) if is_transient(refused.typed_code()) => {
+                self.handle_follower_members(&reply.namenodes);
+                // Registration is refused for as long as another process runs with this identity.
                 if refused.typed_code() == Code::Busy && self.refused.as_ref() != Some(&refused.message) {
                     warn!(namenode = %self.namenode, reason = refused.message, "registration not accepted yet");
-                    self.node.note_refusal(&refused.message);
+                    self.node.record_refusal(&refused.message);
                     self.refused = Some(refused.message);
                 } else {
                     debug!(namenode = %self.namenode, reason = refused.message, "not registered yet");
@@ -329,7 +339,7 @@ impl Reporter {
                     namenode = %self.namenode, code = %refused.typed_code(), reason = refused.message,
                     "registration refused"
                 );
-                self.node.note_refusal(&refused.message);
+                self.node.record_refusal(&refused.message);
                 self.refused = Some(refused.message);
             }
             Some(v1::register_reply::Result::Error(_)) => {}
@@ -339,66 +349,71 @@ impl Reporter {
         }
     }
 
-    async fn registered(&self, id: NodeId) {
+    async fn store_node_id(&self, id: NodeId) {
         if self.node.id() == Some(id) {
             return;
         }
         info!(node = %id, "registered");
         for volume in self.node.volumes.values() {
-            let on = Arc::clone(volume);
-            let noted = volume.disk.run(move || note_node(&on, id)).await;
-            if let Ok(Err(error)) = noted {
+            let job_volume = Arc::clone(volume);
+            let recorded = volume.disk.run(move || record_node_id(&job_volume, id)).await;
+            if let Ok(Err(error)) = recorded {
                 volume.fail(&format!("recording the node id: {error}"));
             }
         }
         self.node.set_id(id);
     }
 
-    fn arrived<T>(&mut self, answered: Result<tonic::Response<T>, tonic::Status>) -> Option<T> {
-        let now = answered.is_ok();
-        if let Err(status) = &answered {
-            self.node.note_call_error(format!("{}: {}", self.namenode, status.message()));
+    fn handle_response<T>(&mut self, response: Result<tonic::Response<T>, tonic::Status>) -> Option<T> {
+        let is_reachable = response.is_ok();
+        if let Err(status) = &response {
+            self.node.record_call_error(format!("{}: {}", self.namenode, status.message()));
             self.node.metrics.heartbeat(Some(Code::Io));
         }
-        match (&answered, self.reachable) {
+        match (&response, self.reachable) {
             (Err(status), true) => info!(namenode = %self.namenode, reason = %status, "namenode unreachable"),
             (Err(status), false) => debug!(namenode = %self.namenode, reason = %status, "namenode still unreachable"),
             (Ok(_), false) => info!(namenode = %self.namenode, "namenode reachable again"),
             (Ok(_), true) => {}
         }
-        self.reachable = now;
-        answered.ok().map(tonic::Response::into_inner)
+        self.reachable = is_reachable;
+        response.ok().map(tonic::Response::into_inner)
     }
 }
 
-fn unreachable(node: &Node) -> Vec<v1::UnreachablePeer> {
+fn unreachable(node: &NodeContext) -> Vec<v1::UnreachablePeer> {
     let peer = |(address, reason): (SocketAddr, String)| v1::UnreachablePeer { address: address.to_string(), reason };
     node.peers.unreachable().into_iter().map(peer).collect()
 }
 
-/// Nanoseconds since 1970.
+/// Returns the system time in nanoseconds since the Unix epoch.
 fn wall_clock() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
-/// Refusals that are over once there is a leader with time.
-fn may_pass(code: Code) -> bool {
+/// Returns whether a refusal is temporary, as when the leader is missing or overloaded.
+fn is_transient(code: Code) -> bool {
     code.kind() == ErrorKind::Retry
 }
 
-fn note_node(volume: &Volume, id: NodeId) -> std::io::Result<()> {
+fn record_node_id(volume: &Volume, id: NodeId) -> std::io::Result<()> {
     if volume.has_failed() { Ok(()) } else { identity::record_node(&volume.root, id) }
 }
 
-fn storage_report(report: Report) -> v1::StorageReport {
-    let Report { storage, capacity, used, free, replicas, failed, scrub, .. } = report;
+fn storage_report(report: VolumeReport) -> v1::StorageReport {
+    let VolumeReport { storage, capacity, used, free, replicas, failed, scrub, .. } = report;
     let storage = storage.as_bytes().to_vec();
-    // Zero says that there is nothing to check.
+    // Zero means that there is nothing to verify.
     let age = u64::try_from(scrub.oldest_unverified.as_millis()).unwrap_or(u64::MAX);
     let oldest_unverified_ms = if scrub.oldest_unverified.is_zero() { 0 } else { age.max(1) };
-    let scrub =
-        scrub.asked.map(|Pass { pass, checked, bytes, bad, ended }| v1::ScrubPass { pass, checked, bytes, bad, ended });
+    let scrub = scrub.requested.map(|ScrubPassProgress { pass, checked, bytes, bad, ended }| v1::ScrubPass {
+        pass,
+        checked,
+        bytes,
+        bad,
+        ended,
+    });
     v1::StorageReport { storage, capacity, used, free, replicas, failed, oldest_unverified_ms, scrub }
 }
 
@@ -407,14 +422,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_beats_of_a_process_fall_on_the_same_moments() {
-        let begun = Instant::now();
-        let every = Duration::from_secs(1);
-        let next = next_beat(begun, every);
-        assert!(next > begun && next <= begun + every);
+    fn heartbeats_are_aligned_to_common_ticks() {
+        let started = Instant::now();
+        let interval = Duration::from_secs(1);
+        let next = next_beat(started, interval);
+        assert!(next > started && next <= started + interval);
         for millis in [1, 400, 999] {
-            assert_eq!(next_beat(next + Duration::from_millis(millis), every), next + every);
+            assert_eq!(next_beat(next + Duration::from_millis(millis), interval), next + interval);
         }
-        assert_eq!(next_beat(next, every), next + every);
+        assert_eq!(next_beat(next, interval), next + interval);
     }
 }

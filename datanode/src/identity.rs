@@ -1,5 +1,5 @@
-//! Which volume a directory is. A directory without an identity, or with another cluster's, is never written to: it may
-//! be the empty mount point of a disk that is not there.
+//! The identity files of a volume. A directory without an identity, or with that of another cluster, is never written
+//! to: it may be the empty mount point of a missing disk.
 
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -19,19 +19,20 @@ const VOLUME_FILE: &str = "volume.toml";
 const NODE_FILE: &str = "node.toml";
 const USAGE_FILE: &str = "usage.toml";
 const NAMENODES_FILE: &str = "namenodes.toml";
-/// Of a new volume, and of one that has had a container.
-/// Holds the progress of the scrub.
+/// The file that holds the progress of the scrub.
 pub(crate) const SCRUB_FILE: &str = "scrub";
+/// The format version of a new volume.
 const FORMAT: u32 = 1;
+/// The format version of a volume that has had a container.
 const CONTAINER_FORMAT: u32 = 2;
-/// Of a volume: other users pass through it to the socket for readers, and see no names.
+/// The mode of a volume's root. Other users can reach the local socket but cannot list the directory.
 const VOLUME_MODE: u32 = 0o711;
-/// Of what holds replicas.
+/// The mode of the directories that hold replicas.
 const PRIVATE_MODE: u32 = 0o700;
-/// These files are a few lines long.
+/// The maximum number of bytes read from one of the TOML files, which are only a few lines long.
 const MAX_FILE: u64 = 64 << 10;
 
-/// Why a directory is not used as a volume.
+/// The reason why a directory cannot be used as a volume.
 #[derive(Debug, thiserror::Error)]
 pub enum IdentityError {
     #[error(
@@ -64,8 +65,8 @@ pub enum IdentityError {
 }
 
 impl IdentityError {
-    /// Whether the disk is missing or broken, rather than the configuration wrong.
-    pub(crate) const fn is_of_the_disk(&self) -> bool {
+    /// Returns whether the cause is a missing or broken disk rather than a wrong configuration.
+    pub(crate) const fn is_disk_fault(&self) -> bool {
         match self {
             Self::Missing { .. } | Self::Unreadable { .. } | Self::Io { .. } => true,
             Self::OtherCluster { .. }
@@ -106,23 +107,24 @@ struct NamenodesFile {
     addresses: BTreeSet<NodeAddress>,
 }
 
-/// Complete replicas and the space that they take.
+/// The number of complete replicas and their disk space in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Usage {
+pub(crate) struct VolumeUsage {
     pub(crate) replicas: u64,
     pub(crate) bytes: u64,
 }
 
 /// A volume's identity, and the lock that keeps other processes off it.
 #[derive(Debug)]
-pub(crate) struct Identity {
+pub(crate) struct VolumeIdentity {
     pub(crate) storage: StorageId,
-    /// The node that it was registered under, if any.
+    /// The datanode under which the volume is registered, if any.
     pub(crate) node: Option<NodeId>,
     lock: File,
 }
 
-/// Makes a directory (which is made, too, if need be) a volume of a cluster, with a storage id of its own.
+/// Formats a directory as a volume of `cluster`, creating it if necessary, and returns its new storage id. Fails if it
+/// is a volume already.
 pub fn format(volume: &Path, cluster: ClusterId) -> Result<StorageId, IdentityError> {
     let io = |reason| IdentityError::Io { path: volume.to_owned(), reason };
     make_directory(volume, VOLUME_MODE).map_err(io)?;
@@ -134,7 +136,7 @@ pub fn format(volume: &Path, cluster: ClusterId) -> Result<StorageId, IdentityEr
     make_replica_directories(volume).map_err(io)?;
     let storage = new_storage_id().map_err(io)?;
     let file = VolumeFile { format: FORMAT, cluster, storage };
-    // Last, so that a volume with an identity is a whole one.
+    // The identity is written last, so that a volume that has one is complete.
     replace(volume, VOLUME_FILE, &file).map_err(io)?;
     Ok(storage)
 }
@@ -144,7 +146,7 @@ pub fn format(volume: &Path, cluster: ClusterId) -> Result<StorageId, IdentityEr
 /// The volume gets a new storage id. The cluster finds its replicas there and verifies them, and those under the old id count as lost.
 pub fn adopt(volume: &Path, cluster: ClusterId, own: &[PathBuf]) -> Result<StorageId, IdentityError> {
     let io = |reason| IdentityError::Io { path: volume.to_owned(), reason };
-    let identity = Identity::open(volume, cluster)?;
+    let identity = VolumeIdentity::open(volume, cluster)?;
     let others = own.iter().filter(|other| *other != volume);
     let mut owners = others.filter_map(|other| read::<NodeFile>(other, NODE_FILE).ok().flatten());
     if let Some(node) =
@@ -152,11 +154,12 @@ pub fn adopt(volume: &Path, cluster: ClusterId, own: &[PathBuf]) -> Result<Stora
     {
         return Err(IdentityError::OwnVolume { path: volume.to_owned(), node });
     }
-    // First, because a volume without its node file would identify the new datanode as the old one. The command can be repeated.
+    // The storage id changes first: without its node file, the volume would identify the new datanode as the old one.
+    // An interrupted command can be repeated.
     let storage = new_storage_id().map_err(io)?;
     let owner = fs::metadata(volume.join(VOLUME_FILE)).map_err(io)?;
     replace(volume, VOLUME_FILE, &VolumeFile { storage, ..read_volume(volume)? }).map_err(io)?;
-    // Fails unless this is root or the owner, and then the datanode runs as this user.
+    // This fails unless the caller is root or the owner; in that case the datanode runs as the caller.
     let _ = std::os::unix::fs::chown(volume.join(VOLUME_FILE), Some(owner.uid()), Some(owner.gid()));
     for name in [SCRUB_FILE, NODE_FILE] {
         match fs::remove_file(volume.join(name)) {
@@ -174,7 +177,7 @@ fn new_storage_id() -> io::Result<StorageId> {
     Ok(StorageId::from_bytes(bytes))
 }
 
-/// Why a directory is not a volume of `cluster`, if it is not. Takes nothing.
+/// Checks that a directory is a volume of `cluster`, without locking it.
 pub(crate) fn check(volume: &Path, cluster: ClusterId) -> Result<(), IdentityError> {
     let found = read_volume(volume)?.cluster;
     let path = || volume.to_owned();
@@ -185,12 +188,13 @@ fn make_directory(path: &Path, mode: u32) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(mode).create(path)
 }
 
-/// Makes the directories that replicas are in, where they are missing.
+/// Creates the directories for replicas if they are missing.
 pub(crate) fn make_replica_directories(volume: &Path) -> io::Result<()> {
     [WRITING, FINAL].iter().try_for_each(|directory| make_directory(&volume.join(directory), PRIVATE_MODE))
 }
 
-/// Keeps other users of the machine out of a volume that was made when they were let in.
+/// Removes the access of other users to a volume that an older version created with open permissions. Failures are only
+/// logged.
 pub(crate) fn restrict(volume: &Path) {
     let directories = [(volume.to_owned(), VOLUME_MODE)];
     let directories = directories.into_iter().chain([WRITING, FINAL].map(|name| (volume.join(name), PRIVATE_MODE)));
@@ -201,8 +205,8 @@ pub(crate) fn restrict(volume: &Path) {
     }
 }
 
-/// Takes away what a directory allows beyond `mode`, if that is open to everybody. Access of its group alone is the choice of an
-/// operator. A directory of another user is left alone.
+/// Clears the permission bits beyond `mode` if any of them applies to other users. Access for the group alone is an
+/// operator's choice and is kept. A directory of another user is not changed.
 fn restrict_directory(path: &Path, mode: u32) -> io::Result<()> {
     let directory = File::open(path)?;
     let found = directory.metadata()?;
@@ -215,7 +219,7 @@ fn restrict_directory(path: &Path, mode: u32) -> io::Result<()> {
     Ok(())
 }
 
-impl Identity {
+impl VolumeIdentity {
     /// Opens a volume of `cluster` and locks it.
     pub(crate) fn open(volume: &Path, cluster: ClusterId) -> Result<Self, IdentityError> {
         let found = read_volume(volume)?;
@@ -234,14 +238,15 @@ impl Identity {
     }
 }
 
-impl Drop for Identity {
-    /// Closing would not unlock it while another thread starts a program: the child has a copy of the descriptor.
+impl Drop for VolumeIdentity {
+    /// Unlocks explicitly. Closing is not enough while another thread spawns a process, because the child has a copy of
+    /// the descriptor.
     fn drop(&mut self) {
         let _ = rustix::fs::flock(&self.lock, FlockOperation::Unlock);
     }
 }
 
-/// Whether the volume is still there, and still the one that was opened.
+/// Checks that the volume is still mounted and still has the id `storage`.
 pub(crate) fn is_present(volume: &Path, storage: StorageId) -> Result<(), IdentityError> {
     let found = read_volume(volume)?.storage;
     if found == storage {
@@ -264,19 +269,20 @@ pub(crate) fn announce_containers(volume: &Path) -> io::Result<()> {
     if *format.get_ref() == FORMAT {
         let formatted = file.metadata()?.modified()?;
         file.write_all_at(CONTAINER_FORMAT.to_string().as_bytes(), format.span().end as u64 - 1)?;
-        // Only its owner may; the time merely tells the scrubber how old unchecked replicas can be.
+        // Only the owner may set the time. A failure is harmless: the scrubber uses it only to bound the age of
+        // unverified replicas.
         let _ = file.set_modified(formatted);
     }
     file.sync_all()
 }
 
-/// Notes the node that the volume is registered under.
+/// Records the datanode under which the volume is registered.
 pub(crate) fn record_node(volume: &Path, node: NodeId) -> io::Result<()> {
     replace(volume, NODE_FILE, &NodeFile { node })
 }
 
-/// Notes what a volume holds.
-pub(crate) fn record_usage(volume: &Path, Usage { replicas, bytes }: Usage) -> io::Result<()> {
+/// Records the usage of the volume.
+pub(crate) fn record_usage(volume: &Path, VolumeUsage { replicas, bytes }: VolumeUsage) -> io::Result<()> {
     replace(volume, USAGE_FILE, &UsageFile { replicas, bytes })
 }
 
@@ -285,20 +291,20 @@ pub(crate) fn record_namenodes(volume: &Path, addresses: BTreeSet<NodeAddress>) 
     replace(volume, NAMENODES_FILE, &NamenodesFile { addresses })
 }
 
-/// Where the namenodes listened when that was recorded last.
+/// Returns the recorded addresses of the namenodes, or an empty set if there is no record.
 pub(crate) fn read_namenodes(volume: &Path) -> Result<BTreeSet<NodeAddress>, IdentityError> {
     Ok(read::<NamenodesFile>(volume, NAMENODES_FILE)?.unwrap_or_default().addresses)
 }
 
-/// When the volume was formatted: nothing on it is older.
+/// Returns the time at which the volume was formatted. No replica on it is older.
 pub(crate) fn formatted_at(volume: &Path) -> io::Result<std::time::SystemTime> {
     fs::metadata(volume.join(VOLUME_FILE))?.modified()
 }
 
-/// What was noted last. It tells people how full the volume is until that is counted, and nothing relies on it.
-pub(crate) fn recall_usage(volume: &Path) -> Result<Option<Usage>, IdentityError> {
+/// Returns the last recorded usage, if any. It is only an estimate to display until the inventory has finished.
+pub(crate) fn read_usage(volume: &Path) -> Result<Option<VolumeUsage>, IdentityError> {
     let found = read::<UsageFile>(volume, USAGE_FILE)?;
-    Ok(found.map(|UsageFile { replicas, bytes }| Usage { replicas, bytes }))
+    Ok(found.map(|UsageFile { replicas, bytes }| VolumeUsage { replicas, bytes }))
 }
 
 fn read_volume(volume: &Path) -> Result<VolumeFile, IdentityError> {
@@ -329,7 +335,7 @@ fn replace(volume: &Path, name: &str, content: &impl Serialize) -> io::Result<()
     replace_file(volume, name, text.as_bytes())
 }
 
-/// The new file or the old one, also after a power cut.
+/// Replaces a file atomically and durably.
 pub(crate) fn replace_file(volume: &Path, name: &str, content: &[u8]) -> io::Result<()> {
     let temporary = volume.join(format!("{name}.new"));
     let mut file = File::create(&temporary)?;
@@ -343,54 +349,54 @@ pub(crate) fn replace_file(volume: &Path, name: &str, content: &[u8]) -> io::Res
 mod tests {
     use super::*;
 
-    const OURS: ClusterId = ClusterId::from_bytes([1; 16]);
+    const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
 
     #[test]
-    fn an_empty_directory_is_refused_until_it_is_formatted() {
+    fn unformatted_directory_is_refused() {
         let directory = tempfile::tempdir().expect("a directory");
-        assert!(matches!(Identity::open(directory.path(), OURS), Err(IdentityError::Missing { .. })));
-        let storage = format(directory.path(), OURS).expect("formats");
-        assert!(matches!(format(directory.path(), OURS), Err(IdentityError::Formatted { .. })));
-        let identity = Identity::open(directory.path(), OURS).expect("opens");
+        assert!(matches!(VolumeIdentity::open(directory.path(), CLUSTER), Err(IdentityError::Missing { .. })));
+        let storage = format(directory.path(), CLUSTER).expect("formats");
+        assert!(matches!(format(directory.path(), CLUSTER), Err(IdentityError::Formatted { .. })));
+        let identity = VolumeIdentity::open(directory.path(), CLUSTER).expect("opens");
         assert_eq!((identity.storage, identity.node), (storage, None));
-        assert!(matches!(Identity::open(directory.path(), OURS), Err(IdentityError::InUse { .. })));
+        assert!(matches!(VolumeIdentity::open(directory.path(), CLUSTER), Err(IdentityError::InUse { .. })));
         drop(identity);
         record_node(directory.path(), NodeId::new(5)).expect("writes");
-        assert_eq!(Identity::open(directory.path(), OURS).expect("opens").node, Some(NodeId::new(5)));
+        assert_eq!(VolumeIdentity::open(directory.path(), CLUSTER).expect("opens").node, Some(NodeId::new(5)));
         let other = ClusterId::from_bytes([2; 16]);
-        assert!(matches!(Identity::open(directory.path(), other), Err(IdentityError::OtherCluster { .. })));
+        assert!(matches!(VolumeIdentity::open(directory.path(), other), Err(IdentityError::OtherCluster { .. })));
     }
 
     #[test]
-    fn only_the_idle_volume_of_another_datanode_is_adopted() {
+    fn only_unused_volume_of_other_datanode_is_adopted() {
         let directory = tempfile::tempdir().expect("a directory");
         let volumes = ["own", "moved"].map(|name| directory.path().join(name));
         for (volume, node) in volumes.iter().zip([5, 6]) {
-            format(volume, OURS).expect("formats");
+            format(volume, CLUSTER).expect("formats");
             record_node(volume, NodeId::new(node)).expect("writes");
         }
         let [own, moved] = &volumes;
-        assert!(matches!(adopt(own, OURS, &volumes[..1]), Err(IdentityError::OwnVolume { .. })));
-        let before = Identity::open(moved, OURS).expect("opens");
-        assert!(matches!(adopt(moved, OURS, &volumes), Err(IdentityError::InUse { .. })));
+        assert!(matches!(adopt(own, CLUSTER, &volumes[..1]), Err(IdentityError::OwnVolume { .. })));
+        let before = VolumeIdentity::open(moved, CLUSTER).expect("opens");
+        assert!(matches!(adopt(moved, CLUSTER, &volumes), Err(IdentityError::InUse { .. })));
         let old = before.storage;
         drop(before);
-        let new = adopt(moved, OURS, &volumes).expect("adopts");
-        let after = Identity::open(moved, OURS).expect("opens");
+        let new = adopt(moved, CLUSTER, &volumes).expect("adopts");
+        let after = VolumeIdentity::open(moved, CLUSTER).expect("opens");
         assert_eq!((after.storage, after.node), (new, None));
         assert_ne!(new, old);
     }
 
     #[test]
-    fn other_users_reach_the_socket_and_no_replica() {
+    fn other_users_can_reach_socket_but_not_replicas() {
         let directory = tempfile::tempdir().expect("a directory");
         let volume = directory.path().join("volume");
         let mode = |path: &Path| fs::metadata(path).expect("is there").mode() & 0o7777;
         let modes = || [mode(&volume), mode(&volume.join(FINAL)), mode(&volume.join(WRITING))];
-        format(&volume, OURS).expect("formats");
+        format(&volume, CLUSTER).expect("formats");
         assert_eq!(modes(), [0o711, 0o700, 0o700]);
 
-        // As older programs made it; somebody has closed a part of it.
+        // The modes that older versions set, except that one directory has been restricted manually.
         fs::set_permissions(&volume, Permissions::from_mode(0o2755)).expect("changes");
         fs::set_permissions(volume.join(FINAL), Permissions::from_mode(0o755)).expect("changes");
         restrict(&volume);
@@ -403,15 +409,15 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_and_a_vanished_disk_are_refused() {
+    fn corrupt_or_missing_identity_is_refused() {
         let directory = tempfile::tempdir().expect("a directory");
-        let storage = format(directory.path(), OURS).expect("formats");
+        let storage = format(directory.path(), CLUSTER).expect("formats");
         assert!(is_present(directory.path(), storage).is_ok());
         assert!(is_present(directory.path(), StorageId::from_bytes([9; 16])).is_err());
         let file = directory.path().join(VOLUME_FILE);
-        for rubbish in [&b"\xff\xfe"[..], b"format = 1", b"", b"format = 9\ncluster = 7"] {
-            fs::write(&file, rubbish).expect("writes");
-            assert!(matches!(Identity::open(directory.path(), OURS), Err(IdentityError::Unreadable { .. })));
+        for garbage in [&b"\xff\xfe"[..], b"format = 1", b"", b"format = 9\ncluster = 7"] {
+            fs::write(&file, garbage).expect("writes");
+            assert!(matches!(VolumeIdentity::open(directory.path(), CLUSTER), Err(IdentityError::Unreadable { .. })));
         }
         fs::remove_file(&file).expect("removes");
         assert!(matches!(is_present(directory.path(), storage), Err(IdentityError::Missing { .. })));

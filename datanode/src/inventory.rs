@@ -1,8 +1,8 @@
-//! What is on the volumes, for the leader: changes as they happen, digests and listings as it asks for them.
+//! Reports the inventory to the leader: changes as they happen, digests and listings on request.
 //!
-//! The volumes are walked all the time, a bucket at a time: at the start as fast as it goes, because nothing can be
-//! compared before, and then so that each bucket has its turn once in every `inventory_interval`. The walk reads names,
-//! headers and sizes; what the bytes are worth is the scrubber's business.
+//! Each volume is walked continuously, one bucket at a time. The first walk runs at full speed, because the leader
+//! cannot compare anything until it has finished. Later walks visit each bucket once per `inventory_interval`. A walk
+//! reads only names, headers and sizes; the scrubber verifies the data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,29 +15,29 @@ use tracing::{debug, info, warn};
 use types::inventory::{BUCKETS, Bucket, ReplicaChange, Stored};
 use types::{BlockId, StorageId};
 
-use crate::node::{Node, PageKey};
-use crate::store::{Counted, StoreError, Volume};
+use crate::node::{NodeContext, PageKey};
+use crate::store::{BucketCount, StoreError, Volume};
 
-/// Changes that one heartbeat carries, of all volumes together.
-const DELTAS: usize = 16_384;
-/// Replicas in one page of a listing.
-const PAGE: usize = 1000;
-/// The size of a volume is noted at most so often.
-const REMEMBER: Duration = Duration::from_secs(60);
+/// The maximum number of changes in one heartbeat, over all volumes.
+const MAX_DELTAS: usize = 16_384;
+/// The maximum number of replicas in one page of a listing.
+const PAGE_SIZE: usize = 1000;
+/// The interval at which the usage of a volume is saved.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Walks over a volume until `stop`.
-pub(crate) async fn walk(node: Arc<Node>, volume: Arc<Volume>, stop: CancellationToken) {
+/// Walks a volume repeatedly, until `stop` is cancelled or the volume fails.
+pub(crate) async fn walk(node: Arc<NodeContext>, volume: Arc<Volume>, stop: CancellationToken) {
     let mut first = true;
     let mut pace = interval(node.settings.inventory_interval.div_f64(BUCKETS as f64).max(Duration::from_micros(1)));
     pace.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut remembered = Instant::now();
-    let begun = Instant::now();
+    let mut last_saved = Instant::now();
+    let started = Instant::now();
     loop {
         let mut unsettled = 0;
         for bucket in Bucket::all().filter(|bucket| !(first && volume.is_counted(*bucket))) {
             tokio::select! {
                 biased;
-                () = stop.cancelled() => return remember(&volume).await,
+                () = stop.cancelled() => return save_usage(&volume).await,
                 _ = pace.tick(), if !first => {}
                 () = tokio::task::yield_now(), if first => {}
             }
@@ -48,16 +48,16 @@ pub(crate) async fn walk(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellatio
                 }
                 Err(error) => warn!(storage = %volume.storage, %error, "cannot list a part of the volume"),
             }
-            if remembered.elapsed() >= REMEMBER {
-                remember(&volume).await;
-                remembered = Instant::now();
+            if last_saved.elapsed() >= SAVE_INTERVAL {
+                save_usage(&volume).await;
+                last_saved = Instant::now();
             }
         }
         if first && volume.digests().is_some() {
             first = false;
-            remember(&volume).await;
+            save_usage(&volume).await;
             let usage = volume.usage();
-            info!(storage = %volume.storage, replicas = usage.replicas, took = ?begun.elapsed(), "inventory finished");
+            info!(storage = %volume.storage, replicas = usage.replicas, took = ?started.elapsed(), "inventory finished");
         } else if first {
             debug!(storage = %volume.storage, unsettled, "volume inventory incomplete");
             pace.reset();
@@ -66,27 +66,27 @@ pub(crate) async fn walk(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellatio
     }
 }
 
-/// Compares a bucket with what the volume is known to hold; the leader hears of a difference.
-pub(crate) async fn count(node: &Node, volume: &Arc<Volume>, bucket: Bucket) -> Result<Counted, StoreError> {
-    let on = Arc::clone(volume);
-    let counted = on_disk(volume, move || on.count(bucket)).await?;
-    if volume.note_left(bucket) {
+/// Recounts a bucket and reports any difference from its known contents to the leader.
+pub(crate) async fn count(node: &NodeContext, volume: &Arc<Volume>, bucket: Bucket) -> Result<BucketCount, StoreError> {
+    let job_volume = Arc::clone(volume);
+    let counted = on_disk(volume, move || job_volume.count(bucket)).await?;
+    if volume.report_abandoned(bucket) {
         node.wake();
     }
     for (block, generation, reason) in &counted.bad {
         warn!(%block, %generation, storage = %volume.storage, reason, "replica file does not match its name");
         node.add_bad(volume.storage, *block, *generation);
     }
-    if counted.strayed {
+    if counted.mismatched {
         warn!(storage = %volume.storage, bucket = bucket.number(), "replicas added or removed externally");
         node.wake();
     }
     Ok(counted)
 }
 
-async fn remember(volume: &Arc<Volume>) {
-    let on = Arc::clone(volume);
-    if let Ok(Err(error)) = volume.disk.run(move || on.remember_usage()).await {
+async fn save_usage(volume: &Arc<Volume>) {
+    let job_volume = Arc::clone(volume);
+    if let Ok(Err(error)) = volume.disk.run(move || job_volume.save_usage()).await {
         warn!(storage = %volume.storage, %error, "cannot record volume usage");
     }
 }
@@ -95,24 +95,25 @@ async fn on_disk<T: Send + 'static>(
     volume: &Arc<Volume>,
     work: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, StoreError> {
-    let gone = |gone: crate::disk::DiskGone| StoreError::Volume { reason: gone.to_string() };
-    volume.disk.run(work).await.map_err(gone)?
+    let stopped = |stopped: crate::disk::DiskStopped| StoreError::Volume { reason: stopped.to_string() };
+    volume.disk.run(work).await.map_err(stopped)?
 }
 
-/// The changes that no leader has heard of. A volume without any says so: the leader sees that it missed none.
-pub(crate) fn deltas(node: &Node) -> Vec<v1::StorageDeltas> {
-    let mut room = DELTAS;
-    let of = |volume: &Arc<Volume>| {
-        let (first, deltas) = volume.deltas(room);
-        room -= deltas.len();
-        let deltas = deltas.into_iter().map(wire).collect();
+/// Returns the changes that no leader has acknowledged. A volume without changes gets an empty entry, so that the
+/// leader can see that it has missed none.
+pub(crate) fn deltas(node: &NodeContext) -> Vec<v1::StorageDeltas> {
+    let mut remaining = MAX_DELTAS;
+    let volume_deltas = |volume: &Arc<Volume>| {
+        let (first, deltas) = volume.deltas(remaining);
+        remaining -= deltas.len();
+        let deltas = deltas.into_iter().map(delta_to_wire).collect();
         v1::StorageDeltas { storage: volume.storage.as_bytes().to_vec(), first, deltas }
     };
-    node.volumes.values().map(of).collect()
+    node.volumes.values().map(volume_deltas).collect()
 }
 
-fn wire(delta: ReplicaChange) -> v1::ReplicaDelta {
-    let of = |kind: Kind, block: BlockId, generation: types::GenStamp| v1::ReplicaDelta {
+fn delta_to_wire(delta: ReplicaChange) -> v1::ReplicaDelta {
+    let new_delta = |kind: Kind, block: BlockId, generation: types::GenStamp| v1::ReplicaDelta {
         kind: kind as i32,
         block: Some(block.into()),
         generation: generation.get(),
@@ -120,23 +121,23 @@ fn wire(delta: ReplicaChange) -> v1::ReplicaDelta {
     };
     match delta {
         ReplicaChange::Stored(Stored { block, generation, length }) => {
-            v1::ReplicaDelta { length: length.get(), ..of(Kind::Stored, block, generation) }
+            v1::ReplicaDelta { length: length.get(), ..new_delta(Kind::Stored, block, generation) }
         }
-        ReplicaChange::Deleted { block, generation } => of(Kind::Deleted, block, generation),
-        ReplicaChange::Bad { block, generation } => of(Kind::Bad, block, generation),
-        ReplicaChange::Left { block, generation } => of(Kind::Left, block, generation),
+        ReplicaChange::Deleted { block, generation } => new_delta(Kind::Deleted, block, generation),
+        ReplicaChange::Bad { block, generation } => new_delta(Kind::Bad, block, generation),
+        ReplicaChange::Left { block, generation } => new_delta(Kind::Left, block, generation),
         ReplicaChange::BucketMismatch(bucket) => {
             v1::ReplicaDelta { kind: Kind::BucketMismatch as i32, bucket: bucket.number(), ..Default::default() }
         }
     }
 }
 
-/// A leader has heard of these changes.
-pub(crate) fn heard(node: &Node, heard: &[v1::StorageHeard]) {
-    for heard in heard {
-        let storage = proto::storage_id(&heard.storage, "StorageHeard.storage");
+/// Drops the changes that a leader has acknowledged.
+pub(crate) fn acknowledge(node: &NodeContext, ack: &[v1::StorageHeard]) {
+    for ack in ack {
+        let storage = proto::storage_id(&ack.storage, "StorageHeard.storage");
         if let Some(volume) = storage.ok().and_then(|storage| node.volumes.get(&storage)) {
-            volume.deltas_heard(heard.next);
+            volume.acknowledge_deltas(ack.next);
         }
     }
 }
@@ -145,8 +146,9 @@ pub(crate) fn wanted_digests(wanted: &[Vec<u8>]) -> Vec<StorageId> {
     wanted.iter().filter_map(|storage| proto::storage_id(storage, "HeartbeatReply.want_digests").ok()).collect()
 }
 
-/// The digests of these storages. One that is not counted yet has none, and is asked for again.
-pub(crate) fn digests(node: &Node, wanted: &[StorageId]) -> Vec<v1::StorageDigests> {
+/// Returns the digests of the requested storages. A volume whose first walk is unfinished is omitted, and the leader
+/// requests it again.
+pub(crate) fn digests(node: &NodeContext, wanted: &[StorageId]) -> Vec<v1::StorageDigests> {
     let volumes = wanted.iter().filter_map(|storage| node.volumes.get(storage));
     let counted = volumes.filter_map(|volume| Some((volume.storage, volume.digests()?)));
     counted
@@ -157,8 +159,8 @@ pub(crate) fn digests(node: &Node, wanted: &[StorageId]) -> Vec<v1::StorageDiges
         .collect()
 }
 
-/// Reads the pages that the leader asked for, beside everything else.
-pub(crate) fn read_pages(node: &Arc<Node>, wanted: &[v1::PageRequest]) {
+/// Reads the requested pages in the background and queues them for a heartbeat.
+pub(crate) fn read_pages(node: &Arc<NodeContext>, wanted: &[v1::PageRequest]) {
     for request in wanted {
         let Some((key, volume)) = page_key(node, request) else {
             debug!(?request, "invalid inventory page request");
@@ -169,8 +171,8 @@ pub(crate) fn read_pages(node: &Arc<Node>, wanted: &[v1::PageRequest]) {
         }
         let node = Arc::clone(node);
         tokio::spawn(async move {
-            let on = Arc::clone(&volume);
-            let read = on_disk(&volume, move || page(&on, key)).await;
+            let job_volume = Arc::clone(&volume);
+            let read = on_disk(&volume, move || read_page(&job_volume, key)).await;
             if let Err(error) = &read {
                 warn!(storage = %volume.storage, %error, "cannot list a part of the volume");
             }
@@ -179,7 +181,7 @@ pub(crate) fn read_pages(node: &Arc<Node>, wanted: &[v1::PageRequest]) {
     }
 }
 
-fn page_key(node: &Node, request: &v1::PageRequest) -> Option<(PageKey, Arc<Volume>)> {
+fn page_key(node: &NodeContext, request: &v1::PageRequest) -> Option<(PageKey, Arc<Volume>)> {
     let storage = proto::storage_id(&request.storage, "PageRequest.storage").ok()?;
     let after = match request.after {
         None => None,
@@ -189,19 +191,19 @@ fn page_key(node: &Node, request: &v1::PageRequest) -> Option<(PageKey, Arc<Volu
     Some((key, Arc::clone(node.volumes.get(&storage)?)))
 }
 
-/// The next replicas of a bucket. What is not whole is not listed; the walk reports it.
-fn page(volume: &Volume, (storage, bucket, after): PageKey) -> Result<v1::BucketPage, StoreError> {
+/// Lists the next page of replicas in a bucket. Damaged replicas are omitted; the walk reports them.
+fn read_page(volume: &Volume, (storage, bucket, after): PageKey) -> Result<v1::BucketPage, StoreError> {
     let mut names = volume.names(bucket)?;
-    // Of several generations of a block, only the newest is anything.
+    // Keep only the newest generation of each block.
     names.reverse();
     names.dedup_by_key(|(block, _)| *block);
     names.reverse();
     names.retain(|(block, _)| after.is_none_or(|after| *block > after));
-    let until = if names.len() > PAGE { Some(names[PAGE - 1].0) } else { None };
-    names.truncate(PAGE);
+    let until = if names.len() > PAGE_SIZE { Some(names[PAGE_SIZE - 1].0) } else { None };
+    names.truncate(PAGE_SIZE);
     let mut replicas = Vec::with_capacity(names.len());
     for (block, generation) in names {
-        match volume.look(block, generation) {
+        match volume.inspect(block, generation) {
             Ok(Some((stored, _))) => replicas.push(v1::StoredReplica {
                 block: Some(stored.block.into()),
                 generation: stored.generation.get(),

@@ -1,12 +1,12 @@
-//! A datanode: keeps replicas of blocks on its disks, takes and serves them over the transfer protocol, and does what
-//! the leader of the namenodes tells it.
+//! The datanode. It stores replicas of blocks on its disks, receives and serves them over the transfer protocol, and
+//! executes the orders of the leader.
 //!
 //! Invariants, cited by tests (those of the replicas are in `store`):
 //! 1. A directory without the identity of a volume of this cluster is never written to.
-//! 2. No task is done for a leader whose term is below the highest one seen.
-//! 3. One failing volume takes its replicas out of service and nothing else; the node goes on while one volume works.
-//! 4. Nobody reads or writes a block without a token for it, on whatever way.
-//! 5. A result or a damaged replica is told until a leader has heard it.
+//! 2. No task is executed for a leader whose term is below the highest one seen.
+//! 3. A failed volume takes only its own replicas out of service. The node runs as long as one volume works.
+//! 4. No block is read or written without a token for it, through any interface.
+//! 5. A task result or a damaged replica is reported until a leader has acknowledged it.
 
 mod advertise;
 mod boot;
@@ -70,15 +70,15 @@ pub use settings::{Config, Settings};
 pub use volume_setting::VolumeSetting;
 
 use crate::local::LocalListener;
-use crate::metrics::Metrics;
-use crate::namenodes::Namenodes;
-use crate::node::Node;
+use crate::metrics::DatanodeMetrics;
+use crate::namenodes::KnownNamenodes;
+use crate::node::NodeContext;
 use crate::volumes::Volumes;
 
-/// What this program says that it is, so that a cluster of several versions can be told.
+/// The software version in heartbeats, from which the leader detects a cluster of mixed versions.
 pub(crate) const VERSION: &str = concat!("ashlar-", env!("CARGO_PKG_VERSION"));
 
-/// Why a datanode did not start.
+/// An error that prevents a datanode from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("invalid configuration: {0}")]
@@ -95,7 +95,7 @@ pub enum StartError {
     SelfTest(ErasureCode),
 }
 
-/// Why a running datanode had to stop.
+/// A fatal error of a running datanode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{part}: {reason}")]
 pub struct Failure {
@@ -107,14 +107,14 @@ pub struct Failure {
 /// A running datanode.
 #[derive(Debug)]
 pub struct Datanode {
-    node: Arc<Node>,
+    node: Arc<NodeContext>,
     stop: CancellationToken,
     tasks: JoinSet<()>,
     failure: watch::Receiver<Option<Failure>>,
 }
 
 impl Datanode {
-    /// Opens the volumes, serves, and begins to report. What happens is counted, and shown by `registry`.
+    /// Opens the volumes, starts the servers and the heartbeats, and registers the metrics in `registry`.
     #[boxed]
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
@@ -129,12 +129,23 @@ impl Datanode {
             Some(advertise) => resolve(advertise).await?[0],
             None => listener.local_addr().map_err(|reason| listen((addresses[0], reason)))?,
         };
-        let metrics = Metrics::new(registry, volumes.opened.values());
-        let namenodes =
-            Arc::new(Namenodes::new(namenodes, namenodes::recorded(volumes.opened.values()), credentials.as_ref()));
+        let metrics = DatanodeMetrics::new(registry, volumes.opened.values());
+        let namenodes = Arc::new(KnownNamenodes::new(
+            namenodes,
+            namenodes::recorded(volumes.opened.values()),
+            credentials.as_ref(),
+        ));
         let local = LocalListener::open(&settings, &volumes).await?;
-        let told = local.as_ref().map(LocalListener::told);
-        let node = Arc::new(Node::new(cluster, settings, address, told, volumes, Arc::clone(&namenodes), metrics));
+        let local_socket = local.as_ref().map(LocalListener::to_wire);
+        let node = Arc::new(NodeContext::new(
+            cluster,
+            settings,
+            address,
+            local_socket,
+            volumes,
+            Arc::clone(&namenodes),
+            metrics,
+        ));
         let mut monitor = volume_monitor::VolumeMonitor::default();
         node.set_reports(monitor.reports(&node).await);
 
@@ -160,40 +171,40 @@ impl Datanode {
         Ok(Self { node, stop, tasks, failure })
     }
 
-    /// Looks into it, for as long as it runs.
+    /// Returns a handle to the metrics and the health of the datanode.
     pub fn probe(&self) -> Probe {
         Probe::of(&self.node)
     }
 
-    /// Where others reach it.
+    /// Returns the advertised address of the transfer server.
     pub fn address(&self) -> SocketAddr {
         self.node.address()
     }
 
-    /// The id that a leader gave it, once there is one.
+    /// Returns the id that a leader has assigned, or `None` before the first registration.
     pub fn id(&self) -> Option<NodeId> {
         self.node.id()
     }
 
-    /// The storage ids of its volumes.
+    /// Returns the storage ids of the open volumes.
     pub fn storages(&self) -> Vec<StorageId> {
         self.node.volumes.keys().copied().collect()
     }
 
-    /// Resolves when the node had to stop: no volume is left.
+    /// Returns a future that resolves when every volume has failed.
     pub fn failed(&self) -> impl Future<Output = Failure> + Send + 'static {
         let mut failure = self.failure.clone();
         async move {
             let found = failure.wait_for(Option::is_some).await.map(|found| found.clone());
             match found {
                 Ok(found) => found.expect("waited for"),
-                // Shut down in order: that is no failure.
+                // An orderly shutdown is not a failure.
                 Err(_) => std::future::pending().await,
             }
         }
     }
 
-    /// Stops taking connections, closes those that are open, finishes what the disks are at.
+    /// Stops accepting connections, closes the open ones, and waits for the queued disk jobs.
     pub async fn shutdown(mut self) {
         self.stop.cancel();
         let volumes: Vec<_> = self.node.volumes.values().map(Arc::clone).collect();
@@ -209,9 +220,9 @@ impl Drop for Datanode {
     }
 }
 
-/// Tells when no volume is left (invariant 3).
+/// Publishes a failure once every volume has failed (invariant 3).
 async fn watch_volumes(
-    node: Arc<Node>,
+    node: Arc<NodeContext>,
     changed: Arc<Notify>,
     failed: watch::Sender<Option<Failure>>,
     stop: CancellationToken,

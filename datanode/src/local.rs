@@ -1,4 +1,5 @@
-//! The Unix socket for readers on this machine: where it is, and how to be sure that it is this machine.
+//! The Unix socket for local readers. It is advertised with the boot id, by which a reader recognizes that it runs on
+//! the same machine.
 
 use std::fs::{self, File};
 use std::io;
@@ -20,10 +21,10 @@ use crate::boot::boot_id;
 use crate::settings::Settings;
 use crate::volumes::Volumes;
 
-/// In the first volume that is there, unless the settings say otherwise.
-const NAME: &str = "local.sock";
+/// The default file name of the socket, in the first volume that could be opened.
+const SOCKET_NAME: &str = "local.sock";
 
-/// Bound. The file goes with it.
+/// A bound local socket. Its file is removed on drop.
 #[derive(Debug)]
 pub(crate) struct LocalListener {
     pub(crate) listener: UnixListener,
@@ -32,17 +33,18 @@ pub(crate) struct LocalListener {
 }
 
 impl LocalListener {
-    /// None where nobody asked for it and the first volume takes no socket: everything can be read over the network.
+    /// Binds the socket. Failure at a configured path is an error. Failure at the default path returns `None`, because
+    /// readers can use the network instead.
     pub(crate) async fn open(settings: &Settings, volumes: &Volumes) -> Result<Option<Self>, StartError> {
         if !settings.local_socket.as_os_str().is_empty() {
             let path = settings.local_socket.clone();
             let failed = |reason| StartError::ListenLocal { path, reason };
-            return Self::at(&settings.local_socket).await.map(Some).map_err(failed);
+            return Self::bind_at(&settings.local_socket).await.map(Some).map_err(failed);
         }
-        let is_there = |path: &&PathBuf| volumes.opened.values().any(|volume| volume.root == **path);
-        let Some(volume) = settings.volumes.iter().map(|volume| &volume.path).find(is_there) else { return Ok(None) };
-        let path = volume.join(NAME);
-        match Self::at(&path).await {
+        let is_open = |path: &&PathBuf| volumes.opened.values().any(|volume| volume.root == **path);
+        let Some(volume) = settings.volumes.iter().map(|volume| &volume.path).find(is_open) else { return Ok(None) };
+        let path = volume.join(SOCKET_NAME);
+        match Self::bind_at(&path).await {
             Ok(listener) => Ok(Some(listener)),
             Err(error) => {
                 warn!(path = %path.display(), %error, "cannot create the local socket; readers will use the network");
@@ -51,44 +53,44 @@ impl LocalListener {
         }
     }
 
-    async fn at(path: &Path) -> io::Result<Self> {
+    async fn bind_at(path: &Path) -> io::Result<Self> {
         let path = std::path::absolute(path)?;
         Ok(Self { listener: bind(&path).await?, boot: boot_id()?, path })
     }
 
-    /// What namenodes tell readers.
-    pub(crate) fn told(&self) -> v1::LocalSocket {
+    /// Returns the description of the socket that namenodes pass on to readers.
+    pub(crate) fn to_wire(&self) -> v1::LocalSocket {
         v1::LocalSocket { boot: self.boot.to_vec(), path: self.path.as_os_str().as_bytes().to_vec() }
     }
 }
 
 impl Drop for LocalListener {
     fn drop(&mut self) {
-        // Whoever finds it is refused by the kernel as well.
+        // A leftover file is harmless: the kernel refuses connections to it.
         let _ = fs::remove_file(&self.path);
     }
 }
 
 async fn bind(path: &Path) -> io::Result<UnixListener> {
-    // The name of a socket has 107 bytes at most, a path more: hence by way of the directory.
+    // A socket address is limited to 107 bytes, so bind through a descriptor of the directory.
     let directory = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     let directory = rustix::fs::open(directory, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
     let short = Path::new("/proc/self/fd").join(directory.as_raw_fd().to_string()).join(name);
     match UnixStream::connect(&short).await {
         Ok(_) => return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process is listening on it")),
-        // Of a process that has ended.
+        // A process that has exited left the socket behind.
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => fs::remove_file(&short)?,
         Err(error) if error.kind() == io::ErrorKind::NotFound => {}
         Err(error) => return Err(error),
     }
     let listener = UnixListener::bind(&short)?;
-    // Whoever gets here may ask; what is handed out is decided by tokens.
+    // Any user may connect. Block tokens control the access to replicas.
     fs::set_permissions(&short, fs::Permissions::from_mode(0o666))?;
     Ok(listener)
 }
 
-/// Sends a frame, and with its first byte an open file.
+/// Sends a frame, and passes the descriptor of `file` with its first byte.
 pub(crate) async fn send_with(stream: &UnixStream, frame: &[u8], file: &File) -> io::Result<()> {
     let fds = [file.as_fd()];
     let sent = stream

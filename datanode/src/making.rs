@@ -1,4 +1,4 @@
-//! A replica that this node makes itself, of bytes that it pulls from others.
+//! Builds a replica on this node from data that it pulls from other replicas.
 
 use std::sync::Arc;
 
@@ -8,45 +8,46 @@ use transfer::{Flags, Level, Packet};
 use types::checksum::{CHUNK, append_words};
 use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp};
 
-use crate::store::{Begin, StoreError, Volume};
+use crate::store::{BeginWrite, StoreError, Volume};
 
-/// What is shorter is gathered before it is written.
-const WRITTEN_AT_ONCE: usize = 256 << 10;
+/// The size of a write in bytes. Shorter appends are buffered.
+const WRITE_SIZE: usize = 256 << 10;
 
-pub(crate) struct Making {
+/// The writer of a replica that this node creates itself.
+pub(crate) struct ReplicaBuilder {
     volume: Arc<Volume>,
     block: BlockId,
     generation: GenStamp,
     length: ByteSize,
-    /// Whole chunks that are written.
+    /// The number of bytes written. It is a multiple of the chunk size until the last write.
     written: u64,
-    /// What follows them.
-    rest: BytesMut,
+    /// The appended bytes that have not been written yet.
+    buffered: BytesMut,
     checksum: crc32fast::Hasher,
 }
 
-/// How a replica was found that is to be made.
-pub(crate) enum Begun {
-    Making(Making),
-    AlreadyThere,
+/// The outcome of starting a replica: its builder, or the fact that an intact replica exists.
+pub(crate) enum BuildStart {
+    Started(ReplicaBuilder),
+    AlreadyExists,
 }
 
-impl Making {
-    /// Becomes the writer of the replica. What an earlier attempt left is good, or goes.
+impl ReplicaBuilder {
+    /// Starts the replica. The result of an earlier attempt is kept if it verifies, and deleted otherwise.
     pub(crate) async fn begin(
         volume: &Arc<Volume>,
         block: BlockId,
         generation: GenStamp,
         length: ByteSize,
-    ) -> Result<Begun, (Code, String)> {
-        let is_there = on_disk(volume, move |volume| {
+    ) -> Result<BuildStart, (Code, String)> {
+        let exists = on_disk(volume, move |volume| {
             let max_length = length.max(ByteSize::new(1));
-            let begin = Begin { block, generation, level: Level::Close, max_length, resume: None };
+            let begin = BeginWrite { block, generation, level: Level::Close, max_length, resume: None };
             volume.forget_deleted(block);
             match volume.begin(&begin) {
                 Err(StoreError::Stale { have }) if have == generation => {
                     if volume.verify(block, generation, length).is_ok() {
-                        // An attempt that was killed may have named it and not synced the name.
+                        // An interrupted attempt may have renamed the file without syncing the directory.
                         volume.sync_final(block, generation)?;
                         return Ok(true);
                     }
@@ -54,17 +55,17 @@ impl Making {
                     volume.forget_deleted(block);
                     volume.begin(&begin).map(|_| false)
                 }
-                begun => begun.map(|_| false),
+                result => result.map(|_| false),
             }
         })
         .await?;
-        if is_there {
-            return Ok(Begun::AlreadyThere);
+        if exists {
+            return Ok(BuildStart::AlreadyExists);
         }
         let volume = Arc::clone(volume);
-        let rest = BytesMut::new();
+        let buffered = BytesMut::new();
         let checksum = crc32fast::Hasher::new();
-        Ok(Begun::Making(Self { volume, block, generation, length, written: 0, rest, checksum }))
+        Ok(BuildStart::Started(Self { volume, block, generation, length, written: 0, buffered, checksum }))
     }
 
     pub(crate) const fn block(&self) -> BlockId {
@@ -73,12 +74,12 @@ impl Making {
 
     pub(crate) async fn append(&mut self, bytes: Bytes) -> Result<(), (Code, String)> {
         let is_whole = bytes.len().is_multiple_of(CHUNK) && bytes.len() <= MAX_DATA;
-        if self.rest.is_empty() && is_whole && bytes.len() >= WRITTEN_AT_ONCE {
+        if self.buffered.is_empty() && is_whole && bytes.len() >= WRITE_SIZE {
             return self.write(bytes).await;
         }
-        self.rest.extend_from_slice(&bytes);
-        while self.rest.len() >= WRITTEN_AT_ONCE {
-            let whole = self.rest.split_to(WRITTEN_AT_ONCE).freeze();
+        self.buffered.extend_from_slice(&bytes);
+        while self.buffered.len() >= WRITE_SIZE {
+            let whole = self.buffered.split_to(WRITE_SIZE).freeze();
             self.write(whole).await?;
         }
         Ok(())
@@ -87,16 +88,16 @@ impl Making {
     /// Appends a verified piece of another replica of the same block, with the writer's checksums. New ones would hide damage that happens in the
     /// memory of this machine.
     pub(crate) async fn append_with_checksums(&mut self, data: Bytes, words: Bytes) -> Result<(), (Code, String)> {
-        assert!(self.rest.is_empty(), "a replica is either copied or gathered");
+        assert!(self.buffered.is_empty(), "a replica is either copied or gathered");
         let offset = BlockOffset::new(self.written);
         self.store(Packet { sequence: 0, offset, flags: Flags::NONE, words, data }).await
     }
 
-    /// Ends the replica, syncs it, and reads it back.
+    /// Finalizes and syncs the replica, and verifies it by reading it back. Returns the CRC-32 of its chunk checksums.
     pub(crate) async fn finish(mut self) -> Result<u32, (Code, String)> {
-        while !self.rest.is_empty() {
-            let length = self.rest.len().min(MAX_DATA);
-            let last = self.rest.split_to(length).freeze();
+        while !self.buffered.is_empty() {
+            let length = self.buffered.len().min(MAX_DATA);
+            let last = self.buffered.split_to(length).freeze();
             self.write(last).await?;
         }
         let Self { block, generation, length, written, checksum, .. } = self;
@@ -112,10 +113,10 @@ impl Making {
         Ok(checksum.finalize())
     }
 
-    /// Nobody goes on with it: the next attempt may have other sources.
+    /// Deletes the partial replica. It is not resumed, because the next attempt may have other sources.
     pub(crate) async fn abandon(self) {
         let Self { block, generation, .. } = self;
-        // What is left is found by the comparison of disks with the state.
+        // If this fails, the comparison of the inventory with the replicated state finds the leftover.
         let _ = on_disk(&self.volume, move |volume| volume.delete(block, generation)).await;
     }
 
@@ -133,7 +134,7 @@ impl Making {
     }
 }
 
-/// The checksums are made anew: chunks may be cut otherwise than where the bytes come from.
+/// Builds a packet with new checksums, because its chunk boundaries may differ from those of the source.
 fn packet(block: BlockId, offset: u64, data: Bytes) -> Packet {
     let mut words = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
     append_words(block, offset / CHUNK as u64, &data, &mut words);
@@ -144,9 +145,9 @@ async fn on_disk<T: Send + 'static>(
     volume: &Arc<Volume>,
     work: impl FnOnce(&Volume) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, (Code, String)> {
-    let on = Arc::clone(volume);
-    match volume.disk.run(move || work(&on)).await {
+    let job_volume = Arc::clone(volume);
+    match volume.disk.run(move || work(&job_volume)).await {
         Ok(result) => result.map_err(|error| (error.code(), error.to_string())),
-        Err(gone) => Err((Code::Io, gone.to_string())),
+        Err(stopped) => Err((Code::Io, stopped.to_string())),
     }
 }

@@ -1,5 +1,5 @@
-//! Where the namenodes listen. The configuration names some of them, and every namenode tells of all members. Each
-//! volume keeps the list, so that a datanode finds the cluster when all configured namenodes have been replaced.
+//! Tracks the addresses of the namenodes. The configuration lists some, and every namenode reports all members. Each
+//! volume stores the list, so that a datanode finds the cluster after all configured namenodes have been replaced.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,19 +12,20 @@ use tracing::warn;
 use crate::identity;
 use crate::store::Volume;
 
-/// More than any cluster has.
+/// The maximum length of the member list, which is far above the size of any cluster.
 const MAX_NAMENODES: usize = 64;
 
+/// The configured and the discovered namenodes.
 #[derive(Debug)]
-pub(crate) struct Namenodes {
+pub(crate) struct KnownNamenodes {
     configured: BTreeSet<NodeAddress>,
-    /// As far as they are known; the configured ones need not be among them.
+    /// The known members, which need not include the configured addresses.
     members: watch::Sender<BTreeSet<NodeAddress>>,
-    /// Without credentials, connections are not encrypted.
+    /// The TLS connector. `None` without credentials, in which case connections are not encrypted.
     connector: Option<RpcConnector>,
 }
 
-impl Namenodes {
+impl KnownNamenodes {
     pub(crate) fn new(
         configured: impl IntoIterator<Item = NodeAddress>,
         recorded: BTreeSet<NodeAddress>,
@@ -34,7 +35,7 @@ impl Namenodes {
         Self { configured: configured.into_iter().collect(), members: watch::Sender::new(recorded), connector }
     }
 
-    /// A channel that connects when it is first used, and again whenever the connection is lost.
+    /// Returns a channel that connects on first use and reconnects automatically.
     pub(crate) fn channel(&self, endpoint: &Endpoint) -> Channel {
         match &self.connector {
             Some(connector) => endpoint.connect_with_connector_lazy(connector.clone()),
@@ -42,7 +43,7 @@ impl Namenodes {
         }
     }
 
-    /// Takes the list of a leader: nobody else is a member.
+    /// Replaces the members with the list of a leader, unless it has no usable address.
     pub(crate) fn learn_from_leader(&self, addresses: &[String]) {
         let members = self.parse(addresses);
         if !members.is_empty() {
@@ -50,12 +51,12 @@ impl Namenodes {
         }
     }
 
-    /// Takes the list of a follower, which may be behind: it adds members and removes none.
+    /// Adds the members that a follower lists. None are removed, because the follower may be lagging.
     pub(crate) fn learn_from_follower(&self, addresses: &[String]) {
-        let told = self.parse(addresses);
+        let reported = self.parse(addresses);
         self.members.send_if_modified(|known| {
             let before = known.len();
-            known.extend(told);
+            known.extend(reported);
             while known.len() > MAX_NAMENODES {
                 known.pop_last();
             }
@@ -63,12 +64,12 @@ impl Namenodes {
         });
     }
 
-    /// The members, and again each time they change.
+    /// Subscribes to the member list.
     pub(crate) fn members(&self) -> watch::Receiver<BTreeSet<NodeAddress>> {
         self.members.subscribe()
     }
 
-    /// Whom to report to, if these are the members.
+    /// Returns the addresses to send heartbeats to: the configured ones and `members`.
     pub(crate) fn contacts(&self, members: &BTreeSet<NodeAddress>) -> BTreeSet<NodeAddress> {
         self.configured.union(members).filter(|address| self.may_reach(address)).cloned().collect()
     }
@@ -78,13 +79,13 @@ impl Namenodes {
         addresses.filter(|address| self.may_reach(address)).collect()
     }
 
-    /// Other machines are reached by TLS only.
+    /// Returns whether this node may connect to `address`. Other machines require TLS.
     fn may_reach(&self, address: &NodeAddress) -> bool {
         self.connector.is_some() || address.is_loopback()
     }
 }
 
-/// The members that the volumes have on record.
+/// Returns the union of the member lists that are recorded on the volumes.
 pub(crate) fn recorded<'a>(volumes: impl Iterator<Item = &'a Arc<Volume>>) -> BTreeSet<NodeAddress> {
     let read = |volume: &Arc<Volume>| {
         identity::read_namenodes(&volume.root).unwrap_or_else(|error| {
@@ -98,11 +99,12 @@ pub(crate) fn recorded<'a>(volumes: impl Iterator<Item = &'a Arc<Volume>>) -> BT
 /// Records the members on every volume.
 pub(crate) async fn record(volumes: impl Iterator<Item = &Arc<Volume>>, members: &BTreeSet<NodeAddress>) {
     for volume in volumes.filter(|volume| !volume.has_failed()) {
-        let on = Arc::clone(volume);
+        let job_volume = Arc::clone(volume);
         let members = members.clone();
-        let written = volume.disk.run(move || identity::record_namenodes(&on.root, members)).await;
+        let written = volume.disk.run(move || identity::record_namenodes(&job_volume.root, members)).await;
         if let Ok(Err(error)) = written {
-            // A full disk still serves its replicas; one that is broken is found by the next look at it.
+            // The volume stays in service: a full disk still serves its replicas, and the next probe detects a broken
+            // one.
             warn!(storage = %volume.storage, %error, "cannot record the list of namenodes");
         }
     }
@@ -121,8 +123,8 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_replaces_the_list_and_a_follower_adds_to_it() {
-        let namenodes = Namenodes::new(["127.0.0.1:1".parse().expect("an address")], BTreeSet::new(), None);
+    fn leader_replaces_members_and_follower_adds_to_them() {
+        let namenodes = KnownNamenodes::new(["127.0.0.1:1".parse().expect("an address")], BTreeSet::new(), None);
         let members = namenodes.members();
         namenodes.learn_from_follower(&texts(&[1, 2]));
         namenodes.learn_from_follower(&texts(&[3]));
@@ -133,14 +135,14 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_and_endless_lists_change_little() {
-        let namenodes = Namenodes::new([], BTreeSet::new(), None);
+    fn invalid_addresses_are_ignored_and_list_is_bounded() {
+        let namenodes = KnownNamenodes::new([], BTreeSet::new(), None);
         let mut members = namenodes.members();
         namenodes.learn_from_leader(&texts(&[7]));
         members.mark_unchanged();
-        for rubbish in ["", "nn1", "127.0.0.1", "10.0.0.1:7", "127.0.0.1:99999"] {
-            namenodes.learn_from_leader(&[rubbish.to_owned()]);
-            namenodes.learn_from_follower(&[rubbish.to_owned()]);
+        for garbage in ["", "nn1", "127.0.0.1", "10.0.0.1:7", "127.0.0.1:99999"] {
+            namenodes.learn_from_leader(&[garbage.to_owned()]);
+            namenodes.learn_from_follower(&[garbage.to_owned()]);
         }
         namenodes.learn_from_leader(&[]);
         namenodes.learn_from_leader(&texts(&[7]));

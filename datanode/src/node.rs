@@ -1,4 +1,4 @@
-//! What the parts of a datanode share.
+//! The state that all parts of a datanode share.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::hash::{BuildHasher, RandomState};
@@ -16,101 +16,105 @@ use types::inventory::Bucket;
 use types::storage_class::Medium;
 use types::{BlockId, ClusterId, GenStamp, NodeId, StorageId, Term};
 
-use crate::connection::Peers;
-use crate::foreground::Served;
-use crate::metrics::Metrics;
-use crate::namenodes::Namenodes;
-use crate::pace::Pace;
+use crate::connection::PeerPool;
+use crate::foreground::LatencyCounters;
+use crate::metrics::DatanodeMetrics;
+use crate::namenodes::KnownNamenodes;
+use crate::pace::ByteRateLimiter;
 use crate::settings::Settings;
-use crate::store::{Report, Volume};
+use crate::store::{Volume, VolumeReport};
 use crate::stripe::{DecodeSlots, StripeLocator};
 use crate::suspects::Suspects;
 use crate::throttle::{LongestWait, Throttle};
-use crate::tokens::Tokens;
+use crate::tokens::TokenVerifier;
 use crate::volumes::{UnavailableVolume, Volumes};
 
+/// The volumes, pools, limits and leader state of a running datanode.
 #[derive(Debug)]
-pub(crate) struct Node {
+pub(crate) struct NodeContext {
     pub(crate) cluster: ClusterId,
     pub(crate) settings: Settings,
-    /// Drawn for this process.
+    /// A random number that identifies this process.
     pub(crate) instance: u64,
-    /// Where others reach it.
+    /// The advertised address of the transfer server.
     address: Mutex<SocketAddr>,
-    /// Where readers on this machine get files.
+    /// The socket for local readers, if there is one.
     pub(crate) local: Option<v1::LocalSocket>,
     pub(crate) volumes: BTreeMap<StorageId, Arc<Volume>>,
-    /// Those of the configuration that could not be opened.
+    /// The configured volumes that could not be opened.
     pub(crate) unavailable: Vec<UnavailableVolume>,
     pub(crate) buffers: Buffers,
-    pub(crate) peers: Peers,
-    /// Of copies that have a rate to keep.
-    pub(crate) pace: Pace,
-    pub(crate) tokens: Tokens,
+    pub(crate) peers: PeerPool,
+    /// Limits the copies whose order specifies a rate.
+    pub(crate) pace: ByteRateLimiter,
+    pub(crate) tokens: TokenVerifier,
     pub(crate) stripes: StripeLocator,
     pub(crate) decode_slots: DecodeSlots,
     /// The decoded reads that stream their columns.
     pub(crate) stream_slots: DecodeSlots,
     /// Replicas that decoded reads found missing or damaged, until a leader has received them.
     pub(crate) suspects: Arc<Suspects>,
-    /// Changes when the namenodes should hear from this node before the next heartbeat is due.
-    pub(crate) news: watch::Sender<u64>,
-    pub(crate) metrics: Metrics,
-    /// How long what clients write takes to get to the disk.
+    /// Changes when a heartbeat should be sent before it is due.
+    pub(crate) heartbeat_trigger: watch::Sender<u64>,
+    pub(crate) metrics: DatanodeMetrics,
+    /// The longest time that client packets took to reach a disk.
     pub(crate) stores: LongestWait,
-    /// What clients read and write, for the leader.
-    pub(crate) client_reads: Served,
-    pub(crate) client_writes: Served,
+    /// The latencies of client reads and writes, which are reported to the leader.
+    pub(crate) client_reads: LatencyCounters,
+    pub(crate) client_writes: LatencyCounters,
     started: Instant,
     throttle: Mutex<Throttle>,
-    /// Of all copies.
-    copies: Pace,
-    said: Mutex<LeaderContact>,
+    /// Limits all copies to the rate of `throttle`.
+    copies: ByteRateLimiter,
+    contact: Mutex<LeaderContact>,
 }
 
+/// The state of the exchange with the leader.
 #[derive(Debug)]
 struct LeaderContact {
     id: Option<NodeId>,
-    /// When a leader last answered; at first, the start.
-    leader_heard: Instant,
-    /// Why a leader does not accept this datanode.
+    /// The time of the last reply from a leader, or of the start if there was none.
+    last_leader_reply: Instant,
+    /// The reason why the leader refuses this datanode.
     refusal: Option<String>,
-    /// Why the last call of a namenode failed, if no leader has answered since.
+    /// The error of the last failed call to a namenode, if no leader has replied since.
     call_error: Option<String>,
     /// Whether a leader has the settings of this process.
     is_registered: bool,
     term: Term,
-    reports: Vec<Report>,
-    results: Queue<v1::TaskResult>,
-    pages: Queue<v1::BucketPage>,
-    /// Pages that are being read.
+    reports: Vec<VolumeReport>,
+    results: ReportQueue<v1::TaskResult>,
+    pages: ReportQueue<v1::BucketPage>,
+    /// The inventory pages that are being read.
     reading: BTreeSet<PageKey>,
 }
 
-/// A page that a leader asked for: the bucket of a storage, behind a block.
+/// Identifies an inventory page by its storage, its bucket and the block after which it starts.
 pub(crate) type PageKey = (StorageId, Bucket, Option<BlockId>);
 
-/// What waits for a leader to hear it, each under a number, oldest first.
+/// Numbered items that are sent until a leader acknowledges them, oldest first.
 #[derive(Debug)]
-struct Queue<T> {
+struct ReportQueue<T> {
     waiting: VecDeque<(u64, T)>,
     next: u64,
 }
 
-impl<T> Default for Queue<T> {
+impl<T> Default for ReportQueue<T> {
     fn default() -> Self {
         Self { waiting: VecDeque::new(), next: 0 }
     }
 }
 
-/// Of each queue, one heartbeat carries this much, and the queue holds this many times more.
-const PER_HEARTBEAT: usize = 512;
-/// Pages are longer than results.
+/// The maximum number of task results in one heartbeat.
+const RESULTS_PER_HEARTBEAT: usize = 512;
+/// The maximum number of inventory pages in one heartbeat. Pages are larger than results.
 const PAGES_PER_HEARTBEAT: usize = 16;
-const MAX_WAITING: usize = 32 * PER_HEARTBEAT;
+/// The capacity of a report queue.
+const MAX_WAITING: usize = 32 * RESULTS_PER_HEARTBEAT;
 
-impl<T: Clone> Queue<T> {
-    /// When nobody has listened for very long, the oldest goes, which is said: whatever it was about is found again by a scan.
+impl<T: Clone> ReportQueue<T> {
+    /// Appends an item. If the queue is full, drops the oldest and returns `true`; a later scan finds whatever that
+    /// item reported.
     fn push(&mut self, item: T) -> bool {
         let full = self.waiting.len() >= MAX_WAITING;
         if full {
@@ -121,20 +125,21 @@ impl<T: Clone> Queue<T> {
         full
     }
 
-    fn first(&self, most: usize) -> (Vec<T>, u64) {
-        let first = self.waiting.iter().take(most);
+    /// Returns up to `limit` of the oldest items, and the number with which to acknowledge them.
+    fn first(&self, limit: usize) -> (Vec<T>, u64) {
+        let first = self.waiting.iter().take(limit);
         let until = first.clone().last().map_or(0, |(number, _)| number + 1);
         (first.map(|(_, item)| item.clone()).collect(), until)
     }
 
-    fn heard(&mut self, until: u64) {
+    fn acknowledge(&mut self, until: u64) {
         while self.waiting.front().is_some_and(|(number, _)| *number < until) {
             self.waiting.pop_front();
         }
     }
 }
 
-/// What a heartbeat carries, and what to forget once a leader has it.
+/// The queued items in one heartbeat, with the positions up to which a leader's reply acknowledges them.
 #[derive(Debug)]
 pub(crate) struct HeartbeatContent {
     pub(crate) results: Vec<v1::TaskResult>,
@@ -143,30 +148,30 @@ pub(crate) struct HeartbeatContent {
     until: (u64, u64),
 }
 
-impl Node {
+impl NodeContext {
     pub(crate) fn new(
         cluster: ClusterId,
         settings: Settings,
         address: SocketAddr,
         local: Option<v1::LocalSocket>,
         volumes: Volumes,
-        namenodes: Arc<Namenodes>,
-        metrics: Metrics,
+        namenodes: Arc<KnownNamenodes>,
+        metrics: DatanodeMetrics,
     ) -> Self {
-        // As many as the chains of a busy node have on their way.
+        // Enough buffers for the packets that the pipelines of a busy node have in flight.
         let buffers = Buffers::new(crate::connection::BUFFER_SIZE, 64);
-        let peers = Peers::new(cluster, buffers.clone());
+        let peers = PeerPool::new(cluster, buffers.clone());
         let Volumes { opened, unavailable, node: id } = volumes;
-        let said = Mutex::new(LeaderContact {
+        let contact = Mutex::new(LeaderContact {
             id,
-            leader_heard: Instant::now(),
+            last_leader_reply: Instant::now(),
             refusal: None,
             call_error: None,
             is_registered: false,
             term: Term::default(),
             reports: Vec::new(),
-            results: Queue::default(),
-            pages: Queue::default(),
+            results: ReportQueue::default(),
+            pages: ReportQueue::default(),
             reading: BTreeSet::new(),
         });
         let instance = RandomState::new().hash_one(std::process::id());
@@ -185,17 +190,17 @@ impl Node {
             unavailable,
             buffers,
             peers,
-            pace: Pace::new(),
-            tokens: Tokens::new(cluster),
-            news: watch::Sender::new(0),
+            pace: ByteRateLimiter::new(),
+            tokens: TokenVerifier::new(cluster),
+            heartbeat_trigger: watch::Sender::new(0),
             metrics,
             stores: LongestWait::default(),
-            client_reads: Served::default(),
-            client_writes: Served::default(),
+            client_reads: LatencyCounters::default(),
+            client_writes: LatencyCounters::default(),
             started: Instant::now(),
             throttle,
-            copies: Pace::new(),
-            said,
+            copies: ByteRateLimiter::new(),
+            contact,
         }
     }
 
@@ -207,7 +212,7 @@ impl Node {
         *self.address.lock() = address;
     }
 
-    /// Waits until so many bytes may be copied.
+    /// Waits until the adaptive copy rate allows `bytes` more bytes.
     pub(crate) async fn throttle(&self, bytes: u64) {
         let longest_wait = || {
             let disks = self.volumes.values().map(|volume| volume.disk.longest_wait.take());
@@ -221,22 +226,22 @@ impl Node {
     }
 
     pub(crate) fn id(&self) -> Option<NodeId> {
-        self.said().id
+        self.contact().id
     }
 
-    /// Whether a leader has told it all that it needs to serve.
-    pub(crate) fn is_useful(&self) -> bool {
-        self.id().is_some() && self.tokens.are_known()
+    /// Returns whether the node has its id and its token keys, which it needs to serve requests.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.id().is_some() && self.tokens.has_keys()
     }
 
     pub(crate) fn set_id(&self, id: NodeId) {
-        self.said().id = Some(id);
+        self.contact().id = Some(id);
         self.wake();
     }
 
     /// Returns the last reports of the volumes, with the replicas that were stored or deleted since.
-    pub(crate) fn reports(&self) -> Vec<Report> {
-        let mut reports = self.said().reports.clone();
+    pub(crate) fn reports(&self) -> Vec<VolumeReport> {
+        let mut reports = self.contact().reports.clone();
         for report in &mut reports {
             let Some(usage) = self.volumes.get(&report.storage).map(|volume| volume.usage()) else { continue };
             report.free = report.free.saturating_sub(usage.bytes.saturating_sub(report.used));
@@ -245,11 +250,11 @@ impl Node {
         reports
     }
 
-    pub(crate) fn set_reports(&self, reports: Vec<Report>) {
-        self.said().reports = reports;
+    pub(crate) fn set_reports(&self, reports: Vec<VolumeReport>) {
+        self.contact().reports = reports;
     }
 
-    /// The volumes as operators know them.
+    /// Returns the details of all configured volumes for operators, including the unavailable ones.
     pub(crate) fn volume_details(&self) -> Vec<v1::VolumeDetails> {
         let path = |path: &Path| path.as_os_str().as_bytes().to_vec();
         let reports = self.reports();
@@ -290,51 +295,51 @@ impl Node {
         self.volumes.values().all(|volume| volume.has_failed())
     }
 
-    /// Remembers the highest term; says whether this one is not below it.
+    /// Records `term` and returns whether it is the highest term seen.
     pub(crate) fn is_current(&self, term: Term) -> bool {
-        let mut said = self.said();
-        said.term = said.term.max(term);
-        said.term == term
+        let mut contact = self.contact();
+        contact.term = contact.term.max(term);
+        contact.term == term
     }
 
-    /// A leader has answered.
-    pub(crate) fn hear_leader(&self) {
-        let mut said = self.said();
-        (said.leader_heard, said.refusal, said.call_error) = (Instant::now(), None, None);
+    /// Records a reply from a leader, which clears the last refusal and call error.
+    pub(crate) fn record_leader_reply(&self) {
+        let mut contact = self.contact();
+        (contact.last_leader_reply, contact.refusal, contact.call_error) = (Instant::now(), None, None);
     }
 
-    /// A leader has refused this datanode.
-    pub(crate) fn note_refusal(&self, reason: &str) {
-        self.said().refusal = Some(reason.to_owned());
+    /// Records why a leader has refused this datanode.
+    pub(crate) fn record_refusal(&self, reason: &str) {
+        self.contact().refusal = Some(reason.to_owned());
     }
 
     pub(crate) fn refusal(&self) -> Option<String> {
-        self.said().refusal.clone()
+        self.contact().refusal.clone()
     }
 
-    pub(crate) fn note_call_error(&self, reason: String) {
-        self.said().call_error = Some(reason);
+    pub(crate) fn record_call_error(&self, reason: String) {
+        self.contact().call_error = Some(reason);
     }
 
     pub(crate) fn call_error(&self) -> Option<String> {
-        self.said().call_error.clone()
+        self.contact().call_error.clone()
     }
 
     pub(crate) fn is_registered(&self) -> bool {
-        self.said().is_registered
+        self.contact().is_registered
     }
 
-    pub(crate) fn note_registered(&self) {
-        self.said().is_registered = true;
+    pub(crate) fn mark_registered(&self) {
+        self.contact().is_registered = true;
     }
 
     pub(crate) fn leader_silence(&self) -> Duration {
-        self.said().leader_heard.elapsed()
+        self.contact().last_leader_reply.elapsed()
     }
 
-    /// Results that no leader has heard yet.
+    /// Returns the number of task results that no leader has acknowledged.
     pub(crate) fn waiting_results(&self) -> usize {
-        self.said().results.waiting.len()
+        self.contact().results.waiting.len()
     }
 
     pub(crate) fn writers(&self) -> u32 {
@@ -342,63 +347,63 @@ impl Node {
     }
 
     pub(crate) fn add_result(&self, result: v1::TaskResult) {
-        self.metrics.did(&result);
-        if self.said().results.push(result) {
+        self.metrics.count_task(&result);
+        if self.contact().results.push(result) {
             self.metrics.dropped_results.inc();
         }
         self.wake();
     }
 
-    /// A replica that does not hold what it should.
+    /// Reports a damaged replica to the leader.
     pub(crate) fn add_bad(&self, storage: StorageId, block: BlockId, generation: GenStamp) {
         if let Some(volume) = self.volumes.get(&storage) {
-            volume.note_bad(block, generation);
+            volume.report_bad(block, generation);
             self.wake();
         }
     }
 
-    /// Whether a page is to be read: it is not being read already.
+    /// Marks a page as being read. Returns `false` if it is marked already, or if too many pages are.
     pub(crate) fn begin_page(&self, page: PageKey) -> bool {
-        let mut said = self.said();
-        said.reading.len() < PAGES_PER_HEARTBEAT && said.reading.insert(page)
+        let mut contact = self.contact();
+        contact.reading.len() < PAGES_PER_HEARTBEAT && contact.reading.insert(page)
     }
 
-    /// A page that was begun has been read, or cannot be.
+    /// Ends the read of a page and queues it for a heartbeat. `page` is `None` if the read failed.
     pub(crate) fn end_page(&self, key: &PageKey, page: Option<v1::BucketPage>) {
-        let mut said = self.said();
-        said.reading.remove(key);
+        let mut contact = self.contact();
+        contact.reading.remove(key);
         let read = page.is_some();
         if let Some(page) = page {
-            said.pages.push(page);
+            contact.pages.push(page);
         }
-        drop(said);
+        drop(contact);
         if read {
             self.wake();
         }
     }
 
-    pub(crate) fn news(&self) -> HeartbeatContent {
-        let said = self.said();
-        let (results, results_until) = said.results.first(PER_HEARTBEAT);
-        let (pages, pages_until) = said.pages.first(PAGES_PER_HEARTBEAT);
+    pub(crate) fn heartbeat_content(&self) -> HeartbeatContent {
+        let contact = self.contact();
+        let (results, results_until) = contact.results.first(RESULTS_PER_HEARTBEAT);
+        let (pages, pages_until) = contact.pages.first(PAGES_PER_HEARTBEAT);
         HeartbeatContent { results, pages, suspects: self.suspects.list(), until: (results_until, pages_until) }
     }
 
-    /// A leader has heard them.
-    pub(crate) fn heard(&self, news: &HeartbeatContent) {
-        self.suspects.remove(&news.suspects);
-        let mut said = self.said();
-        said.results.heard(news.until.0);
-        said.pages.heard(news.until.1);
+    /// Drops the items of a heartbeat that a leader has received.
+    pub(crate) fn acknowledge(&self, content: &HeartbeatContent) {
+        self.suspects.remove(&content.suspects);
+        let mut contact = self.contact();
+        contact.results.acknowledge(content.until.0);
+        contact.pages.acknowledge(content.until.1);
     }
 
-    /// Has the namenodes hear from this node soon.
+    /// Triggers an early heartbeat to all namenodes.
     pub(crate) fn wake(&self) {
-        self.news.send_modify(|count| *count += 1);
+        self.heartbeat_trigger.send_modify(|count| *count += 1);
     }
 
-    fn said(&self) -> MutexGuard<'_, LeaderContact> {
-        self.said.lock()
+    fn contact(&self) -> MutexGuard<'_, LeaderContact> {
+        self.contact.lock()
     }
 }
 
@@ -407,15 +412,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_leader_heard_is_forgotten_and_the_rest_is_not() {
-        let mut queue = Queue::default();
-        for item in 0..PER_HEARTBEAT + 1 {
+    fn only_acknowledged_items_are_dropped() {
+        let mut queue = ReportQueue::default();
+        for item in 0..RESULTS_PER_HEARTBEAT + 1 {
             queue.push(item);
         }
-        let (first, until) = queue.first(PER_HEARTBEAT);
-        assert_eq!(first.len(), PER_HEARTBEAT);
+        let (first, until) = queue.first(RESULTS_PER_HEARTBEAT);
+        assert_eq!(first.len(), RESULTS_PER_HEARTBEAT);
         queue.push(7777);
-        queue.heard(until);
-        assert_eq!(queue.first(PER_HEARTBEAT).0, [PER_HEARTBEAT, 7777]);
+        queue.acknowledge(until);
+        assert_eq!(queue.first(RESULTS_PER_HEARTBEAT).0, [RESULTS_PER_HEARTBEAT, 7777]);
     }
 }

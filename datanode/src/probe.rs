@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use types::ByteSize;
 
-use crate::node::Node;
-use crate::store::Report;
+use crate::node::NodeContext;
+use crate::store::VolumeReport;
 
-/// Looks into a running datanode, and keeps nothing of it alive.
+/// A weak handle to the metrics and the health of a running datanode.
 #[derive(Clone)]
-pub struct Probe(Weak<Node>);
+pub struct Probe(Weak<NodeContext>);
 
 impl fmt::Debug for Probe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -20,11 +20,11 @@ impl fmt::Debug for Probe {
 }
 
 impl Probe {
-    pub(crate) fn of(node: &Arc<Node>) -> Self {
+    pub(crate) fn of(node: &Arc<NodeContext>) -> Self {
         Self(Arc::downgrade(node))
     }
 
-    /// Brings the numbers up to date.
+    /// Refreshes the gauges. Does nothing after the datanode has stopped.
     pub fn observe(&self) {
         let Some(node) = self.0.upgrade() else { return };
         let metrics = &node.metrics;
@@ -32,14 +32,14 @@ impl Probe {
         metrics.waiting_results.set(node.waiting_results() as i64);
         metrics.silence.set(node.leader_silence().as_secs_f64());
         for (volume, report) in volumes(&node) {
-            metrics.show(volume, &report);
+            metrics.set_volume(volume, &report);
         }
     }
 
-    /// Whether it can serve at all, and what is wrong, the worst first.
+    /// Returns whether the datanode can serve requests, and its problems, most severe first.
     pub fn complaints(&self) -> (bool, Vec<String>) {
         match self.0.upgrade() {
-            Some(node) => complaints(
+            Some(node) => assess_health(
                 node.id().is_some(),
                 (node.leader_silence(), node.call_error()),
                 node.refusal(),
@@ -50,17 +50,18 @@ impl Probe {
     }
 }
 
-fn volumes(node: &Node) -> Vec<(String, Report)> {
-    let name = |report: &Report| node.volumes.get(&report.storage).map(|volume| volume.root.display().to_string());
+fn volumes(node: &NodeContext) -> Vec<(String, VolumeReport)> {
+    let name =
+        |report: &VolumeReport| node.volumes.get(&report.storage).map(|volume| volume.root.display().to_string());
     node.reports().into_iter().map(|report| (name(&report).unwrap_or_default(), report)).collect()
 }
 
-/// The judgement: a pure function of what is known.
-fn complaints(
+/// Returns whether a datanode in the given state can serve requests, and its problems.
+fn assess_health(
     registered: bool,
     (silence, call_error): (Duration, Option<String>),
     refusal: Option<String>,
-    volumes: &[(String, Report)],
+    volumes: &[(String, VolumeReport)],
 ) -> (bool, Vec<String>) {
     let mut reasons = Vec::new();
     let serves = volumes.iter().any(|(_, report)| !report.failed);
@@ -72,7 +73,7 @@ fn complaints(
         reasons.push(format!("the leader refuses this datanode: {refusal}"));
     } else if !registered {
         reasons.push(format!("no leader has registered this datanode yet{cause}"));
-    } else if silence > SILENCE {
+    } else if silence > MAX_LEADER_SILENCE {
         reasons.push(format!("no leader has answered for {} s{cause}", silence.as_secs()));
     }
     for (volume, report) in volumes {
@@ -90,10 +91,10 @@ fn complaints(
     (serves, reasons)
 }
 
-/// A leader that was not heard for so long is missed.
-const SILENCE: Duration = Duration::from_secs(10);
+/// The time without a reply from a leader that counts as a problem.
+const MAX_LEADER_SILENCE: Duration = Duration::from_secs(10);
 
-/// A volume with less room than this share of it will soon refuse writes.
+/// The percentage of free space below which a volume is reported as nearly full.
 const LOW_PERCENT: u64 = 5;
 
 #[cfg(test)]
@@ -102,10 +103,10 @@ mod tests {
     use crate::store::sample_report;
 
     #[test]
-    fn a_datanode_says_what_is_wrong_with_it() {
-        let moment = Duration::from_secs(1);
-        assert_eq!(complaints(true, (moment, None), None, &[sample_report(500, false)]), (true, vec![]));
-        let (serves, reasons) = complaints(
+    fn health_lists_leader_and_volume_problems() {
+        let recent = Duration::from_secs(1);
+        assert_eq!(assess_health(true, (recent, None), None, &[sample_report(500, false)]), (true, vec![]));
+        let (serves, reasons) = assess_health(
             true,
             (Duration::from_secs(60), None),
             None,
@@ -113,9 +114,9 @@ mod tests {
         );
         assert!(serves, "one volume works");
         assert_eq!(reasons, ["no leader has answered for 60 s", "volume /d has only 5B left", "volume /d has failed"]);
-        let refused = complaints(true, (moment, None), Some("a copy".to_owned()), &[sample_report(500, false)]);
+        let refused = assess_health(true, (recent, None), Some("a copy".to_owned()), &[sample_report(500, false)]);
         assert_eq!(refused, (true, vec!["the leader refuses this datanode: a copy".to_owned()]));
-        let (serves, reasons) = complaints(false, (moment, None), None, &[sample_report(500, true)]);
+        let (serves, reasons) = assess_health(false, (recent, None), None, &[sample_report(500, true)]);
         assert!(!serves);
         assert_eq!(reasons[..2], ["no working volume", "no leader has registered this datanode yet"]);
     }

@@ -8,32 +8,32 @@ use transfer::{Control, DamagedChunks, Failed, Frame, Read, ReadError, Reader};
 use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, Code, ErrorKind, GenStamp, StorageId};
 
-use crate::connection::{Connection, ConnectionError};
-use crate::making::Making;
-use crate::node::Node;
+use crate::connection::{ConnectionError, TransferConnection};
+use crate::making::ReplicaBuilder;
+use crate::node::NodeContext;
 use crate::range::reply_to;
-use crate::source::Source;
+use crate::source::ReplicaSource;
 use crate::store::{StoreError, Volume};
 
-/// A source that sends nothing for so long is given up.
+/// The time after which a source that sends nothing is abandoned.
 const SOURCE_DEADLINE: Duration = Duration::from_secs(30);
 /// A part of at most this length is read from a local replica if there is one. A connection would cost more than the read.
 const MAX_LOCAL_PART: ByteSize = ByteSize::kib(256);
 
-/// Bytes of a block that several nodes have.
+/// A byte range of a block, with the replicas from which it can be read.
 #[derive(Debug, Clone)]
-pub(crate) struct Part {
+pub(crate) struct PullRange {
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
     pub(crate) offset: u64,
     pub(crate) length: ByteSize,
-    pub(crate) sources: Vec<Source>,
+    pub(crate) sources: Vec<ReplicaSource>,
     pub(crate) token: Token,
 }
 
-/// Why a part could not be pulled, and the sources whose bytes did not verify, or that do not have what they should.
+/// The result of a pull, and the sources whose replica was damaged, short or missing.
 #[derive(Debug)]
-pub(crate) struct Pulled {
+pub(crate) struct PullOutcome {
     pub(crate) result: Result<(), (Code, String)>,
     pub(crate) bad_sources: Vec<StorageId>,
 }
@@ -43,11 +43,11 @@ pub(crate) enum PullError {
         is_bad: bool,
         code: Code,
         reason: String,
-        /// Absent if the connection has failed.
+        /// The read error, or `None` if the connection has failed.
         error: Option<ReadError>,
     },
-    /// Another source would not help.
-    Own(Code, String),
+    /// A local failure, which another source would not fix.
+    Local(Code, String),
 }
 
 impl From<ConnectionError> for PullError {
@@ -72,22 +72,22 @@ impl From<ReadError> for PullError {
 
 /// Appends a part from the first source that has it; the next one continues where one has failed. If all have damaged chunks, each supplies
 /// those that it has intact. All pulls with a `rate` together receive no more in a second; 0 is unlimited.
-pub(crate) async fn pull(node: &Node, part: &Part, rate: u64, making: &mut Making) -> Pulled {
+pub(crate) async fn pull(node: &NodeContext, part: &PullRange, rate: u64, builder: &mut ReplicaBuilder) -> PullOutcome {
     let mut bad_sources = Vec::new();
     let mut damaged = DamagedChunks::default();
     let mut pulled = 0;
-    let mut last = (Code::NoSuchBlock, format!("no source is specified for {}", part.block));
+    let mut last_error = (Code::NoSuchBlock, format!("no source is specified for {}", part.block));
     let mut sources: Vec<_> = part.sources.iter().collect();
     sources.sort_by_key(|source| local_volume(node, part, source).is_none());
     let mut untried = sources.iter().map(|source| (source.storage, u64::MAX));
     while let Some((storage, end)) = untried.next().or_else(|| damaged.longest_intact(part.offset + pulled)) {
         let source = sources.iter().find(|source| source.storage == storage).expect("only sources are recorded");
         let length = part.length.get().min(end - part.offset);
-        match pull_from(node, part, (**source, length), rate, &mut pulled, making).await {
-            Ok(()) if pulled == part.length.get() => return Pulled { result: Ok(()), bad_sources },
+        match pull_from(node, part, (**source, length), rate, &mut pulled, builder).await {
+            Ok(()) if pulled == part.length.get() => return PullOutcome { result: Ok(()), bad_sources },
             Ok(()) => {}
-            Err(PullError::Own(code, reason)) => {
-                last = (code, reason);
+            Err(PullError::Local(code, reason)) => {
+                last_error = (code, reason);
                 break;
             }
             Err(PullError::Source { is_bad, code, reason, error }) => {
@@ -96,21 +96,21 @@ pub(crate) async fn pull(node: &Node, part: &Part, rate: u64, making: &mut Makin
                 if is_bad && !bad_sources.contains(&storage) {
                     bad_sources.push(storage);
                 }
-                last = (code, format!("storage {storage}: {reason}"));
+                last_error = (code, format!("storage {storage}: {reason}"));
             }
         }
     }
-    Pulled { result: Err(last), bad_sources }
+    PullOutcome { result: Err(last_error), bad_sources }
 }
 
 /// Appends the rest of the first `length` bytes of a part.
 async fn pull_from(
-    node: &Node,
-    part: &Part,
-    (source, length): (Source, u64),
+    node: &NodeContext,
+    part: &PullRange,
+    (source, length): (ReplicaSource, u64),
     rate: u64,
     pulled: &mut u64,
-    making: &mut Making,
+    builder: &mut ReplicaBuilder,
 ) -> Result<(), PullError> {
     if *pulled == length {
         return Ok(());
@@ -126,7 +126,7 @@ async fn pull_from(
     let mut reader = Reader::new(request.clone());
     if let Some(volume) = local_volume(node, part, &source) {
         for frame in read_local(volume, request).await? {
-            *pulled += append(node, part, rate, &mut reader, frame, making).await?;
+            *pulled += append(node, part, rate, &mut reader, frame, builder).await?;
         }
         return Ok(());
     }
@@ -134,20 +134,20 @@ async fn pull_from(
     connection.writer.send(&reader.request()).await?;
     while !reader.is_done() {
         let frame = next(&mut connection).await?;
-        *pulled += append(node, part, rate, &mut reader, frame, making).await?;
+        *pulled += append(node, part, rate, &mut reader, frame, builder).await?;
     }
     node.peers.keep(source.peer, connection);
     Ok(())
 }
 
-/// Verifies a frame, appends its data, and returns the length of that.
+/// Verifies a frame, appends its data, and returns the number of bytes appended.
 async fn append(
-    node: &Node,
-    part: &Part,
+    node: &NodeContext,
+    part: &PullRange,
     rate: u64,
     reader: &mut Reader,
     frame: Frame,
-    making: &mut Making,
+    builder: &mut ReplicaBuilder,
 ) -> Result<u64, PullError> {
     let piece = if let Frame::Piece(piece) = &frame { Some((piece.words.clone(), piece.data.len())) } else { None };
     let Some(bytes) = reader.handle(frame)? else { return Ok(0) };
@@ -155,16 +155,16 @@ async fn append(
     node.pace.wait(length, rate).await;
     node.throttle(length).await;
     // Checksums depend on the block, so compaction cannot keep them.
-    let appended = match piece.filter(|(_, length)| making.block() == part.block && *length == bytes.len()) {
-        Some((words, _)) => making.append_with_checksums(bytes, words).await,
-        None => making.append(bytes).await,
+    let appended = match piece.filter(|(_, length)| builder.block() == part.block && *length == bytes.len()) {
+        Some((words, _)) => builder.append_with_checksums(bytes, words).await,
+        None => builder.append(bytes).await,
     };
-    appended.map_err(|(code, reason)| PullError::Own(code, reason))?;
+    appended.map_err(|(code, reason)| PullError::Local(code, reason))?;
     node.metrics.copied.inc_by(length);
     Ok(length)
 }
 
-fn local_volume<'a>(node: &'a Node, part: &Part, source: &Source) -> Option<&'a Arc<Volume>> {
+fn local_volume<'a>(node: &'a NodeContext, part: &PullRange, source: &ReplicaSource) -> Option<&'a Arc<Volume>> {
     node.volumes.get(&source.storage).filter(|_| part.length <= MAX_LOCAL_PART)
 }
 
@@ -180,11 +180,11 @@ async fn read_local(volume: &Arc<Volume>, request: Read) -> Result<[Frame; 2], P
     });
     let read =
         timeout(SOURCE_DEADLINE, read).await.map_err(|_| ConnectionError::TimedOut { what: "reading a replica" })?;
-    let frames = read.map_err(|gone| ReadError::Failed(Failed::new(storage, Code::Io, gone)))?;
+    let frames = read.map_err(|stopped| ReadError::Failed(Failed::new(storage, Code::Io, stopped)))?;
     Ok(frames.map_err(|error| error.into_read_error(storage))?)
 }
 
-async fn next(connection: &mut Connection) -> Result<Frame, ConnectionError> {
+async fn next(connection: &mut TransferConnection) -> Result<Frame, ConnectionError> {
     let frame = timeout(SOURCE_DEADLINE, connection.reader.next()).await;
     frame.map_err(|_| ConnectionError::TimedOut { what: "reading from a source" })??.ok_or(ConnectionError::Closed)
 }

@@ -1,11 +1,12 @@
-//! The scrubber: reads every complete replica of a volume again and again, and compares it with its checksums.
+//! The scrubber, which continuously verifies the complete replicas of a volume against their checksums.
 //!
-//! 1. Every byte is read at least once in every `scrub_interval`: a round takes three quarters of it, half of which goes
-//!    by the bytes that are read, and half by the buckets, so that a round over an empty volume takes its time, too.
-//! 2. It yields: its reads wait until nobody else wants the disk, except where it would fall behind its pace.
-//! 3. Suspects, which somebody had trouble reading, come before everything else.
-//! 4. A damaged replica is looked at twice and then reported, never mended: the leader has another copy made elsewhere.
-//! 5. A pass that somebody asked for goes as fast as the disk is idle.
+//! 1. Every byte is read at least once per `scrub_interval`. A round takes three quarters of the interval. Half of that
+//!    time is spread over the bytes and half over the buckets, so that a round over an empty volume is paced too.
+//! 2. Reads wait until the disk is idle, unless the scrubber would fall behind its schedule.
+//! 3. Suspect replicas, on which a read has failed, are verified first.
+//! 4. Damage is confirmed by a second read and then reported. It is never repaired in place: the leader orders a new
+//!    replica elsewhere.
+//! 5. A requested pass is not paced, and uses all idle time of the disk.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,43 +17,43 @@ use tracing::{debug, info, warn};
 use types::inventory::BUCKETS;
 use types::{BlockId, GenStamp};
 
-use crate::disk::DiskGone;
+use crate::disk::DiskStopped;
 use crate::inventory;
-use crate::node::Node;
-use crate::store::{StoreError, UnderWay, Verifying, Volume};
+use crate::node::NodeContext;
+use crate::store::{ReplicaVerifier, ScrubCursor, StoreError, Volume};
 
-/// The record is written to the disk at most so often.
-const REMEMBER: Duration = Duration::from_secs(60);
-/// A read that the disk has no time for is made nevertheless after this long at most, and not before this long.
-const PATIENCE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(10));
-/// In the middle of a replica, which is kept open meanwhile, no longer pause is made.
-const PAUSE: Duration = Duration::from_secs(1);
+/// The interval at which the progress is saved.
+const SAVE_INTERVAL: Duration = Duration::from_secs(60);
+/// The lower and upper bounds of the time for which a read yields to other jobs.
+const DELAY_BOUNDS: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(10));
+/// The longest pause within a replica, whose file stays open during the pause.
+const MAX_PAUSE_IN_REPLICA: Duration = Duration::from_secs(1);
 
-/// Why the scrubber stopped.
-enum Ended {
+/// The reason why the scrubber has stopped.
+enum ScrubExit {
     Stopped,
     Failed(String),
 }
 
-impl From<DiskGone> for Ended {
-    fn from(gone: DiskGone) -> Self {
-        Self::Failed(gone.to_string())
+impl From<DiskStopped> for ScrubExit {
+    fn from(stopped: DiskStopped) -> Self {
+        Self::Failed(stopped.to_string())
     }
 }
 
-/// Scrubs a volume until `stop`.
-pub(crate) async fn run(node: Arc<Node>, volume: Arc<Volume>, stop: CancellationToken) {
+/// Scrubs a volume until `stop` is cancelled or the volume fails.
+pub(crate) async fn run(node: Arc<NodeContext>, volume: Arc<Volume>, stop: CancellationToken) {
     let round = node.settings.scrub_interval.mul_f64(0.75);
     let now = Instant::now();
-    let mut scrubber = Scrubber { node, volume, stop, round, due: now, remembered: now };
+    let mut scrubber = Scrubber { node, volume, stop, round, due: now, last_saved: now };
     loop {
-        match scrubber.bucket().await {
+        match scrubber.scrub_bucket().await {
             Ok(()) => {}
-            Err(Ended::Stopped) => {
+            Err(ScrubExit::Stopped) => {
                 let volume = Arc::clone(&scrubber.volume);
-                return remember(&volume).await;
+                return save_progress(&volume).await;
             }
-            Err(Ended::Failed(reason)) => {
+            Err(ScrubExit::Failed(reason)) => {
                 return debug!(storage = %scrubber.volume.storage, reason, "scrubbing of the volume stopped");
             }
         }
@@ -60,27 +61,27 @@ pub(crate) async fn run(node: Arc<Node>, volume: Arc<Volume>, stop: Cancellation
 }
 
 struct Scrubber {
-    node: Arc<Node>,
+    node: Arc<NodeContext>,
     volume: Arc<Volume>,
     stop: CancellationToken,
-    /// What a round over the volume takes.
+    /// The target duration of a round over the volume.
     round: Duration,
-    /// By the pace, what was done so far takes until then.
+    /// The time at which the work done so far is scheduled to end.
     due: Instant,
-    remembered: Instant,
+    last_saved: Instant,
 }
 
 impl Scrubber {
-    /// Reads the rest of the bucket whose turn it is.
-    async fn bucket(&mut self) -> Result<(), Ended> {
-        self.suspects().await?;
-        let UnderWay { bucket, begun, after } = self.volume.scrub_next();
-        let names = match self.idle(Duration::ZERO, move |volume| volume.names(bucket)).await? {
+    /// Verifies the remaining replicas of the current bucket.
+    async fn scrub_bucket(&mut self) -> Result<(), ScrubExit> {
+        self.check_suspects().await?;
+        let ScrubCursor { bucket, started, after } = self.volume.scrub_next();
+        let names = match self.run_idle(Duration::ZERO, move |volume| volume.names(bucket)).await? {
             Ok(names) => names,
             Err(error) => {
-                // Its turn stays: what was not checked does not count as checked.
+                // The bucket stays current, so that unverified replicas do not count as verified.
                 warn!(storage = %self.volume.storage, %error, "cannot list a part of the volume");
-                return self.pace(self.bucket_price(), Duration::MAX).await;
+                return self.pace(self.bucket_budget(), Duration::MAX).await;
             }
         };
         for (block, generation) in names {
@@ -89,83 +90,84 @@ impl Scrubber {
             }
             self.check(block, generation).await?;
             self.volume.scrub_passed(bucket, block);
-            self.suspects().await?;
-            if self.volume.scrub_next().begun != begun {
-                // A pass was asked for, which begins anew.
+            self.check_suspects().await?;
+            if self.volume.scrub_next().started != started {
+                // A requested pass has restarted the round.
                 return Ok(());
             }
         }
-        let pass = self.volume.scrub_is_asked();
-        // Who asks for a check wants to hear of replicas that are gone as well.
-        if pass {
+        let was_requested = self.volume.has_requested_pass();
+        // A requested pass also reports missing replicas.
+        if was_requested {
             match inventory::count(&self.node, &self.volume, bucket).await {
                 Ok(counted) => (0..counted.lost).for_each(|_| self.volume.scrub_found_bad()),
                 Err(error) => warn!(storage = %self.volume.storage, %error, "cannot count a part of the volume"),
             }
         }
         self.volume.scrub_ended(bucket);
-        if pass && !self.volume.scrub_is_asked() {
+        if was_requested && !self.volume.has_requested_pass() {
             info!(storage = %self.volume.storage, "scrub pass finished");
-            self.remember().await;
-        } else if self.remembered.elapsed() >= REMEMBER {
-            self.remember().await;
+            self.save_progress().await;
+        } else if self.last_saved.elapsed() >= SAVE_INTERVAL {
+            self.save_progress().await;
         }
-        self.pace(self.bucket_price(), Duration::MAX).await
+        self.pace(self.bucket_budget(), Duration::MAX).await
     }
 
-    /// Invariant 3.
-    async fn suspects(&mut self) -> Result<(), Ended> {
+    /// Verifies all suspect replicas (invariant 3).
+    async fn check_suspects(&mut self) -> Result<(), ScrubExit> {
         while let Some((block, generation)) = self.volume.next_suspect() {
             self.check(block, generation).await?;
         }
         Ok(())
     }
 
-    async fn check(&mut self, block: BlockId, generation: GenStamp) -> Result<(), Ended> {
-        let begun = self.idle(Duration::ZERO, move |volume| volume.begin_verify(block, generation)).await?;
-        let mut verifying = match begun {
-            Ok(Some(verifying)) => verifying,
+    async fn check(&mut self, block: BlockId, generation: GenStamp) -> Result<(), ScrubExit> {
+        let opened = self.run_idle(Duration::ZERO, move |volume| volume.begin_verify(block, generation)).await?;
+        let mut verifier = match opened {
+            Ok(Some(verifier)) => verifier,
             Ok(None) => return Ok(()),
-            Err(error) => return self.found(block, generation, 0, error).await,
+            Err(error) => return self.confirm_damage(block, generation, 0, error).await,
         };
         loop {
-            let patience = self.price(transfer::frame::MAX_DATA as u64);
-            let (still, piece) = self.idle_with(patience, verifying).await?;
-            verifying = still;
+            let max_delay = self.read_budget(transfer::frame::MAX_DATA as u64);
+            let (returned, piece) = self.verify_piece(max_delay, verifier).await?;
+            verifier = returned;
             match piece {
                 Ok(0) => return self.pace(Duration::ZERO, Duration::MAX).await,
                 Ok(read) => {
                     self.node.metrics.scrubbed.inc_by(read);
-                    self.pace(self.price(read), PAUSE).await?;
+                    self.pace(self.read_budget(read), MAX_PAUSE_IN_REPLICA).await?;
                 }
-                Err(error) => return self.found(block, generation, verifying.good(), error).await,
+                Err(error) => return self.confirm_damage(block, generation, verifier.position(), error).await,
             }
         }
     }
 
-    async fn idle_with(
+    async fn verify_piece(
         &self,
-        patience: Duration,
-        mut verifying: Verifying,
-    ) -> Result<(Verifying, Result<u64, StoreError>), Ended> {
-        self.idle(patience, move |_| {
-            let piece = verifying.next_piece();
-            (verifying, piece)
+        max_delay: Duration,
+        mut verifier: ReplicaVerifier,
+    ) -> Result<(ReplicaVerifier, Result<u64, StoreError>), ScrubExit> {
+        self.run_idle(max_delay, move |_| {
+            let piece = verifier.next_piece();
+            (verifier, piece)
         })
         .await
     }
 
-    /// Invariant 4.
-    async fn found(
+    /// Rereads a replica that failed at `offset`, and reports it if it is damaged (invariant 4).
+    async fn confirm_damage(
         &mut self,
         block: BlockId,
         generation: GenStamp,
         offset: u64,
         error: StoreError,
-    ) -> Result<(), Ended> {
+    ) -> Result<(), ScrubExit> {
         let storage = self.volume.storage;
-        let looked = self.idle(Duration::ZERO, move |volume| volume.is_damaged(block, generation, offset)).await?;
-        match looked {
+        let is_damaged =
+            self.run_idle(Duration::ZERO, move |volume| volume.is_damaged(block, generation, offset)).await?;
+        match is_damaged {
             Ok(true) => {
                 warn!(%block, %generation, %storage, offset, %error, "scrubber found a damaged replica");
                 self.node.metrics.scrub_damaged.inc();
@@ -178,66 +180,67 @@ impl Scrubber {
         Ok(())
     }
 
-    /// How long a bucket takes beside what is read of it.
-    fn bucket_price(&self) -> Duration {
+    /// Returns the time allotted to a bucket in addition to that for its bytes.
+    fn bucket_budget(&self) -> Duration {
         self.round.div_f64(2.0 * BUCKETS as f64)
     }
 
-    /// How long reading so many bytes may take by the pace (invariant 1).
-    fn price(&self, bytes: u64) -> Duration {
-        let all = self.volume.usage().bytes.max(bytes).max(1);
-        self.round.mul_f64(0.5 * bytes as f64 / all as f64)
+    /// Returns the time allotted to reading `bytes` (invariant 1).
+    fn read_budget(&self, bytes: u64) -> Duration {
+        let total_bytes = self.volume.usage().bytes.max(bytes).max(1);
+        self.round.mul_f64(0.5 * bytes as f64 / total_bytes as f64)
     }
 
-    /// Waits until the pace allows for more, or something is to be done at once, or `longest` has passed.
-    async fn pace(&mut self, took: Duration, longest: Duration) -> Result<(), Ended> {
+    /// Advances the schedule by `budget`, and sleeps until the next work is due, urgent work arrives, or `max_pause`
+    /// has passed.
+    async fn pace(&mut self, budget: Duration, max_pause: Duration) -> Result<(), ScrubExit> {
         let now = Instant::now();
-        // What the disk had no time for is made up for, up to a point.
-        let behind = now.checked_sub(self.round.div_f64(100.0)).unwrap_or(now);
-        self.due = self.due.max(behind) + took;
+        // Time that was lost to a busy disk is recovered, up to 1% of a round.
+        let earliest = now.checked_sub(self.round.div_f64(100.0)).unwrap_or(now);
+        self.due = self.due.max(earliest) + budget;
         if self.stop.is_cancelled() {
-            return Err(Ended::Stopped);
+            return Err(ScrubExit::Stopped);
         }
-        // Invariant 5.
-        if self.volume.scrub_is_asked() {
+        // A requested pass is not paced (invariant 5).
+        if self.volume.has_requested_pass() {
             self.due = now;
             return Ok(());
         }
-        let pause = self.due.saturating_duration_since(now).min(longest);
+        let pause = self.due.saturating_duration_since(now).min(max_pause);
         tokio::select! {
-            () = self.stop.cancelled() => return Err(Ended::Stopped),
-            () = self.volume.scrub_wished() => {}
+            () = self.stop.cancelled() => return Err(ScrubExit::Stopped),
+            () = self.volume.wait_for_scrub_work() => {}
             () = tokio::time::sleep(pause) => {}
         }
         Ok(())
     }
 
-    /// Does something on the disk when nobody else wants it (invariant 2).
-    async fn idle<T: Send + 'static>(
+    /// Runs `work` as an idle job of the disk (invariant 2).
+    async fn run_idle<T: Send + 'static>(
         &self,
-        patience: Duration,
+        max_delay: Duration,
         work: impl FnOnce(&Volume) -> T + Send + 'static,
-    ) -> Result<T, Ended> {
+    ) -> Result<T, ScrubExit> {
         if self.volume.has_failed() {
-            return Err(Ended::Failed("the volume has failed".to_owned()));
+            return Err(ScrubExit::Failed("the volume has failed".to_owned()));
         }
-        let on = Arc::clone(&self.volume);
-        let job = self.volume.disk.run_idle(patience.clamp(PATIENCE.0, PATIENCE.1), move || work(&on));
+        let job_volume = Arc::clone(&self.volume);
+        let job = self.volume.disk.run_idle(max_delay.clamp(DELAY_BOUNDS.0, DELAY_BOUNDS.1), move || work(&job_volume));
         tokio::select! {
-            () = self.stop.cancelled() => Err(Ended::Stopped),
+            () = self.stop.cancelled() => Err(ScrubExit::Stopped),
             done = job => Ok(done?),
         }
     }
 
-    async fn remember(&mut self) {
-        self.remembered = Instant::now();
-        remember(&self.volume).await;
+    async fn save_progress(&mut self) {
+        self.last_saved = Instant::now();
+        save_progress(&self.volume).await;
     }
 }
 
-async fn remember(volume: &Arc<Volume>) {
-    let on = Arc::clone(volume);
-    match volume.disk.run(move || on.remember_scrub()).await {
+async fn save_progress(volume: &Arc<Volume>) {
+    let job_volume = Arc::clone(volume);
+    match volume.disk.run(move || job_volume.save_scrub_record()).await {
         Ok(Ok(())) => {}
         Ok(Err(error)) => warn!(storage = %volume.storage, %error, "cannot save scrub progress"),
         Err(gone) => debug!(storage = %volume.storage, %gone, "scrub progress not saved"),

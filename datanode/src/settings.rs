@@ -17,57 +17,58 @@ pub struct Config {
     pub cluster: ClusterId,
     /// The RPC addresses of all namenodes.
     pub namenodes: Vec<NodeAddress>,
-    /// With which it connects to namenodes; without, connections are not encrypted.
+    /// The keys for connections to namenodes. With `None`, connections are not encrypted.
     pub credentials: Option<Credentials>,
     pub settings: Settings,
 }
 
+/// The `[datanode]` section of a configuration file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Settings {
-    /// Where blocks are served. Port 0 means any free one. A host name is resolved at the start.
+    /// The address of the transfer server. Port 0 selects a free port. A host name is resolved at startup.
     pub listen: NodeAddress,
-    /// Where others reach it, if that is another address, as behind a port that is forwarded.
+    /// The address that others connect to, if it differs from `listen`, as with a forwarded port.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub advertise: Option<NodeAddress>,
-    /// The machine that this node runs on: no two replicas of a block go to one host. Empty: the machine's own name.
+    /// The name of this node's machine; if empty, its host name. No two replicas of a block are placed on one host.
     pub host: String,
-    /// Where the machine stands, such as `/room1/rack7`.
+    /// The location of the machine, such as `/room1/rack7`.
     pub rack: String,
     /// The directories that replicas are kept in, one for each disk.
     pub volumes: Vec<VolumeSetting>,
-    /// The Unix socket where readers on this machine get the open files of replicas. Empty: `local.sock` in the first
-    /// volume that can be opened.
+    /// The Unix socket that passes replica files to local readers. If empty, `local.sock` in the first volume that can
+    /// be opened.
     pub local_socket: PathBuf,
-    /// Time between two reports to the namenodes.
+    /// The interval between heartbeats.
     #[serde(with = "types::duration")]
     pub heartbeat: Duration,
-    /// Of each volume, this much is left free.
+    /// The space to leave free on each volume.
     pub reserve: ByteSize,
     /// Whether new small replicas share files.
     pub containers: bool,
     /// Whether large writes bypass the page cache.
     pub direct_writes: bool,
-    /// No more connections are served at a time. At the limit an idle one is closed, or else new ones wait.
+    /// The maximum number of concurrent connections. At the limit an idle one is closed, or else new ones wait.
     pub max_connections: usize,
-    /// A connection without a request for so long is closed.
+    /// The time after which a connection without a request is closed.
     #[serde(with = "types::duration")]
     pub idle_timeout: Duration,
-    /// Threads that work on each volume.
+    /// The number of IO threads for each volume.
     pub threads_per_volume: usize,
-    /// Copies for repair that are made at a time.
+    /// The maximum number of concurrent copies for repair.
     pub max_copies: usize,
-    /// The most pieces of 256 KiB that are decoded from stripes at a time.
+    /// The maximum number of 256 KiB pieces that are decoded from stripes concurrently.
     pub max_decodes: usize,
-    /// The most that is copied for repair in a second,
+    /// The maximum rate of copies for repair, in bytes per second.
     pub copy_rate: ByteSize,
-    /// and less while what clients do waits longer than this for a disk.
+    /// The disk wait of client requests above which copies are slowed down.
     #[serde(with = "types::duration")]
     pub copy_patience: Duration,
-    /// The names, headers and sizes of all replicas are looked at once in so long.
+    /// The interval in which the names, headers and sizes of all replicas are checked.
     #[serde(with = "types::duration")]
     pub inventory_interval: Duration,
-    /// Every byte of every replica is read and checked at least once in so long.
+    /// The interval in which every byte of every replica is verified at least once.
     #[serde(with = "types::duration")]
     pub scrub_interval: Duration,
 }
@@ -99,13 +100,13 @@ impl Default for Settings {
 }
 
 impl Config {
-    /// What is wrong with the directories that it names, as the datanode would find out at its start.
+    /// Returns an error message for each configured directory that is not a volume of this cluster.
     pub fn check_files(&self) -> Vec<String> {
         let checked = self.settings.volumes.iter().map(|volume| identity::check(&volume.path, self.cluster));
         checked.filter_map(Result::err).map(|error| error.to_string()).collect()
     }
 
-    /// What is wrong with it, if anything.
+    /// Validates the configuration without accessing the disks. The error describes the first problem.
     pub fn check(&self) -> Result<(), String> {
         let Settings {
             listen,
@@ -165,7 +166,7 @@ impl Config {
 }
 
 impl Settings {
-    /// The name of the machine.
+    /// Returns the configured host name, or else that of the system.
     pub(crate) fn host_name(&self) -> String {
         if !self.host.is_empty() {
             return self.host.clone();
@@ -189,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn another_address_than_loopback_needs_keys() {
+    fn non_loopback_address_requires_keys() {
         assert_eq!(config("volumes = [\"/d\"]").check(), Ok(()));
         let refused = config("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").check().expect_err("refused");
         assert!(refused.contains("without keys is limited to one machine"), "{refused}");
@@ -202,8 +203,8 @@ mod tests {
         assert_eq!(with_keys("volumes = [\"/d\"]\nlisten = \"10.0.0.1:9866\""), Ok(()));
         let refused = with_keys("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").expect_err("nobody reaches it");
         assert!(refused.contains("advertise"), "{refused}");
-        let told = "volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"\nadvertise = \"10.0.0.1:9866\"";
-        assert_eq!(with_keys(told), Ok(()));
+        let advertised = "volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"\nadvertise = \"10.0.0.1:9866\"";
+        assert_eq!(with_keys(advertised), Ok(()));
         assert!(config("").check().is_err());
         assert!(toml::from_str::<Settings>("volume = 1").is_err());
     }

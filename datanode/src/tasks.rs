@@ -1,5 +1,5 @@
-//! What a leader tells this node to do. Doing a task twice is harmless; doing one of a leader that was deposed is not
-//! (invariant 2 of the crate).
+//! Queues and executes the leader's orders. Repeating a task is harmless, but executing one from a deposed leader is
+//! not (invariant 2 of the crate).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,32 +15,34 @@ use types::journal::RecordHeader;
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId, Term};
 
 use crate::coding;
-use crate::copy::{self, Copy};
-use crate::gather::{self, Gather, Gathered};
-use crate::node::Node;
-use crate::store::{Offered, StoreError, Volume};
+use crate::copy::{self, CopyTask};
+use crate::gather::{self, GatherOutcome, GatherTask};
+use crate::node::NodeContext;
+use crate::store::{ReplicaOffer, StoreError, Volume};
 
-/// Tasks that wait. What finds no room is sent again by the leader, which has no result for it.
-const QUEUE: usize = 4096;
+/// The capacity of each queue. A task that does not fit is dropped, and the leader resends it because it gets no
+/// result.
+const QUEUE_CAPACITY: usize = 4096;
 
-/// Steps of recoveries and tasks on descriptions that run at a time. They do not wait behind copies.
+/// The maximum number of concurrent recovery steps and description tasks. They do not wait behind copies.
 const SHORT_TASKS: usize = 4;
 
-/// Where tasks are handed in. Clones share the queues.
+/// The sending ends of the task queues. Clones share the queues.
 #[derive(Debug, Clone)]
-pub(crate) struct Tasks {
-    deletes: mpsc::Sender<Queued>,
-    /// Copies and checks: they read whole replicas.
-    copies: mpsc::Sender<Queued>,
-    short_tasks: mpsc::Sender<Queued>,
-    known: RunningTasks,
+pub(crate) struct TaskSenders {
+    deletes: mpsc::Sender<QueuedTask>,
+    /// The queue of tasks that read whole replicas, such as copies and checks.
+    copies: mpsc::Sender<QueuedTask>,
+    short_tasks: mpsc::Sender<QueuedTask>,
+    active: RunningTasks,
 }
 
-/// The tasks that wait or run.
-type RunningTasks = Arc<Mutex<BTreeSet<Key>>>;
+/// The keys of the queued and running tasks.
+type RunningTasks = Arc<Mutex<BTreeSet<TaskKey>>>;
 
+/// Identifies a task, so that a resent one is not queued twice.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Key {
+enum TaskKey {
     Delete(StorageId, BlockId, GenStamp, u64),
     Copy(StorageId, BlockId, GenStamp),
     Gather(StorageId, BlockId, GenStamp),
@@ -48,43 +50,48 @@ enum Key {
     EncodeStripe(StorageId, BlockId, GenStamp),
     CheckStripe(StorageId, BlockId, GenStamp),
     Describe(StorageId, BlockId, GenStamp),
-    /// With the block after which the page begins.
+    /// A listing of the page that starts after this block.
     ListDescriptions(StorageId, BlockId),
     Offer(StorageId, BlockId, GenStamp),
     End(StorageId, BlockId, GenStamp, ByteSize),
 }
 
 #[derive(Debug)]
-struct Queued {
+struct QueuedTask {
     term: Term,
-    key: Key,
+    key: TaskKey,
     task: v1::Task,
 }
 
-/// The receiving ends.
+/// The receiving ends of the task queues.
 #[derive(Debug)]
-pub(crate) struct Work {
-    deletes: mpsc::Receiver<Queued>,
-    copies: mpsc::Receiver<Queued>,
-    short_tasks: mpsc::Receiver<Queued>,
-    known: RunningTasks,
+pub(crate) struct TaskReceivers {
+    deletes: mpsc::Receiver<QueuedTask>,
+    copies: mpsc::Receiver<QueuedTask>,
+    short_tasks: mpsc::Receiver<QueuedTask>,
+    active: RunningTasks,
 }
 
-pub(crate) fn queues() -> (Tasks, Work) {
-    let (deletes, take_deletes) = mpsc::channel(QUEUE);
-    let (copies, take_copies) = mpsc::channel(QUEUE);
-    let (short_tasks, take_short_tasks) = mpsc::channel(QUEUE);
-    let known = RunningTasks::default();
-    let work =
-        Work { deletes: take_deletes, copies: take_copies, short_tasks: take_short_tasks, known: Arc::clone(&known) };
-    (Tasks { deletes, copies, short_tasks, known }, work)
+pub(crate) fn queues() -> (TaskSenders, TaskReceivers) {
+    let (deletes, delete_receiver) = mpsc::channel(QUEUE_CAPACITY);
+    let (copies, copy_receiver) = mpsc::channel(QUEUE_CAPACITY);
+    let (short_tasks, short_receiver) = mpsc::channel(QUEUE_CAPACITY);
+    let active = RunningTasks::default();
+    let work = TaskReceivers {
+        deletes: delete_receiver,
+        copies: copy_receiver,
+        short_tasks: short_receiver,
+        active: Arc::clone(&active),
+    };
+    (TaskSenders { deletes, copies, short_tasks, active }, work)
 }
 
-impl Tasks {
-    /// Takes a task, unless it waits or runs already. False: there is no room, or this version does not know it.
+impl TaskSenders {
+    /// Queues a task unless it is invalid or already active. Returns `false` if the queue is full or this version does
+    /// not know the kind of task.
     pub(crate) fn add(&self, term: Term, task: v1::Task) -> bool {
-        // Without an answer: one that names no task would be refused by an older leader, with all else that the heartbeat says.
-        // The leader plans it again, elsewhere too.
+        // No result is sent: an older leader would reject a result without a task, and the whole heartbeat with it. The
+        // leader plans the task again, possibly on another node.
         if task.kind.is_none() {
             warn!("ignoring a task that requires a later version; upgrade this datanode");
             return false;
@@ -97,28 +104,32 @@ impl Tasks {
             }
         };
         let queue = match key {
-            Key::Delete(..) => &self.deletes,
-            Key::Copy(..) | Key::Gather(..) | Key::Check(..) | Key::EncodeStripe(..) | Key::CheckStripe(..) => {
-                &self.copies
+            TaskKey::Delete(..) => &self.deletes,
+            TaskKey::Copy(..)
+            | TaskKey::Gather(..)
+            | TaskKey::Check(..)
+            | TaskKey::EncodeStripe(..)
+            | TaskKey::CheckStripe(..) => &self.copies,
+            TaskKey::Offer(..) | TaskKey::End(..) | TaskKey::Describe(..) | TaskKey::ListDescriptions(..) => {
+                &self.short_tasks
             }
-            Key::Offer(..) | Key::End(..) | Key::Describe(..) | Key::ListDescriptions(..) => &self.short_tasks,
         };
-        if !self.known.lock().insert(key.clone()) {
+        if !self.active.lock().insert(key.clone()) {
             return true;
         }
-        if let Err(refused) = queue.try_send(Queued { term, key, task }) {
-            forget(&self.known, &refused.into_inner().key);
+        if let Err(refused) = queue.try_send(QueuedTask { term, key, task }) {
+            forget(&self.active, &refused.into_inner().key);
             return false;
         }
         true
     }
 }
 
-fn forget(known: &RunningTasks, key: &Key) {
-    known.lock().remove(key);
+fn forget(active: &RunningTasks, key: &TaskKey) {
+    active.lock().remove(key);
 }
 
-fn key(task: &v1::Task) -> Result<Key, String> {
+fn key(task: &v1::Task) -> Result<TaskKey, String> {
     let (storage, block, generation) = match &task.kind {
         Some(v1::task::Kind::Delete(task)) => (&task.storage, task.block, task.generation),
         Some(v1::task::Kind::Copy(task)) => (&task.storage, task.block, task.generation),
@@ -137,26 +148,26 @@ fn key(task: &v1::Task) -> Result<Key, String> {
     let block = proto::block_id(block, "Task.block").map_err(|error| error.to_string())?;
     let generation = GenStamp::new(generation);
     match &task.kind {
-        Some(v1::task::Kind::Delete(task)) => Ok(Key::Delete(storage, block, generation, task.due)),
-        Some(v1::task::Kind::Copy(_)) => Ok(Key::Copy(storage, block, generation)),
-        Some(v1::task::Kind::Gather(_)) => Ok(Key::Gather(storage, block, generation)),
-        Some(v1::task::Kind::Check(_)) => Ok(Key::Check(storage, block, generation)),
-        Some(v1::task::Kind::EncodeStripe(_)) => Ok(Key::EncodeStripe(storage, block, generation)),
-        Some(v1::task::Kind::CheckStripe(_)) => Ok(Key::CheckStripe(storage, block, generation)),
-        Some(v1::task::Kind::DescribeStripe(_)) => Ok(Key::Describe(storage, block, generation)),
-        Some(v1::task::Kind::ListDescriptions(_)) => Ok(Key::ListDescriptions(storage, block)),
-        Some(v1::task::Kind::Offer(_)) => Ok(Key::Offer(storage, block, generation)),
-        Some(v1::task::Kind::End(task)) => Ok(Key::End(storage, block, generation, ByteSize::new(task.length))),
+        Some(v1::task::Kind::Delete(task)) => Ok(TaskKey::Delete(storage, block, generation, task.due)),
+        Some(v1::task::Kind::Copy(_)) => Ok(TaskKey::Copy(storage, block, generation)),
+        Some(v1::task::Kind::Gather(_)) => Ok(TaskKey::Gather(storage, block, generation)),
+        Some(v1::task::Kind::Check(_)) => Ok(TaskKey::Check(storage, block, generation)),
+        Some(v1::task::Kind::EncodeStripe(_)) => Ok(TaskKey::EncodeStripe(storage, block, generation)),
+        Some(v1::task::Kind::CheckStripe(_)) => Ok(TaskKey::CheckStripe(storage, block, generation)),
+        Some(v1::task::Kind::DescribeStripe(_)) => Ok(TaskKey::Describe(storage, block, generation)),
+        Some(v1::task::Kind::ListDescriptions(_)) => Ok(TaskKey::ListDescriptions(storage, block)),
+        Some(v1::task::Kind::Offer(_)) => Ok(TaskKey::Offer(storage, block, generation)),
+        Some(v1::task::Kind::End(task)) => Ok(TaskKey::End(storage, block, generation, ByteSize::new(task.length))),
         Some(v1::task::Kind::Scrub(_)) | None => Err("unknown task kind".to_owned()),
     }
 }
 
-/// Does the tasks until `stop`: deletions one after the other, copies and replicas without a writer a few at a time.
-pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
-    let Work { mut deletes, mut copies, mut short_tasks, known } = work;
-    let room = Arc::new(Semaphore::new(node.settings.max_copies));
-    let short_room = Arc::new(Semaphore::new(SHORT_TASKS));
-    let mut copying = JoinSet::new();
+/// Executes tasks until `stop` is cancelled: deletions sequentially, the others with limited concurrency.
+pub(crate) async fn run(node: Arc<NodeContext>, work: TaskReceivers, stop: CancellationToken) {
+    let TaskReceivers { mut deletes, mut copies, mut short_tasks, active } = work;
+    let copy_permits = Arc::new(Semaphore::new(node.settings.max_copies));
+    let short_permits = Arc::new(Semaphore::new(SHORT_TASKS));
+    let mut running = JoinSet::new();
     loop {
         tokio::select! {
             () = stop.cancelled() => break,
@@ -165,16 +176,16 @@ pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
                     let error = delete(&node, &queued.key).await.err();
                     node.add_result(v1::TaskResult { task: Some(queued.task), error, ..v1::TaskResult::default() });
                 }
-                forget(&known, &queued.key);
+                forget(&active, &queued.key);
             }
-            Some(_) = copying.join_next() => {}
+            Some(_) = running.join_next() => {}
             Some((queued, permit)) = async {
-                let permit = Arc::clone(&room).acquire_owned().await.expect("never closed");
+                let permit = Arc::clone(&copy_permits).acquire_owned().await.expect("never closed");
                 Some((copies.recv().await?, permit))
             } => {
                 let node = Arc::clone(&node);
-                let known = Arc::clone(&known);
-                copying.spawn(async move {
+                let active = Arc::clone(&active);
+                running.spawn(async move {
                     match &queued.task.kind {
                         Some(v1::task::Kind::Check(check)) => check_task(&node, &queued, check).await,
                         Some(v1::task::Kind::Gather(gather)) => gather_task(&node, &queued, gather).await,
@@ -195,47 +206,47 @@ pub(crate) async fn run(node: Arc<Node>, work: Work, stop: CancellationToken) {
                         )
                         | None => copy_task(&node, &queued).await,
                     }
-                    forget(&known, &queued.key);
+                    forget(&active, &queued.key);
                     drop(permit);
                 });
             }
             Some((queued, permit)) = async {
-                let permit = Arc::clone(&short_room).acquire_owned().await.expect("never closed");
+                let permit = Arc::clone(&short_permits).acquire_owned().await.expect("never closed");
                 Some((short_tasks.recv().await?, permit))
             } => {
                 let node = Arc::clone(&node);
-                let known = Arc::clone(&known);
-                copying.spawn(async move {
-                    short_task(&node, queued, &known).await;
+                let active = Arc::clone(&active);
+                running.spawn(async move {
+                    short_task(&node, queued, &active).await;
                     drop(permit);
                 });
             }
         }
     }
-    copying.shutdown().await;
+    running.shutdown().await;
 }
 
-async fn delete(node: &Node, key: &Key) -> Result<(), v1::Error> {
-    let Key::Delete(storage, block, generation, _) = *key else {
+async fn delete(node: &NodeContext, key: &TaskKey) -> Result<(), v1::Error> {
+    let TaskKey::Delete(storage, block, generation, _) = *key else {
         unreachable!("only deletions are in the queue of deletions");
     };
     let Some(volume) = node.volumes.get(&storage) else {
         return Err(proto::error(Code::NotFound, format!("storage {storage} is not on this node")));
     };
-    let on = Arc::clone(volume);
-    match volume.disk.run(move || on.delete(block, generation)).await {
+    let job_volume = Arc::clone(volume);
+    match volume.disk.run(move || job_volume.delete(block, generation)).await {
         Ok(Ok(())) => {
             info!(%block, %generation, %storage, "replica deleted");
             Ok(())
         }
         Ok(Err(error)) => Err(proto::error(error.code(), error)),
-        Err(gone) => Err(proto::error(Code::Io, gone)),
+        Err(stopped) => Err(proto::error(Code::Io, stopped)),
     }
 }
 
-/// Reads all of a replica. What is wrong with it is the result: the leader decides what follows.
-async fn check_task(node: &Node, queued: &Queued, check: &v1::CheckReplica) {
-    let Key::Check(storage, block, generation) = queued.key else {
+/// Verifies a whole replica and reports the result. The leader decides how to handle a failure.
+async fn check_task(node: &NodeContext, queued: &QueuedTask, check: &v1::CheckReplica) {
+    let TaskKey::Check(storage, block, generation) = queued.key else {
         unreachable!("the key was made of a check");
     };
     if !node.is_current(queued.term) {
@@ -245,12 +256,12 @@ async fn check_task(node: &Node, queued: &Queued, check: &v1::CheckReplica) {
     let error = match node.volumes.get(&storage) {
         None => Some(proto::error(Code::Io, format!("storage {storage} is not on this node"))),
         Some(volume) => {
-            let on = Arc::clone(volume);
-            match volume.disk.run(move || on.verify(block, generation, length)).await {
+            let job_volume = Arc::clone(volume);
+            match volume.disk.run(move || job_volume.verify(block, generation, length)).await {
                 Ok(Ok(())) => None,
                 Ok(Err(error)) if error.is_damage() => Some(proto::error(Code::Corrupt, error)),
                 Ok(Err(error)) => Some(proto::error(error.code(), error)),
-                Err(gone) => Some(proto::error(Code::Io, gone)),
+                Err(stopped) => Some(proto::error(Code::Io, stopped)),
             }
         }
     };
@@ -266,14 +277,14 @@ async fn check_task(node: &Node, queued: &Queued, check: &v1::CheckReplica) {
     node.add_result(v1::TaskResult { task: Some(queued.task.clone()), error, ..v1::TaskResult::default() });
 }
 
-async fn copy_task(node: &Node, queued: &Queued) {
+async fn copy_task(node: &NodeContext, queued: &QueuedTask) {
     let Some(v1::task::Kind::Copy(task)) = &queued.task.kind else {
         unreachable!("only copies are in the queue of copies");
     };
     if !node.is_current(queued.term) {
         return;
     }
-    let (error, bad_sources) = match Copy::read(task) {
+    let (error, bad_sources) = match CopyTask::read(task) {
         Ok(copy) => {
             let done = copy::run(node, &copy).await;
             match &done.result {
@@ -287,7 +298,7 @@ async fn copy_task(node: &Node, queued: &Queued) {
             let error = done.result.err().map(|(code, reason)| proto::error(code, reason));
             (error, done.bad_sources)
         }
-        Err(wrong) => (Some(proto::error(Code::InvalidArgument, wrong)), Vec::new()),
+        Err(invalid) => (Some(proto::error(Code::InvalidArgument, invalid)), Vec::new()),
     };
     let bad_sources = bad_sources.iter().map(|storage| storage.as_bytes().to_vec()).collect();
     node.add_result(v1::TaskResult {
@@ -298,13 +309,13 @@ async fn copy_task(node: &Node, queued: &Queued) {
     });
 }
 
-async fn gather_task(node: &Node, queued: &Queued, task: &v1::GatherReplica) {
+async fn gather_task(node: &NodeContext, queued: &QueuedTask, task: &v1::GatherReplica) {
     if !node.is_current(queued.term) {
         return;
     }
-    let (error, gathered) = match Gather::read(task) {
+    let (error, gathered) = match GatherTask::read(task) {
         Ok(gather) => {
-            let Gathered { result, bad } = gather::run(node, &gather).await;
+            let GatherOutcome { result, bad } = gather::run(node, &gather).await;
             let block = gather.block;
             let storage = gather.storage;
             match &result {
@@ -314,34 +325,34 @@ async fn gather_task(node: &Node, queued: &Queued, task: &v1::GatherReplica) {
             let checksum = *result.as_ref().unwrap_or(&0);
             (result.err().map(|(code, reason)| proto::error(code, reason)), v1::Gathered { checksum, bad })
         }
-        Err(wrong) => (Some(proto::error(Code::InvalidArgument, wrong)), v1::Gathered::default()),
+        Err(invalid) => (Some(proto::error(Code::InvalidArgument, invalid)), v1::Gathered::default()),
     };
     let task = v1::GatherReplica { pieces: Vec::new(), ..task.clone() };
     let task = Some(v1::Task { kind: Some(v1::task::Kind::Gather(task)) });
     node.add_result(v1::TaskResult { task, error, gathered: Some(gathered), ..v1::TaskResult::default() });
 }
 
-async fn stripe_task(node: &Node, term: Term, work: impl Future<Output = v1::TaskResult>) {
+async fn stripe_task(node: &NodeContext, term: Term, work: impl Future<Output = v1::TaskResult>) {
     if node.is_current(term) {
         node.add_result(work.await);
     }
 }
 
 /// Runs a step of the recovery of a replica whose writer is lost, or a task on descriptions.
-async fn short_task(node: &Node, queued: Queued, known: &RunningTasks) {
-    let Queued { term, key, mut task } = queued;
+async fn short_task(node: &NodeContext, queued: QueuedTask, active: &RunningTasks) {
+    let QueuedTask { term, key, mut task } = queued;
     if !node.is_current(term) {
-        return forget(known, &key);
+        return forget(active, &key);
     }
     let mut result = v1::TaskResult::default();
     let outcome = match (&key, &mut task.kind) {
-        (&Key::Offer(storage, block, generation), _) => {
+        (&TaskKey::Offer(storage, block, generation), _) => {
             let offered = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
-            offered.map(|Offered { length, intact, reaches_sync_mark, has_all_syncs }| {
+            offered.map(|ReplicaOffer { length, intact, reaches_sync_mark, has_all_syncs }| {
                 result.offered = Some(v1::Offered { length: length.get(), intact, reaches_sync_mark, has_all_syncs });
             })
         }
-        (&Key::End(storage, block, generation, length), Some(v1::task::Kind::End(end))) => {
+        (&TaskKey::End(storage, block, generation, length), Some(v1::task::Kind::End(end))) => {
             let checkpoint = end.journal_checkpoint;
             let ended = on_volume(node, storage, move |volume| {
                 volume.end(block, generation, length)?;
@@ -349,7 +360,7 @@ async fn short_task(node: &Node, queued: Queued, known: &RunningTasks) {
             });
             ended.await.map(|records| result.records = records.as_deref().map(journal_records))
         }
-        (&Key::Describe(storage, block, generation), Some(v1::task::Kind::DescribeStripe(describe))) => {
+        (&TaskKey::Describe(storage, block, generation), Some(v1::task::Kind::DescribeStripe(describe))) => {
             match describe.description.take() {
                 Some(description) => {
                     on_volume(node, storage, move |volume| volume.describe((block, generation), &description)).await
@@ -357,7 +368,7 @@ async fn short_task(node: &Node, queued: Queued, known: &RunningTasks) {
                 None => Err((Code::InvalidArgument, "the task has no description".to_owned())),
             }
         }
-        (&Key::ListDescriptions(storage, after), _) => {
+        (&TaskKey::ListDescriptions(storage, after), _) => {
             let page = on_volume(node, storage, move |volume| volume.descriptions(after)).await;
             page.map(|page| result.descriptions = Some(page))
         }
@@ -370,8 +381,8 @@ async fn short_task(node: &Node, queued: Queued, known: &RunningTasks) {
             result.error = Some(proto::error(code, reason));
         }
     }
-    // Forgotten first: the leader may order the next step as soon as it has the result.
-    forget(known, &key);
+    // Release the key first, because the leader may order the next step as soon as it has the result.
+    forget(active, &key);
     node.add_result(v1::TaskResult { task: Some(task), ..result });
 }
 
@@ -381,16 +392,16 @@ fn journal_records(records: &[RecordHeader]) -> v1::JournalRecords {
 }
 
 async fn on_volume<T: Send + 'static>(
-    node: &Node,
+    node: &NodeContext,
     storage: StorageId,
     work: impl FnOnce(&Volume) -> Result<T, StoreError> + Send + 'static,
 ) -> Result<T, (Code, String)> {
     let Some(volume) = node.volumes.get(&storage) else {
         return Err((Code::NotFound, format!("storage {storage} is not on this node")));
     };
-    let on = Arc::clone(volume);
-    match volume.disk.run(move || work(&on)).await {
+    let job_volume = Arc::clone(volume);
+    match volume.disk.run(move || work(&job_volume)).await {
         Ok(result) => result.map_err(|error| (error.code(), error.to_string())),
-        Err(gone) => Err((Code::Io, gone.to_string())),
+        Err(stopped) => Err((Code::Io, stopped.to_string())),
     }
 }

@@ -1,23 +1,23 @@
-//! How fast this node may copy for repair: as fast as it goes while nobody else needs the disks, and slower as soon as
-//! clients have to wait for them.
+//! Adapts the rate of copies for repair: the full rate while the disks are idle, and less when clients wait for them.
 //!
-//! 1. Whatever clients do, copies go on at [`LEAST`].
-//! 2. The rate is halved when somebody waited for too long since the last look, and grows by a quarter when nobody did.
+//! 1. The rate never drops below [`MIN_RATE`].
+//! 2. The rate is halved if a disk wait has exceeded the threshold since the last adjustment, and otherwise grows by a
+//!    quarter.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Bytes a second.
-const LEAST: u64 = 8 << 20;
-/// Between two looks at how long clients wait.
-const LOOK: Duration = Duration::from_millis(250);
+/// The minimum rate in bytes per second.
+const MIN_RATE: u64 = 8 << 20;
+/// The minimum time between two adjustments of the rate.
+const ADJUST_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The longest time that anybody waited since it was asked last.
+/// The longest wait recorded since the last call of `take`.
 #[derive(Debug, Default)]
 pub(crate) struct LongestWait(AtomicU64);
 
 impl LongestWait {
-    pub(crate) fn note(&self, waited: Duration) {
+    pub(crate) fn record(&self, waited: Duration) {
         self.0.fetch_max(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 
@@ -26,32 +26,33 @@ impl LongestWait {
     }
 }
 
+/// The controller of the copy rate.
 #[derive(Debug)]
 pub(crate) struct Throttle {
-    /// Bytes a second.
+    /// The current rate in bytes per second.
     rate: u64,
-    most: u64,
-    /// A wait that is longer slows copies down.
-    patience: Duration,
-    looked: Duration,
+    max_rate: u64,
+    /// The disk wait above which copies are slowed down.
+    wait_threshold: Duration,
+    last_adjusted: Duration,
 }
 
 impl Throttle {
-    /// At most `most` bytes a second.
-    pub(crate) fn new(most: u64, patience: Duration) -> Self {
-        let most = most.max(LEAST);
-        Self { rate: most, most, patience, looked: Duration::ZERO }
+    /// Creates a throttle that starts at its maximum of `max_rate` bytes per second.
+    pub(crate) fn new(max_rate: u64, wait_threshold: Duration) -> Self {
+        let max_rate = max_rate.max(MIN_RATE);
+        Self { rate: max_rate, max_rate, wait_threshold, last_adjusted: Duration::ZERO }
     }
 
-    /// The bytes that may be copied in a second from now on. `longest_wait` is asked for the longest that anybody waited for
-    /// a disk since it was asked before.
+    /// Returns the current rate in bytes per second. If an adjustment is due, calls `longest_wait` for the longest disk
+    /// wait since the previous one.
     pub(crate) fn rate(&mut self, now: Duration, longest_wait: impl FnOnce() -> Duration) -> u64 {
-        if now >= self.looked + LOOK {
-            self.looked = now;
-            // Invariants 1 and 2.
-            self.rate = match longest_wait() > self.patience {
-                true => (self.rate / 2).max(LEAST),
-                false => (self.rate + self.rate / 4).min(self.most),
+        if now >= self.last_adjusted + ADJUST_INTERVAL {
+            self.last_adjusted = now;
+            // This maintains invariants 1 and 2.
+            self.rate = match longest_wait() > self.wait_threshold {
+                true => (self.rate / 2).max(MIN_RATE),
+                false => (self.rate + self.rate / 4).min(self.max_rate),
             };
         }
         self.rate
@@ -62,36 +63,39 @@ impl Throttle {
 mod tests {
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(50);
+    const THRESHOLD: Duration = Duration::from_millis(50);
     const MIB: u64 = 1 << 20;
 
     #[test]
-    fn copies_yield_to_clients_that_wait_and_go_faster_again() {
-        let mut throttle = Throttle::new(64 * MIB, PATIENCE);
+    fn rate_drops_under_load_and_recovers() {
+        let mut throttle = Throttle::new(64 * MIB, THRESHOLD);
         let mut at = Duration::ZERO;
         let mut after = |waited: Duration| {
-            at += LOOK;
+            at += ADJUST_INTERVAL;
             throttle.rate(at, || waited) / MIB
         };
-        assert_eq!(after(PATIENCE), 64, "that is no wait");
-        let slower = [PATIENCE * 2; 5].map(&mut after);
+        assert_eq!(after(THRESHOLD), 64, "that is no wait");
+        let slower = [THRESHOLD * 2; 5].map(&mut after);
         assert_eq!(slower, [32, 16, 8, 8, 8], "invariant 1");
         let faster = [Duration::ZERO; 12].map(&mut after);
         assert_eq!(faster, [10, 12, 15, 19, 24, 30, 38, 47, 59, 64, 64, 64], "invariant 2");
     }
 
     #[test]
-    fn between_two_looks_the_rate_stays_and_nobody_is_asked() {
-        let mut throttle = Throttle::new(64 * MIB, PATIENCE);
-        throttle.rate(LOOK, || PATIENCE * 2);
-        assert_eq!(throttle.rate(LOOK * 2 - Duration::from_nanos(1), || unreachable!("too early")), 32 * MIB);
+    fn rate_is_constant_between_adjustments() {
+        let mut throttle = Throttle::new(64 * MIB, THRESHOLD);
+        throttle.rate(ADJUST_INTERVAL, || THRESHOLD * 2);
+        assert_eq!(
+            throttle.rate(ADJUST_INTERVAL * 2 - Duration::from_nanos(1), || unreachable!("too early")),
+            32 * MIB
+        );
     }
 
     #[test]
-    fn the_longest_wait_is_told_once() {
+    fn take_returns_longest_wait_and_resets_it() {
         let waits = LongestWait::default();
         for millis in [3, 9, 5] {
-            waits.note(Duration::from_millis(millis));
+            waits.record(Duration::from_millis(millis));
         }
         assert_eq!((waits.take(), waits.take()), (Duration::from_millis(9), Duration::ZERO));
     }

@@ -1,8 +1,8 @@
-//! Who may do what to a block: the keys that the leader told, and its time.
+//! Verifies block tokens with the keys and the time that the leader sends.
 //!
-//! 1. Before a leader was heard nothing is allowed, and whoever asks is told to ask again.
-//! 2. Time goes on by this node's own steady clock, from what the last leader said: what people do to clocks here does not
-//!    matter.
+//! 1. Until a leader has sent keys, every request fails with an error that the client can retry.
+//! 2. The time is that of the leader's last reply plus the time elapsed on the monotonic clock, so changes of the
+//!    system clock have no effect.
 
 use std::time::Instant;
 
@@ -15,9 +15,9 @@ use types::token::{Keys, ParitySubject, Peer, Right, Subject, Token, TokenError,
 use types::{BlockId, ClusterId, GenStamp, NodeId, Timestamp};
 
 #[derive(Debug)]
-pub(crate) struct Tokens {
+pub(crate) struct TokenVerifier {
     cluster: ClusterId,
-    heard: RwLock<Option<ReceivedKeys>>,
+    received: RwLock<Option<ReceivedKeys>>,
 }
 
 #[derive(Debug)]
@@ -27,13 +27,14 @@ struct ReceivedKeys {
     at: Instant,
 }
 
-impl Tokens {
+impl TokenVerifier {
     pub(crate) fn new(cluster: ClusterId) -> Self {
-        Self { cluster, heard: RwLock::default() }
+        Self { cluster, received: RwLock::default() }
     }
 
-    /// What a leader says to this datanode, which has the number `node`. One that has no keys yet takes none away.
-    pub(crate) fn hear(&self, node: NodeId, reply: &v1::HeartbeatReply) {
+    /// Stores the keys and the time from a leader's reply to the datanode `node`. A reply without valid keys is
+    /// ignored.
+    pub(crate) fn update_keys(&self, node: NodeId, reply: &v1::HeartbeatReply) {
         let read = |keys: &[v1::TokenKey]| keys.iter().map(proto::token_key).collect::<Result<Keys, _>>();
         let keys = match (read(&reply.own_keys), read(&reply.keys)) {
             (Ok(own), _) if !own.is_empty() => DatanodeKeys::own(node, own),
@@ -41,15 +42,15 @@ impl Tokens {
             (Ok(_), Ok(_)) => return,
             (Err(error), _) | (_, Err(error)) => return warn!(%error, "cannot read the block token keys"),
         };
-        let heard = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), at: Instant::now() };
-        *self.heard.write() = Some(heard);
+        let received = ReceivedKeys { keys, now: Timestamp::from_nanos(reply.now), at: Instant::now() };
+        *self.received.write() = Some(received);
     }
 
-    pub(crate) fn are_known(&self) -> bool {
-        self.heard.read().is_some()
+    pub(crate) fn has_keys(&self) -> bool {
+        self.received.read().is_some()
     }
 
-    /// Whether the bearer may do one of `rights` to a block.
+    /// Checks that the token grants one of `rights` on this generation of the block.
     pub(crate) fn check(
         &self,
         token: &Token,
@@ -66,7 +67,7 @@ impl Tokens {
         self.check_subject(token, &subject, &[Right::Write])
     }
 
-    /// Whether another datanode belongs to the cluster.
+    /// Checks the token that proves that `hop` is a datanode of this cluster.
     pub(crate) fn check_peer(&self, hop: &Hop) -> Result<(), TokenRefusal> {
         let (Some(key), Some(token)) = (hop.key, &hop.peer_token) else { return Err(TokenError::Missing.into()) };
         let peer = Peer { cluster: self.cluster, address: hop.address, key: key.into() };
@@ -74,8 +75,8 @@ impl Tokens {
     }
 
     fn check_subject(&self, token: &Token, subject: &impl TokenSubject, rights: &[Right]) -> Result<(), TokenRefusal> {
-        let heard = self.heard.read();
-        let Some(ReceivedKeys { keys, now, at }) = &*heard else { return Err(TokenError::NoKeys.into()) };
+        let received = self.received.read();
+        let Some(ReceivedKeys { keys, now, at }) = &*received else { return Err(TokenError::NoKeys.into()) };
         keys.check(token, subject, rights, now.saturating_add(at.elapsed()))
     }
 }
@@ -92,8 +93,8 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
     const BLOCK: BlockId = BlockId::new(InodeId::new(9), 1);
     const NODE: NodeId = NodeId::new(4);
-    /// Long ago by any clock of today.
-    const THEN: Timestamp = Timestamp::from_nanos(1_000_000_000_000);
+    /// A time far in the past, so that the tests fail if the system clock is used.
+    const LEADER_TIME: Timestamp = Timestamp::from_nanos(1_000_000_000_000);
 
     fn key(id: u32) -> v1::TokenKey {
         v1::TokenKey { id, secret: vec![id as u8; 32] }
@@ -104,7 +105,7 @@ mod tests {
     }
 
     fn later() -> Timestamp {
-        THEN.saturating_add(Duration::from_secs(3600))
+        LEADER_TIME.saturating_add(Duration::from_secs(3600))
     }
 
     fn token(id: u32, expires: Timestamp) -> Token {
@@ -112,39 +113,40 @@ mod tests {
         signer(id).sign(&subject, Right::Read, expires)
     }
 
-    fn hear(tokens: &Tokens, keys: &[v1::TokenKey], own_keys: &[v1::TokenKey]) {
+    fn update_keys(tokens: &TokenVerifier, keys: &[v1::TokenKey], own_keys: &[v1::TokenKey]) {
         let keys = keys.to_vec();
         let own_keys = own_keys.to_vec();
-        tokens.hear(NODE, &v1::HeartbeatReply { now: THEN.nanos(), keys, own_keys, ..Default::default() });
+        tokens
+            .update_keys(NODE, &v1::HeartbeatReply { now: LEADER_TIME.nanos(), keys, own_keys, ..Default::default() });
     }
 
-    /// Invariants 1 and 2.
+    /// Checks invariants 1 and 2.
     #[test]
-    fn keys_and_time_are_those_that_the_leader_told() {
-        let tokens = Tokens::new(CLUSTER);
+    fn keys_and_time_come_from_leader() {
+        let tokens = TokenVerifier::new(CLUSTER);
         let check = |token: &Token| tokens.check(token, BLOCK, GenStamp::FIRST, &[Right::Read]);
         let good = token(1, later());
         assert_eq!(check(&good), Err(TokenError::NoKeys.into()));
-        hear(&tokens, &[], &[]);
+        update_keys(&tokens, &[], &[]);
         assert_eq!(check(&good), Err(TokenError::NoKeys.into()));
-        hear(&tokens, &[key(1)], &[]);
+        update_keys(&tokens, &[key(1)], &[]);
         assert_eq!(check(&good), Ok(()));
-        assert_eq!(check(&token(1, THEN)), Err(TokenError::Expired.into()));
-        let rubbish = v1::TokenKey { id: 2, secret: vec![2; 31] };
-        hear(&tokens, &[key(1), rubbish.clone()], &[]);
-        hear(&tokens, &[], &[rubbish]);
+        assert_eq!(check(&token(1, LEADER_TIME)), Err(TokenError::Expired.into()));
+        let garbage = v1::TokenKey { id: 2, secret: vec![2; 31] };
+        update_keys(&tokens, &[key(1), garbage.clone()], &[]);
+        update_keys(&tokens, &[], &[garbage]);
         assert_eq!(check(&good), Ok(()), "rubbish changes nothing");
-        hear(&tokens, &[key(2)], &[]);
+        update_keys(&tokens, &[key(2)], &[]);
         assert_eq!(check(&good), Err(TokenError::UnknownKey { key: 1 }.into()));
         assert_eq!(check(&token(2, later())), Ok(()));
     }
 
     #[test]
-    fn with_keys_of_its_own_a_datanode_accepts_its_own_tokens_alone() {
-        let tokens = Tokens::new(CLUSTER);
+    fn datanode_with_own_keys_accepts_only_its_tokens() {
+        let tokens = TokenVerifier::new(CLUSTER);
         let subject = Subject { cluster: CLUSTER, block: BLOCK, generation: GenStamp::FIRST };
         let own = |node, id| signer(1).sign_for(&subject, Right::Read, later(), [(node, &signer(id))]);
-        hear(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
+        update_keys(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
         let check = |token: &Token| tokens.check(token, BLOCK, GenStamp::FIRST, &[Right::Read]);
         assert_eq!(check(&own(NODE, 5)), Ok(()));
         assert_eq!(check(&own(NODE, 6)), Err(TokenError::Forged.into()));
@@ -153,9 +155,9 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_has_a_token_for_its_address_and_key() {
-        let tokens = Tokens::new(CLUSTER);
-        hear(&tokens, &[key(1)], &[]);
+    fn peer_token_is_bound_to_address_and_key() {
+        let tokens = TokenVerifier::new(CLUSTER);
+        update_keys(&tokens, &[key(1)], &[]);
         let address = "10.0.0.7:9866".parse().expect("an address");
         let peer = Peer { cluster: CLUSTER, address, key: [7; 32] };
         let peer_token = signer(1).sign(&peer, Right::Write, later());
@@ -167,8 +169,8 @@ mod tests {
         assert_eq!(tokens.check_peer(&Hop { address: elsewhere, ..hop.clone() }), Err(TokenError::Forged.into()));
         assert_eq!(tokens.check_peer(&Hop { key: None, ..hop.clone() }), Err(TokenError::Missing.into()));
         assert_eq!(tokens.check_peer(&Hop { peer_token: None, ..hop.clone() }), Err(TokenError::Missing.into()));
-        // With keys of its own, one that is for this datanode.
-        hear(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
+        // A datanode with its own keys requires a token that was issued for it.
+        update_keys(&tokens, &[], &[v1::TokenKey { id: 1, secret: vec![5; 32] }]);
         let own = |node| signer(1).sign_for(&peer, Right::Write, later(), [(node, &signer(5))]);
         assert_eq!(tokens.check_peer(&hop), Err(TokenRefusal::ForOthers));
         assert_eq!(tokens.check_peer(&Hop { peer_token: Some(own(NODE)), ..hop.clone() }), Ok(()));

@@ -1,4 +1,4 @@
-//! Other datanodes whose machine does not answer this one, such as behind a firewall.
+//! Tracks the datanodes whose host does not respond to this one, for example because of a firewall.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -10,56 +10,58 @@ use tls::reachability;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-/// How often an address is tried again, and for how long.
-const AGAIN_AFTER: Duration = Duration::from_secs(5);
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
-/// More are not tried at a time.
-const MOST: usize = 16;
+/// The interval between two checks of an address.
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// The time after which an address is no longer checked or listed.
+const MAX_CHECK_TIME: Duration = Duration::from_secs(600);
+/// The maximum number of addresses that are checked concurrently.
+const MAX_SUSPECTS: usize = 16;
 
 #[derive(Debug, Default)]
-pub(crate) struct Unreachable {
-    tried: Arc<Mutex<BTreeMap<SocketAddr, SuspectedPeer>>>,
+pub(crate) struct UnreachablePeers {
+    suspects: Arc<Mutex<BTreeMap<SocketAddr, SuspectedPeer>>>,
 }
 
 /// An address to which a connection failed.
 #[derive(Debug)]
 struct SuspectedPeer {
-    /// Why the address does not answer, once that is known.
+    /// The error of the last check, or `None` until the first check has failed.
     reason: Option<String>,
-    /// Tries the address until it answers.
+    /// The task that checks the address until it responds.
     _retries: AbortOnDropHandle<()>,
 }
 
-impl Unreachable {
-    /// Tries an address to which a connection failed, until it answers.
+impl UnreachablePeers {
+    /// Starts checking an address in the background, until it responds or `MAX_CHECK_TIME` has passed.
     pub(crate) fn suspect(&self, address: SocketAddr) {
-        let mut tried = self.tried.lock();
-        if tried.contains_key(&address) || tried.len() >= MOST {
+        let mut suspects = self.suspects.lock();
+        if suspects.contains_key(&address) || suspects.len() >= MAX_SUSPECTS {
             return;
         }
-        let began = Instant::now();
-        let all = Arc::downgrade(&self.tried);
+        let started = Instant::now();
+        let shared = Arc::downgrade(&self.suspects);
         let retries = async move {
-            while began.elapsed() < FORGOTTEN_AFTER
+            while started.elapsed() < MAX_CHECK_TIME
                 && let Err(error) = reachability::check(address).await
             {
-                let Some(all) = all.upgrade() else { return };
-                if let Some(tried) = all.lock().get_mut(&address) {
-                    tried.reason = Some(error.to_string());
+                let Some(shared) = shared.upgrade() else { return };
+                if let Some(peer) = shared.lock().get_mut(&address) {
+                    peer.reason = Some(error.to_string());
                 }
-                drop(all);
-                sleep(AGAIN_AFTER).await;
+                drop(shared);
+                sleep(RETRY_INTERVAL).await;
             }
-            if let Some(all) = all.upgrade() {
-                all.lock().remove(&address);
+            if let Some(shared) = shared.upgrade() {
+                shared.lock().remove(&address);
             }
         };
-        tried.insert(address, SuspectedPeer { reason: None, _retries: AbortOnDropHandle::new(tokio::spawn(retries)) });
+        suspects
+            .insert(address, SuspectedPeer { reason: None, _retries: AbortOnDropHandle::new(tokio::spawn(retries)) });
     }
 
-    /// Those that do not answer, with the reasons.
+    /// Returns the addresses that do not respond, each with its error.
     pub(crate) fn list(&self) -> Vec<(SocketAddr, String)> {
-        self.tried.lock().iter().filter_map(|(address, tried)| Some((*address, tried.reason.clone()?))).collect()
+        self.suspects.lock().iter().filter_map(|(address, peer)| Some((*address, peer.reason.clone()?))).collect()
     }
 }
 
@@ -70,18 +72,18 @@ mod tests {
 
     use super::*;
 
-    /// A listener without room for another connection is as silent as a firewall.
+    /// A listener with a full backlog drops connection attempts, like a firewall.
     #[tokio::test]
-    async fn an_address_is_listed_until_it_answers() {
+    async fn address_is_listed_until_it_responds() {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a free port");
         let listener = socket.listen(0).expect("it listens");
         let address = listener.local_addr().expect("it has an address");
-        let mut held = Vec::new();
+        let mut backlog = Vec::new();
         while let Ok(Ok(stream)) = timeout(Duration::from_millis(200), TcpStream::connect(address)).await {
-            held.push(stream);
+            backlog.push(stream);
         }
-        let unreachable = Unreachable::default();
+        let unreachable = UnreachablePeers::default();
         let until = async |count: usize| {
             while unreachable.list().len() != count {
                 sleep(Duration::from_millis(50)).await;

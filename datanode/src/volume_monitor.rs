@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 use types::StorageId;
 
-use crate::node::Node;
-use crate::store::{Report, Volume};
+use crate::node::NodeContext;
+use crate::store::{Volume, VolumeReport};
 
 /// A volume that takes longer to answer is stalled. It recovers with its next answer.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
@@ -17,11 +17,11 @@ const FAILED_AFTER: Duration = Duration::from_secs(180);
 
 #[derive(Debug, Default)]
 pub(crate) struct VolumeMonitor {
-    last_answers: BTreeMap<StorageId, (Instant, Report)>,
+    last_answers: BTreeMap<StorageId, (Instant, VolumeReport)>,
 }
 
 impl VolumeMonitor {
-    pub(crate) async fn reports(&mut self, node: &Node) -> Vec<Report> {
+    pub(crate) async fn reports(&mut self, node: &NodeContext) -> Vec<VolumeReport> {
         let mut reports = Vec::new();
         for volume in node.volumes.values() {
             reports.push(self.report(volume).await);
@@ -30,7 +30,7 @@ impl VolumeMonitor {
     }
 
     /// The probe waits in the queue of the disk, so it also notices a disk whose threads are all blocked.
-    async fn report(&mut self, volume: &Arc<Volume>) -> Report {
+    async fn report(&mut self, volume: &Arc<Volume>) -> VolumeReport {
         if volume.has_failed() {
             return volume.report_failed();
         }
@@ -43,7 +43,7 @@ impl VolumeMonitor {
             }
             Ok(Err(_)) => volume.report_failed(),
             Err(_) => match self.last_answers.get(&volume.storage) {
-                Some((at, report)) if at.elapsed() < FAILED_AFTER => Report { stalled: true, ..report.clone() },
+                Some((at, report)) if at.elapsed() < FAILED_AFTER => VolumeReport { stalled: true, ..report.clone() },
                 _ => {
                     volume.fail("it does not respond");
                     volume.report_failed()

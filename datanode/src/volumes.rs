@@ -1,5 +1,4 @@
-//! The volumes of the configuration. A disk that is missing or broken costs its own replicas only: the datanode starts
-//! with the others, and reports it.
+//! Opens the configured volumes. If a disk is missing or broken, the datanode starts with the others and reports it.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -18,11 +17,11 @@ use crate::volume_setting::VolumeSetting;
 pub(crate) struct Volumes {
     pub(crate) opened: BTreeMap<StorageId, Arc<Volume>>,
     pub(crate) unavailable: Vec<UnavailableVolume>,
-    /// The node id that they were registered under, if any was.
+    /// The datanode id recorded on the volumes, if any has one.
     pub(crate) node: Option<NodeId>,
 }
 
-/// A volume that could not be opened: nobody knows its storage id.
+/// A volume that could not be opened, so that its storage id is unknown.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct UnavailableVolume {
     pub(crate) path: PathBuf,
@@ -30,35 +29,36 @@ pub(crate) struct UnavailableVolume {
 }
 
 impl Volumes {
-    /// Fails if the configuration is wrong, or if no volume can be opened.
+    /// Opens all volumes. Fails if the configuration is wrong, or if a volume is unavailable and no other one records
+    /// the datanode id.
     pub(crate) fn open(config: &Config, failed: &Arc<Notify>) -> Result<Self, IdentityError> {
         let Settings { threads_per_volume, reserve, ref volumes, .. } = config.settings;
-        let mut found = Self::default();
-        let mut first = None;
+        let mut result = Self::default();
+        let mut first_error = None;
         for VolumeSetting { path, .. } in volumes {
             match Volume::open(path, config.cluster, threads_per_volume, reserve, Arc::clone(failed)) {
-                Ok(volume) => found.add(volume)?,
-                Err(reason) if reason.is_of_the_disk() => {
-                    found.unavailable.push(UnavailableVolume { path: path.clone(), reason: reason.to_string() });
-                    first.get_or_insert(reason);
+                Ok(volume) => result.add(volume)?,
+                Err(reason) if reason.is_disk_fault() => {
+                    result.unavailable.push(UnavailableVolume { path: path.clone(), reason: reason.to_string() });
+                    first_error.get_or_insert(reason);
                 }
                 Err(error) => return Err(error),
             }
         }
         if config.settings.direct_writes {
-            found.opened.values().for_each(|volume| volume.allow_direct_writes());
+            result.opened.values().for_each(|volume| volume.allow_direct_writes());
         }
         // Without a recorded id it would register as another datanode, which the missing volumes could not join.
-        let Some(node) = found.node else { return first.map_or(Ok(found), Err) };
-        for volume in found.opened.values().filter(|volume| volume.node().is_none()) {
+        let Some(node) = result.node else { return first_error.map_or(Ok(result), Err) };
+        for volume in result.opened.values().filter(|volume| volume.node().is_none()) {
             if let Err(error) = identity::record_node(&volume.root, node) {
                 warn!(path = %volume.root.display(), %error, "cannot record the datanode id");
             }
         }
-        for UnavailableVolume { path, reason } in &found.unavailable {
+        for UnavailableVolume { path, reason } in &result.unavailable {
             error!(path = %path.display(), reason, "the datanode starts without this volume");
         }
-        Ok(found)
+        Ok(result)
     }
 
     fn add(&mut self, volume: Volume) -> Result<(), IdentityError> {
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn a_missing_disk_leaves_the_others_in_service() {
+    fn missing_disk_leaves_other_volumes_in_service() {
         let directory = tempfile::tempdir().expect("a directory");
         let [good, empty, absent] = ["good", "empty", "absent"].map(|name| directory.path().join(name));
         std::fs::create_dir(&empty).expect("makes it");
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_configuration_is_refused() {
+    fn foreign_or_duplicate_volume_is_refused() {
         let directory = tempfile::tempdir().expect("a directory");
         let [one, two, foreign] = ["one", "two", "foreign"].map(|name| directory.path().join(name));
         format(&one, CLUSTER).expect("formats");

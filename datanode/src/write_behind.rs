@@ -1,9 +1,9 @@
-//! Asks the kernel to begin writing a range of a file, without waiting for it.
+//! Starts the write-back of a file range without waiting for it.
 
 use std::fs::File;
 use std::os::fd::AsRawFd;
 
-/// Begins; nothing is promised, and a failure shows at the next fsync.
+/// Starts writing the range to disk. This guarantees no durability, and the next fsync reports any failure.
 pub(crate) fn start(file: &File, offset: u64, length: u64) {
     let (Ok(offset), Ok(length)) = (i64::try_from(offset), i64::try_from(length)) else {
         return;

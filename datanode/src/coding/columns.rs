@@ -14,8 +14,8 @@ use types::{Code, StorageId};
 
 use super::error::{ColumnError, StripeTaskError};
 use super::replica_read::{ReplicaStream, SourceError};
-use crate::node::Node;
-use crate::source::Source;
+use crate::node::NodeContext;
+use crate::source::ReplicaSource;
 use crate::stripe::{ColumnSlice, StripeBlock, StripeLayout};
 use crate::suspects::Suspects;
 
@@ -25,7 +25,7 @@ pub(super) const STEP: usize = MAX_DATA;
 /// Reads the columns of one stripe for a task or a decoded read. Every read is independent and may be dropped.
 #[derive(Debug)]
 pub(super) struct ColumnReader {
-    pub(super) node: Arc<Node>,
+    pub(super) node: Arc<NodeContext>,
     pub(super) layout: Arc<StripeLayout>,
     suspects: Arc<Suspects>,
     /// Sources that have failed, and are tried last.
@@ -34,7 +34,7 @@ pub(super) struct ColumnReader {
 
 impl ColumnReader {
     /// Returns a reader that adds missing and damaged replicas to `suspects`.
-    pub(super) fn new(node: &Arc<Node>, layout: Arc<StripeLayout>, suspects: &Arc<Suspects>) -> Self {
+    pub(super) fn new(node: &Arc<NodeContext>, layout: Arc<StripeLayout>, suspects: &Arc<Suspects>) -> Self {
         Self { node: Arc::clone(node), layout, suspects: Arc::clone(suspects), failed: Mutex::default() }
     }
 
@@ -123,7 +123,7 @@ impl ColumnReader {
     }
 
     /// Returns the sources of a block, the most promising first.
-    pub(super) fn sources(&self, block: &StripeBlock) -> Vec<Source> {
+    pub(super) fn sources(&self, block: &StripeBlock) -> Vec<ReplicaSource> {
         let mut sources = block.sources.clone();
         sources.sort_by_key(|source| {
             (self.failed().contains(&source.storage), source.silent, !self.node.volumes.contains_key(&source.storage))
@@ -131,7 +131,7 @@ impl ColumnReader {
         sources
     }
 
-    pub(super) fn note_failure(&self, block: &StripeBlock, source: &Source, error: &SourceError) {
+    pub(super) fn note_failure(&self, block: &StripeBlock, source: &ReplicaSource, error: &SourceError) {
         debug!(block = %block.id, storage = %source.storage, %error, "cannot read a source of a stripe");
         self.failed().insert(source.storage);
         if error.is_damage() && !source.storage.is_decoder() {

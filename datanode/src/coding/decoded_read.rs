@@ -12,7 +12,7 @@ use types::{BlockId, GenStamp, StorageId};
 use super::decoder::MemberDecoder;
 use super::error::DecodeError;
 use super::streamed_decode::StreamedDecode;
-use crate::node::Node;
+use crate::node::NodeContext;
 use crate::stripe::DecodeSlot;
 
 /// The bytes that are decoded with one slot.
@@ -28,7 +28,7 @@ const REFUSAL_MAX_AGE: Duration = Duration::from_secs(1);
 /// others from decoding.
 #[derive(Debug)]
 pub(crate) struct DecodedRead {
-    node: Arc<Node>,
+    node: Arc<NodeContext>,
     is_client: bool,
     decoder: Arc<MemberDecoder>,
     /// The bytes that have not been returned yet.
@@ -43,7 +43,7 @@ pub(crate) struct DecodedRead {
 
 impl DecodedRead {
     /// Locates the stripe for a request whose token is valid.
-    pub(crate) async fn open(node: &Arc<Node>, request: &Read, is_client: bool) -> Result<Self, DecodeError> {
+    pub(crate) async fn open(node: &Arc<NodeContext>, request: &Read, is_client: bool) -> Result<Self, DecodeError> {
         if node.id().map(StorageId::decoder) != Some(request.storage) {
             return Err(DecodeError::OtherNode);
         }
@@ -160,7 +160,7 @@ impl DecodedRead {
 }
 
 async fn locate(
-    node: &Arc<Node>,
+    node: &Arc<NodeContext>,
     block: BlockId,
     generation: GenStamp,
     max_age: Duration,

@@ -16,7 +16,7 @@ use types::{BlockId, BlockOffset};
 
 use super::columns::ColumnReader;
 use super::error::{ColumnError, DecodeError};
-use crate::node::Node;
+use crate::node::NodeContext;
 use crate::stripe::verify::decode_member;
 use crate::stripe::{ColumnSlice, LocatedStripe, StripeBlock, StripeLayout};
 
@@ -50,7 +50,7 @@ impl DecodeInputs {
 }
 
 impl MemberDecoder {
-    pub(super) fn new(node: &Arc<Node>, stripe: Arc<LocatedStripe>, block: BlockId) -> Self {
+    pub(super) fn new(node: &Arc<NodeContext>, stripe: Arc<LocatedStripe>, block: BlockId) -> Self {
         let member = stripe.layout.member(block).expect("the stripe was located by this member").clone();
         let reader = ColumnReader::new(node, Arc::clone(&stripe.layout), &node.suspects);
         Self { reader, stripe, member, unreadable: Mutex::default() }

@@ -10,8 +10,8 @@ use types::{BlockId, ByteSize, Code};
 
 use super::error::StripeTaskError;
 use super::remote_writer::RemoteWriter;
-use crate::making::{Begun, Making};
-use crate::node::Node;
+use crate::making::{BuildStart, ReplicaBuilder};
+use crate::node::NodeContext;
 use crate::store::{StoreError, Volume};
 use crate::stripe::StripeBlock;
 
@@ -23,8 +23,8 @@ pub(super) struct ParityTarget {
     pub(super) token: Token,
 }
 
-enum Destination {
-    Local(Making),
+enum ParityDestination {
+    Local(ReplicaBuilder),
     Remote(Box<RemoteWriter>),
     /// An earlier run has stored the block. The checksum is known if the replica is on this datanode.
     Stored(Option<u32>),
@@ -33,7 +33,7 @@ enum Destination {
 /// Computes the checksum of a parity block, and stores the block unless it exists.
 pub(super) struct ParitySink {
     block: BlockId,
-    destination: Destination,
+    destination: ParityDestination,
     written: u64,
     checksum: crc32fast::Hasher,
 }
@@ -41,24 +41,24 @@ pub(super) struct ParitySink {
 impl ParitySink {
     /// Begins the replica. With `is_repeated`, a replica on another datanode is known to be complete.
     pub(super) async fn open(
-        node: &Node,
+        node: &NodeContext,
         block: &StripeBlock,
         target: &ParityTarget,
         is_repeated: bool,
     ) -> Result<Self, StripeTaskError> {
         let destination = match node.volumes.get(&target.hop.storage) {
             Some(volume) => open_local(volume, block).await,
-            None if is_repeated => Ok(Destination::Stored(None)),
+            None if is_repeated => Ok(ParityDestination::Stored(None)),
             None => RemoteWriter::open(node, block, target.hop.clone(), target.token.clone())
                 .await
-                .map(|writer| Destination::Remote(Box::new(writer))),
+                .map(|writer| ParityDestination::Remote(Box::new(writer))),
         };
         let destination = destination.map_err(failed(block.id))?;
         Ok(Self { block: block.id, destination, written: 0, checksum: crc32fast::Hasher::new() })
     }
 
     pub(super) const fn is_stored(&self) -> bool {
-        matches!(self.destination, Destination::Stored(_))
+        matches!(self.destination, ParityDestination::Stored(_))
     }
 
     /// Returns the CRC-32 of the checksums of the chunks so far.
@@ -73,47 +73,47 @@ impl ParitySink {
         self.checksum.update(&words);
         self.written += data.len() as u64;
         let appended = match &mut self.destination {
-            Destination::Local(replica) => replica.append_with_checksums(data, words.into()).await,
-            Destination::Remote(writer) => writer.write(data).await,
-            Destination::Stored(_) => Ok(()),
+            ParityDestination::Local(replica) => replica.append_with_checksums(data, words.into()).await,
+            ParityDestination::Remote(writer) => writer.write(data).await,
+            ParityDestination::Stored(_) => Ok(()),
         };
         appended.map_err(failed(self.block))
     }
 
     /// Makes the replica final and durable.
-    pub(super) async fn finish(self, node: &Node) -> Result<(), StripeTaskError> {
+    pub(super) async fn finish(self, node: &NodeContext) -> Result<(), StripeTaskError> {
         let finished = match self.destination {
-            Destination::Local(replica) => replica.finish().await.map(drop),
-            Destination::Remote(writer) => writer.finish(node).await,
-            Destination::Stored(Some(stored)) if stored != self.checksum.finalize() => {
+            ParityDestination::Local(replica) => replica.finish().await.map(drop),
+            ParityDestination::Remote(writer) => writer.finish(node).await,
+            ParityDestination::Stored(Some(stored)) if stored != self.checksum.finalize() => {
                 Err((Code::Exists, "a replica with other content exists".to_owned()))
             }
-            Destination::Stored(_) => Ok(()),
+            ParityDestination::Stored(_) => Ok(()),
         };
         finished.map_err(failed(self.block))
     }
 
     /// Removes an unfinished local replica. One on another datanode is removed when its block expires.
     pub(super) async fn abandon(self) {
-        if let Destination::Local(replica) = self.destination {
+        if let ParityDestination::Local(replica) = self.destination {
             replica.abandon().await;
         }
     }
 }
 
-async fn open_local(volume: &Arc<Volume>, block: &StripeBlock) -> Result<Destination, (Code, String)> {
+async fn open_local(volume: &Arc<Volume>, block: &StripeBlock) -> Result<ParityDestination, (Code, String)> {
     let StripeBlock { id, generation, length, .. } = *block;
-    if let Begun::Making(replica) = Making::begin(volume, id, generation, ByteSize::new(length)).await? {
-        return Ok(Destination::Local(replica));
+    if let BuildStart::Started(replica) = ReplicaBuilder::begin(volume, id, generation, ByteSize::new(length)).await? {
+        return Ok(ParityDestination::Local(replica));
     }
     let on_disk = Arc::clone(volume);
     let stored = volume.disk.run(move || {
         let mut words = Vec::new();
         let read = on_disk.open_replica(id, generation)?.words(0, length, &mut words);
         read.map_err(|source| StoreError::Io { action: "reading the checksums", source })?;
-        Ok(Destination::Stored(Some(crc32fast::hash(&words))))
+        Ok(ParityDestination::Stored(Some(crc32fast::hash(&words))))
     });
-    let stored = stored.await.map_err(|gone| (Code::Io, gone.to_string()))?;
+    let stored = stored.await.map_err(|stopped| (Code::Io, stopped.to_string()))?;
     stored.map_err(|error: StoreError| (error.code(), error.to_string()))
 }
 

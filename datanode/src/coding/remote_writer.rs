@@ -10,8 +10,8 @@ use transfer::{Control, Frame, Hop, Level, STALLED_AFTER, Writer, WriterOptions}
 use types::token::Token;
 use types::{ByteSize, Code};
 
-use crate::connection::{Connection, ConnectionError, Peer};
-use crate::node::Node;
+use crate::connection::{ConnectionError, DatanodePeer, TransferConnection};
+use crate::node::NodeContext;
 use crate::stripe::StripeBlock;
 
 /// The most bytes that remain unacknowledged after a write.
@@ -20,16 +20,21 @@ const WINDOW: usize = 2 << 20;
 /// A replica that is being written on another datanode. Any failure is final.
 pub(super) struct RemoteWriter {
     writer: Writer,
-    peer: Peer,
-    connection: Connection,
+    peer: DatanodePeer,
+    connection: TransferConnection,
     started: Instant,
     is_finished: bool,
 }
 
 impl RemoteWriter {
     /// Creates the replica, and waits until the datanode accepts data for it.
-    pub(super) async fn open(node: &Node, block: &StripeBlock, hop: Hop, token: Token) -> Result<Self, (Code, String)> {
-        let peer = Peer::from(&hop);
+    pub(super) async fn open(
+        node: &NodeContext,
+        block: &StripeBlock,
+        hop: Hop,
+        token: Token,
+    ) -> Result<Self, (Code, String)> {
+        let peer = DatanodePeer::from(&hop);
         let connection = node.peers.open(peer).await.map_err(|error| describe(peer, &error))?;
         let options = WriterOptions::new(block.id, Level::Close, ByteSize::new(block.length));
         let writer = Writer::new(options, (block.generation, token), vec![hop], node.buffers.clone());
@@ -48,7 +53,7 @@ impl RemoteWriter {
     }
 
     /// Waits until the replica is final and synced.
-    pub(super) async fn finish(mut self, node: &Node) -> Result<(), (Code, String)> {
+    pub(super) async fn finish(mut self, node: &NodeContext) -> Result<(), (Code, String)> {
         self.handle(WriterInput::Finish).await?;
         while !self.is_finished {
             self.receive().await?;
@@ -93,6 +98,6 @@ impl RemoteWriter {
     }
 }
 
-fn describe(peer: Peer, error: &ConnectionError) -> (Code, String) {
+fn describe(peer: DatanodePeer, error: &ConnectionError) -> (Code, String) {
     (error.code(), format!("datanode {}: {error}", peer.address))
 }

@@ -9,9 +9,9 @@ use transfer::frame::MAX_DATA;
 use transfer::{Failed, Frame, Piece, Read, ReadError, Reader};
 use types::{BlockOffset, ByteSize, Code, ErrorKind};
 
-use crate::connection::{Connection, ConnectionError};
-use crate::node::Node;
-use crate::source::Source;
+use crate::connection::{ConnectionError, TransferConnection};
+use crate::node::NodeContext;
+use crate::source::ReplicaSource;
 use crate::store::{StoreError, Volume};
 use crate::stripe::StripeBlock;
 
@@ -52,16 +52,21 @@ impl SourceError {
 /// A read of a range of one replica with a single request. The range begins at a chunk, and ends at one or at the end of the block.
 #[derive(Debug)]
 pub(super) struct ReplicaStream {
-    node: Arc<Node>,
-    source: Source,
+    node: Arc<NodeContext>,
+    source: ReplicaSource,
     /// The part of the range that has not been returned.
     request: Read,
     block_length: u64,
-    remote: Option<(Connection, Reader)>,
+    remote: Option<(TransferConnection, Reader)>,
 }
 
 impl ReplicaStream {
-    pub(super) fn new(node: &Arc<Node>, block: &StripeBlock, source: &Source, range: &Range<u64>) -> Self {
+    pub(super) fn new(
+        node: &Arc<NodeContext>,
+        block: &StripeBlock,
+        source: &ReplicaSource,
+        range: &Range<u64>,
+    ) -> Self {
         let request = Read {
             block: block.id,
             generation: block.generation,
@@ -121,7 +126,11 @@ impl ReplicaStream {
 }
 
 /// Returns the next piece of a read, after sending its request if necessary.
-async fn receive(connection: &mut Connection, reader: &mut Reader, is_requested: bool) -> Result<Piece, SourceError> {
+async fn receive(
+    connection: &mut TransferConnection,
+    reader: &mut Reader,
+    is_requested: bool,
+) -> Result<Piece, SourceError> {
     if !is_requested {
         connection.writer.send(&reader.request()).await?;
     }
@@ -146,7 +155,7 @@ async fn read_local(volume: &Arc<Volume>, request: Read, expected: u64) -> Resul
         piece.verify(block).map_err(ReadError::Corrupt)?;
         Ok(piece)
     });
-    in_time(read).await?.map_err(|gone| ReadError::Failed(Failed::new(storage, Code::Io, gone)))?
+    in_time(read).await?.map_err(|stopped| ReadError::Failed(Failed::new(storage, Code::Io, stopped)))?
 }
 
 async fn in_time<T>(read: impl Future<Output = T>) -> Result<T, ConnectionError> {

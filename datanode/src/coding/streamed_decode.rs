@@ -17,7 +17,7 @@ use super::columns::ColumnReader;
 use super::decoder::MemberDecoder;
 use super::replica_read::ReplicaStream;
 use crate::erasure::Transform;
-use crate::source::Source;
+use crate::source::ReplicaSource;
 use crate::stripe::DecodeSlot;
 use crate::stripe::verify::verified_piece;
 
@@ -93,7 +93,7 @@ struct ColumnStream {
     buffer: Bytes,
     /// The short last chunk of a block, padded, which follows `buffer`.
     last_chunk: Option<Bytes>,
-    replica: Option<(BlockId, Source, ReplicaStream)>,
+    replica: Option<(BlockId, ReplicaSource, ReplicaStream)>,
 }
 
 impl ColumnStream {

@@ -12,12 +12,12 @@ use super::columns::ColumnReader;
 use super::encode::encode;
 use super::error::StripeTaskError;
 use super::parity_sink::ParityTarget;
-use crate::node::Node;
-use crate::source::Source;
+use crate::node::NodeContext;
+use crate::source::ReplicaSource;
 use crate::stripe::{LayoutError, StripeLayout};
 use crate::suspects::Suspects;
 
-pub(crate) async fn run_encode(node: &Arc<Node>, task: &v1::EncodeStripe) -> v1::TaskResult {
+pub(crate) async fn run_encode(node: &Arc<NodeContext>, task: &v1::EncodeStripe) -> v1::TaskResult {
     let suspects = Arc::default();
     let outcome = async {
         let layout = read_layout(task.layout.as_ref())?;
@@ -36,7 +36,7 @@ pub(crate) async fn run_encode(node: &Arc<Node>, task: &v1::EncodeStripe) -> v1:
     result(v1::task::Kind::EncodeStripe(echo), outcome, &suspects)
 }
 
-pub(crate) async fn run_check(node: &Arc<Node>, task: &v1::CheckStripe) -> v1::TaskResult {
+pub(crate) async fn run_check(node: &Arc<NodeContext>, task: &v1::CheckStripe) -> v1::TaskResult {
     let suspects = Arc::default();
     let outcome = async {
         let layout = read_layout(task.layout.as_ref())?;
@@ -65,7 +65,7 @@ fn read_targets(task: &v1::EncodeStripe, layout: &StripeLayout) -> Result<Vec<Pa
             return Err(invalid("has an index that is out of range or repeated"));
         }
         let location = target.location.as_ref().ok_or_else(|| invalid("lacks a location"))?;
-        let Source { storage, peer, .. } = Source::read(location)?;
+        let ReplicaSource { storage, peer, .. } = ReplicaSource::read(location)?;
         let node = NodeId::new(location.node);
         let key = peer.key.map(|key| (*key.as_bytes()).into());
         let hop = Hop { node, storage, address: peer.address, key, peer_token: None };

@@ -1,4 +1,4 @@
-//! The bytes of a container, the file that small replicas share, and of its index.
+//! The format of a container, the file that small replicas share, and of its index.
 
 use std::ops::Range;
 
@@ -8,31 +8,32 @@ use types::inventory::Stored;
 use types::{BlockId, ByteSize, GenStamp, InodeId};
 
 pub(crate) use super::layout::PAGE;
-use super::{Header, HeaderError, Layout, State};
+use super::{HeaderError, ReplicaFileState, ReplicaHeader, ReplicaLayout};
 
-/// The longest replica in a container.
+/// The maximum length of a replica in a container, in bytes.
 pub(crate) const MAX_REPLICA: u64 = 256 << 10;
-/// The longest container. After a crash, the newest one is read as a whole.
+/// The maximum size of a container in bytes. After a crash, the newest one is read in full.
 pub(crate) const MAX_CONTAINER: u64 = 64 << 20;
-/// Where a record has the id of its container and its own offset. No client knows the id, so no content can pass for a record.
-pub(crate) const SEAL: Range<usize> = Header::READ..Header::READ + 16;
+/// The bytes of a record that hold the id of its container and its own offset. Clients do not know the id, so their
+/// data cannot be mistaken for a record.
+pub(crate) const SEAL: Range<usize> = ReplicaHeader::READ..ReplicaHeader::READ + 16;
 
 const INDEX_MAGIC: [u8; 12] = *b"AshlarIx\x01\0\0\0";
 const INDEX_ENTRY: usize = 28;
 
-/// Where a record is.
+/// The location of a record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RecordPlace {
     pub(crate) container: u64,
     pub(crate) offset: u32,
-    /// Of the replica.
+    /// The length of the replica in bytes.
     pub(crate) length: u32,
 }
 
 impl RecordPlace {
-    /// The bytes that the record takes.
+    /// Returns the size of the record in bytes, including its header and padding.
     pub(crate) fn size(self) -> u64 {
-        Layout::RECORD.data(self.length.into()).next_multiple_of(PAGE)
+        ReplicaLayout::RECORD.data(self.length.into()).next_multiple_of(PAGE)
     }
 
     pub(crate) fn end(self) -> u64 {
@@ -43,15 +44,15 @@ impl RecordPlace {
         [self.container, self.offset.into()].map(u64::to_le_bytes).concat()
     }
 
-    /// Where the checksums and the data are in the record.
+    /// Returns the byte ranges of the checksums and of the data within the record.
     pub(crate) fn parts(self) -> [Range<usize>; 2] {
-        let words = Layout::RECORD.word(0) as usize;
-        let data = Layout::RECORD.data(0) as usize;
+        let words = ReplicaLayout::RECORD.word(0) as usize;
+        let data = ReplicaLayout::RECORD.data(0) as usize;
         [words..words + 4 * chunks_in(self.length.into()) as usize, data..data + self.length as usize]
     }
 }
 
-/// A record as an index lists it.
+/// The entry of a record in the index of its container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct IndexEntry {
     pub(crate) block: BlockId,
@@ -65,22 +66,28 @@ impl IndexEntry {
     }
 }
 
-pub(crate) fn encode_record(header: &Header, place: RecordPlace, words: &[u8], data: &[u8]) -> Vec<u8> {
+pub(crate) fn encode_record(header: &ReplicaHeader, place: RecordPlace, words: &[u8], data: &[u8]) -> Vec<u8> {
     let mut record = vec![0; place.size() as usize];
-    let [of_words, of_data] = place.parts();
+    let [words_range, data_range] = place.parts();
     record[..PAGE as usize].copy_from_slice(&header.encode());
     record[SEAL].copy_from_slice(&place.seal());
-    record[of_words].copy_from_slice(words);
-    record[of_data].copy_from_slice(data);
+    record[words_range].copy_from_slice(words);
+    record[data_range].copy_from_slice(data);
     record
 }
 
 /// Decodes the header of the record that begins with these bytes, at an offset of a container.
-pub(crate) fn decode_header(bytes: &[u8], container: u64, offset: u32) -> Result<(Header, IndexEntry), HeaderError> {
-    let header = Header::decode(bytes.first_chunk().ok_or(HeaderError::Magic)?)?;
+pub(crate) fn decode_header(
+    bytes: &[u8],
+    container: u64,
+    offset: u32,
+) -> Result<(ReplicaHeader, IndexEntry), HeaderError> {
+    let header = ReplicaHeader::decode(bytes.first_chunk().ok_or(HeaderError::Magic)?)?;
     let length = match header.state {
-        State::Final { length } if length.get() <= MAX_REPLICA => length.get() as u32,
-        State::Final { .. } | State::Writing => return Err(HeaderError::Range { field: "length" }),
+        ReplicaFileState::Final { length } if length.get() <= MAX_REPLICA => length.get() as u32,
+        ReplicaFileState::Final { .. } | ReplicaFileState::Writing => {
+            return Err(HeaderError::Range { field: "length" });
+        }
     };
     let place = RecordPlace { container, offset, length };
     if bytes.get(SEAL) != Some(&place.seal()) {
@@ -89,7 +96,8 @@ pub(crate) fn decode_header(bytes: &[u8], container: u64, offset: u32) -> Result
     Ok((header, IndexEntry { block: header.block, generation: header.generation, place }))
 }
 
-/// Finds the records that have a valid header. It goes on behind a torn one, since later ones may have been acknowledged.
+/// Returns the records that have a valid header. The scan continues after a torn record, because later ones may have
+/// been acknowledged.
 pub(crate) fn scan(bytes: &[u8], container: u64) -> Vec<IndexEntry> {
     let record_at = |offset: usize| {
         let (_, entry) = decode_header(&bytes[offset..], container, offset.try_into().ok()?).ok()?;
@@ -112,7 +120,7 @@ pub(crate) fn encode_index(entries: &[IndexEntry], container: u64) -> Vec<u8> {
     bytes
 }
 
-/// Returns none for anything but the whole index of this container.
+/// Decodes an index. Returns `None` if it is truncated, damaged or belongs to another container.
 pub(crate) fn decode_index(bytes: &[u8], container: u64) -> Option<Vec<IndexEntry>> {
     let (bytes, _) = bytes.split_last_chunk().filter(|(bytes, crc)| crc32fast::hash(bytes).to_le_bytes() == **crc)?;
     let entry = |mut bytes: &[u8]| {
@@ -136,16 +144,16 @@ mod tests {
 
     fn record(container: u64, offset: u32, data: &[u8]) -> Vec<u8> {
         let cluster = ClusterId::from_bytes([1; 16]);
-        let state = State::Final { length: ByteSize::new(data.len() as u64) };
+        let state = ReplicaFileState::Final { length: ByteSize::new(data.len() as u64) };
         let header =
-            Header { cluster, block: BLOCK, generation: GenStamp::new(4), max_length: ByteSize::mib(1), state };
+            ReplicaHeader { cluster, block: BLOCK, generation: GenStamp::new(4), max_length: ByteSize::mib(1), state };
         let mut words = Vec::new();
         checksum::append_words(BLOCK, 0, data, &mut words);
         encode_record(&header, RecordPlace { container, offset, length: data.len() as u32 }, &words, data)
     }
 
     #[test]
-    fn record_and_index_have_these_bytes() {
+    fn record_and_index_encodings_are_stable() {
         let record = record(9, 4096, b"abc");
         assert_eq!((record.len(), &record[..8], &record[4096..4100]), (8192, &b"AshlarRp"[..], &b"abc\0"[..]));
         assert_eq!(record[512..528], [9, 0, 0, 0, 0, 0, 0, 0, 0, 16, 0, 0, 0, 0, 0, 0]);
@@ -159,8 +167,8 @@ mod tests {
     }
 
     #[test]
-    fn content_that_looks_like_a_record_is_none() {
-        // A guess of the id, and a copy of this very container.
+    fn embedded_record_is_not_mistaken_for_real_one() {
+        // One record guesses the container id, the other is copied from the same container.
         for inner in [record(8, 4096, b"forged"), record(9, 0, b"copied")] {
             let mut torn = record(9, 0, &inner);
             torn[..4096].fill(0);

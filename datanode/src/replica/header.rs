@@ -3,19 +3,20 @@
 use types::checksum::CHUNK;
 use types::{BlockId, ByteSize, ClusterId, GenStamp, InodeId};
 
-/// What a header takes in the file: one page, so that what follows starts on one.
+/// The size of the header in bytes. It is one page, so that the rest of the file is page aligned.
 pub(crate) const HEADER: usize = 4096;
-/// The part of it that says anything. No larger than a sector, which a disk writes whole or not at all: a header that is
-/// rewritten is the old one or the new one after a power cut.
-const SAID: usize = 512;
-const CRC: usize = SAID - 4;
+/// The size of the part that holds the fields. It fits in a sector, which a disk writes atomically, so a power cut
+/// during a rewrite leaves either the old header or the new one.
+const SECTOR: usize = 512;
+const CRC: usize = SECTOR - 4;
 
 const MAGIC: [u8; 8] = *b"AshlarRp";
 const VERSION: u32 = 1;
 
+/// Whether a replica is complete.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum State {
-    /// The length is what the file has.
+pub(crate) enum ReplicaFileState {
+    /// The replica is being written, and its length follows from the size of the file.
     Writing,
     Final {
         length: ByteSize,
@@ -23,16 +24,16 @@ pub(crate) enum State {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Header {
+pub(crate) struct ReplicaHeader {
     pub(crate) cluster: ClusterId,
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
-    /// What the checksum table has room for.
+    /// The maximum length of the block, which determines the size of the checksum table.
     pub(crate) max_length: ByteSize,
-    pub(crate) state: State,
+    pub(crate) state: ReplicaFileState,
 }
 
-/// Bytes that are not the header of a replica.
+/// The reason why the header of a replica cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HeaderError {
     #[error("the file is not a replica: it does not begin with the magic bytes")]
@@ -47,7 +48,7 @@ pub(crate) enum HeaderError {
     Range { field: &'static str },
 }
 
-impl Header {
+impl ReplicaHeader {
     pub(crate) fn encode(&self) -> [u8; HEADER] {
         let mut bytes = [0; HEADER];
         let mut put = |at: usize, value: &[u8]| bytes[at..at + value.len()].copy_from_slice(value);
@@ -57,21 +58,21 @@ impl Header {
         put(16, self.cluster.as_bytes());
         put(32, &self.block.inode().get().to_le_bytes());
         put(40, &self.block.number().to_le_bytes());
-        // 44..48: the index in an erasure-coded group, zero so far.
+        // Bytes 44..48 are reserved for an index in an erasure-coded group, and are zero.
         put(48, &self.generation.get().to_le_bytes());
         put(56, &self.max_length.get().to_le_bytes());
         let (state, length) = match self.state {
-            State::Writing => (1, 0),
-            State::Final { length } => (2, length.get()),
+            ReplicaFileState::Writing => (1, 0),
+            ReplicaFileState::Final { length } => (2, length.get()),
         };
         put(64, &u64::to_le_bytes(state));
         put(72, &length.to_le_bytes());
         let crc = crc32fast::hash(&bytes[..CRC]);
-        bytes[CRC..SAID].copy_from_slice(&crc.to_le_bytes());
+        bytes[CRC..SECTOR].copy_from_slice(&crc.to_le_bytes());
         bytes
     }
 
-    /// Reads the first [`Header::READ`] bytes of a file.
+    /// Decodes the first [`ReplicaHeader::READ`] bytes of a file.
     pub(crate) fn decode(bytes: &[u8; Self::READ]) -> Result<Self, HeaderError> {
         let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
         let u64_at = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
@@ -95,8 +96,8 @@ impl Header {
             return Err(HeaderError::Range { field: "index" });
         }
         let state = match u64_at(64) {
-            1 => State::Writing,
-            2 if u64_at(72) <= max_length.get() => State::Final { length: ByteSize::new(u64_at(72)) },
+            1 => ReplicaFileState::Writing,
+            2 if u64_at(72) <= max_length.get() => ReplicaFileState::Final { length: ByteSize::new(u64_at(72)) },
             2 => return Err(HeaderError::Range { field: "length" }),
             _ => return Err(HeaderError::Range { field: "state" }),
         };
@@ -109,8 +110,8 @@ impl Header {
         })
     }
 
-    /// How much of a file [`Header::decode`] wants.
-    pub(crate) const READ: usize = SAID;
+    /// The number of bytes that [`ReplicaHeader::decode`] needs.
+    pub(crate) const READ: usize = SECTOR;
 }
 
 #[cfg(test)]
@@ -119,21 +120,21 @@ mod tests {
 
     use super::*;
 
-    fn header() -> Header {
-        Header {
+    fn header() -> ReplicaHeader {
+        ReplicaHeader {
             cluster: ClusterId::from_bytes(*b"0123456789abcdef"),
             block: BlockId::new(InodeId::new(0x0102_0304), 5),
             generation: GenStamp::new(6),
             max_length: ByteSize::mib(128),
-            state: State::Final { length: ByteSize::new(12345) },
+            state: ReplicaFileState::Final { length: ByteSize::new(12345) },
         }
     }
 
-    fn said(bytes: &[u8; HEADER]) -> [u8; Header::READ] {
+    fn first_sector(bytes: &[u8; HEADER]) -> [u8; ReplicaHeader::READ] {
         *bytes.first_chunk().expect("a header is longer")
     }
 
-    /// Golden: replicas on disks are read by later versions.
+    /// Later versions must be able to read these golden bytes.
     #[test]
     fn headers_are_stable() {
         let bytes = header().encode();
@@ -143,31 +144,31 @@ mod tests {
             "4173686c6172527001000000001000003031323334353637383961626364656604030201000000000500000000000000\
              0600000000000000000000080000000002000000000000003930000000000000"
         );
-        assert!(bytes[80..CRC].iter().chain(&bytes[SAID..]).all(|byte| *byte == 0));
-        assert_eq!(bytes[CRC..SAID], GOLDEN_CRC);
-        assert_eq!(Header::decode(&said(&bytes)), Ok(header()));
+        assert!(bytes[80..CRC].iter().chain(&bytes[SECTOR..]).all(|byte| *byte == 0));
+        assert_eq!(bytes[CRC..SECTOR], GOLDEN_CRC);
+        assert_eq!(ReplicaHeader::decode(&first_sector(&bytes)), Ok(header()));
     }
 
     const GOLDEN_CRC: [u8; 4] = [91, 155, 56, 18];
 
     #[test]
-    fn every_flipped_bit_is_found() {
-        let bytes = said(&header().encode());
+    fn every_flipped_bit_is_detected() {
+        let bytes = first_sector(&header().encode());
         for bit in 0..8 * bytes.len() {
             let mut bad = bytes;
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(Header::decode(&bad).is_err(), "bit {bit}");
+            assert!(ReplicaHeader::decode(&bad).is_err(), "bit {bit}");
         }
     }
 
     #[test]
-    fn fields_out_of_range_are_named_even_with_a_good_checksum() {
+    fn out_of_range_field_is_rejected_by_name() {
         let with = |at: usize, value: u64| {
-            let mut bytes = said(&header().encode());
+            let mut bytes = first_sector(&header().encode());
             bytes[at..at + 8].copy_from_slice(&value.to_le_bytes());
             let crc = crc32fast::hash(&bytes[..CRC]);
-            bytes[CRC..SAID].copy_from_slice(&crc.to_le_bytes());
-            Header::decode(&bytes)
+            bytes[CRC..SECTOR].copy_from_slice(&crc.to_le_bytes());
+            ReplicaHeader::decode(&bytes)
         };
         assert_eq!(with(56, u64::MAX), Err(HeaderError::Range { field: "max_length" }));
         assert_eq!(with(64, 3), Err(HeaderError::Range { field: "state" }));
@@ -178,9 +179,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn rubbish_never_panics(bytes in proptest::collection::vec(any::<u8>(), Header::READ)) {
-            let bytes: [u8; Header::READ] = bytes.try_into().expect("as long as asked for");
-            prop_assert!(Header::decode(&bytes).is_err());
+        fn random_bytes_are_rejected_without_panic(bytes in proptest::collection::vec(any::<u8>(), ReplicaHeader::READ)) {
+            let bytes: [u8; ReplicaHeader::READ] = bytes.try_into().expect("as long as asked for");
+            prop_assert!(ReplicaHeader::decode(&bytes).is_err());
         }
     }
 }

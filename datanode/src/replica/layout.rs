@@ -1,4 +1,4 @@
-//! Where things are: inside the file of a replica, and in the directories of a volume.
+//! The layout of a replica's file, and of the directories of a volume.
 
 use std::path::{Path, PathBuf};
 
@@ -10,15 +10,15 @@ use super::header::HEADER;
 
 pub(crate) const PAGE: u64 = 4096;
 
-/// The places inside a file, which follow from the longest content that it was made for.
+/// The offsets of the checksum table and of the data in a file. They follow from the maximum length of the block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Layout {
+pub(crate) struct ReplicaLayout {
     words: u64,
     data: u64,
 }
 
-impl Layout {
-    /// Of a record in a container, whose checksums share the page of its header.
+impl ReplicaLayout {
+    /// The layout of a record in a container, whose checksums share a page with its header.
     pub(crate) const RECORD: Self = Self { words: 1024, data: PAGE };
 
     pub(crate) fn new(max_length: ByteSize) -> Self {
@@ -26,17 +26,17 @@ impl Layout {
         Self { words: HEADER as u64, data: HEADER as u64 + table }
     }
 
-    /// Where the byte at `offset` of the block is. A page boundary for 0.
+    /// Returns the file position of the byte at `offset` of the block. Offset 0 is page aligned.
     pub(crate) const fn data(self, offset: u64) -> u64 {
         self.data + offset
     }
 
-    /// Where the word of the chunk is that holds the byte at `offset` of the block.
+    /// Returns the file position of the checksum of the chunk that contains `offset`.
     pub(crate) const fn word(self, offset: u64) -> u64 {
         self.words + 4 * (offset / CHUNK as u64)
     }
 
-    /// How much of the block is in a file of `size` bytes.
+    /// Returns the number of data bytes in a file of `size` bytes.
     pub(crate) const fn length(self, size: u64) -> u64 {
         size.saturating_sub(self.data)
     }
@@ -44,21 +44,21 @@ impl Layout {
 
 /// The directory of replicas that are being written.
 pub(crate) const WRITING: &str = "writing";
-/// The directory of complete replicas, in two levels below.
+/// The directory of complete replicas, which has two levels of subdirectories.
 pub(crate) const FINAL: &str = "final";
 /// The directory of the files that small replicas share.
 pub(crate) const CONTAINERS: &str = "containers";
 
-/// The name of a replica's file: integers only.
+/// Returns the file name of a replica: its inode, block number and generation in hexadecimal.
 pub(crate) fn file_name(block: BlockId, generation: GenStamp) -> String {
     format!("{:016x}-{:08x}-{:016x}", block.inode().get(), block.number(), generation.get())
 }
 
-/// Reads a name back; nothing for a file that is no replica.
+/// Parses the file name of a replica. Returns `None` for any other name.
 pub(crate) fn parse_name(name: &str) -> Option<(BlockId, GenStamp)> {
     let hex = |text: &str, digits: usize| {
-        let good = text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
-        good.then(|| u64::from_str_radix(text, 16).ok()).flatten()
+        let is_valid = text.len() == digits && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f'));
+        is_valid.then(|| u64::from_str_radix(text, 16).ok()).flatten()
     };
     let mut parts = name.split('-');
     let inode = parts.next()?;
@@ -71,13 +71,13 @@ pub(crate) fn parse_name(name: &str) -> Option<(BlockId, GenStamp)> {
     Some((block, GenStamp::new(hex(generation, 16)?)))
 }
 
-/// The directory below `root` of a block's complete replicas. Neighbours in the namespace share one: what is written
-/// together is synced together.
+/// Returns the directory for the complete replicas of a block. Adjacent inodes share one, so that files that are
+/// written together share a directory sync.
 pub(crate) fn final_directory(root: &Path, block: BlockId) -> PathBuf {
     directory_path(root, Bucket::directory_of(block))
 }
 
-/// One of the 65,536 directories of complete replicas.
+/// Returns the path of one of the 65,536 directories of complete replicas.
 pub(crate) fn directory_path(root: &Path, directory: u64) -> PathBuf {
     root.join(FINAL).join(format!("{:02x}", (directory >> 8) & 0xff)).join(format!("{:02x}", directory & 0xff))
 }
@@ -98,13 +98,13 @@ mod tests {
         BlockId::new(InodeId::new(0x12_3456), 0x10)
     }
 
-    /// Golden: later versions look in the same places.
+    /// Later versions must use the same offsets and paths.
     #[test]
-    fn places_are_stable() {
-        let layout = Layout::new(ByteSize::mib(128));
+    fn offsets_and_paths_are_stable() {
+        let layout = ReplicaLayout::new(ByteSize::mib(128));
         assert_eq!(layout.data(0), 4096 + 131_072);
         assert_eq!(layout.word(8191), 4100);
-        assert_eq!(Layout::new(ByteSize::new(1)).data(5), 8192 + 5);
+        assert_eq!(ReplicaLayout::new(ByteSize::new(1)).data(5), 8192 + 5);
         let path = final_path(Path::new("/v"), block(), GenStamp::new(3));
         assert_eq!(path, Path::new("/v/final/12/34/0000000000123456-00000010-0000000000000003"));
         let path = writing_path(Path::new("/v"), block(), GenStamp::new(3));
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn names_read_back_and_others_do_not() {
+    fn only_replica_names_parse() {
         let name = file_name(block(), GenStamp::new(u64::MAX));
         assert_eq!(parse_name(&name), Some((block(), GenStamp::new(u64::MAX))));
         for name in ["", "lost+found", "0-0-0", "..", &name[1..], &format!("{name}-0"), &name.to_uppercase()] {

@@ -6,8 +6,8 @@ mod header;
 mod layout;
 mod sync_marks;
 
-pub(crate) use header::{Header, HeaderError, State};
+pub(crate) use header::{HeaderError, ReplicaFileState, ReplicaHeader};
 pub(crate) use layout::{
-    CONTAINERS, FINAL, Layout, WRITING, directory_path, final_directory, final_path, parse_name, writing_path,
+    CONTAINERS, FINAL, ReplicaLayout, WRITING, directory_path, final_directory, final_path, parse_name, writing_path,
 };
 pub(crate) use sync_marks::SyncMarks;

@@ -15,7 +15,7 @@ const MARKS_END: usize = 36;
 /// They are written before the later sync, so the sector covers the last completed sync whether or not the write survives.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct SyncMarks {
-    /// Durable already when the marks are written.
+    /// The extent at the previous sync, which is durable when the marks are written.
     pub(crate) previous: Extent,
     pub(crate) latest: Extent,
     /// The CRC-32 of the bytes between the two marks, if the file may have zeros behind its data.
@@ -25,7 +25,7 @@ pub(crate) struct SyncMarks {
 impl SyncMarks {
     /// The position of the marks in the file.
     pub(crate) const OFFSET: u64 = 512;
-    /// Their largest encoded size, which is below that of a sector.
+    /// The maximum encoded size in bytes, which is less than a sector.
     pub(crate) const SIZE: usize = 44;
 
     /// Returns the marks that end inside a chunk. A complete chunk is never rewritten, and needs none.
@@ -83,7 +83,7 @@ mod tests {
     };
     const WITH_DIGEST: SyncMarks = SyncMarks { digest: Some(0x0102_0304), ..MARKS };
 
-    /// Golden: replicas on disks are read by later versions.
+    /// Later versions must be able to read these golden bytes.
     #[test]
     fn encoding_is_stable() {
         for (marks, golden) in [

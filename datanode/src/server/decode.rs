@@ -7,8 +7,8 @@ use tracing::warn;
 use transfer::{ALIVE_EVERY, Alive, Control, Failed, Piece, Read};
 
 use crate::coding::{DecodeError, DecodedRead};
-use crate::connection::{Connection, ConnectionError};
-use crate::node::Node;
+use crate::connection::{ConnectionError, TransferConnection};
+use crate::node::NodeContext;
 use crate::range::reply_to;
 
 #[derive(Debug, thiserror::Error)]
@@ -21,8 +21,8 @@ enum ServeError {
 
 /// Serves a request whose token is valid. The connection remains usable after a failure to decode.
 pub(super) async fn serve(
-    node: &Arc<Node>,
-    client: &mut Connection,
+    node: &Arc<NodeContext>,
+    client: &mut TransferConnection,
     request: &Read,
     is_client: bool,
 ) -> Result<(), ConnectionError> {
@@ -43,8 +43,8 @@ pub(super) async fn serve(
 }
 
 async fn send_pieces(
-    node: &Arc<Node>,
-    client: &mut Connection,
+    node: &Arc<NodeContext>,
+    client: &mut TransferConnection,
     request: &Read,
     is_client: bool,
 ) -> Result<(), ServeError> {
@@ -67,7 +67,7 @@ async fn send_pieces(
 
 /// Sends `Alive` until the work is done, so that a reader that waits for a slot does not time out.
 async fn keep_alive<T>(
-    client: &mut Connection,
+    client: &mut TransferConnection,
     work: impl Future<Output = Result<T, DecodeError>>,
 ) -> Result<T, ServeError> {
     tokio::pin!(work);

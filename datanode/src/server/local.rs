@@ -1,4 +1,4 @@
-//! Hands out the open files of replicas to readers on this machine.
+//! Passes file descriptors of replicas to readers on this machine.
 
 use std::io;
 use std::sync::Arc;
@@ -20,29 +20,29 @@ use types::{BlockOffset, ByteSize, Code};
 
 use super::{ACCEPT_PAUSE, NO_STORAGE, read};
 use crate::local::{LocalListener, send_with};
-use crate::node::Node;
-use crate::store::{Readable, StoreError};
+use crate::node::NodeContext;
+use crate::store::{ReadableReplica, StoreError};
 
-/// Connections at a time; others wait.
-const CONNECTIONS: usize = 256;
-/// All of an exchange: a reader that takes longer reads over the network.
+/// The maximum number of concurrent connections. Further ones wait.
+const MAX_CONNECTIONS: usize = 256;
+/// The timeout of a whole exchange. A reader that exceeds it falls back to the network.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// Bytes that are read at once.
-const FIRST_READ: usize = 1 << 10;
+/// The buffer space reserved for each read from the socket, in bytes.
+const READ_SIZE: usize = 1 << 10;
 
-/// Serves until `stop`; then every connection is closed.
-pub(crate) async fn serve(node: Arc<Node>, local: LocalListener, stop: CancellationToken) {
-    let room = Arc::new(Semaphore::new(CONNECTIONS));
+/// Serves the local socket until `stop` is cancelled, and then closes all connections.
+pub(crate) async fn serve(node: Arc<NodeContext>, local: LocalListener, stop: CancellationToken) {
+    let capacity = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut connections = JoinSet::new();
     loop {
         let accepted = async {
-            let room = Arc::clone(&room).acquire_owned().await.expect("never closed");
-            (local.listener.accept().await, room)
+            let capacity = Arc::clone(&capacity).acquire_owned().await.expect("never closed");
+            (local.listener.accept().await, capacity)
         };
         tokio::select! {
             () = stop.cancelled() => break,
             Some(_) = connections.join_next() => {}
-            (accepted, room) = accepted => match accepted {
+            (accepted, capacity) = accepted => match accepted {
                 Ok((stream, _)) => {
                     let node = Arc::clone(&node);
                     connections.spawn(async move {
@@ -51,7 +51,7 @@ pub(crate) async fn serve(node: Arc<Node>, local: LocalListener, stop: Cancellat
                             Ok(Err(error)) => debug!(%error, "local connection closed"),
                             Err(_) => debug!("local connection timed out"),
                         }
-                        drop(room);
+                        drop(capacity);
                     });
                 }
                 Err(error) => {
@@ -64,8 +64,8 @@ pub(crate) async fn serve(node: Arc<Node>, local: LocalListener, stop: Cancellat
     connections.shutdown().await;
 }
 
-/// One question and its answer.
-async fn exchange(node: &Arc<Node>, mut stream: UnixStream) -> io::Result<()> {
+/// Serves the handshake and one request.
+async fn exchange(node: &Arc<NodeContext>, mut stream: UnixStream) -> io::Result<()> {
     let mut received = BytesMut::new();
     let Some(Control::Hello(hello)) = next(&mut stream, &mut received).await? else {
         return fail(&mut stream, Failed::new(NO_STORAGE, Code::InvalidArgument, "the first message must be a hello"))
@@ -96,8 +96,8 @@ async fn exchange(node: &Arc<Node>, mut stream: UnixStream) -> io::Result<()> {
     }
 }
 
-/// The replica that is meant, if whoever asks may read it and it will not change any more.
-async fn open(node: &Arc<Node>, request: &OpenLocal) -> Result<Readable, Failed> {
+/// Opens the requested replica. Fails unless the token permits reading and the replica is complete.
+async fn open(node: &Arc<NodeContext>, request: &OpenLocal) -> Result<ReadableReplica, Failed> {
     let OpenLocal { block, generation, storage, ref token } = *request;
     let failed = |code, reason: String| Failed::new(storage, code, reason);
     if let Err(error) = node.tokens.check(token, block, generation, &[Right::Read]) {
@@ -106,8 +106,8 @@ async fn open(node: &Arc<Node>, request: &OpenLocal) -> Result<Readable, Failed>
     let Some(volume) = node.volumes.get(&storage) else {
         return Err(failed(Code::NoSuchBlock, "the storage is not on this node".to_owned()));
     };
-    let from = Arc::clone(volume);
-    let replica = match volume.disk.run(move || from.open_replica(block, generation)).await {
+    let job_volume = Arc::clone(volume);
+    let replica = match volume.disk.run(move || job_volume.open_replica(block, generation)).await {
         Ok(Ok(replica)) => replica,
         Ok(Err(error)) => {
             if error.is_damage() {
@@ -120,7 +120,7 @@ async fn open(node: &Arc<Node>, request: &OpenLocal) -> Result<Readable, Failed>
             }
             return Err(failed(error.code(), error.to_string()));
         }
-        Err(gone) => return Err(failed(Code::Io, gone.to_string())),
+        Err(stopped) => return Err(failed(Code::Io, stopped.to_string())),
     };
     if !replica.complete {
         return Err(failed(Code::Busy, "it is being written; read it over the network".to_owned()));
@@ -132,22 +132,22 @@ async fn fail(stream: &mut UnixStream, failed: Failed) -> io::Result<()> {
     stream.write_all(&Control::Failed(failed).to_frame()).await
 }
 
-/// The next control frame; none when the reader has left, or sends something else.
+/// Returns the next control frame, or `None` if the reader disconnects, sends data, or exceeds `MAX_REQUEST`.
 async fn next(stream: &mut UnixStream, received: &mut BytesMut) -> io::Result<Option<Control>> {
     loop {
         match transfer::frame::decode(received) {
             Ok(Some(Frame::Control(control))) => return Ok(Some(control)),
             Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => return Ok(None),
-            Ok(None) if received.len() > MOST => return Ok(None),
+            Ok(None) if received.len() > MAX_REQUEST => return Ok(None),
             Ok(None) => {}
             Err(error) => return Err(io::Error::new(io::ErrorKind::InvalidData, error)),
         }
-        received.reserve(FIRST_READ);
+        received.reserve(READ_SIZE);
         if stream.read_buf(received).await? == 0 {
             return Ok(None);
         }
     }
 }
 
-/// No more is taken in of what does not become a frame: what is said here is short.
-const MOST: usize = 4 << 10;
+/// The limit on the buffered bytes of an incomplete frame. Valid requests are much shorter.
+const MAX_REQUEST: usize = 4 << 10;

@@ -1,4 +1,4 @@
-//! The transfer server: accepts connections, and serves one operation after the other on each.
+//! The transfer server. It accepts connections and serves the operations on each sequentially.
 
 mod decode;
 mod local;
@@ -23,58 +23,58 @@ use types::{Code, StorageId};
 
 pub(crate) use local::serve as serve_local;
 
-use crate::connection::{Connection, ConnectionError};
-use crate::node::Node;
+use crate::connection::{ConnectionError, TransferConnection};
+use crate::node::NodeContext;
 
-/// A connection says hello within this time.
+/// The time within which a new connection must send its hello.
 const HELLO_DEADLINE: Duration = Duration::from_secs(10);
-/// Out of descriptors or memory: waiting is all that helps.
+/// The pause after a failed accept. The cause is a lack of descriptors or memory, for which only waiting helps.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
-/// Stands for no storage in failures that are about none.
+/// The placeholder in failures that do not concern a storage.
 const NO_STORAGE: StorageId = StorageId::from_bytes([0; 16]);
 
 /// Whether the connection serves another operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Next {
+enum ConnectionAction {
     Continue,
     Close,
 }
 
-/// Serves until `stop`; then every connection is closed.
+/// Serves connections until `stop` is cancelled, and then closes them all.
 ///
 /// With an acceptor, connections from other machines have to be encrypted.
 pub(crate) async fn serve(
-    node: Arc<Node>,
+    node: Arc<NodeContext>,
     listener: tls::Listener,
     acceptor: Option<Acceptor>,
     stop: CancellationToken,
 ) {
-    let room = Arc::new(Semaphore::new(node.settings.max_connections));
-    let crowded = Arc::new(Notify::new());
+    let capacity = Arc::new(Semaphore::new(node.settings.max_connections));
+    let at_limit = Arc::new(Notify::new());
     let mut connections = JoinSet::new();
     loop {
         let accepted = async {
-            if room.available_permits() == 0 {
-                crowded.notify_one();
+            if capacity.available_permits() == 0 {
+                at_limit.notify_one();
             }
-            let room = Arc::clone(&room).acquire_owned().await.expect("never closed");
-            (listener.accept().await, room)
+            let capacity = Arc::clone(&capacity).acquire_owned().await.expect("never closed");
+            (listener.accept().await, capacity)
         };
         tokio::select! {
             () = stop.cancelled() => break,
             Some(_) = connections.join_next() => {}
-            (accepted, room) = accepted => match accepted {
+            (accepted, capacity) = accepted => match accepted {
                 Ok((stream, peer)) => {
                     let node = Arc::clone(&node);
                     let acceptor = acceptor.clone();
-                    let crowded = Arc::clone(&crowded);
+                    let at_limit = Arc::clone(&at_limit);
                     connections.spawn(async move {
                         node.metrics.connections.inc();
-                        if let Err(error) = connection(&node, stream, peer, acceptor, &crowded).await {
+                        if let Err(error) = serve_connection(&node, stream, peer, acceptor, &at_limit).await {
                             debug!(%peer, %error, "connection closed");
                         }
                         node.metrics.connections.dec();
-                        drop(room);
+                        drop(capacity);
                     });
                 }
                 Err(error) => {
@@ -87,25 +87,25 @@ pub(crate) async fn serve(
     connections.shutdown().await;
 }
 
-async fn connection(
-    node: &Arc<Node>,
+async fn serve_connection(
+    node: &Arc<NodeContext>,
     stream: TcpStream,
     peer: SocketAddr,
     acceptor: Option<Acceptor>,
-    crowded: &Notify,
+    at_limit: &Notify,
 ) -> Result<(), ConnectionError> {
     let accepted = match acceptor {
         Some(acceptor) => acceptor.accept(stream, peer).await?,
         None => Accepted::Plain(stream),
     };
     let is_exposed = matches!(accepted, Accepted::Plain(_)) && !peer.ip().to_canonical().is_loopback();
-    let mut connection = Connection::new(accepted.into(), &node.buffers)?;
+    let mut connection = TransferConnection::new(accepted.into(), &node.buffers)?;
     if is_exposed {
         let failed = Failed::new(NO_STORAGE, Code::Denied, "connections from other machines must be encrypted");
         return connection.writer.send(&Control::Failed(failed)).await;
     }
-    match operations(node, &mut connection, crowded).await {
-        // Whoever sent it hears of it, and may try again.
+    match serve_requests(node, &mut connection, at_limit).await {
+        // Report the error, so that the sender can retry.
         Err(error @ (ConnectionError::Frame(_) | ConnectionError::DataWithoutRequest)) => {
             let failed = Failed::new(NO_STORAGE, error.code(), &error);
             connection.writer.send(&Control::Failed(failed)).await?;
@@ -120,8 +120,13 @@ async fn connection(
     }
 }
 
-/// Serves requests until the connection ends. `crowded` is notified when a connection between two operations has to make room.
-async fn operations(node: &Arc<Node>, connection: &mut Connection, crowded: &Notify) -> Result<(), ConnectionError> {
+/// Serves requests until the connection ends. `at_limit` is notified when an idle connection must close to admit a new
+/// one.
+async fn serve_requests(
+    node: &Arc<NodeContext>,
+    connection: &mut TransferConnection,
+    at_limit: &Notify,
+) -> Result<(), ConnectionError> {
     let first = timeout(HELLO_DEADLINE, connection.reader.next_request()).await;
     let hello = match first.map_err(|_| ConnectionError::TimedOut { what: "the hello" })?? {
         Some(Frame::Control(Control::Hello(hello))) => hello,
@@ -139,7 +144,7 @@ async fn operations(node: &Arc<Node>, connection: &mut Connection, crowded: &Not
         let frame = tokio::select! {
             biased;
             frame = timeout(node.settings.idle_timeout, connection.reader.next_request()) => frame,
-            () = crowded.notified(), if has_served => return Ok(()),
+            () = at_limit.notified(), if has_served => return Ok(()),
         };
         let Ok(frame) = frame else { return Ok(()) };
         has_served = true;
@@ -150,10 +155,10 @@ async fn operations(node: &Arc<Node>, connection: &mut Connection, crowded: &Not
             Some(Frame::Control(_) | Frame::Packet(_) | Frame::Piece(_)) => {
                 let failed = Failed::new(NO_STORAGE, Code::InvalidArgument, "expected the start of an operation");
                 connection.writer.send(&Control::Failed(failed)).await?;
-                Next::Close
+                ConnectionAction::Close
             }
         };
-        if next == Next::Close {
+        if next == ConnectionAction::Close {
             return Ok(());
         }
     }

@@ -17,42 +17,51 @@ use transfer::{Control, Failed, Piece, Read};
 use types::token::Right;
 use types::{BlockOffset, Code, StorageId};
 
-use super::{Next, decode};
-use crate::connection::{Connection, ConnectionError, SEND_DEADLINE};
-use crate::node::Node;
+use super::{ConnectionAction, decode};
+use crate::connection::{ConnectionError, SEND_DEADLINE, TransferConnection};
+use crate::node::NodeContext;
 use crate::range::reply_to;
-use crate::store::{Readable, StoreError, Volume};
+use crate::store::{ReadableReplica, StoreError, Volume};
 
-/// One job of a disk thread sends at most this much, so that reads take turns.
-const TURN: u64 = 8 << 20;
-/// What is encrypted at once: it stays in the processor's cache, and a thousand readers hold little memory.
+/// The maximum number of bytes that one disk job sends, so that concurrent reads share the threads fairly.
+const MAX_BYTES_PER_JOB: u64 = 8 << 20;
+/// The size of a piece on an encrypted connection. It fits in the CPU cache, and keeps the memory of a thousand readers
+/// low.
 const ENCRYPTED_PIECE: usize = 256 << 10;
 
-pub(super) async fn serve(node: &Arc<Node>, client: &mut Connection, request: Read) -> Result<Next, ConnectionError> {
+pub(super) async fn serve(
+    node: &Arc<NodeContext>,
+    client: &mut TransferConnection,
+    request: Read,
+) -> Result<ConnectionAction, ConnectionError> {
     let Read { block, generation, ref token, .. } = request;
-    // Else it may be another datanode, which makes a copy.
+    // A request without the read right may come from a datanode that copies the replica.
     let is_client = node.tokens.check(token, block, generation, &[Right::Read]).is_ok();
     if !is_client && let Err(error) = node.tokens.check(token, block, generation, &[Right::Read, Right::Copy]) {
         return refuse(node, client, request.storage, error.code(), error).await;
     }
     if request.storage.is_decoder() {
-        return decode::serve(node, client, &request, is_client).await.map(|()| Next::Continue);
+        return decode::serve(node, client, &request, is_client).await.map(|()| ConnectionAction::Continue);
     }
     let Some(volume) = node.volumes.get(&request.storage) else {
         return refuse(node, client, request.storage, Code::NoSuchBlock, "the storage is not on this node").await;
     };
-    // A descriptor of its own for the disk's threads: the connection may be dropped while they send.
+    // The disk threads get their own descriptor, because the connection may be dropped while they send.
     let socket = client.writer.plain().map(|plain| plain.as_fd().try_clone_to_owned()).transpose()?.map(Arc::new);
-    let to = socket.clone();
-    let from = Arc::clone(volume);
-    let wish = request.clone();
-    let mut asked = Instant::now();
+    let job_socket = socket.clone();
+    let job_volume = Arc::clone(volume);
+    let job_request = request.clone();
+    let mut submitted = Instant::now();
     let started = volume.disk.run(move || {
-        let mut sending = Sending::start(&from, &wish, if to.is_some() { MAX_DATA } else { ENCRYPTED_PIECE })?;
-        let turn = sending.turn(to.as_deref());
-        Ok::<_, StoreError>((sending, turn))
+        let mut sender = ReplicaSender::start(
+            &job_volume,
+            &job_request,
+            if job_socket.is_some() { MAX_DATA } else { ENCRYPTED_PIECE },
+        )?;
+        let progress = sender.step(job_socket.as_deref());
+        Ok::<_, StoreError>((sender, progress))
     });
-    let (mut sending, mut turn) = match started.await {
+    let (mut sender, mut progress) = match started.await {
         Ok(Ok(started)) => started,
         Ok(Err(error)) => {
             if error.is_damage() {
@@ -62,70 +71,71 @@ pub(super) async fn serve(node: &Arc<Node>, client: &mut Connection, request: Re
             }
             return refuse(node, client, request.storage, error.code(), error).await;
         }
-        Err(gone) => return refuse(node, client, request.storage, Code::Io, gone).await,
+        Err(stopped) => return refuse(node, client, request.storage, Code::Io, stopped).await,
     };
-    let mut counted = sending.begun;
+    let mut counted = sender.first;
     loop {
-        node.metrics.sent.inc_by(sending.next - counted);
+        node.metrics.sent.inc_by(sender.next - counted);
         if is_client {
-            node.client_reads.note_bytes(sending.next - counted, asked.elapsed());
+            node.client_reads.record_bytes(sender.next - counted, submitted.elapsed());
         }
-        counted = sending.next;
-        match turn {
-            Ok(Turn::Done) => {
+        counted = sender.next;
+        match progress {
+            Ok(SendProgress::Done) => {
                 node.metrics.read(None);
-                return Ok(Next::Continue);
+                return Ok(ConnectionAction::Continue);
             }
-            Ok(Turn::Again) => {}
-            Ok(Turn::Blocked) => until_writable(client).await?,
-            Ok(Turn::Filled) => {
-                client.writer.send_bytes(&sending.head).await?;
-                sending.head.clear();
-                if sending.next == sending.end {
+            Ok(SendProgress::Yielded) => {}
+            Ok(SendProgress::Blocked) => until_writable(client).await?,
+            Ok(SendProgress::Filled) => {
+                client.writer.send_bytes(&sender.head).await?;
+                sender.head.clear();
+                if sender.next == sender.end {
                     node.metrics.read(None);
-                    return Ok(Next::Continue);
+                    return Ok(ConnectionAction::Continue);
                 }
             }
-            Err(Stopped::Peer(error)) => return Err(error.into()),
-            Err(Stopped::Replica(error)) => {
-                // In the middle of a frame: closing the connection is all that is left to say.
+            Err(SendError::Peer(error)) => return Err(error.into()),
+            Err(SendError::Replica(error)) => {
+                // No error can be sent in the middle of a frame, so the connection is closed.
                 report(node, &request, &error);
                 node.metrics.read(Some(Code::Io));
-                return Ok(Next::Close);
+                return Ok(ConnectionAction::Close);
             }
         }
-        let to = socket.clone();
-        asked = Instant::now();
+        let job_socket = socket.clone();
+        submitted = Instant::now();
         let next = volume.disk.run(move || {
-            let turn = sending.turn(to.as_deref());
-            (sending, turn)
+            let progress = sender.step(job_socket.as_deref());
+            (sender, progress)
         });
-        let Ok(next) = next.await else { return Ok(Next::Close) };
-        (sending, turn) = next;
+        let Ok(next) = next.await else { return Ok(ConnectionAction::Close) };
+        (sender, progress) = next;
     }
 }
 
-pub(super) fn report(node: &Node, request: &Read, error: &dyn fmt::Display) {
+/// Logs an unreadable replica and reports it to the leader as damaged.
+pub(super) fn report(node: &NodeContext, request: &Read, error: &dyn fmt::Display) {
     let Read { block, generation, storage, .. } = request;
     warn!(%block, %generation, %storage, %error, "cannot read a replica");
     node.add_bad(*storage, *block, *generation);
 }
 
 async fn refuse(
-    node: &Node,
-    client: &mut Connection,
+    node: &NodeContext,
+    client: &mut TransferConnection,
     storage: StorageId,
     code: Code,
     reason: impl fmt::Display,
-) -> Result<Next, ConnectionError> {
+) -> Result<ConnectionAction, ConnectionError> {
     node.metrics.read(Some(code));
     client.writer.send(&Control::Failed(Failed::new(storage, code, reason))).await?;
-    Ok(Next::Continue)
+    Ok(ConnectionAction::Continue)
 }
 
-/// Waits until the socket takes more. The disk's threads write to it behind the runtime's back, so the runtime's own
-/// idea of readiness is checked against the kernel's.
-async fn until_writable(client: &Connection) -> Result<(), ConnectionError> {
+/// Waits until the socket is writable. The disk threads bypass the runtime when they write, so its cached readiness is
+/// checked against the kernel.
+async fn until_writable(client: &TransferConnection) -> Result<(), ConnectionError> {
     let stream = client.writer.plain().expect("only the writes of disk threads block, and they go to plain sockets");
     let ready = stream.async_io(Interest::WRITABLE, || {
         let mut fds = [PollFd::new(stream, PollFlags::OUT)];
@@ -137,37 +147,39 @@ async fn until_writable(client: &Connection) -> Result<(), ConnectionError> {
     Ok(timeout(SEND_DEADLINE, ready).await.map_err(|_| ConnectionError::TimedOut { what: "sending" })??)
 }
 
+/// The outcome of one step of a read.
 #[derive(Debug, Clone, Copy)]
-enum Turn {
+enum SendProgress {
     Done,
     /// The socket is full.
     Blocked,
-    /// Others are due.
-    Again,
+    /// The job has reached its byte limit and yields to other jobs.
+    Yielded,
     /// The next bytes are in `head`, to be encrypted and sent.
     Filled,
 }
 
-enum Stopped {
+enum SendError {
     Peer(io::Error),
     Replica(io::Error),
 }
 
-/// A read under way.
-struct Sending {
-    replica: Readable,
-    /// Control frame, head of a piece and its words: what goes before the next data, and how much of it went.
+/// The state of a read in progress.
+struct ReplicaSender {
+    replica: ReadableReplica,
+    /// The bytes that precede the next data: the reply, the head of the piece and its checksums. `head_sent` of them
+    /// have been sent.
     head: Vec<u8>,
     head_sent: usize,
-    begun: u64,
+    first: u64,
     next: u64,
     piece_end: u64,
     end: u64,
-    /// The most data in a piece.
+    /// The maximum number of data bytes in a piece.
     piece: u64,
 }
 
-impl Sending {
+impl ReplicaSender {
     fn start(volume: &Volume, request: &Read, piece: usize) -> Result<Self, StoreError> {
         let replica = volume.open_replica(request.block, request.generation)?;
         let reply = reply_to(request, replica.extent.length, replica.complete);
@@ -177,7 +189,7 @@ impl Sending {
             replica,
             head: Control::ReadReply(reply).to_frame().to_vec(),
             head_sent: 0,
-            begun: start,
+            first: start,
             next: start,
             piece_end: start,
             end,
@@ -185,44 +197,45 @@ impl Sending {
         })
     }
 
-    /// Sends as much as the socket takes. Without one, puts the next piece into `head`.
-    fn turn(&mut self, socket: Option<&OwnedFd>) -> Result<Turn, Stopped> {
+    /// Sends until the read ends, the socket blocks or the job reaches its byte limit. Without a socket, reads the next
+    /// piece into `head`.
+    fn step(&mut self, socket: Option<&OwnedFd>) -> Result<SendProgress, SendError> {
         let Some(socket) = socket else {
-            return self.fill().map(|()| Turn::Filled).map_err(Stopped::Replica);
+            return self.fill().map(|()| SendProgress::Filled).map_err(SendError::Replica);
         };
-        let mut left = TURN;
+        let mut left = MAX_BYTES_PER_JOB;
         loop {
             if self.next == self.piece_end && self.next < self.end {
-                self.next_piece().map_err(Stopped::Replica)?;
+                self.next_piece().map_err(SendError::Replica)?;
             }
             while self.head_sent < self.head.len() {
                 let more = if self.next < self.piece_end { SendFlags::MORE } else { SendFlags::empty() };
                 let flags = SendFlags::NOSIGNAL | SendFlags::DONTWAIT | more;
                 match rustix::net::send(socket, &self.head[self.head_sent..], flags) {
                     Ok(sent) => self.head_sent += sent,
-                    Err(Errno::WOULDBLOCK) => return Ok(Turn::Blocked),
+                    Err(Errno::WOULDBLOCK) => return Ok(SendProgress::Blocked),
                     Err(Errno::INTR) => {}
-                    Err(errno) => return Err(Stopped::Peer(errno.into())),
+                    Err(errno) => return Err(SendError::Peer(errno.into())),
                 }
             }
             if self.next == self.end {
-                return Ok(Turn::Done);
+                return Ok(SendProgress::Done);
             }
             if left == 0 {
-                return Ok(Turn::Again);
+                return Ok(SendProgress::Yielded);
             }
             let mut from = self.replica.data(self.next);
             let count = (self.piece_end - self.next).min(left);
             match rustix::fs::sendfile(socket, &self.replica.file, Some(&mut from), count as usize) {
-                Ok(0) => return Err(Stopped::Replica(io::ErrorKind::UnexpectedEof.into())),
+                Ok(0) => return Err(SendError::Replica(io::ErrorKind::UnexpectedEof.into())),
                 Ok(sent) => {
                     self.next += sent as u64;
                     left -= (sent as u64).min(left);
                 }
-                Err(Errno::WOULDBLOCK) => return Ok(Turn::Blocked),
+                Err(Errno::WOULDBLOCK) => return Ok(SendProgress::Blocked),
                 Err(Errno::INTR) => {}
-                Err(errno @ Errno::IO) => return Err(Stopped::Replica(errno.into())),
-                Err(errno) => return Err(Stopped::Peer(errno.into())),
+                Err(errno @ Errno::IO) => return Err(SendError::Replica(errno.into())),
+                Err(errno) => return Err(SendError::Peer(errno.into())),
             }
         }
     }
@@ -235,7 +248,7 @@ impl Sending {
         let end = data + (self.piece_end - self.next) as usize;
         let from = self.replica.data(self.next);
         self.head.reserve_exact(end - data);
-        // Into memory that is not zeroed first.
+        // Read into the spare capacity to avoid zeroing it first.
         while self.head.len() < end {
             let at = from + (self.head.len() - data) as u64;
             if retry_on_intr(|| pread(&self.replica.file, spare_capacity(&mut self.head), at))? == 0 {

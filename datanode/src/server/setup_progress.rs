@@ -1,4 +1,4 @@
-//! How long the disks of a pipeline take to begin a replica. The writer uses it to leave out a hop whose disk hangs.
+//! Measures how long the disks of a pipeline take to start a replica, so that the writer can evict a hanging hop.
 
 use nonpoison::{Mutex, MutexGuard};
 use tokio::time::Instant;
@@ -12,13 +12,13 @@ pub(super) struct SetupProgress(Mutex<SetupTimes>);
 struct SetupTimes {
     /// `None` once the own disk has answered.
     waiting_since: Option<Instant>,
-    /// Of the hops below, as in [`Alive`].
-    below: Vec<u32>,
+    /// The store times of the downstream hops, as in [`Alive`].
+    downstream: Vec<u32>,
 }
 
 impl SetupProgress {
     pub(super) fn new() -> Self {
-        Self(Mutex::new(SetupTimes { waiting_since: Some(Instant::now()), below: Vec::new() }))
+        Self(Mutex::new(SetupTimes { waiting_since: Some(Instant::now()), downstream: Vec::new() }))
     }
 
     fn times(&self) -> MutexGuard<'_, SetupTimes> {
@@ -33,14 +33,14 @@ impl SetupProgress {
         self.times().waiting_since.is_some()
     }
 
-    pub(super) fn set_below(&self, mut below: Vec<u32>) {
-        below.truncate(MAX_CHAIN - 1);
-        self.times().below = below;
+    pub(super) fn set_downstream(&self, mut downstream: Vec<u32>) {
+        downstream.truncate(MAX_CHAIN - 1);
+        self.times().downstream = downstream;
     }
 
     pub(super) fn report(&self) -> Alive {
         let times = self.times();
         let own = times.waiting_since.map_or(0, |since| u32::try_from(since.elapsed().as_micros()).unwrap_or(u32::MAX));
-        Alive { store_times: [&[own], &times.below[..]].concat() }
+        Alive { store_times: [&[own], &times.downstream[..]].concat() }
     }
 }

@@ -1,4 +1,4 @@
-//! Serves one write: a hop of a chain. The decisions are [`Relay`]'s; this moves bytes.
+//! Serves one write as a hop of a pipeline. [`Relay`] makes the decisions, and this module does the IO.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,40 +17,48 @@ use transfer::{
 use types::token::Right;
 use types::{ByteSize, Code};
 
-use super::Next;
+use super::ConnectionAction;
 use super::setup_progress::SetupProgress;
-use crate::connection::{Connection, ConnectionError, FrameReader, FrameWriter, Peer};
-use crate::disk::DiskGone;
-use crate::node::Node;
-use crate::store::{Acked, Begin, StoreError, Volume};
+use crate::connection::{ConnectionError, DatanodePeer, FrameReader, FrameWriter, TransferConnection};
+use crate::disk::DiskStopped;
+use crate::node::NodeContext;
+use crate::store::{AckedExtent, BeginWrite, StoreError, Volume};
 
-/// Packets taken and not yet acknowledged: what a chain may hold in memory at this hop.
+/// The maximum number of unacknowledged packets that a pipeline holds in memory at this hop.
 const WINDOW: usize = 16;
-/// What all chains of a node together may hold, as long as that leaves each [`MIN_WINDOW`].
+/// The packet limit for all pipelines of a node together. Each still gets at least [`MIN_WINDOW`].
 const ALL_WINDOWS: usize = 256;
-/// One packet on its way to the disk, one on its way in.
+/// The smallest window: one packet is stored while the next is received.
 const MIN_WINDOW: usize = 2;
-/// Why a hop is lost that owes an answer.
-const GONE: &str = "its host does not respond";
-/// A disk that takes longer to begin a replica is not waited for.
+/// The failure reason for a hop whose host is unreachable while a reply is outstanding.
+const HOST_UNREACHABLE: &str = "its host does not respond";
+/// The timeout for starting a replica on the disk.
 const BEGIN_DEADLINE: Duration = Duration::from_secs(30);
 
-pub(super) async fn serve(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result<Next, ConnectionError> {
-    let result = write(node, above, setup).await;
-    // Also after a refusal: a packet may follow the setup.
-    if matches!(result, Ok(Next::Close)) {
-        above.drain().await;
+pub(super) async fn serve(
+    node: &Arc<NodeContext>,
+    upstream: &mut TransferConnection,
+    setup: Setup,
+) -> Result<ConnectionAction, ConnectionError> {
+    let result = write(node, upstream, setup).await;
+    // Drain after a refusal too, because a packet may follow the setup.
+    if matches!(result, Ok(ConnectionAction::Close)) {
+        upstream.drain().await;
     }
     result
 }
 
-async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result<Next, ConnectionError> {
+async fn write(
+    node: &Arc<NodeContext>,
+    upstream: &mut TransferConnection,
+    setup: Setup,
+) -> Result<ConnectionAction, ConnectionError> {
     let (volume, is_client) = match check(node, &setup) {
         Ok(checked) => checked,
-        Err(failed) => return refuse(node, above, failed).await,
+        Err(failed) => return refuse(node, upstream, failed).await,
     };
-    let (own, below) = {
-        let begin = Begin {
+    let (local, downstream) = {
+        let begin = BeginWrite {
             block: setup.block,
             generation: setup.generation,
             level: setup.level,
@@ -58,51 +66,51 @@ async fn write(node: &Arc<Node>, above: &mut Connection, setup: Setup) -> Result
             resume: setup.resume,
         };
         let progress = SetupProgress::new();
-        let own = async {
-            let on = Arc::clone(&volume);
-            let begin = move || if is_client { on.begin_for_client(&begin) } else { on.begin(&begin) };
-            let begun = timeout(BEGIN_DEADLINE, volume.disk.run(begin)).await;
+        let local = async {
+            let job_volume = Arc::clone(&volume);
+            let begin = move || if is_client { job_volume.begin_for_client(&begin) } else { job_volume.begin(&begin) };
+            let opened = timeout(BEGIN_DEADLINE, volume.disk.run(begin)).await;
             progress.own_done();
-            begun
+            opened
         };
-        let below = async {
-            let below = connect_below(node, &setup, &progress).await;
-            progress.set_below(vec![0; setup.downstream.len()]);
-            below
+        let downstream = async {
+            let downstream = connect_downstream(node, &setup, &progress).await;
+            progress.set_downstream(vec![0; setup.downstream.len()]);
+            downstream
         };
-        alive(above, &volume, &progress, async { tokio::join!(own, below) }).await?
+        with_progress_reports(upstream, &volume, &progress, async { tokio::join!(local, downstream) }).await?
     };
-    let (extent, acked) = match own {
-        Ok(Ok(Ok(begun))) => begun,
-        Ok(Ok(Err(error))) => return refuse(node, above, Failed::new(setup.storage, error.code(), error)).await,
-        Ok(Err(gone)) => return refuse(node, above, Failed::new(setup.storage, Code::Io, gone)).await,
+    let (extent, acked) = match local {
+        Ok(Ok(Ok(opened))) => opened,
+        Ok(Ok(Err(error))) => return refuse(node, upstream, Failed::new(setup.storage, error.code(), error)).await,
+        Ok(Err(stopped)) => return refuse(node, upstream, Failed::new(setup.storage, Code::Io, stopped)).await,
         Err(_) => {
             let reason = format!("the disk took longer than {BEGIN_DEADLINE:?}");
-            return refuse(node, above, Failed::new(setup.storage, Code::TimedOut, reason)).await;
+            return refuse(node, upstream, Failed::new(setup.storage, Code::TimedOut, reason)).await;
         }
     };
     volume.count_writer(1);
-    let began = below.is_ok();
-    let result = match below {
-        Err(failed) => refuse(node, above, failed).await,
-        Ok(below) => Chain::new(node, above, &volume, &setup, extent, acked, below).run().await,
+    let started = downstream.is_ok();
+    let result = match downstream {
+        Err(failed) => refuse(node, upstream, failed).await,
+        Ok(downstream) => PipelineHop::new(node, upstream, &volume, &setup, extent, acked, downstream).run().await,
     };
     volume.count_writer(-1);
-    // One that did not begin was counted when it was refused.
-    if began {
-        let whole = matches!(result, Ok(Next::Continue));
-        node.metrics.wrote((!whole).then_some(Code::Io));
+    // A write that did not start was counted by `refuse`.
+    if started {
+        let succeeded = matches!(result, Ok(ConnectionAction::Continue));
+        node.metrics.count_write((!succeeded).then_some(Code::Io));
     }
-    if !matches!(result, Ok(Next::Continue)) {
-        let on = Arc::clone(&volume);
+    if !matches!(result, Ok(ConnectionAction::Continue)) {
+        let job_volume = Arc::clone(&volume);
         let Setup { block, generation, .. } = setup;
-        let _ = volume.disk.run(move || on.leave(block, generation)).await;
+        let _ = volume.disk.run(move || job_volume.detach_writer(block, generation)).await;
     }
     result
 }
 
 /// Validates a request. Returns its volume, and whether a client has sent it rather than an encoder.
-fn check(node: &Node, setup: &Setup) -> Result<(Arc<Volume>, bool), Failed> {
+fn check(node: &NodeContext, setup: &Setup) -> Result<(Arc<Volume>, bool), Failed> {
     let failed = |code, reason: String| Err(Failed::new(setup.storage, code, reason));
     let is_client = match node.tokens.check(&setup.token, setup.block, setup.generation, &[Right::Write]) {
         Ok(()) => true,
@@ -129,16 +137,20 @@ fn check(node: &Node, setup: &Setup) -> Result<(Arc<Volume>, bool), Failed> {
 }
 
 /// Reports that the write did not begin, which ends the connection.
-async fn refuse(node: &Node, above: &mut Connection, failed: Failed) -> Result<Next, ConnectionError> {
-    node.metrics.wrote(Some(failed.code));
+async fn refuse(
+    node: &NodeContext,
+    upstream: &mut TransferConnection,
+    failed: Failed,
+) -> Result<ConnectionAction, ConnectionError> {
+    node.metrics.count_write(Some(failed.code));
     info!(%failed, "write refused");
-    above.writer.send(&Control::Failed(failed)).await?;
-    Ok(Next::Close)
+    upstream.writer.send(&Control::Failed(failed)).await?;
+    Ok(ConnectionAction::Close)
 }
 
-/// Reports the progress of the setup to the hop above until the work is done.
-async fn alive<T>(
-    above: &mut Connection,
+/// Runs `work`, and reports the progress of the setup upstream until it finishes.
+async fn with_progress_reports<T>(
+    upstream: &mut TransferConnection,
     volume: &Volume,
     progress: &SetupProgress,
     work: impl Future<Output = T>,
@@ -152,26 +164,26 @@ async fn alive<T>(
                 if progress.waits_for_disk() {
                     volume.request_write_check();
                 }
-                above.writer.send(&Control::Alive(progress.report())).await?;
+                upstream.writer.send(&Control::Alive(progress.report())).await?;
             }
         }
     }
 }
 
-/// Sets up the rest of the chain.
-async fn connect_below(
-    node: &Node,
+/// Sets up the rest of the pipeline. Returns `None` at the last hop.
+async fn connect_downstream(
+    node: &NodeContext,
     setup: &Setup,
     progress: &SetupProgress,
-) -> Result<Option<(Connection, Peer)>, Failed> {
+) -> Result<Option<(TransferConnection, DatanodePeer)>, Failed> {
     let Some((hop, request)) = setup.for_next() else {
         return Ok(None);
     };
-    let peer = Peer::from(hop);
+    let peer = DatanodePeer::from(hop);
     let request = Control::Setup(request);
-    if let Some(mut used) = node.peers.reuse(peer) {
-        match set_up(&mut used, hop, &request, progress).await {
-            Ok(()) => return Ok(Some((used, peer))),
+    if let Some(mut pooled) = node.peers.reuse(peer) {
+        match set_up(&mut pooled, hop, &request, progress).await {
+            Ok(()) => return Ok(Some((pooled, peer))),
             Err(SetupError::Failed(failed)) => return Err(failed),
             Err(SetupError::Connection(error)) => debug!(address = %hop.address, %error, "idle connection is dead"),
         }
@@ -191,22 +203,22 @@ enum SetupError {
 }
 
 async fn set_up(
-    below: &mut Connection,
+    downstream: &mut TransferConnection,
     hop: &Hop,
     request: &Control,
     progress: &SetupProgress,
 ) -> Result<(), SetupError> {
-    below.writer.send(request).await.map_err(SetupError::Connection)?;
-    let mut machine = PeerWatch::new(hop.address, ASKED_AFTER);
+    downstream.writer.send(request).await.map_err(SetupError::Connection)?;
+    let mut host_watch = PeerWatch::new(hop.address, ASKED_AFTER);
     let timed_out = |reason: String| SetupError::Failed(Failed::new(hop.storage, Code::TimedOut, reason));
     loop {
-        let answer = tokio::select! {
-            answer = timeout(STALLED_AFTER, below.reader.next()) => answer,
-            () = machine.gone(Some(Instant::now())) => return Err(timed_out(GONE.to_owned())),
+        let reply = tokio::select! {
+            reply = timeout(STALLED_AFTER, downstream.reader.next()) => reply,
+            () = host_watch.gone(Some(Instant::now())) => return Err(timed_out(HOST_UNREACHABLE.to_owned())),
         };
-        let answer = answer.map_err(|_| timed_out(format!("no reply for {STALLED_AFTER:?}")))?;
-        match answer.map_err(SetupError::Connection)? {
-            Some(Frame::Control(Control::Alive(alive))) => progress.set_below(alive.store_times),
+        let reply = reply.map_err(|_| timed_out(format!("no reply for {STALLED_AFTER:?}")))?;
+        match reply.map_err(SetupError::Connection)? {
+            Some(Frame::Control(Control::Alive(alive))) => progress.set_downstream(alive.store_times),
             Some(Frame::Control(Control::Ready)) => return Ok(()),
             Some(Frame::Control(Control::Failed(failed))) => return Err(SetupError::Failed(failed)),
             None => return Err(SetupError::Connection(ConnectionError::Closed)),
@@ -218,39 +230,40 @@ async fn set_up(
     }
 }
 
-/// A job of the disk that stores packets: the last of their sequence numbers and the result.
-type Storing = Pin<Box<dyn Future<Output = Result<Result<(), StoreError>, DiskGone>> + Send>>;
+/// A pending disk job that stores packets.
+type StoreJob = Pin<Box<dyn Future<Output = Result<Result<(), StoreError>, DiskStopped>> + Send>>;
 
-/// A chain that is set up.
-struct Chain<'a> {
-    node: &'a Arc<Node>,
-    above: &'a mut Connection,
+/// This node's hop of an established pipeline.
+struct PipelineHop<'a> {
+    node: &'a Arc<NodeContext>,
+    upstream: &'a mut TransferConnection,
     volume: &'a Arc<Volume>,
     setup: &'a Setup,
-    acked: Acked,
+    acked: AckedExtent,
     relay: Relay,
-    begun: Instant,
-    below: Option<Below>,
-    /// Not yet given to the disk.
+    started: Instant,
+    downstream: Option<Downstream>,
+    /// The packets that have not been submitted to the disk.
     to_store: Vec<Packet>,
-    storing: Option<(Vec<u64>, Storing)>,
+    storing: Option<(Vec<u64>, StoreJob)>,
     ending: bool,
 }
 
-struct Below {
-    peer: Peer,
-    machine: PeerWatch,
+/// The connection to the next hop.
+struct Downstream {
+    peer: DatanodePeer,
+    host_watch: PeerWatch,
     reader: FrameReader,
     packets: mpsc::Sender<Packet>,
     sender: AbortOnDropHandle<Result<FrameWriter, ConnectionError>>,
-    /// Why no more packets can be sent.
+    /// The error that has stopped the sending task.
     broken: Option<ConnectionError>,
 }
 
-impl Below {
-    /// Sends packets from a task of its own, so that a slow hop below does not keep this one from answering above.
-    fn new(connection: Connection, peer: Peer) -> Self {
-        let Connection { reader, mut writer } = connection;
+impl Downstream {
+    /// Spawns a task that sends the packets, so that a slow downstream hop does not delay the replies upstream.
+    fn new(connection: TransferConnection, peer: DatanodePeer) -> Self {
+        let TransferConnection { reader, mut writer } = connection;
         let (packets, mut queue) = mpsc::channel::<Packet>(WINDOW);
         let sender = tokio::spawn(async move {
             while let Some(packet) = queue.recv().await {
@@ -258,11 +271,12 @@ impl Below {
             }
             Ok(writer)
         });
-        let machine = PeerWatch::new(peer.address, ASKED_AFTER);
-        Self { peer, machine, reader, packets, sender: AbortOnDropHandle::new(sender), broken: None }
+        let host_watch = PeerWatch::new(peer.address, ASKED_AFTER);
+        Self { peer, host_watch, reader, packets, sender: AbortOnDropHandle::new(sender), broken: None }
     }
 
-    /// What the hop below says, or that it is lost. When packets cannot be sent any more, it may have said why.
+    /// Returns the next message of the downstream hop, or its loss. Reading continues after a send error, because the
+    /// hop may have reported the cause.
     async fn next(&mut self, silent_since: Option<Instant>) -> Input {
         let lost = |error: ConnectionError| Input::BelowLost { code: error.code(), reason: error.to_string() };
         loop {
@@ -274,8 +288,8 @@ impl Below {
                     Err(error) if error.code() == Code::Corrupt => lost(error),
                     Err(error) => lost(self.broken.take().unwrap_or(error)),
                 },
-                () = self.machine.gone(silent_since) => {
-                    return Input::BelowLost { code: Code::TimedOut, reason: GONE.to_owned() };
+                () = self.host_watch.gone(silent_since) => {
+                    return Input::BelowLost { code: Code::TimedOut, reason: HOST_UNREACHABLE.to_owned() };
                 }
                 sent = &mut self.sender, if self.broken.is_none() => {
                     self.broken = Some(match sent {
@@ -288,48 +302,48 @@ impl Below {
     }
 }
 
-enum Event {
+enum HopEvent {
     Input(Input),
-    /// The hop above is gone, or broke the protocol.
-    Above(ConnectionError),
+    /// The upstream hop has disconnected or violated the protocol.
+    Upstream(ConnectionError),
 }
 
-impl<'a> Chain<'a> {
+impl<'a> PipelineHop<'a> {
     fn new(
-        node: &'a Arc<Node>,
-        above: &'a mut Connection,
+        node: &'a Arc<NodeContext>,
+        upstream: &'a mut TransferConnection,
         volume: &'a Arc<Volume>,
         setup: &'a Setup,
         extent: Extent,
-        acked: Acked,
-        below: Option<(Connection, Peer)>,
+        acked: AckedExtent,
+        downstream: Option<(TransferConnection, DatanodePeer)>,
     ) -> Self {
         Self {
             node,
-            above,
+            upstream,
             volume,
             setup,
             acked,
             relay: Relay::new(setup, extent),
-            begun: Instant::now(),
-            below: below.map(|(connection, peer)| Below::new(connection, peer)),
+            started: Instant::now(),
+            downstream: downstream.map(|(connection, peer)| Downstream::new(connection, peer)),
             to_store: Vec::new(),
             storing: None,
             ending: false,
         }
     }
 
-    async fn run(mut self) -> Result<Next, ConnectionError> {
-        self.above.writer.send(&Control::Ready).await?;
+    async fn run(mut self) -> Result<ConnectionAction, ConnectionError> {
+        self.upstream.writer.send(&Control::Ready).await?;
         loop {
             self.store();
             let inputs = match self.event().await {
-                Event::Above(error) => return Err(error),
-                Event::Input(Input::Stored { .. }) => self.stored(),
-                Event::Input(input) => vec![input],
+                HopEvent::Upstream(error) => return Err(error),
+                HopEvent::Input(Input::Stored { .. }) => self.stored(),
+                HopEvent::Input(input) => vec![input],
             };
             for input in inputs {
-                for output in self.relay.handle(self.begun.elapsed(), input) {
+                for output in self.relay.handle(self.started.elapsed(), input) {
                     if let Some(next) = self.apply(output).await? {
                         return Ok(next);
                     }
@@ -338,7 +352,7 @@ impl<'a> Chain<'a> {
         }
     }
 
-    /// Gives the disk what waits for it. One job at a time: packets are stored in their order.
+    /// Submits the queued packets to the disk. Only one job runs at a time, which keeps the packets in order.
     fn store(&mut self) {
         if self.storing.is_some() || self.to_store.is_empty() {
             return;
@@ -346,40 +360,40 @@ impl<'a> Chain<'a> {
         let packets = std::mem::take(&mut self.to_store);
         let sequences = packets.iter().map(|packet| packet.sequence).collect();
         let volume = Arc::clone(self.volume);
-        let on = Arc::clone(self.volume);
+        let job_volume = Arc::clone(self.volume);
         let Setup { block, generation, .. } = *self.setup;
         let node = Arc::clone(self.node);
-        let begun = Instant::now();
+        let started = Instant::now();
         let pieces = packets.len() as u64;
         let job = Box::pin(async move {
-            let stored = volume.disk.run(move || on.append(block, generation, &packets)).await;
-            node.stores.note(begun.elapsed());
-            node.client_writes.note(pieces, begun.elapsed());
+            let stored = volume.disk.run(move || job_volume.append(block, generation, &packets)).await;
+            node.stores.record(started.elapsed());
+            node.client_writes.record(pieces, started.elapsed());
             stored
         });
         self.storing = Some((sequences, job));
     }
 
-    /// The inputs that a finished job of the disk makes. Called when it is known to be good.
+    /// Returns one input for each packet of the disk job that has just succeeded.
     fn stored(&mut self) -> Vec<Input> {
         let (sequences, _) = self.storing.take().expect("a job has ended");
         sequences.into_iter().map(|sequence| Input::Stored { sequence }).collect()
     }
 
-    async fn event(&mut self) -> Event {
+    async fn event(&mut self) -> HopEvent {
         let window = (ALL_WINDOWS / (self.node.writers() as usize).max(1)).clamp(MIN_WINDOW, WINDOW);
-        let take = !self.ending && self.relay.outstanding() < window;
-        let deadline = self.relay.deadline().map(|deadline| self.begun + deadline);
+        let can_receive = !self.ending && self.relay.outstanding() < window;
+        let deadline = self.relay.deadline().map(|deadline| self.started + deadline);
         let storing = async {
             match &mut self.storing {
                 Some((sequences, job)) => (sequences.last().copied(), job.await),
                 None => std::future::pending().await,
             }
         };
-        let silent_since = self.relay.below_silent_since().map(|heard| self.begun + heard);
-        let below = async {
-            match &mut self.below {
-                Some(below) => below.next(silent_since).await,
+        let silent_since = self.relay.below_silent_since().map(|since| self.started + since);
+        let downstream = async {
+            match &mut self.downstream {
+                Some(downstream) => downstream.next(silent_since).await,
                 None => std::future::pending().await,
             }
         };
@@ -390,39 +404,40 @@ impl<'a> Chain<'a> {
             }
         };
         tokio::select! {
-            (last, result) = storing => Event::Input(match result {
+            (last, result) = storing => HopEvent::Input(match result {
                 Ok(Ok(())) => Input::Stored { sequence: last.expect("a job has packets") },
                 Ok(Err(error)) => Input::StoreFailed { code: error.code(), reason: error.to_string() },
-                Err(gone) => Input::StoreFailed { code: Code::Io, reason: gone.to_string() },
+                Err(stopped) => Input::StoreFailed { code: Code::Io, reason: stopped.to_string() },
             }),
-            input = below => Event::Input(input),
-            () = due => Event::Input(Input::Tick),
-            frame = self.above.reader.next(), if take => match frame {
+            input = downstream => HopEvent::Input(input),
+            () = due => HopEvent::Input(Input::Tick),
+            frame = self.upstream.reader.next(), if can_receive => match frame {
                 Ok(Some(Frame::Packet(packet))) => {
                     self.ending = packet.flags.has(Flags::FINISH);
                     self.node.metrics.received.inc_by(packet.data.len() as u64);
-                    Event::Input(Input::Packet(packet))
+                    HopEvent::Input(Input::Packet(packet))
                 }
                 Ok(Some(Frame::Control(_) | Frame::Piece(_))) => {
-                    Event::Above(ConnectionError::Unexpected { what: "a frame that is not a packet" })
+                    HopEvent::Upstream(ConnectionError::Unexpected { what: "a frame that is not a packet" })
                 }
-                Ok(None) => Event::Above(ConnectionError::Closed),
-                // The connection is there still: whoever sent it hears of it, and may send it again.
+                Ok(None) => HopEvent::Upstream(ConnectionError::Closed),
+                // The connection is still open, so the sender can receive the error and retry.
                 Err(ConnectionError::Frame(error)) => {
-                    Event::Input(Input::AboveLost { code: error.code(), reason: error.to_string() })
+                    HopEvent::Input(Input::AboveLost { code: error.code(), reason: error.to_string() })
                 }
-                Err(error) => Event::Above(error),
+                Err(error) => HopEvent::Upstream(error),
             },
         }
     }
 
-    async fn apply(&mut self, output: Output) -> Result<Option<Next>, ConnectionError> {
+    async fn apply(&mut self, output: Output) -> Result<Option<ConnectionAction>, ConnectionError> {
         match output {
             Output::Store(packet) => self.to_store.push(packet),
             Output::Forward(packet) => {
-                let below = self.below.as_ref().expect("only a chain with a hop below forwards");
-                // Full it is never: it holds as many as may be outstanding. Closed means lost, which `Below::next` tells.
-                let _ = below.packets.try_send(packet);
+                let downstream = self.downstream.as_ref().expect("only a chain with a hop below forwards");
+                // The channel holds a whole window, so it is never full. If it is closed, `Downstream::next` reports
+                // the loss.
+                let _ = downstream.packets.try_send(packet);
             }
             Output::Acked(extent) => self.acked.set(extent),
             Output::Reply(control) => {
@@ -430,23 +445,23 @@ impl<'a> Chain<'a> {
                     let Setup { block, generation, .. } = self.setup;
                     info!(%block, %generation, %failed, "pipeline failed");
                 }
-                self.above.writer.send(&control).await?;
+                self.upstream.writer.send(&control).await?;
             }
             Output::Finished => {
-                self.keep_below().await;
-                return Ok(Some(Next::Continue));
+                self.release_downstream().await;
+                return Ok(Some(ConnectionAction::Continue));
             }
-            Output::Stopped => return Ok(Some(Next::Close)),
+            Output::Stopped => return Ok(Some(ConnectionAction::Close)),
         }
         Ok(None)
     }
 
-    /// The connection below may serve another chain.
-    async fn keep_below(&mut self) {
-        if let Some(Below { peer, reader, packets, sender, broken: None, .. }) = self.below.take() {
+    /// Returns the downstream connection to the pool for another pipeline.
+    async fn release_downstream(&mut self) {
+        if let Some(Downstream { peer, reader, packets, sender, broken: None, .. }) = self.downstream.take() {
             drop(packets);
             if let Ok(Ok(writer)) = sender.await {
-                self.node.peers.keep(peer, Connection { reader, writer });
+                self.node.peers.keep(peer, TransferConnection { reader, writer });
             }
         }
     }

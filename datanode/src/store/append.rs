@@ -13,7 +13,7 @@ use types::checksum::CHUNK;
 use super::StoreError;
 use super::error::is_full;
 use super::volume::Volume;
-use super::writing::{Writing, ZerosAhead};
+use super::writing::{IncompleteReplica, ZerosAhead};
 use crate::{direct, write_behind};
 
 /// The bytes after which write-out is started, so that closing waits only for the tail.
@@ -30,7 +30,7 @@ impl Volume {
         &self,
         file: &File,
         block: BlockId,
-        writing: &mut Writing,
+        writing: &mut IncompleteReplica,
         packets: &[Packet],
     ) -> Result<(), StoreError> {
         let before = writing.written;
@@ -44,13 +44,14 @@ impl Volume {
             }
             Ok(())
         });
-        stored.inspect_err(|error| self.give_room_back(file, block, writing, before, error))
+        stored.inspect_err(|error| self.truncate_if_full(file, block, writing, before, error))
     }
 
     /// Writes the data of packets that are all suitable with one call. Returns the bytes written; the rest needs the page cache.
-    fn write_directly(&self, file: &File, writing: &Writing, run: &[Packet]) -> Result<usize, StoreError> {
+    fn write_directly(&self, file: &File, writing: &IncompleteReplica, run: &[Packet]) -> Result<usize, StoreError> {
         let offset = run[0].offset.get();
-        // Only behind the end of the file, where no reader can bring old content into the page cache meanwhile.
+        // Write directly only past the end of the file, where no concurrent reader can bring stale content into the
+        // page cache.
         let extends_file = offset == writing.written.length && !writing.zeros.is_on();
         let is_wanted = writing.level != Level::Memory && self.direct_allowed.load(Ordering::Relaxed);
         if !(is_wanted && extends_file && direct::is_suitable(&run[0].data)) {
@@ -68,11 +69,17 @@ impl Volume {
     }
 
     /// Stores a packet of which `skipped` bytes of data are in the file already.
-    fn store(&self, file: &File, writing: &mut Writing, packet: &Packet, skipped: usize) -> Result<(), StoreError> {
+    fn store(
+        &self,
+        file: &File,
+        writing: &mut IncompleteReplica,
+        packet: &Packet,
+        skipped: usize,
+    ) -> Result<(), StoreError> {
         if packet.data.is_empty() {
             return Ok(());
         }
-        let Writing { layout, level, .. } = *writing;
+        let IncompleteReplica { layout, level, .. } = *writing;
         let offset = packet.offset.get();
         let failed = |error| self.write_failed("writing to the replica", error);
         file.write_all_at(&packet.data[skipped..], layout.data(offset + skipped as u64)).map_err(failed)?;
@@ -85,27 +92,36 @@ impl Volume {
             unsynced.update(&packet.data[(writing.written.length - offset) as usize..]);
         }
         writing.written = Extent { length: packet.end(), partial };
-        if level != Level::Memory && packet.end() - writing.behind.min(packet.end()) >= WRITE_BEHIND {
-            write_behind::start(file, layout.data(writing.behind), packet.end() - writing.behind);
-            writing.behind = packet.end();
+        if level != Level::Memory && packet.end() - writing.writeback_end.min(packet.end()) >= WRITE_BEHIND {
+            write_behind::start(file, layout.data(writing.writeback_end), packet.end() - writing.writeback_end);
+            writing.writeback_end = packet.end();
         }
         Ok(())
     }
 
-    /// On a full disk, what the failed packets wrote makes room for others. What was stored before them stays, also where
-    /// it is not acknowledged yet: the hop below may acknowledge it at this moment, and the client then relies on it.
-    fn give_room_back(&self, file: &File, block: BlockId, writing: &mut Writing, before: Extent, error: &StoreError) {
+    /// Truncates the replica to `before` if the disk is full, to free the space of the failed packets.
+    ///
+    /// Earlier packets are kept even if they are not acknowledged yet: the downstream hop may be acknowledging them
+    /// right now, and the client then relies on them.
+    fn truncate_if_full(
+        &self,
+        file: &File,
+        block: BlockId,
+        writing: &mut IncompleteReplica,
+        before: Extent,
+        error: &StoreError,
+    ) {
         let StoreError::Io { source, .. } = error else { return };
         if !is_full(source) {
             return;
         }
-        let cut = || -> io::Result<()> {
+        let truncate = || -> io::Result<()> {
             if let Some(word) = before.partial {
                 file.write_all_at(&word.to_le_bytes(), writing.layout.word(before.length))?;
             }
             file.set_len(writing.layout.data(before.length))
         };
-        match cut() {
+        match truncate() {
             Ok(()) => writing.written = before,
             Err(error) => warn!(%block, %error, "cannot truncate a replica on a full disk"),
         }

@@ -1,7 +1,8 @@
-//! Small replicas as records in shared files: one sync for each, where a file of its own takes two, and no inode.
+//! Stores small replicas as records in shared files. A record needs one sync instead of two, and no inode.
 //!
-//! 1. The table and an index list only records that are durable, and an index is written when its container gets no more.
-//! 2. A place is written once. A record is deleted by making a hole of it.
+//! 1. The table and the indexes list only durable records. An index is written once its container accepts no more
+//!    records.
+//! 2. Each location is written once. A record is deleted by punching a hole.
 //! 3. Records are read and erased under the lock of their block. Readers get a copy, so none sees a hole or another record.
 
 mod files;
@@ -23,15 +24,16 @@ use types::{BlockId, GenStamp};
 use super::StoreError;
 use super::error::during;
 use crate::replica::container::{self, IndexEntry, RecordPlace, SEAL};
-use crate::replica::{CONTAINERS, Header};
+use crate::replica::{CONTAINERS, ReplicaHeader};
 use files::ContainerFiles;
 use table::{Cleanup, RecordTable};
 
+/// The containers of one volume.
 #[derive(Debug)]
 pub(super) struct Containers {
     files: ContainerFiles,
     table: Mutex<RecordTable>,
-    /// Whether the file system can have them. None while that cannot be tried, as on a full disk.
+    /// Whether the file system supports containers. `None` while the probe fails, as on a full disk.
     is_supported: Mutex<Option<bool>>,
     /// Whether the cluster's level and the settings allow new records.
     is_allowed: AtomicBool,
@@ -53,12 +55,12 @@ impl Containers {
     fn load(&self, id: u64) -> io::Result<()> {
         for entry in self.files.load(id)? {
             // A crash has undone a deletion, and the replica was stored again.
-            if let Some(twin) = self.entry(entry.block, entry.generation) {
-                if matches!(self.read_entry(twin, SEAL.end), Ok(Some(_))) {
+            if let Some(duplicate) = self.entry(entry.block, entry.generation) {
+                if matches!(self.read_entry(duplicate, SEAL.end), Ok(Some(_))) {
                     self.files.erase(entry.place)?;
                     continue;
                 }
-                self.table().remove(twin);
+                self.table().remove(duplicate);
             }
             self.table().insert(entry);
         }
@@ -97,8 +99,9 @@ impl Containers {
         self.table().list(bucket, None).collect()
     }
 
-    /// Checks the header of a record. Needs no lock: a record that is erased meanwhile is not there.
-    pub(super) fn look(&self, block: BlockId, generation: GenStamp) -> Result<Option<IndexEntry>, StoreError> {
+    /// Verifies the header of a record and returns its entry, or `None` if there is no record. No lock is needed: a
+    /// record that is erased concurrently counts as absent.
+    pub(super) fn inspect(&self, block: BlockId, generation: GenStamp) -> Result<Option<IndexEntry>, StoreError> {
         let Some(entry) = self.entry(block, generation) else { return Ok(None) };
         match self.read(entry, SEAL.end) {
             Err(_) if self.entry(block, generation) != Some(entry) => Ok(None),
@@ -106,7 +109,8 @@ impl Containers {
         }
     }
 
-    /// Returns a file in memory with a record, in [`Layout::RECORD`], and the length of the replica.
+    /// Copies a record to an in-memory file with [`ReplicaLayout::RECORD`]. Returns the file and the length of the replica, or
+    /// `None` if there is no record.
     pub(super) fn copy(&self, block: BlockId, generation: GenStamp) -> Result<Option<(File, u64)>, StoreError> {
         let Some(entry) = self.entry(block, generation) else { return Ok(None) };
         let Some((_, mut record)) = self.read(entry, entry.place.size() as usize)? else { return Ok(None) };
@@ -118,8 +122,8 @@ impl Containers {
         Ok(Some((copy().map_err(during("copying a replica"))?, entry.place.length.into())))
     }
 
-    /// Reads the first bytes of a record, and forgets one that is gone.
-    fn read(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(Header, Vec<u8>)>, StoreError> {
+    /// Reads the first `bytes` of a record. If it has been erased, removes it from the table and returns `None`.
+    fn read(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(ReplicaHeader, Vec<u8>)>, StoreError> {
         let found = self.read_entry(entry, bytes)?;
         if found.is_none() {
             self.forget(entry);
@@ -127,7 +131,7 @@ impl Containers {
         Ok(found)
     }
 
-    fn read_entry(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(Header, Vec<u8>)>, StoreError> {
+    fn read_entry(&self, entry: IndexEntry, bytes: usize) -> Result<Option<(ReplicaHeader, Vec<u8>)>, StoreError> {
         let RecordPlace { container, offset, .. } = entry.place;
         let mut record = vec![0; bytes];
         let damaged = |reason: &str| Err(StoreError::Damaged { reason: reason.to_owned() });
@@ -144,7 +148,7 @@ impl Containers {
         if found == entry { Ok(Some((header, record))) } else { damaged("the record belongs to another replica") }
     }
 
-    /// Has the next read of a record come from the disk. This is advice, whose failure changes nothing.
+    /// Evicts a record from the page cache, so that the next read comes from the disk. Errors are ignored.
     pub(super) fn evict(&self, block: BlockId, generation: GenStamp) {
         if let Some(IndexEntry { place, .. }) = self.entry(block, generation)
             && let Ok(file) = self.files.open(place.container)

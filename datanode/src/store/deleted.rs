@@ -1,23 +1,24 @@
-//! Which replicas were deleted lately. A setup that was held up on its way, by a node above that was stopped, may come after
-//! the deletion of what it sets up: nobody would ever delete what it makes.
+//! Tracks recently deleted replicas. A pipeline setup that a paused upstream node has delayed may arrive after the
+//! deletion of its block. Accepting it would create a replica for which no deletion follows.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use types::{BlockId, GenStamp};
 
-/// Deletions remembered. A setup that is later than all of these is not refused; its replica is an orphan.
-const REMEMBERED: usize = 1 << 16;
+/// The number of blocks tracked. A setup that arrives after more deletions is accepted, and its replica is an orphan.
+const CAPACITY: usize = 1 << 16;
 
+/// The highest deleted generation of each recently deleted block.
 #[derive(Debug, Default)]
-pub(super) struct Deleted {
+pub(super) struct RecentDeletions {
     newest: BTreeMap<BlockId, GenStamp>,
-    /// Oldest first.
+    /// The blocks in the order of their first deletion.
     order: VecDeque<BlockId>,
 }
 
-impl Deleted {
-    /// Generations up to this one are deleted.
-    pub(super) fn note(&mut self, block: BlockId, generation: GenStamp) {
+impl RecentDeletions {
+    /// Records the deletion of all generations up to and including `generation`.
+    pub(super) fn record(&mut self, block: BlockId, generation: GenStamp) {
         match self.newest.get_mut(&block) {
             Some(known) => *known = generation.max(*known),
             None => {
@@ -25,7 +26,7 @@ impl Deleted {
                 self.order.push_back(block);
             }
         }
-        if self.order.len() > REMEMBERED {
+        if self.order.len() > CAPACITY {
             let oldest = self.order.pop_front().expect("there are many");
             self.newest.remove(&oldest);
         }
@@ -35,7 +36,7 @@ impl Deleted {
         self.newest.get(&block).is_some_and(|newest| generation <= *newest)
     }
 
-    /// The leader has a new replica made here.
+    /// Clears the entry of a block, because the leader has ordered a new replica of it.
     pub(super) fn forget(&mut self, block: BlockId) {
         if self.newest.remove(&block).is_some() {
             self.order.retain(|other| *other != block);
@@ -50,16 +51,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_latest_deletions_are_remembered_and_those_before_are_not() {
+    fn oldest_deletion_is_evicted_at_capacity() {
         let block = |inode| BlockId::new(InodeId::new(inode), 0);
-        let mut deleted = Deleted::default();
-        deleted.note(block(0), GenStamp::new(3));
-        deleted.note(block(0), GenStamp::new(2));
+        let mut deleted = RecentDeletions::default();
+        deleted.record(block(0), GenStamp::new(3));
+        deleted.record(block(0), GenStamp::new(2));
         assert!(deleted.has(block(0), GenStamp::new(3)) && !deleted.has(block(0), GenStamp::new(4)));
         deleted.forget(block(0));
         assert!(!deleted.has(block(0), GenStamp::new(1)));
-        (0..=REMEMBERED as u64).for_each(|inode| deleted.note(block(inode), GenStamp::FIRST));
+        (0..=CAPACITY as u64).for_each(|inode| deleted.record(block(inode), GenStamp::FIRST));
         assert!(!deleted.has(block(0), GenStamp::FIRST) && deleted.has(block(1), GenStamp::FIRST));
-        assert_eq!((deleted.newest.len(), deleted.order.len()), (REMEMBERED, REMEMBERED));
+        assert_eq!((deleted.newest.len(), deleted.order.len()), (CAPACITY, CAPACITY));
     }
 }

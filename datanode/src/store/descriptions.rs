@@ -72,7 +72,7 @@ impl Volume {
             let mut bytes = Vec::new();
             let read = File::open(&path).and_then(|file| file.take(MAX_LENGTH as u64 + 1).read_to_end(&mut bytes));
             match read.ok().and_then(|_| description::decode(&bytes)) {
-                _ if self.finals(parity)?.is_empty() => {}
+                _ if self.final_generations(parity)?.is_empty() => {}
                 Some(description) => page.descriptions.push(description),
                 None => warn!(path = %path.display(), "the description of a stripe is unreadable"),
             }

@@ -1,10 +1,10 @@
-//! Syncs of the directories of a volume.
+//! Syncs the directories of a volume, batching concurrent requests.
 //!
-//! 1. A sync covers the names that were in the directory before it began, and only those. Whoever made a name while one
-//!    was under way waits for the next; all who came meanwhile share that one.
-//! 2. The name of a directory is known to be on disk once this process has synced the directory that holds it, and not
-//!    before: whoever made it may have ended in between, may be at it right now, or may not have wanted it synced.
-//! 3. A sync that failed has failed for all that waited for it, and is not tried again.
+//! 1. A sync covers only the entries that existed when it started. Callers that arrive during a sync wait for the next
+//!    one, and share it.
+//! 2. A directory counts as durable only once this process has synced its parent. Its creator may have crashed before
+//!    the sync, may still be syncing, or may not have needed durability.
+//! 3. A failed sync fails all its waiters and is not retried.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -20,7 +20,7 @@ use super::StoreError;
 use super::error::during;
 use crate::replica::{FINAL, final_directory};
 
-/// Brings the names in a directory to the disk: the system's way, or that of a test.
+/// Makes the entries of a directory durable. Tests substitute their own implementation.
 pub(super) trait SyncDirectory: std::fmt::Debug + Send + Sync {
     fn sync(&self, directory: &File, path: &Path) -> io::Result<()>;
 }
@@ -35,128 +35,132 @@ impl SyncDirectory for Fsync {
 }
 
 #[derive(Debug)]
-pub(super) struct Directories {
+pub(super) struct DirectorySyncer {
     sync: Box<dyn SyncDirectory>,
-    /// The directories that somebody syncs or waits for.
-    gates: Mutex<BTreeMap<PathBuf, Arc<Gate>>>,
-    named: Mutex<BTreeSet<Level>>,
+    /// The directories with a sync that is running, awaited or failed.
+    gates: Mutex<BTreeMap<PathBuf, Arc<SyncGate>>>,
+    /// The directories whose entry in their parent is known to be durable.
+    durable: Mutex<BTreeSet<FinalSubdirectory>>,
 }
 
 /// A directory below `final/`, by its number on its level.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Level {
+enum FinalSubdirectory {
     Upper(u64),
     Lower(u64),
 }
 
-/// Those who want one directory synced.
+/// Batches the sync requests for one directory.
 #[derive(Debug, Default)]
-struct Gate {
-    turns: Mutex<Turns>,
+struct SyncGate {
+    state: Mutex<SyncGateState>,
     changed: Condvar,
 }
 
-/// Syncs of one directory, counted.
+/// The progress of the syncs of one directory.
 #[derive(Debug, Default)]
-struct Turns {
-    begun: u64,
+struct SyncGateState {
+    started: u64,
     done: u64,
     running: bool,
     failed: Option<String>,
     waiting: usize,
 }
 
-/// Why a directory is not on disk.
+/// The error of a directory sync.
 #[derive(Debug)]
-pub(super) enum SyncFailed {
-    /// It could not be opened: nothing is known of what is in it.
+pub(super) enum DirectorySyncError {
+    /// The directory could not be opened, so the state of its entries is unknown.
     Open(StoreError),
-    /// The disk did not take it.
+    /// The sync itself has failed.
     Sync(String),
 }
 
-impl Directories {
+impl DirectorySyncer {
     pub(super) fn new(sync: Box<dyn SyncDirectory>) -> Self {
-        Self { sync, gates: Mutex::default(), named: Mutex::default() }
+        Self { sync, gates: Mutex::default(), durable: Mutex::default() }
     }
 
-    /// Brings to disk every name that is in the directory by now.
-    pub(super) fn sync(&self, path: &Path) -> Result<(), SyncFailed> {
+    /// Makes all current entries of the directory durable.
+    pub(super) fn sync(&self, path: &Path) -> Result<(), DirectorySyncError> {
         let gate = Arc::clone(self.gates.lock().entry(path.to_owned()).or_default());
-        let result = gate.pass(|| {
-            let directory = File::open(path).map_err(|error| SyncFailed::Open(during("opening a directory")(error)))?;
-            self.sync.sync(&directory, path).map_err(|error| SyncFailed::Sync(error.to_string()))
+        let result = gate.sync_or_join(|| {
+            let directory =
+                File::open(path).map_err(|error| DirectorySyncError::Open(during("opening a directory")(error)))?;
+            self.sync.sync(&directory, path).map_err(|error| DirectorySyncError::Sync(error.to_string()))
         });
         let mut gates = self.gates.lock();
-        // This thread and the map hold it, and nobody else: the next one may begin with a new one.
-        if Arc::strong_count(&gate) == 2 && gate.turns.lock().failed.is_none() {
+        // Only this thread and the map hold the gate, so the next caller can start with a new one.
+        if Arc::strong_count(&gate) == 2 && gate.state.lock().failed.is_none() {
             gates.remove(path);
         }
         result
     }
 
-    /// Brings the names of the two directories of a block to disk, unless they are known to be there (invariant 2).
-    pub(super) fn name(&self, root: &Path, block: BlockId) -> Result<(), SyncFailed> {
+    /// Makes both directory levels of a block durable in their parents, unless they are known to be (invariant 2).
+    pub(super) fn sync_parents(&self, root: &Path, block: BlockId) -> Result<(), DirectorySyncError> {
         let lower = final_directory(root, block);
         let upper = lower.parent().expect("a final directory has two levels");
-        let [in_final, in_upper] = Level::of(block);
-        for (level, holder) in [(in_final, root.join(FINAL).as_path()), (in_upper, upper)] {
-            if !self.named.lock().contains(&level) {
-                self.sync(holder)?;
-                self.named.lock().insert(level);
+        let [in_final, in_upper] = FinalSubdirectory::of(block);
+        for (level, parent) in [(in_final, root.join(FINAL).as_path()), (in_upper, upper)] {
+            if !self.durable.lock().contains(&level) {
+                self.sync(parent)?;
+                self.durable.lock().insert(level);
             }
         }
         Ok(())
     }
 
-    /// One of the directories of a block was made just now: if it was there before, somebody took it away.
-    pub(super) fn made(&self, block: BlockId) {
-        let mut named = self.named.lock();
-        for level in Level::of(block) {
-            named.remove(&level);
+    /// Marks the directories of a block as not durable after one of them was created. If it existed before, it was
+    /// removed externally.
+    pub(super) fn mark_created(&self, block: BlockId) {
+        let mut durable = self.durable.lock();
+        for level in FinalSubdirectory::of(block) {
+            durable.remove(&level);
         }
     }
 }
 
-impl Level {
+impl FinalSubdirectory {
     fn of(block: BlockId) -> [Self; 2] {
         let directory = Bucket::directory_of(block);
         [Self::Upper(directory >> 8), Self::Lower(directory)]
     }
 }
 
-impl Gate {
-    /// Returns when a sync that began after this call has ended: `sync`, or that of another thread (invariant 1).
-    fn pass(&self, sync: impl FnOnce() -> Result<(), SyncFailed>) -> Result<(), SyncFailed> {
-        let mut turns = self.turns.lock();
-        let wanted = turns.begun + 1;
+impl SyncGate {
+    /// Waits for a sync that starts after this call, either by running `sync` or by sharing that of another thread
+    /// (invariant 1).
+    fn sync_or_join(&self, sync: impl FnOnce() -> Result<(), DirectorySyncError>) -> Result<(), DirectorySyncError> {
+        let mut state = self.state.lock();
+        let wanted = state.started + 1;
         loop {
-            // Invariant 3.
-            if let Some(reason) = &turns.failed {
-                return Err(SyncFailed::Sync(reason.clone()));
+            // A failed sync is not retried (invariant 3).
+            if let Some(reason) = &state.failed {
+                return Err(DirectorySyncError::Sync(reason.clone()));
             }
-            if turns.done >= wanted {
+            if state.done >= wanted {
                 return Ok(());
             }
-            if !turns.running {
+            if !state.running {
                 break;
             }
-            turns.waiting += 1;
-            turns = self.changed.wait(turns);
-            turns.waiting -= 1;
+            state.waiting += 1;
+            state = self.changed.wait(state);
+            state.waiting -= 1;
         }
-        turns.running = true;
-        turns.begun += 1;
-        let turn = turns.begun;
-        drop(turns);
+        state.running = true;
+        state.started += 1;
+        let sequence = state.started;
+        drop(state);
         let result = sync();
-        let mut turns = self.turns.lock();
-        turns.running = false;
+        let mut state = self.state.lock();
+        state.running = false;
         match &result {
-            Ok(()) => turns.done = turn,
-            Err(SyncFailed::Sync(reason)) => turns.failed = Some(reason.clone()),
-            // Another may find it there.
-            Err(SyncFailed::Open(_)) => {}
+            Ok(()) => state.done = sequence,
+            Err(DirectorySyncError::Sync(reason)) => state.failed = Some(reason.clone()),
+            // The next caller may be able to open the directory.
+            Err(DirectorySyncError::Open(_)) => {}
         }
         self.changed.notify_all();
         result
@@ -170,35 +174,38 @@ mod tests {
 
     use super::*;
 
-    /// Says when a sync begins, and ends it when it is told how.
+    /// A fake that reports the start of each sync, and blocks until the test supplies its result.
     #[derive(Debug)]
-    struct Held {
-        begun: Mutex<Sender<PathBuf>>,
+    struct BlockingSync {
+        started: Mutex<Sender<PathBuf>>,
         end: Mutex<Receiver<io::Result<()>>>,
     }
 
-    impl SyncDirectory for Held {
+    impl SyncDirectory for BlockingSync {
         fn sync(&self, _: &File, path: &Path) -> io::Result<()> {
-            self.begun.lock().send(path.to_owned()).expect("the test listens");
+            self.started.lock().send(path.to_owned()).expect("the test listens");
             self.end.lock().recv().expect("the test answers")
         }
     }
 
-    struct Bench {
+    struct SyncFixture {
         directory: tempfile::TempDir,
-        directories: Directories,
-        begun: Receiver<PathBuf>,
+        directories: DirectorySyncer,
+        started: Receiver<PathBuf>,
         end: Sender<io::Result<()>>,
     }
 
-    const PATIENCE: Duration = Duration::from_secs(30);
+    const TIMEOUT: Duration = Duration::from_secs(30);
 
-    impl Bench {
+    impl SyncFixture {
         fn new() -> Self {
-            let (tell, begun) = channel();
-            let (end, told) = channel();
-            let directories = Directories::new(Box::new(Held { begun: Mutex::new(tell), end: Mutex::new(told) }));
-            Self { directory: tempfile::tempdir().expect("a directory"), directories, begun, end }
+            let (started_sender, started) = channel();
+            let (end, end_receiver) = channel();
+            let directories = DirectorySyncer::new(Box::new(BlockingSync {
+                started: Mutex::new(started_sender),
+                end: Mutex::new(end_receiver),
+            }));
+            Self { directory: tempfile::tempdir().expect("a directory"), directories, started, end }
         }
 
         fn path(&self) -> &Path {
@@ -206,63 +213,63 @@ mod tests {
         }
 
         fn until_waiting(&self, count: usize) {
-            let until = Instant::now() + PATIENCE;
-            let waiting = || self.directories.gates.lock().get(self.path()).map(|gate| gate.turns.lock().waiting);
+            let until = Instant::now() + TIMEOUT;
+            let waiting = || self.directories.gates.lock().get(self.path()).map(|gate| gate.state.lock().waiting);
             while waiting() != Some(count) {
                 assert!(Instant::now() < until, "{:?} wait, not {count}", waiting());
                 std::thread::yield_now();
             }
         }
 
-        fn begins(&self) {
-            assert_eq!(self.begun.recv_timeout(PATIENCE).expect("a sync begins"), self.path());
+        fn expect_sync_start(&self) {
+            assert_eq!(self.started.recv_timeout(TIMEOUT).expect("a sync begins"), self.path());
         }
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
-    fn those_who_come_during_a_sync_share_the_next_one() {
-        let bench = Bench::new();
-        let directories = &bench.directories;
-        let path = bench.path();
+    fn callers_during_a_sync_share_the_next_one() {
+        let fixture = SyncFixture::new();
+        let directories = &fixture.directories;
+        let path = fixture.path();
         std::thread::scope(|scope| {
             let first = scope.spawn(|| directories.sync(path).is_ok());
-            bench.begins();
+            fixture.expect_sync_start();
             let others: Vec<_> = (0..5).map(|_| scope.spawn(|| directories.sync(path).is_ok())).collect();
-            bench.until_waiting(5);
-            bench.end.send(Ok(())).expect("it waits");
-            bench.begins();
+            fixture.until_waiting(5);
+            fixture.end.send(Ok(())).expect("it waits");
+            fixture.expect_sync_start();
             assert!(first.join().expect("no panic"), "it does not wait for the others");
             assert!(others.iter().all(|other| !other.is_finished()), "the first sync did not cover their names");
-            bench.end.send(Ok(())).expect("it waits");
+            fixture.end.send(Ok(())).expect("it waits");
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
-        assert!(bench.begun.try_recv().is_err(), "two syncs were enough");
-        assert!(bench.directories.gates.lock().is_empty(), "nothing stays of directories that nobody syncs");
+        assert!(fixture.started.try_recv().is_err(), "two syncs were enough");
+        assert!(fixture.directories.gates.lock().is_empty(), "nothing stays of directories that nobody syncs");
     }
 
-    /// Invariant 3.
+    /// Checks invariant 3.
     #[test]
-    fn a_failed_sync_fails_all_that_wait_for_it_and_is_not_tried_again() {
-        let bench = Bench::new();
-        let directories = &bench.directories;
-        let path = bench.path();
+    fn failed_sync_fails_all_waiters_without_retry() {
+        let fixture = SyncFixture::new();
+        let directories = &fixture.directories;
+        let path = fixture.path();
         std::thread::scope(|scope| {
             let first = scope.spawn(|| directories.sync(path).is_err());
-            bench.begins();
+            fixture.expect_sync_start();
             let others: Vec<_> = (0..3).map(|_| scope.spawn(|| directories.sync(path).is_err())).collect();
-            bench.until_waiting(3);
-            bench.end.send(Err(io::Error::from_raw_os_error(libc::EIO))).expect("it waits");
+            fixture.until_waiting(3);
+            fixture.end.send(Err(io::Error::from_raw_os_error(libc::EIO))).expect("it waits");
             assert!(first.join().expect("no panic"));
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
-        assert!(bench.begun.try_recv().is_err(), "it was tried once");
+        assert!(fixture.started.try_recv().is_err(), "it was tried once");
     }
 
     #[test]
-    fn a_directory_that_is_not_there_is_an_error() {
-        let bench = Bench::new();
-        let missing = bench.directories.sync(&bench.path().join("missing"));
-        assert!(matches!(missing, Err(SyncFailed::Open(_))), "{missing:?}");
+    fn missing_directory_is_an_open_error() {
+        let fixture = SyncFixture::new();
+        let missing = fixture.directories.sync(&fixture.path().join("missing"));
+        assert!(matches!(missing, Err(DirectorySyncError::Open(_))), "{missing:?}");
     }
 }

@@ -1,13 +1,14 @@
-//! The order in which a replica reaches the disk: the one place that decides it.
+//! Defines the order in which the parts of a replica become durable.
 //!
-//! While a replica is written, its file is in `writing/`, and its header says that it is being written. To finish:
+//! While a replica is written, its file is in `writing/` and its header marks it as incomplete. It is finalized in four
+//! steps:
 //!
-//! 1. The header with the final length is written. Nobody believes it yet: the file is in `writing/`.
-//! 2. The file is synced: data, checksums and header in one go. Their order among themselves does not matter, because
-//!    none of them counts before the rename.
-//! 3. The file is renamed into `final/`. It must not get there before step 2 is done: what is in `final/` is complete.
-//! 4. The directories that hold the directory's own name are synced, unless this process has done so before, and then the
-//!    directory: now the name outlives a power cut, too, and the block may be acknowledged.
+//! 1. The header with the final length is written. It has no effect yet, because the file is in `writing/`.
+//! 2. Data, checksums and header are synced together. Their order does not matter, because none of them counts before
+//!    the rename.
+//! 3. The file is renamed into `final/`. This must follow step 2, because every file in `final/` is complete.
+//! 4. The ancestors of its directory are synced, unless this process has done so before, and then the directory itself.
+//!    The name is now durable too, and the block may be acknowledged.
 //!
 //! At level memory, steps 2 and 4 are left out. A replica in a [container](super::containers) is written whole, and synced once.
 
@@ -20,14 +21,14 @@ use transfer::Level;
 use types::{BlockId, GenStamp};
 
 use super::StoreError;
-use super::directories::SyncFailed;
+use super::directories::DirectorySyncError;
 use super::error::during;
 use super::volume::Volume;
-use crate::replica::{Header, SyncMarks, WRITING, final_directory, final_path, writing_path};
+use crate::replica::{ReplicaHeader, SyncMarks, WRITING, final_directory, final_path, writing_path};
 
 impl Volume {
-    /// Makes a written replica a complete one. `header` says the final length.
-    pub(super) fn finish_file(&self, file: &File, header: &Header, level: Level) -> Result<(), StoreError> {
+    /// Finalizes the file of a replica. `header` holds the final length.
+    pub(super) fn finish_file(&self, file: &File, header: &ReplicaHeader, level: Level) -> Result<(), StoreError> {
         let block = header.block;
         let generation = header.generation;
         self.rewrite_header(file, header)?;
@@ -45,8 +46,8 @@ impl Volume {
     }
 
     /// Replaces the first sector of the header, and keeps the sync marks in the second.
-    pub(super) fn rewrite_header(&self, file: &File, header: &Header) -> Result<(), StoreError> {
-        file.write_all_at(&header.encode()[..Header::READ], 0)
+    pub(super) fn rewrite_header(&self, file: &File, header: &ReplicaHeader) -> Result<(), StoreError> {
+        file.write_all_at(&header.encode()[..ReplicaHeader::READ], 0)
             .map_err(|error| self.write_failed("writing the header", error))
     }
 
@@ -59,22 +60,22 @@ impl Volume {
             .map_err(|error| self.write_failed("writing the sync marks", error))
     }
 
-    /// See the caller: what comes next must not reach the disk before this.
-    pub(super) fn sync_before_cut(&self, file: &File) -> Result<(), StoreError> {
+    /// Syncs the file as a write barrier between the steps of a truncation.
+    pub(super) fn sync_before_truncation(&self, file: &File) -> Result<(), StoreError> {
         self.sync(file, "syncing a replica before truncation")
     }
 
-    /// Makes what was written so far outlive a power cut. `named`: whether the file's name already does.
-    pub(super) fn sync_writing(&self, file: &File, named: bool) -> Result<(), StoreError> {
+    /// Makes the bytes written so far durable, and also the name of the file unless `name_synced` is set.
+    pub(super) fn sync_writing(&self, file: &File, name_synced: bool) -> Result<(), StoreError> {
         self.sync(file, "syncing the replica")?;
-        if named { Ok(()) } else { self.sync_directory(&self.root.join(WRITING)) }
+        if name_synced { Ok(()) } else { self.sync_directory(&self.root.join(WRITING)) }
     }
 
-    /// Makes a complete replica outlive a power cut, whoever left it.
+    /// Makes a complete replica durable, even if an earlier process wrote it.
     pub(crate) fn sync_final(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         let path = final_path(&self.root, block, generation);
         let file = match File::open(path) {
-            // A record is durable from its beginning.
+            // A record is durable as soon as it is in the table.
             Err(error)
                 if error.kind() == io::ErrorKind::NotFound && self.containers.entry(block, generation).is_some() =>
             {
@@ -90,9 +91,9 @@ impl Volume {
         file.sync_data().map_err(|error| self.sync_failed(action, &error))
     }
 
-    /// Makes the name of a complete replica outlive a power cut, with all directories above it.
+    /// Makes the name of a complete replica durable, including all its ancestor directories.
     fn sync_final_directory(&self, block: BlockId) -> Result<(), StoreError> {
-        self.directories.name(&self.root, block).map_err(|failed| self.directory_failed(failed))?;
+        self.directories.sync_parents(&self.root, block).map_err(|failed| self.directory_failed(failed))?;
         self.sync_directory(&final_directory(&self.root, block))
     }
 
@@ -100,26 +101,26 @@ impl Volume {
         self.directories.sync(directory).map_err(|failed| self.directory_failed(failed))
     }
 
-    fn directory_failed(&self, failed: SyncFailed) -> StoreError {
+    fn directory_failed(&self, failed: DirectorySyncError) -> StoreError {
         match failed {
-            SyncFailed::Open(error) => error,
-            SyncFailed::Sync(reason) => self.sync_failed("syncing a directory", &reason),
+            DirectorySyncError::Open(error) => error,
+            DirectorySyncError::Sync(reason) => self.sync_failed("syncing a directory", &reason),
         }
     }
 
-    /// Invariant 4.
+    /// Fails the volume after a failed sync (invariant 4 of `store`), and returns the error for the caller.
     fn sync_failed(&self, action: &'static str, error: &dyn std::fmt::Display) -> StoreError {
         let reason = format!("{action}: {error}");
         self.fail(&reason);
         StoreError::Volume { reason }
     }
 
-    /// Makes the two levels of directories. Whoever needs their names on disk sees to that.
+    /// Creates both directory levels of a block without syncing them.
     fn make_final_directory(&self, directory: &Path, block: BlockId) -> Result<(), StoreError> {
         let upper = directory.parent().expect("a final directory has two levels");
-        for made in [upper, directory] {
-            match fs::create_dir(made) {
-                Ok(()) => self.directories.made(block),
+        for path in [upper, directory] {
+            match fs::create_dir(path) {
+                Ok(()) => self.directories.mark_created(block),
                 Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
                 Err(error) => return Err(self.write_failed("creating a directory", error)),
             }

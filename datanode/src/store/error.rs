@@ -1,3 +1,5 @@
+//! The errors of a volume and their classification.
+
 use std::io;
 
 use transfer::{Failed, ReadError};
@@ -5,7 +7,7 @@ use types::{ByteSize, Code, GenStamp, StorageId};
 
 use crate::replica::HeaderError;
 
-/// Why an operation on a volume failed.
+/// The error of an operation on a volume.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
     #[error("this volume has {have} of the block")]
@@ -27,7 +29,7 @@ pub(crate) enum StoreError {
 }
 
 impl StoreError {
-    /// What a peer is told.
+    /// Returns the error code to report to a peer.
     pub(crate) fn code(&self) -> Code {
         match self {
             Self::Stale { .. } => Code::StaleGeneration,
@@ -47,7 +49,7 @@ impl StoreError {
         ReadError::Failed(Failed::new(storage, code, self))
     }
 
-    /// Whether the replica's own bytes are at fault, rather than the request.
+    /// Returns whether the replica is damaged or unreadable, as opposed to a fault of the request.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             // A later version of the program wrote it, and can read it.
@@ -63,17 +65,17 @@ impl StoreError {
     }
 }
 
-/// For `map_err`: what was being done when the system refused.
+/// Returns a function for `map_err` that adds the failed action to an IO error.
 pub(crate) fn during(action: &'static str) -> impl Fn(io::Error) -> StoreError {
     move |source| StoreError::Io { action, source }
 }
 
-/// The disk has no room.
+/// Returns whether the disk is full or its quota is exceeded.
 pub(crate) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
-/// The disk does not work any more.
+/// Returns whether the error indicates a broken disk or file system.
 pub(crate) fn is_failing(error: &io::Error) -> bool {
     let errno = error.raw_os_error();
     [libc::EIO, libc::EROFS, libc::ENXIO, libc::ENODEV, libc::EUCLEAN].map(Some).contains(&errno)
@@ -84,7 +86,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_replica_of_a_later_version_is_not_damaged() {
+    fn later_format_version_is_not_damage() {
         let error = StoreError::from(HeaderError::Version { found: 2 });
         assert_eq!((error.is_damage(), error.code()), (false, Code::Incompatible));
         let error = StoreError::from(HeaderError::Checksum);

@@ -1,9 +1,9 @@
-//! What a volume holds, in sums: a digest, a number and a size for each bucket, kept up to date with every change and
-//! counted anew by a walk, which finds what changed without us.
+//! Summarizes the replicas of a volume with a digest, a count and a size for each bucket. Every change updates the
+//! summary, and a periodic recount detects external changes.
 //!
-//! 1. A count holds only if nothing in the bucket changed while it was made.
-//! 2. Every change has a number in the log of changes, and what was not heard stays in it. When it overflows, the oldest
-//!    go, and the missing numbers tell.
+//! 1. A count is valid only if the bucket did not change while it was counted.
+//! 2. Every change is numbered, and stays in the change log until a leader acknowledges it. On overflow the oldest
+//!    changes are dropped, which the leader detects from the gap in the numbers.
 
 mod operations;
 
@@ -13,15 +13,15 @@ use nonpoison::{Mutex, MutexGuard};
 use types::inventory::{BUCKETS, Bucket, Digest, ReplicaChange, Stored};
 use types::{BlockId, GenStamp};
 
-use crate::identity::Usage;
+use crate::identity::VolumeUsage;
 
-/// Changes that wait to be heard. Whoever missed more compares the whole volume.
+/// The capacity of the change log. A leader that has missed changes compares the whole volume.
 const MAX_LOG: usize = 1 << 16;
-/// How often a count is tried while others change the bucket.
+/// The number of attempts to count a bucket that changes concurrently.
 const ATTEMPTS: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Sum {
+struct BucketSummary {
     digest: Digest,
     replicas: i64,
     bytes: i64,
@@ -29,108 +29,111 @@ struct Sum {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct BucketState {
-    sum: Sum,
+    sum: BucketSummary,
     counted: bool,
-    /// Changes that are under way, and how many began or ended so far.
-    under_way: u32,
+    /// The number of changes in progress.
+    in_progress: u32,
+    /// A counter that increases at the start and at the end of each change.
     changes: u64,
 }
 
 #[derive(Debug)]
-struct Sums {
+struct InventoryState {
     buckets: Vec<BucketState>,
-    /// Buckets that are not counted yet.
+    /// The number of buckets that have not been counted yet.
     uncounted: usize,
-    /// What the volume held when it was last looked at, and what changed since.
-    remembered: Option<Usage>,
-    since: Sum,
-    /// The number of the first change in the log, and the changes from there on.
+    /// The usage that the previous process has saved.
+    saved_usage: Option<VolumeUsage>,
+    /// The net change since the volume was opened.
+    since: BucketSummary,
+    /// The number of the first change in `log`.
     first: u64,
     log: VecDeque<ReplicaChange>,
 }
 
 #[derive(Debug)]
-pub(super) struct Inventory(Mutex<Sums>);
+pub(super) struct VolumeInventory(Mutex<InventoryState>);
 
-/// A change of one bucket: while it lives, no count of that bucket holds.
+/// A guard for a change in progress. It invalidates every count of its bucket that overlaps it.
 #[derive(Debug)]
-pub(super) struct Change<'a> {
-    inventory: &'a Inventory,
+pub(super) struct ChangeGuard<'a> {
+    inventory: &'a VolumeInventory,
     bucket: Bucket,
 }
 
-/// What a count found.
+/// The result of counting a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Counted {
-    /// Whether something had changed that nobody told of.
-    pub(crate) strayed: bool,
+pub(crate) struct BucketCount {
+    /// Whether the contents differ from what the recorded changes predict.
+    pub(crate) mismatched: bool,
     /// The number of replicas that have disappeared.
     pub(crate) lost: u64,
-    /// Others kept changing the bucket: to be counted again.
+    /// Whether concurrent changes invalidated every attempt, so that the bucket must be counted again.
     pub(crate) unsettled: bool,
-    /// Files that are not what their names say.
+    /// The replicas whose file does not match its name, each with the reason.
     pub(crate) bad: Vec<(BlockId, GenStamp, String)>,
 }
 
-impl Inventory {
-    pub(super) fn new(remembered: Option<Usage>) -> Self {
-        Self(Mutex::new(Sums {
+impl VolumeInventory {
+    pub(super) fn new(saved_usage: Option<VolumeUsage>) -> Self {
+        Self(Mutex::new(InventoryState {
             buckets: vec![BucketState::default(); BUCKETS],
             uncounted: BUCKETS,
-            remembered,
-            since: Sum::default(),
+            saved_usage,
+            since: BucketSummary::default(),
             first: 0,
             log: VecDeque::new(),
         }))
     }
 
-    fn sums(&self) -> MutexGuard<'_, Sums> {
+    fn sums(&self) -> MutexGuard<'_, InventoryState> {
         self.0.lock()
     }
 
-    /// To be held from before a file comes, goes or moves until it is told here.
-    pub(super) fn change(&self, block: BlockId) -> Change<'_> {
+    /// Starts a change. The guard must be held from before a file is created, removed or renamed until the change is
+    /// recorded.
+    pub(super) fn change(&self, block: BlockId) -> ChangeGuard<'_> {
         let bucket = Bucket::of(block);
         let mut sums = self.sums();
-        let known = &mut sums.buckets[bucket.index()];
-        known.under_way += 1;
-        known.changes += 1;
-        Change { inventory: self, bucket }
+        let state = &mut sums.buckets[bucket.index()];
+        state.in_progress += 1;
+        state.changes += 1;
+        ChangeGuard { inventory: self, bucket }
     }
 
     pub(super) fn push(&self, delta: ReplicaChange) {
         self.sums().push(delta);
     }
 
-    /// The changes of the bucket so far; none while one is under way.
+    /// Returns the change counter of the bucket, or `None` while a change is in progress.
     fn begin_count(&self, bucket: Bucket) -> Option<u64> {
-        let known = self.sums().buckets[bucket.index()];
-        (known.under_way == 0).then_some(known.changes)
+        let state = self.sums().buckets[bucket.index()];
+        (state.in_progress == 0).then_some(state.changes)
     }
 
-    /// Takes a count, if nothing changed since it began (invariant 1). Returns whether it differs from what was known, and the number of
-    /// replicas that are missing.
-    fn end_count(&self, bucket: Bucket, begun: u64, sum: Sum) -> Option<(bool, u64)> {
+    /// Stores a count. Returns whether it differs from the known summary, and the number of missing replicas. Returns
+    /// `None` if the bucket has changed since the count began (invariant 1).
+    fn end_count(&self, bucket: Bucket, changes_at_start: u64, sum: BucketSummary) -> Option<(bool, u64)> {
         let mut sums = self.sums();
-        let known = &mut sums.buckets[bucket.index()];
-        if known.under_way > 0 || known.changes != begun {
+        let state = &mut sums.buckets[bucket.index()];
+        if state.in_progress > 0 || state.changes != changes_at_start {
             return None;
         }
-        let strayed = known.counted && known.sum.digest != sum.digest;
-        let lost = if strayed { u64::try_from(known.sum.replicas - sum.replicas).unwrap_or(0) } else { 0 };
-        known.sum = sum;
-        if !std::mem::replace(&mut known.counted, true) {
+        let mismatched = state.counted && state.sum.digest != sum.digest;
+        let lost = if mismatched { u64::try_from(state.sum.replicas - sum.replicas).unwrap_or(0) } else { 0 };
+        state.sum = sum;
+        if !std::mem::replace(&mut state.counted, true) {
             sums.uncounted -= 1;
         }
-        if strayed {
+        if mismatched {
             sums.push(ReplicaChange::BucketMismatch(bucket));
         }
-        Some((strayed, lost))
+        Some((mismatched, lost))
     }
 }
 
-impl Sums {
-    /// Invariant 2.
+impl InventoryState {
+    /// Appends a change, and drops the oldest if the log is full (invariant 2).
     fn push(&mut self, delta: ReplicaChange) {
         if self.log.len() >= MAX_LOG {
             self.log.pop_front();
@@ -139,38 +142,38 @@ impl Sums {
         self.log.push_back(delta);
     }
 
-    /// What is told once until it was heard.
-    fn note(&mut self, delta: ReplicaChange) {
+    /// Appends a change unless an equal one is still unacknowledged.
+    fn push_unique(&mut self, delta: ReplicaChange) {
         if !self.log.contains(&delta) {
             self.push(delta);
         }
     }
 
-    fn usage(&self) -> Usage {
-        let sums = self.buckets.iter().map(|known| known.sum);
-        let counted = sums.fold(Sum::default(), |all, sum| Sum {
-            digest: all.digest,
-            replicas: all.replicas + sum.replicas,
-            bytes: all.bytes + sum.bytes,
+    fn usage(&self) -> VolumeUsage {
+        let sums = self.buckets.iter().map(|state| state.sum);
+        let counted = sums.fold(BucketSummary::default(), |total, sum| BucketSummary {
+            digest: total.digest,
+            replicas: total.replicas + sum.replicas,
+            bytes: total.bytes + sum.bytes,
         });
-        let (replicas, bytes) = match self.remembered {
+        let (replicas, bytes) = match self.saved_usage {
             Some(old) if self.uncounted > 0 => {
                 (old.replicas as i64 + self.since.replicas, old.bytes as i64 + self.since.bytes)
             }
             Some(_) | None => (counted.replicas, counted.bytes),
         };
-        Usage { replicas: replicas.max(0) as u64, bytes: bytes.max(0) as u64 }
+        VolumeUsage { replicas: replicas.max(0) as u64, bytes: bytes.max(0) as u64 }
     }
 }
 
-impl Change<'_> {
-    /// A replica is complete, and takes so much of the disk.
+impl ChangeGuard<'_> {
+    /// Records a new complete replica that occupies `bytes` on disk.
     pub(super) fn stored(&self, stored: &Stored, bytes: u64) {
         self.count(1, bytes as i64, |digest| digest.add(stored));
         self.inventory.push(ReplicaChange::Stored(*stored));
     }
 
-    /// A file is gone; `stored` is what it said of itself.
+    /// Records a deleted replica. `stored` comes from its header, and is `None` if that was unreadable.
     pub(super) fn deleted(&self, block: BlockId, generation: GenStamp, stored: Option<&Stored>, bytes: u64) {
         self.count(-1, -(bytes as i64), |digest| stored.into_iter().for_each(|stored| digest.remove(stored)));
         self.inventory.push(ReplicaChange::Deleted { block, generation });
@@ -187,11 +190,11 @@ impl Change<'_> {
     }
 }
 
-impl Drop for Change<'_> {
+impl Drop for ChangeGuard<'_> {
     fn drop(&mut self) {
         let mut sums = self.inventory.sums();
-        let known = &mut sums.buckets[self.bucket.index()];
-        known.under_way -= 1;
-        known.changes += 1;
+        let state = &mut sums.buckets[self.bucket.index()];
+        state.in_progress -= 1;
+        state.changes += 1;
     }
 }

@@ -3,11 +3,11 @@
 //! Invariants, cited by tests:
 //! 1. There is one writer of a block on a volume: the one whose generation is the highest seen. An older one is refused
 //!    from the moment that a newer one has begun.
-//! 2. What was acknowledged stays, byte for byte, whatever generation goes on with it.
-//! 3. A file below `final/` is complete: everything in it was written before it got there, and synced before that unless
-//!    it was written at level memory.
-//! 4. A failed sync fails the volume; it is never tried again, because the kernel may have dropped what it could not
-//!    write and would then report success.
+//! 2. Acknowledged bytes are preserved exactly, whichever generation resumes the block.
+//! 3. A file below `final/` is complete: it was fully written before it was moved there, and also synced unless its
+//!    level was memory.
+//! 4. A failed sync fails the volume. It is never retried, because the kernel may have dropped the pages that it could
+//!    not write, and would then report success.
 
 mod append;
 mod containers;
@@ -31,23 +31,23 @@ mod writing;
 mod zeros_ahead;
 
 pub(crate) use error::StoreError;
-pub(crate) use inventory::Counted;
-pub(crate) use read::Readable;
-pub(crate) use scrub::{Record as ScrubRecord, UnderWay};
-pub(crate) use scrubbing::Pass;
-pub(crate) use takeover::Offered;
-pub(crate) use verify::Verifying;
-pub(crate) use volume::{Report, Volume};
-pub(crate) use write::Begin;
-pub(crate) use writing::Acked;
+pub(crate) use inventory::BucketCount;
+pub(crate) use read::ReadableReplica;
+pub(crate) use scrub::{ScrubCursor, ScrubRecord};
+pub(crate) use scrubbing::ScrubPassProgress;
+pub(crate) use takeover::ReplicaOffer;
+pub(crate) use verify::ReplicaVerifier;
+pub(crate) use volume::{Volume, VolumeReport};
+pub(crate) use write::BeginWrite;
+pub(crate) use writing::AckedExtent;
 
 #[cfg(test)]
 mod tests;
 
 /// Returns the path and the report of a volume with a capacity of 1,000 bytes.
 #[cfg(test)]
-pub(crate) fn sample_report(free: u64, failed: bool) -> (String, Report) {
-    let report = Report {
+pub(crate) fn sample_report(free: u64, failed: bool) -> (String, VolumeReport) {
+    let report = VolumeReport {
         storage: types::StorageId::from_bytes([1; 16]),
         capacity: 1000,
         used: 10,

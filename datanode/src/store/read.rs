@@ -1,4 +1,4 @@
-//! Reading a replica.
+//! Opens replicas for reading.
 
 use std::fs::File;
 use std::io;
@@ -11,39 +11,40 @@ use types::{BlockId, BlockOffset, GenStamp};
 use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
-use crate::replica::{Layout, State, final_path, writing_path};
+use crate::replica::{ReplicaFileState, ReplicaLayout, final_path, writing_path};
 
-/// An open replica, and how much of it may be read.
+/// An open replica with its readable extent.
 #[derive(Debug)]
-pub(crate) struct Readable {
+pub(crate) struct ReadableReplica {
     pub(crate) file: File,
     pub(crate) extent: Extent,
-    /// Whether it will not grow any more.
+    /// Whether the replica is finalized.
     pub(crate) complete: bool,
-    layout: Layout,
+    layout: ReplicaLayout,
 }
 
-impl Readable {
-    pub(super) const fn layout(&self) -> Layout {
+impl ReadableReplica {
+    pub(super) const fn layout(&self) -> ReplicaLayout {
         self.layout
     }
 
-    /// Where in the file the byte at `offset` of the block is.
+    /// Returns the file position of the byte at `offset` of the block.
     pub(crate) fn data(&self, offset: u64) -> u64 {
         self.layout.data(offset)
     }
 
-    /// Where in the file the word is of the chunk that holds the byte at `offset` of the block.
+    /// Returns the file position of the checksum of the chunk that contains `offset`.
     pub(crate) fn word(&self, offset: u64) -> u64 {
         self.layout.word(offset)
     }
 
-    /// Appends the words of `[offset, offset + length)`, which starts at a chunk and ends at one or at the end.
+    /// Appends the checksums of a range to `words`. The range must start at a chunk boundary, and end at one or at the
+    /// end of the extent.
     pub(crate) fn words(&self, offset: u64, length: u64, words: &mut Vec<u8>) -> io::Result<()> {
         let at = words.len();
         words.resize(at + 4 * chunks_in(length) as usize, 0);
         self.file.read_exact_at(&mut words[at..], self.layout.word(offset))?;
-        // The stored word of the last chunk may be of more bytes than were acknowledged.
+        // The stored checksum of the last chunk may cover bytes that are not acknowledged yet.
         if let Some(word) = self.extent.partial.filter(|_| offset + length == self.extent.length) {
             let last = words.len() - 4;
             words[last..].copy_from_slice(&word.to_le_bytes());
@@ -51,7 +52,7 @@ impl Readable {
         Ok(())
     }
 
-    /// Reads a range with its words, without verifying it. It starts at a chunk and ends at one or at the end.
+    /// Reads a range with its checksums, without verifying it. The range must be aligned as for [`Self::words`].
     pub(crate) fn piece(&self, offset: BlockOffset, length: u64) -> Result<Piece, StoreError> {
         let mut words = Vec::new();
         let mut data = vec![0; length as usize];
@@ -64,28 +65,28 @@ impl Readable {
 
 impl Volume {
     /// Opens the replica of exactly this generation.
-    pub(crate) fn open_replica(&self, block: BlockId, generation: GenStamp) -> Result<Readable, StoreError> {
+    pub(crate) fn open_replica(&self, block: BlockId, generation: GenStamp) -> Result<ReadableReplica, StoreError> {
         self.check_alive()?;
         self.with_block(block, |slot| match slot {
             Some(writing) if writing.generation == generation => {
                 let file =
                     File::open(writing_path(&self.root, block, generation)).map_err(during("opening a replica"))?;
-                Ok(Readable { file, extent: writing.acked.get(), complete: false, layout: writing.layout })
+                Ok(ReadableReplica { file, extent: writing.acked.get(), complete: false, layout: writing.layout })
             }
             Some(newer) if newer.generation > generation => Err(StoreError::Stale { have: newer.generation }),
             Some(_) | None => self.open_final(block, generation),
         })
     }
 
-    pub(super) fn open_final(&self, block: BlockId, generation: GenStamp) -> Result<Readable, StoreError> {
+    pub(super) fn open_final(&self, block: BlockId, generation: GenStamp) -> Result<ReadableReplica, StoreError> {
         let file = match File::open(final_path(&self.root, block, generation)) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 if let Some((file, length)) = self.containers.copy(block, generation)? {
                     let extent = Extent { length, partial: None };
-                    return Ok(Readable { file, extent, complete: true, layout: Layout::RECORD });
+                    return Ok(ReadableReplica { file, extent, complete: true, layout: ReplicaLayout::RECORD });
                 }
-                return Err(match self.finals(block)?.into_iter().max() {
+                return Err(match self.final_generations(block)?.into_iter().max() {
                     Some(have) if have > generation => StoreError::Stale { have },
                     Some(_) => StoreError::NoSuchReplica { reason: "only an older generation exists" },
                     None => StoreError::NoSuchReplica { reason: "no generation of the block exists" },
@@ -94,25 +95,25 @@ impl Volume {
             Err(error) => return Err(during("opening a replica")(error)),
         };
         let header = self.read_header(&file, block)?;
-        let State::Final { length } = header.state else {
+        let ReplicaFileState::Final { length } = header.state else {
             return Err(StoreError::Damaged { reason: "the header marks it as being written".to_owned() });
         };
         if header.generation != generation {
             return Err(StoreError::Damaged { reason: format!("the header belongs to {}", header.generation) });
         }
-        let layout = Layout::new(header.max_length);
+        let layout = ReplicaLayout::new(header.max_length);
         let size = file.metadata().map_err(during("reading the file size"))?.len();
         if layout.length(size) < length.get() {
             let reason = format!("the file ends after {} of {length} bytes", layout.length(size));
             return Err(StoreError::Damaged { reason });
         }
         let extent = Extent { length: length.get(), partial: None };
-        Ok(Readable { file, extent, complete: true, layout })
+        Ok(ReadableReplica { file, extent, complete: true, layout })
     }
 }
 
-/// The stored word of the chunk that holds the byte at `offset`.
-pub(crate) fn read_word(file: &File, layout: Layout, offset: u64) -> Result<u32, StoreError> {
+/// Reads the stored checksum of the chunk that contains `offset`.
+pub(crate) fn read_word(file: &File, layout: ReplicaLayout, offset: u64) -> Result<u32, StoreError> {
     let mut bytes = [0; 4];
     file.read_exact_at(&mut bytes, layout.word(offset)).map_err(during("reading a checksum"))?;
     Ok(u32::from_le_bytes(bytes))

@@ -1,4 +1,4 @@
-//! What is left of a replica that was being written when the process ended.
+//! Determines the usable extent of a replica that was being written when the process stopped.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -12,39 +12,40 @@ use types::{BlockId, ByteSize, GenStamp};
 use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
-use crate::replica::{Header, Layout, SyncMarks, writing_path};
+use crate::replica::{ReplicaHeader, ReplicaLayout, SyncMarks, writing_path};
 use crate::store::read::read_word;
-use crate::store::writing::{Acked, Writing, ZerosAhead};
+use crate::store::writing::{AckedExtent, IncompleteReplica, ZerosAhead};
 
 impl Volume {
-    /// Looks into a file of `writing/` that this process has not written. `complete` is its length if it comes from `final/`.
+    /// Loads a file in `writing/` that this process has not written. `complete` is its length if it was moved from
+    /// `final/`.
     pub(super) fn recover(
         &self,
         block: BlockId,
-        named: GenStamp,
+        name_generation: GenStamp,
         complete: Option<ByteSize>,
-    ) -> Result<Writing, StoreError> {
-        let path = writing_path(&self.root, block, named);
+    ) -> Result<IncompleteReplica, StoreError> {
+        let path = writing_path(&self.root, block, name_generation);
         let file = File::options().read(true).write(true).open(&path).map_err(during("opening a replica"))?;
         let header = self.read_header(&file, block)?;
-        if header.generation < named {
+        if header.generation < name_generation {
             return Err(StoreError::Damaged { reason: format!("the header belongs to {}", header.generation) });
         }
-        if header.generation > named {
-            // The process ended between the header and the name of a new generation. The header counts: what comes after
-            // it may have been synced, and the name is only how it is found.
+        if header.generation > name_generation {
+            // The process stopped between writing the header of a new generation and renaming the file. The header is
+            // authoritative: later writes may have been synced, and the name only locates the file.
             let new = writing_path(&self.root, block, header.generation);
             fs::rename(&path, new).map_err(|error| self.write_failed("renaming a replica", error))?;
         }
-        let layout = Layout::new(header.max_length);
+        let layout = ReplicaLayout::new(header.max_length);
         let size = file.metadata().map_err(during("reading the file size"))?.len();
         let length = layout.length(size).min(complete.unwrap_or(header.max_length).get());
         let marks = read_sync_marks(&file)?;
         let extent = match (marks.digest, complete) {
-            (Some(_), None) => marked(&file, layout, block, length, marks)?,
-            (Some(_), Some(_)) | (None, _) => usable(&file, layout, block, length, marks)?,
+            (Some(_), None) => marked_extent(&file, layout, block, length, marks)?,
+            (Some(_), Some(_)) | (None, _) => usable_extent(&file, layout, block, length, marks)?,
         };
-        Ok(Writing {
+        Ok(IncompleteReplica {
             generation: header.generation,
             max_length: header.max_length,
             layout,
@@ -53,24 +54,24 @@ impl Volume {
             is_deferred: false,
             written: extent,
             synced: Extent::default(),
-            acked: Acked::new(extent),
-            behind: extent.length,
-            named: false,
+            acked: AckedExtent::new(extent),
+            writeback_end: extent.length,
+            name_synced: false,
             intact: false,
             zeros: if marks.digest.is_some() { ZerosAhead::on(None) } else { ZerosAhead::OFF },
         })
     }
 
     /// Reads and checks the header of an open file.
-    pub(super) fn read_header(&self, file: &File, block: BlockId) -> Result<Header, StoreError> {
-        let mut bytes = [0; Header::READ];
+    pub(super) fn read_header(&self, file: &File, block: BlockId) -> Result<ReplicaHeader, StoreError> {
+        let mut bytes = [0; ReplicaHeader::READ];
         file.read_exact_at(&mut bytes, 0).map_err(|error| match error.kind() {
             std::io::ErrorKind::UnexpectedEof => StoreError::Damaged { reason: "the header is truncated".to_owned() },
             _ => during("reading the header")(error),
         })?;
-        let header = Header::decode(&bytes)?;
+        let header = ReplicaHeader::decode(&bytes)?;
         if header.block != block || header.cluster != self.cluster {
-            let Header { block, cluster, .. } = header;
+            let ReplicaHeader { block, cluster, .. } = header;
             return Err(StoreError::Damaged { reason: format!("the header belongs to {block} of cluster {cluster}") });
         }
         Ok(header)
@@ -87,11 +88,17 @@ pub(super) fn read_sync_marks(file: &File) -> Result<SyncMarks, StoreError> {
 }
 
 /// Returns the extent of a file whose `length` bytes may end in zeros that are not data. It is that of one of the marks.
-fn marked(file: &File, layout: Layout, block: BlockId, length: u64, marks: SyncMarks) -> Result<Extent, StoreError> {
+fn marked_extent(
+    file: &File,
+    layout: ReplicaLayout,
+    block: BlockId,
+    length: u64,
+    marks: SyncMarks,
+) -> Result<Extent, StoreError> {
     let SyncMarks { previous, latest, digest } = marks;
     if length < previous.length {
         // Only damage shortens a file below a completed sync.
-        return usable(file, layout, block, length, marks);
+        return usable_extent(file, layout, block, length, marks);
     }
     let from = previous.length - previous.length % CHUNK as u64;
     // The checksums alone cannot decide: that of a short chunk may also match it with zeros behind it.
@@ -102,7 +109,7 @@ fn marked(file: &File, layout: Layout, block: BlockId, length: u64, marks: SyncM
 }
 
 /// Returns the CRC-32 of the data between two offsets.
-fn digest_of(file: &File, layout: Layout, from: u64, to: u64) -> Result<u32, StoreError> {
+fn digest_of(file: &File, layout: ReplicaLayout, from: u64, to: u64) -> Result<u32, StoreError> {
     let mut digest = crc32fast::Hasher::new();
     let mut data = Vec::new();
     for offset in (from..to).step_by(MAX_DATA) {
@@ -117,7 +124,13 @@ fn digest_of(file: &File, layout: Layout, from: u64, to: u64) -> Result<u32, Sto
 ///
 /// A chunk that was short at a sync, or is short now, may have reached the disk at another time than its checksum. The replica
 /// ends in the first of these that is incomplete.
-fn usable(file: &File, layout: Layout, block: BlockId, length: u64, marks: SyncMarks) -> Result<Extent, StoreError> {
+fn usable_extent(
+    file: &File,
+    layout: ReplicaLayout,
+    block: BlockId,
+    length: u64,
+    marks: SyncMarks,
+) -> Result<Extent, StoreError> {
     let ends = marks.short_chunks().map(|mark| mark.length).chain([length]);
     let starts: BTreeSet<u64> = ends.map(|end| end - end % CHUNK as u64).filter(|start| *start < length).collect();
     for start in starts {
@@ -147,7 +160,7 @@ fn longest_valid_prefix(block: BlockId, start: u64, chunk: &[u8], stored: u32, m
 /// It reads through the page cache, as a reader would.
 pub(super) fn verified(
     file: &File,
-    layout: Layout,
+    layout: ReplicaLayout,
     block: BlockId,
     from: u64,
     extent: Extent,

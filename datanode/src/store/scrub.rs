@@ -1,9 +1,9 @@
-//! How far the scrubber is on a volume: when each bucket was read and checked last, and what comes next. See
-//! `docs/formats/replica.md` for the file that keeps it over restarts.
+//! The progress of the scrub of a volume: when each bucket was last verified, and which one is next.
+//! `docs/formats/replica.md` describes the file that stores it.
 //!
-//! 1. The bucket that was checked the longest time ago comes next; so the age of the oldest unchecked byte is known.
-//! 2. A time that is remembered is that of the beginning of the check: what was written meanwhile may not have been seen.
-//! 3. A record that cannot be read counts as none: everything is as old as the volume.
+//! 1. The least recently verified bucket is next, so the age of the oldest unverified byte is known.
+//! 2. The time recorded for a bucket is the start of its check, because the check may miss later writes.
+//! 3. An unreadable record is discarded. All buckets then count as unverified since the volume was formatted.
 
 use types::inventory::{BUCKETS, Bucket};
 use types::{BlockId, InodeId, StorageId, Timestamp};
@@ -12,40 +12,41 @@ const MAGIC: [u8; 8] = *b"AshlarSc";
 const VERSION: u32 = 1;
 const HEAD: usize = 96;
 const LENGTH: usize = HEAD + 8 * BUCKETS + 4;
-/// Stands for no bucket.
-const NONE: u32 = u32::MAX;
+/// The encoded bucket number when no bucket is in progress.
+const NO_BUCKET: u32 = u32::MAX;
 
+/// The persistent state of a volume's scrubber.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Record {
+pub(crate) struct ScrubRecord {
     storage: StorageId,
-    /// For each bucket, when its last whole check began.
+    /// The start time of the last completed check of each bucket.
     checked: Vec<Timestamp>,
-    under_way: Option<UnderWay>,
-    asked: Option<RequestedPass>,
+    in_progress: Option<ScrubCursor>,
+    requested: Option<RequestedPass>,
 }
 
-/// The bucket that is being read.
+/// The position of the scrubber in its current bucket.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct UnderWay {
+pub(crate) struct ScrubCursor {
     pub(crate) bucket: Bucket,
-    pub(crate) begun: Timestamp,
+    pub(crate) started: Timestamp,
     /// The last block that was read.
     pub(crate) after: Option<BlockId>,
 }
 
-/// A pass over everything that somebody asked for.
+/// A full pass that an operator has requested.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RequestedPass {
-    /// Its number, given by whoever asked.
+    /// The id that the requester has given to the pass.
     pub(crate) pass: u64,
-    begun: Timestamp,
-    /// Damaged replicas found since then.
+    started: Timestamp,
+    /// The number of damaged replicas found during the pass.
     pub(crate) bad: u64,
 }
 
-/// Bytes that are not the record of this volume.
+/// The reason why a scrub record cannot be decoded.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum RecordError {
+pub(crate) enum ScrubRecordError {
     #[error("it is {found} bytes long, not {LENGTH}")]
     Length { found: usize },
     #[error("it does not begin with the magic bytes")]
@@ -60,74 +61,75 @@ pub(crate) enum RecordError {
     Range { field: &'static str },
 }
 
-impl Record {
-    /// Nothing was checked since the volume was formatted.
+impl ScrubRecord {
+    /// Returns the record of a volume that has not been scrubbed since it was formatted.
     pub(crate) fn new(storage: StorageId, formatted: Timestamp) -> Self {
-        Self { storage, checked: vec![formatted; BUCKETS], under_way: None, asked: None }
+        Self { storage, checked: vec![formatted; BUCKETS], in_progress: None, requested: None }
     }
 
-    /// What to read next: the bucket under way, or the one checked the longest time ago (invariant 1).
-    pub(crate) fn next(&mut self, now: Timestamp) -> UnderWay {
+    /// Returns the bucket in progress, or starts the least recently verified one (invariant 1).
+    pub(crate) fn next(&mut self, now: Timestamp) -> ScrubCursor {
         let oldest = || Bucket::all().min_by_key(|bucket| self.checked[bucket.index()]).expect("there are buckets");
-        let begun = self.after_all(now);
-        let next = self.under_way.unwrap_or_else(|| UnderWay { bucket: oldest(), begun, after: None });
-        self.under_way = Some(next);
+        let started = self.monotonic_now(now);
+        let next = self.in_progress.unwrap_or_else(|| ScrubCursor { bucket: oldest(), started, after: None });
+        self.in_progress = Some(next);
         next
     }
 
-    /// The bucket under way was read up to this block.
-    pub(crate) fn passed(&mut self, bucket: Bucket, block: BlockId) {
-        if let Some(under_way) = self.under_way.as_mut().filter(|under_way| under_way.bucket == bucket) {
-            under_way.after = Some(block);
+    /// Records that `bucket` is verified up to and including `block`. Ignored unless the bucket is in progress.
+    pub(crate) fn advance(&mut self, bucket: Bucket, block: BlockId) {
+        if let Some(in_progress) = self.in_progress.as_mut().filter(|in_progress| in_progress.bucket == bucket) {
+            in_progress.after = Some(block);
         }
     }
 
-    /// The bucket under way was read to its end.
-    pub(crate) fn ended(&mut self, bucket: Bucket) {
-        if let Some(under_way) = self.under_way.take_if(|under_way| under_way.bucket == bucket) {
-            self.checked[bucket.index()] = under_way.begun;
+    /// Records that `bucket` is fully verified. Ignored unless the bucket is in progress.
+    pub(crate) fn finish_bucket(&mut self, bucket: Bucket) {
+        if let Some(in_progress) = self.in_progress.take_if(|in_progress| in_progress.bucket == bucket) {
+            self.checked[bucket.index()] = in_progress.started;
         }
     }
 
-    /// Everything is to be read again. The same pass may be asked for twice. False: it was known.
-    pub(crate) fn ask(&mut self, pass: u64, now: Timestamp) -> bool {
-        if self.asked.is_some_and(|asked| asked.pass == pass) {
+    /// Starts a full pass. Returns `false` and changes nothing if `pass` is the current pass.
+    pub(crate) fn request_pass(&mut self, pass: u64, now: Timestamp) -> bool {
+        if self.requested.is_some_and(|requested| requested.pass == pass) {
             return false;
         }
-        self.asked = Some(RequestedPass { pass, begun: self.after_all(now), bad: 0 });
-        self.under_way = None;
+        self.requested = Some(RequestedPass { pass, started: self.monotonic_now(now), bad: 0 });
+        self.in_progress = None;
         true
     }
 
-    /// Ends a pass that was asked for; what it has read counts. False: it is not under way.
+    /// Cancels a requested pass; its finished buckets stay verified. Returns `false` if `pass` is not the current pass.
     pub(crate) fn cancel(&mut self, pass: u64) -> bool {
-        self.asked.take_if(|asked| asked.pass == pass).is_some()
+        self.requested.take_if(|requested| requested.pass == pass).is_some()
     }
 
-    /// Now, but later than every check: a clock that was set back must not make old checks look newer than new ones.
-    fn after_all(&self, now: Timestamp) -> Timestamp {
+    /// Returns `now`, or a time just after the latest check if that is later. A clock that was set back must not make
+    /// old checks look newer than new ones.
+    fn monotonic_now(&self, now: Timestamp) -> Timestamp {
         let latest = self.checked.iter().max().copied().unwrap_or(Timestamp::EPOCH);
         now.max(Timestamp::from_nanos(latest.nanos().saturating_add(1)))
     }
 
     pub(crate) fn found_bad(&mut self) {
-        if let Some(asked) = &mut self.asked {
-            asked.bad += 1;
+        if let Some(requested) = &mut self.requested {
+            requested.bad += 1;
         }
     }
 
-    pub(crate) fn asked(&self) -> Option<RequestedPass> {
-        self.asked
+    pub(crate) fn requested(&self) -> Option<RequestedPass> {
+        self.requested
     }
 
-    /// Whether the pass that was asked for, if any, has read the bucket.
+    /// Returns whether the requested pass has verified the bucket, or `true` if there is no such pass.
     pub(crate) fn has_passed(&self, bucket: Bucket) -> bool {
-        self.asked.is_none_or(|asked| self.checked[bucket.index()] >= asked.begun)
+        self.requested.is_none_or(|requested| self.checked[bucket.index()] >= requested.started)
     }
 
-    /// The beginning of the oldest check of these buckets.
-    pub(crate) fn oldest(&self, of: impl Fn(Bucket) -> bool) -> Option<Timestamp> {
-        Bucket::all().filter(|bucket| of(*bucket)).map(|bucket| self.checked[bucket.index()]).min()
+    /// Returns the start of the oldest check among the selected buckets, or `None` if none is selected.
+    pub(crate) fn oldest(&self, is_selected: impl Fn(Bucket) -> bool) -> Option<Timestamp> {
+        Bucket::all().filter(|bucket| is_selected(*bucket)).map(|bucket| self.checked[bucket.index()]).min()
     }
 
     pub(crate) fn encode(&self) -> Vec<u8> {
@@ -137,19 +139,19 @@ impl Record {
         put(8, &VERSION.to_le_bytes());
         put(12, &(BUCKETS as u32).to_le_bytes());
         put(16, self.storage.as_bytes());
-        put(32, &self.under_way.map_or(NONE, |under_way| under_way.bucket.number()).to_le_bytes());
-        if let Some(UnderWay { begun, after, .. }) = self.under_way {
-            put(40, &begun.nanos().to_le_bytes());
+        put(32, &self.in_progress.map_or(NO_BUCKET, |in_progress| in_progress.bucket.number()).to_le_bytes());
+        if let Some(ScrubCursor { started, after, .. }) = self.in_progress {
+            put(40, &started.nanos().to_le_bytes());
             if let Some(after) = after {
                 put(36, &1_u32.to_le_bytes());
                 put(48, &after.inode().get().to_le_bytes());
                 put(56, &after.number().to_le_bytes());
             }
         }
-        if let Some(RequestedPass { pass, begun, bad }) = self.asked {
+        if let Some(RequestedPass { pass, started, bad }) = self.requested {
             put(60, &1_u32.to_le_bytes());
             put(64, &pass.to_le_bytes());
-            put(72, &begun.nanos().to_le_bytes());
+            put(72, &started.nanos().to_le_bytes());
             put(80, &bad.to_le_bytes());
         }
         for (at, checked) in self.checked.iter().enumerate() {
@@ -160,49 +162,49 @@ impl Record {
         bytes
     }
 
-    /// Reads the record of this storage back.
-    pub(crate) fn decode(bytes: &[u8], storage: StorageId) -> Result<Self, RecordError> {
+    /// Decodes a record and checks that it belongs to `storage`.
+    pub(crate) fn decode(bytes: &[u8], storage: StorageId) -> Result<Self, ScrubRecordError> {
         if bytes.len() != LENGTH {
-            return Err(RecordError::Length { found: bytes.len() });
+            return Err(ScrubRecordError::Length { found: bytes.len() });
         }
         let u32_at = |at: usize| u32::from_le_bytes(bytes[at..at + 4].try_into().expect("four bytes"));
         let u64_at = |at: usize| u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"));
         let time_at = |at: usize| Timestamp::from_nanos(u64_at(at));
         if bytes[..8] != MAGIC {
-            return Err(RecordError::Magic);
+            return Err(ScrubRecordError::Magic);
         }
         if u32_at(LENGTH - 4) != crc32fast::hash(&bytes[..LENGTH - 4]) {
-            return Err(RecordError::Checksum);
+            return Err(ScrubRecordError::Checksum);
         }
         if u32_at(8) != VERSION {
-            return Err(RecordError::Version { found: u32_at(8) });
+            return Err(ScrubRecordError::Version { found: u32_at(8) });
         }
         if u32_at(12) as usize != BUCKETS {
-            return Err(RecordError::Range { field: "buckets" });
+            return Err(ScrubRecordError::Range { field: "buckets" });
         }
         let found = StorageId::from_bytes(bytes[16..32].try_into().expect("16 bytes"));
         if found != storage {
-            return Err(RecordError::OtherStorage { found });
+            return Err(ScrubRecordError::OtherStorage { found });
         }
-        let under_way = match u32_at(32) {
-            NONE => None,
+        let in_progress = match u32_at(32) {
+            NO_BUCKET => None,
             number => {
-                let bucket = Bucket::new(number).ok_or(RecordError::Range { field: "bucket" })?;
+                let bucket = Bucket::new(number).ok_or(ScrubRecordError::Range { field: "bucket" })?;
                 let after = match u32_at(36) {
                     0 => None,
                     1 => Some(BlockId::new(InodeId::new(u64_at(48)), u32_at(56))),
-                    _ => return Err(RecordError::Range { field: "after" }),
+                    _ => return Err(ScrubRecordError::Range { field: "after" }),
                 };
-                Some(UnderWay { bucket, begun: time_at(40), after })
+                Some(ScrubCursor { bucket, started: time_at(40), after })
             }
         };
-        let asked = match u32_at(60) {
+        let requested = match u32_at(60) {
             0 => None,
-            1 => Some(RequestedPass { pass: u64_at(64), begun: time_at(72), bad: u64_at(80) }),
-            _ => return Err(RecordError::Range { field: "asked" }),
+            1 => Some(RequestedPass { pass: u64_at(64), started: time_at(72), bad: u64_at(80) }),
+            _ => return Err(ScrubRecordError::Range { field: "asked" }),
         };
         let checked = (0..BUCKETS).map(|at| time_at(HEAD + 8 * at)).collect();
-        Ok(Self { storage, checked, under_way, asked })
+        Ok(Self { storage, checked, in_progress, requested })
     }
 }
 
@@ -224,47 +226,47 @@ mod tests {
         BlockId::new(InodeId::new(inode), 5)
     }
 
-    /// Reads the next bucket in one go.
-    fn read_next(record: &mut Record, now: u64) -> u32 {
+    /// Starts and finishes the next bucket, and returns its number.
+    fn read_next(record: &mut ScrubRecord, now: u64) -> u32 {
         let next = record.next(at(now));
-        record.ended(next.bucket);
+        record.finish_bucket(next.bucket);
         next.bucket.number()
     }
 
-    /// Invariants 1 and 2.
+    /// Checks invariants 1 and 2.
     #[test]
-    fn the_longest_unchecked_comes_next_and_counts_from_when_its_check_began() {
-        let mut record = Record::new(STORAGE, at(100));
+    fn oldest_bucket_is_next_and_records_its_start_time() {
+        let mut record = ScrubRecord::new(STORAGE, at(100));
         assert_eq!(record.oldest(|_| true), Some(at(100)));
         for number in 0..BUCKETS as u32 {
             assert_eq!(read_next(&mut record, 200 + u64::from(number)), number);
         }
         assert_eq!(record.oldest(|_| true), Some(at(200)));
-        assert_eq!(record.oldest(|of| of.number() >= 7), Some(at(207)), "the others are empty");
+        assert_eq!(record.oldest(|bucket| bucket.number() >= 7), Some(at(207)), "the others are empty");
         assert_eq!(record.oldest(|_| false), None);
         assert_eq!(read_next(&mut record, 5000), 0, "and again");
-        let begun = record.next(at(5001));
-        assert_eq!((begun.bucket.number(), begun.after), (1, None));
-        record.passed(begun.bucket, block(9));
+        let started = record.next(at(5001));
+        assert_eq!((started.bucket.number(), started.after), (1, None));
+        record.advance(started.bucket, block(9));
         assert_eq!(record.next(at(9000)).after, Some(block(9)), "it is gone on with");
-        record.ended(begun.bucket);
-        assert_eq!(record.oldest(|of| of.number() == 1), Some(at(5001)));
+        record.finish_bucket(started.bucket);
+        assert_eq!(record.oldest(|bucket| bucket.number() == 1), Some(at(5001)));
     }
 
     #[test]
-    fn a_cancelled_pass_is_forgotten_and_what_it_read_counts() {
-        let mut record = Record::new(STORAGE, at(100));
-        assert!(record.ask(7, at(200)) && !record.has_passed(bucket(0)));
+    fn cancelled_pass_keeps_its_progress() {
+        let mut record = ScrubRecord::new(STORAGE, at(100));
+        assert!(record.request_pass(7, at(200)) && !record.has_passed(bucket(0)));
         assert_eq!(read_next(&mut record, 200), 0);
         assert!(!record.cancel(6), "another pass");
         assert!(record.cancel(7) && !record.cancel(7));
-        assert_eq!((record.asked(), record.has_passed(bucket(1))), (None, true));
+        assert_eq!((record.requested(), record.has_passed(bucket(1))), (None, true));
         assert_eq!(read_next(&mut record, 300), 1, "the round goes on");
     }
 
     #[test]
-    fn a_clock_that_is_set_back_does_not_stop_the_rounds() {
-        let mut record = Record::new(STORAGE, at(9000));
+    fn rounds_continue_after_clock_is_set_back() {
+        let mut record = ScrubRecord::new(STORAGE, at(9000));
         for round in 0..2 {
             for number in 0..BUCKETS as u32 {
                 assert_eq!(read_next(&mut record, 100), number, "round {round}");
@@ -273,38 +275,38 @@ mod tests {
     }
 
     #[test]
-    fn a_pass_that_was_asked_for_reads_everything_once_more() {
-        let mut record = Record::new(STORAGE, at(100));
+    fn requested_pass_rereads_every_bucket() {
+        let mut record = ScrubRecord::new(STORAGE, at(100));
         (0..10).for_each(|_| assert!(read_next(&mut record, 200) < 10));
         let half_read = record.next(at(300)).bucket;
         assert!(record.has_passed(half_read), "nobody has asked for anything");
-        assert!(record.ask(7, at(400)) && !record.ask(7, at(500)), "it is the same pass");
-        record.ended(half_read);
+        assert!(record.request_pass(7, at(400)) && !record.request_pass(7, at(500)), "it is the same pass");
+        record.finish_bucket(half_read);
         assert!(Bucket::all().all(|bucket| !record.has_passed(bucket)), "what was under way had begun before");
         let mut read: Vec<u32> = (0..BUCKETS).map(|_| read_next(&mut record, 600)).collect();
         read.sort_unstable();
         assert_eq!(read, (0..BUCKETS as u32).collect::<Vec<_>>());
         assert!(Bucket::all().all(|bucket| record.has_passed(bucket)));
         record.found_bad();
-        assert_eq!(record.asked().map(|asked| (asked.pass, asked.bad)), Some((7, 1)));
-        assert!(record.ask(8, at(50)), "the clock was set back");
+        assert_eq!(record.requested().map(|requested| (requested.pass, requested.bad)), Some((7, 1)));
+        assert!(record.request_pass(8, at(50)), "the clock was set back");
         assert!(Bucket::all().all(|bucket| !record.has_passed(bucket)));
     }
 
-    fn full() -> Record {
-        let mut record = Record::new(STORAGE, at(100));
-        record.ask(7, at(400));
+    fn sample_record() -> ScrubRecord {
+        let mut record = ScrubRecord::new(STORAGE, at(100));
+        record.request_pass(7, at(400));
         record.found_bad();
         (0..3).for_each(|number| assert_eq!(read_next(&mut record, 500), number));
         record.next(at(501));
-        record.passed(bucket(3), block(0x0102));
+        record.advance(bucket(3), block(0x0102));
         record
     }
 
-    /// Golden: a volume keeps it over upgrades.
+    /// Later versions must be able to read these golden bytes.
     #[test]
     fn records_are_stable() {
-        let bytes = full().encode();
+        let bytes = sample_record().encode();
         let hex: String = bytes[..HEAD + 8].iter().map(|byte| format!("{byte:02x}")).collect();
         let head = "4173686c617253630100000000040000030303030303030303030303030303030300000001000000\
                     0052eda57400000002010000000000000500000001000000070000000000000000a0db215d000000\
@@ -312,36 +314,36 @@ mod tests {
         assert!(hex.starts_with(head), "{hex}");
         assert_eq!(&bytes[HEAD + 8 * 4..HEAD + 8 * 5], 100_000_000_000_u64.to_le_bytes());
         assert_eq!((bytes.len(), crc32fast::hash(&bytes[..LENGTH - 4])), (8292, GOLDEN_CRC));
-        for record in [full(), Record::new(STORAGE, at(1))] {
-            assert_eq!(Record::decode(&record.encode(), STORAGE), Ok(record));
+        for record in [sample_record(), ScrubRecord::new(STORAGE, at(1))] {
+            assert_eq!(ScrubRecord::decode(&record.encode(), STORAGE), Ok(record));
         }
     }
 
     const GOLDEN_CRC: u32 = 2_589_254_396;
 
-    /// Invariant 3.
+    /// Checks invariant 3.
     #[test]
-    fn rubbish_is_refused_and_told_apart() {
-        let good = full().encode();
+    fn invalid_record_is_rejected_with_its_cause() {
+        let good = sample_record().encode();
         for bit in (0..8 * good.len()).step_by(61).chain(0..8 * HEAD) {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            assert!(Record::decode(&bad, STORAGE).is_err(), "bit {bit}");
+            assert!(ScrubRecord::decode(&bad, STORAGE).is_err(), "bit {bit}");
         }
         let with = |at: usize, value: u32| {
             let mut bytes = good.clone();
             bytes[at..at + 4].copy_from_slice(&value.to_le_bytes());
             let crc = crc32fast::hash(&bytes[..LENGTH - 4]);
             bytes[LENGTH - 4..].copy_from_slice(&crc.to_le_bytes());
-            Record::decode(&bytes, STORAGE)
+            ScrubRecord::decode(&bytes, STORAGE)
         };
-        assert_eq!(with(8, 2), Err(RecordError::Version { found: 2 }));
-        assert_eq!(with(12, 7), Err(RecordError::Range { field: "buckets" }));
-        assert_eq!(with(32, 1024), Err(RecordError::Range { field: "bucket" }));
-        assert_eq!(with(36, 2), Err(RecordError::Range { field: "after" }));
-        assert_eq!(with(60, 2), Err(RecordError::Range { field: "asked" }));
-        assert_eq!(Record::decode(&good[1..], STORAGE), Err(RecordError::Length { found: 8291 }));
+        assert_eq!(with(8, 2), Err(ScrubRecordError::Version { found: 2 }));
+        assert_eq!(with(12, 7), Err(ScrubRecordError::Range { field: "buckets" }));
+        assert_eq!(with(32, 1024), Err(ScrubRecordError::Range { field: "bucket" }));
+        assert_eq!(with(36, 2), Err(ScrubRecordError::Range { field: "after" }));
+        assert_eq!(with(60, 2), Err(ScrubRecordError::Range { field: "asked" }));
+        assert_eq!(ScrubRecord::decode(&good[1..], STORAGE), Err(ScrubRecordError::Length { found: 8291 }));
         let other = StorageId::from_bytes([4; 16]);
-        assert_eq!(Record::decode(&good, other), Err(RecordError::OtherStorage { found: STORAGE }));
+        assert_eq!(ScrubRecord::decode(&good, other), Err(ScrubRecordError::OtherStorage { found: STORAGE }));
     }
 }

@@ -1,4 +1,4 @@
-//! What the scrubber of a volume is at, for itself, for whoever has a wish, and for reports.
+//! The scrub state of a volume, which the scrubber shares with scrub requests and heartbeat reports.
 
 mod operations;
 
@@ -13,46 +13,48 @@ use tokio::sync::Notify;
 use tracing::warn;
 use types::{BlockId, GenStamp, StorageId, Timestamp};
 
-use super::scrub::Record;
+use super::scrub::ScrubRecord;
 use crate::identity::{self, SCRUB_FILE};
 
-/// Replicas whose turn comes first. More are reached in their order.
-const SUSPECTS: usize = 1024;
+/// The capacity of the queue of suspect replicas. Further suspects wait for the regular round.
+const MAX_SUSPECTS: usize = 1024;
 
 #[derive(Debug)]
-pub(super) struct Scrubbing {
-    record: Mutex<Record>,
+pub(super) struct ScrubState {
+    record: Mutex<ScrubRecord>,
     suspects: Mutex<VecDeque<(BlockId, GenStamp)>>,
-    /// Told when there is something to do at once.
-    wishes: Notify,
+    /// Notified when there is a new suspect or a requested pass.
+    wakeup: Notify,
 }
 
-/// How far the bytes of a volume are checked.
+/// The scrub progress of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Progress {
-    /// Since the byte was checked, or the volume formatted, that has waited longest. Zero for an empty volume.
+pub(crate) struct VolumeScrubProgress {
+    /// The time since the least recently verified byte was verified, or else since formatting. Zero for an empty
+    /// volume.
     pub(crate) oldest_unverified: Duration,
-    pub(crate) asked: Option<Pass>,
+    pub(crate) requested: Option<ScrubPassProgress>,
 }
 
-/// A pass that somebody asked for.
+/// The progress of a requested pass.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Pass {
+pub(crate) struct ScrubPassProgress {
     pub(crate) pass: u64,
+    /// The number of bytes verified, out of `bytes`.
     pub(crate) checked: u64,
     pub(crate) bytes: u64,
     pub(crate) bad: u64,
     pub(crate) ended: bool,
 }
 
-/// What was kept of a volume's record; a new one if there is none that can be read.
-pub(super) fn recorded(root: &Path, storage: StorageId) -> Record {
+/// Loads the scrub record of a volume. Returns a new one if it is missing or unreadable.
+pub(super) fn load_record(root: &Path, storage: StorageId) -> ScrubRecord {
     let fresh = || {
         let formatted = identity::formatted_at(root).map_or(Timestamp::EPOCH, timestamp);
-        Record::new(storage, formatted)
+        ScrubRecord::new(storage, formatted)
     };
     match fs::read(root.join(SCRUB_FILE)) {
-        Ok(bytes) => Record::decode(&bytes, storage).unwrap_or_else(|error| {
+        Ok(bytes) => ScrubRecord::decode(&bytes, storage).unwrap_or_else(|error| {
             warn!(%storage, %error, "scrub progress unknown; starting from the beginning");
             fresh()
         }),
@@ -69,12 +71,12 @@ fn timestamp(time: SystemTime) -> Timestamp {
     Timestamp::from_nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
-impl Scrubbing {
-    pub(super) fn new(record: Record) -> Self {
-        Self { record: Mutex::new(record), suspects: Mutex::default(), wishes: Notify::new() }
+impl ScrubState {
+    pub(super) fn new(record: ScrubRecord) -> Self {
+        Self { record: Mutex::new(record), suspects: Mutex::default(), wakeup: Notify::new() }
     }
 
-    fn record(&self) -> MutexGuard<'_, Record> {
+    fn record(&self) -> MutexGuard<'_, ScrubRecord> {
         self.record.lock()
     }
 

@@ -1,14 +1,14 @@
-//! Ending a replica whose writer is lost, on the word of a leader: in two steps, because all replicas of the block are to
-//! end alike.
+//! Finalizes a replica whose writer is lost, on the leader's orders. This takes two steps, because all replicas of the
+//! block must end at the same length.
 //!
-//! 1. [`Volume::offer`] stops the writer, for good, and finds out how much of the replica can be vouched for. Readers may go
-//!    on: nothing of the replica changes.
-//! 2. [`Volume::end`] cuts the replica to the length that was agreed on, and completes it under the generation of the
-//!    recovery, always as durable as at level close. What is cut off stays until then.
+//! 1. [`Volume::offer`] fences the writer and determines how much of the replica verifies. The replica does not change,
+//!    so readers can continue.
+//! 2. [`Volume::end`] truncates the replica to the agreed length and finalizes it under the generation of the recovery,
+//!    always with the durability of level close. No bytes are removed before this step.
 //!
-//! Both may be done twice. A crash in between leaves a replica that can be offered again: the fence of the first step is
-//! kept in memory only, which is enough, because a writer that slips in after a restart is the one writer of the block. It
-//! goes on with the same bytes, and what it has not got here when the second step comes is missed there.
+//! Both steps are idempotent, and after a crash between them the replica can be offered again. The fence is kept only
+//! in memory. That is sufficient, because a writer that reconnects after a restart is the only writer of the block: it
+//! continues with the same bytes, and the second step fails if any of the agreed bytes are missing.
 
 use std::fs::File;
 
@@ -19,16 +19,16 @@ use super::StoreError;
 use super::error::during;
 use super::recovery::{read_sync_marks, verified};
 use super::volume::Volume;
-use super::write::Begin;
+use super::write::BeginWrite;
 use crate::replica::writing_path;
-use crate::store::writing::Writing;
+use crate::store::writing::IncompleteReplica;
 
-/// What a replica holds that may be relied on.
+/// The part of a replica that a recovery can rely on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Offered {
-    /// From the beginning, so much matches the checksums.
+pub(crate) struct ReplicaOffer {
+    /// The length of the prefix that matches its checksums.
     pub(crate) length: ByteSize,
-    /// Whether that is all that was ever taken. After a restart nobody knows.
+    /// Whether the prefix is known to contain all bytes ever stored. False for an incomplete replica after a restart.
     pub(crate) intact: bool,
     /// The replica was synced, and verifies at least up to its older sync mark.
     pub(crate) reaches_sync_mark: bool,
@@ -37,8 +37,8 @@ pub(crate) struct Offered {
 }
 
 impl Volume {
-    /// Stops whoever writes the block under an older generation, and says what is there.
-    pub(crate) fn offer(&self, block: BlockId, recovery: GenStamp) -> Result<Offered, StoreError> {
+    /// Fences the writers of generations below `recovery`, and returns the verified extent of the newest replica.
+    pub(crate) fn offer(&self, block: BlockId, recovery: GenStamp) -> Result<ReplicaOffer, StoreError> {
         self.check_alive()?;
         self.with_block(block, |writing| {
             let newest = self.newest(block, writing.as_ref())?;
@@ -67,11 +67,11 @@ impl Volume {
             let is_current = marks.digest.is_some() || marks.latest.partial.is_some();
             let has_all_syncs = reaches_sync_mark && is_current && length >= marks.latest.length;
             let intact = intact && length == extent.length;
-            Ok(Offered { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
+            Ok(ReplicaOffer { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
         })
     }
 
-    /// Completes the replica with this length under the generation of the recovery.
+    /// Finalizes the replica at `length` under the generation `recovery`. Fails if fewer bytes verify.
     pub(crate) fn end(&self, block: BlockId, recovery: GenStamp, length: ByteSize) -> Result<(), StoreError> {
         self.check_alive()?;
         self.with_block(block, |writing| {
@@ -82,29 +82,30 @@ impl Volume {
             }
             let is_written = writing.as_ref().is_some_and(|writing| writing.generation == newest);
             if !is_written && newest == recovery {
-                return self.ended_before(block, recovery, length);
+                return self.confirm_finalized(block, recovery, length);
             }
             if !is_written {
                 self.reopen_final(block, newest, writing)?;
             }
-            let found = writing.as_mut().expect("it was there, or was reopened");
-            let file = self.cut_verified(block, recovery, length, found)?;
-            found.level = Level::Close;
+            let replica = writing.as_mut().expect("it was there, or was reopened");
+            let file = self.verify_and_truncate(block, recovery, length, replica)?;
+            replica.level = Level::Close;
             self.finish(&file, block, writing)?;
             self.lift_fence(block, recovery);
             Ok(())
         })
     }
 
-    /// The generation of the newest replica here.
-    fn newest(&self, block: BlockId, writing: Option<&Writing>) -> Result<GenStamp, StoreError> {
-        let finals = self.finals(block)?;
+    /// Returns the newest generation of the block on this volume. Fails if there is none.
+    fn newest(&self, block: BlockId, writing: Option<&IncompleteReplica>) -> Result<GenStamp, StoreError> {
+        let finals = self.final_generations(block)?;
         let newest = writing.map(|writing| writing.generation).into_iter().chain(finals).max();
         newest.ok_or(StoreError::NoSuchReplica { reason: "no generation of the block exists" })
     }
 
-    /// The same order came before. The process may have ended between the name and its sync.
-    fn ended_before(&self, block: BlockId, recovery: GenStamp, length: ByteSize) -> Result<(), StoreError> {
+    /// Handles a repeated order to finalize a replica. Syncs again, because the process may have stopped between the
+    /// rename and its sync.
+    fn confirm_finalized(&self, block: BlockId, recovery: GenStamp, length: ByteSize) -> Result<(), StoreError> {
         let available = self.open_final(block, recovery)?.extent.length;
         if available != length.get() {
             return Err(StoreError::Short { available, wanted: length.get() });
@@ -114,33 +115,33 @@ impl Volume {
         Ok(())
     }
 
-    /// Cuts the replica, once all that stays has been verified again.
-    fn cut_verified(
+    /// Verifies the first `length` bytes again, truncates the replica to them, and returns its open file.
+    fn verify_and_truncate(
         &self,
         block: BlockId,
         recovery: GenStamp,
         length: ByteSize,
-        found: &mut Writing,
+        replica: &mut IncompleteReplica,
     ) -> Result<File, StoreError> {
-        let path = writing_path(&self.root, block, found.generation);
+        let path = writing_path(&self.root, block, replica.generation);
         let file = File::open(path).map_err(during("opening a replica"))?;
-        let available = verified(&file, found.layout, block, 0, found.written)?;
+        let available = verified(&file, replica.layout, block, 0, replica.written)?;
         if available < length.get() {
             return Err(StoreError::Short { available, wanted: length.get() });
         }
-        // Damage behind the cut does not matter, as long as the chunk with the cut is whole.
-        let resume = Resume { from_generation: found.generation, offset: BlockOffset::new(length.get()) };
-        let begin = Begin {
+        // Damage after the new end is harmless, provided that the chunk that contains the end is intact.
+        let resume = Resume { from_generation: replica.generation, offset: BlockOffset::new(length.get()) };
+        let begin = BeginWrite {
             block,
             generation: recovery,
             level: Level::Close,
-            max_length: found.max_length,
+            max_length: replica.max_length,
             resume: Some(resume),
         };
-        if found.generation < recovery || found.written.length != length.get() {
-            self.cut(&begin, length.get(), found)?;
+        if replica.generation < recovery || replica.written.length != length.get() {
+            self.truncate_replica(&begin, length.get(), replica)?;
         }
-        match found.file.take() {
+        match replica.file.take() {
             Some(file) => Ok(file),
             None => File::options()
                 .read(true)

@@ -1,4 +1,4 @@
-//! Reading a complete replica from the disk, and checking it against its checksums.
+//! Reads complete replicas from the disk and verifies their checksums.
 
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -10,39 +10,39 @@ use types::{BlockId, ByteSize, GenStamp};
 
 use super::StoreError;
 use super::error::during;
-use super::read::Readable;
+use super::read::ReadableReplica;
 use super::volume::Volume;
 
-/// A replica that is read piece by piece.
+/// Verifies a replica one piece at a time.
 #[derive(Debug)]
-pub(crate) struct Verifying {
+pub(crate) struct ReplicaVerifier {
     block: BlockId,
-    replica: Readable,
-    /// Up to here, all is as it should be.
-    good: u64,
+    replica: ReadableReplica,
+    /// The number of bytes verified so far.
+    position: u64,
 }
 
-impl Verifying {
-    fn new(block: BlockId, replica: Readable) -> Self {
-        // What is on the disk is to be read, not what the page cache remembers. Advice: a refusal changes nothing.
+impl ReplicaVerifier {
+    fn new(block: BlockId, replica: ReadableReplica) -> Self {
+        // Evict the file from the page cache, so that the disk is read. This is only advice, so errors are ignored.
         let _ = rustix::fs::fadvise(&replica.file, 0, None, Advice::DontNeed);
-        Self { block, replica, good: 0 }
+        Self { block, replica, position: 0 }
     }
 
-    /// Where the next piece begins.
-    pub(crate) fn good(&self) -> u64 {
-        self.good
+    /// Returns the offset of the next piece.
+    pub(crate) fn position(&self) -> u64 {
+        self.position
     }
 
-    /// Checks the next piece; its length, 0 at the end.
+    /// Verifies the next piece and returns its length, or 0 at the end.
     pub(crate) fn next_piece(&mut self) -> Result<u64, StoreError> {
-        let size = (self.replica.extent.length - self.good).min(MAX_DATA as u64);
-        self.piece(self.good, size)?;
-        self.good += size;
+        let size = (self.replica.extent.length - self.position).min(MAX_DATA as u64);
+        self.verify_range(self.position, size)?;
+        self.position += size;
         Ok(size)
     }
 
-    fn piece(&self, offset: u64, size: u64) -> Result<(), StoreError> {
+    fn verify_range(&self, offset: u64, size: u64) -> Result<(), StoreError> {
         let mut data = vec![0; size as usize];
         let mut words = Vec::new();
         let mut read = || -> io::Result<()> {
@@ -56,30 +56,34 @@ impl Verifying {
 }
 
 impl Volume {
-    /// Reads all of a complete replica and checks it.
+    /// Verifies that a replica is complete, has `length` bytes, and matches its checksums.
     pub(crate) fn verify(&self, block: BlockId, generation: GenStamp, length: ByteSize) -> Result<(), StoreError> {
         self.containers.evict(block, generation);
         let replica = self.open_replica(block, generation)?;
         if !replica.complete || replica.extent.length != length.get() {
             return Err(StoreError::Short { available: replica.extent.length, wanted: length.get() });
         }
-        let mut verifying = Verifying::new(block, replica);
-        while verifying.next_piece()? > 0 {}
+        let mut verifier = ReplicaVerifier::new(block, replica);
+        while verifier.next_piece()? > 0 {}
         Ok(())
     }
 
-    /// Begins to read a complete replica. None: there is none of this generation (any more), or it is being written again.
-    pub(crate) fn begin_verify(&self, block: BlockId, generation: GenStamp) -> Result<Option<Verifying>, StoreError> {
+    /// Opens a complete replica for verification. Returns `None` if this generation does not exist or is being written.
+    pub(crate) fn begin_verify(
+        &self,
+        block: BlockId,
+        generation: GenStamp,
+    ) -> Result<Option<ReplicaVerifier>, StoreError> {
         self.containers.evict(block, generation);
         match self.open_replica(block, generation) {
-            Ok(replica) if replica.complete => Ok(Some(Verifying::new(block, replica))),
+            Ok(replica) if replica.complete => Ok(Some(ReplicaVerifier::new(block, replica))),
             Ok(_) | Err(StoreError::NoSuchReplica { .. } | StoreError::Stale { .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    /// Whether a replica that looked damaged at `offset` is: one that is cut or deleted while it is read looks so, too.
-    /// Looked at again while nobody can change it.
+    /// Returns whether the piece at `offset` is damaged. It is read under the lock of the block, because a concurrent
+    /// truncation or deletion also looks like damage.
     pub(crate) fn is_damaged(&self, block: BlockId, generation: GenStamp, offset: u64) -> Result<bool, StoreError> {
         self.check_alive()?;
         self.with_block(block, |slot| {
@@ -87,11 +91,11 @@ impl Volume {
                 return Ok(false);
             }
             self.containers.evict(block, generation);
-            let looked = self.open_final(block, generation).and_then(|replica| {
+            let result = self.open_final(block, generation).and_then(|replica| {
                 let size = replica.extent.length.saturating_sub(offset).min(MAX_DATA as u64);
-                Verifying::new(block, replica).piece(offset, size)
+                ReplicaVerifier::new(block, replica).verify_range(offset, size)
             });
-            match looked {
+            match result {
                 Ok(()) | Err(StoreError::NoSuchReplica { .. } | StoreError::Stale { .. }) => Ok(false),
                 Err(error) if error.is_damage() => Ok(true),
                 Err(error) => Err(error),

@@ -17,36 +17,37 @@ use types::{BlockId, ByteSize, ClusterId, GenStamp, NodeId, StorageId};
 
 use super::StoreError;
 use super::containers::Containers;
-use super::deleted::Deleted;
-use super::directories::{Directories, Fsync, SyncDirectory};
+use super::deleted::RecentDeletions;
+use super::directories::{DirectorySyncer, Fsync, SyncDirectory};
 use super::error::{during, is_failing};
-use super::inventory::Inventory;
-use super::scrubbing::{Progress, Scrubbing, recorded};
+use super::inventory::VolumeInventory;
+use super::scrubbing::{ScrubState, VolumeScrubProgress, load_record};
 use super::write_check::WriteCheck;
-use crate::disk::Disk;
-use crate::identity::{self, Identity, IdentityError, Usage};
+use crate::disk::DiskPool;
+use crate::identity::{self, IdentityError, VolumeIdentity, VolumeUsage};
 use crate::replica::{WRITING, final_directory, parse_name, writing_path};
-use crate::store::writing::Writing;
+use crate::store::writing::IncompleteReplica;
 
+/// A directory in which a datanode stores replicas, with its IO threads and in-memory state.
 #[derive(Debug)]
 pub(crate) struct Volume {
     pub(crate) storage: StorageId,
     pub(crate) root: PathBuf,
     pub(super) cluster: ClusterId,
-    pub(crate) disk: Disk,
-    pub(super) directories: Directories,
+    pub(crate) disk: DiskPool,
+    pub(super) directories: DirectorySyncer,
     pub(super) containers: Containers,
     reserve: ByteSize,
-    identity: Identity,
+    identity: VolumeIdentity,
     failure: OnceLock<String>,
-    /// Told when the volume fails.
+    /// Notified when the volume fails.
     failed: Arc<Notify>,
-    blocks: Mutex<BTreeMap<BlockId, Arc<Mutex<Slot>>>>,
-    pub(super) inventory: Inventory,
-    pub(super) scrubbing: Scrubbing,
-    /// Blocks that are being recovered, and under which generation: no older one writes them any more.
+    blocks: Mutex<BTreeMap<BlockId, Arc<Mutex<BlockSlot>>>>,
+    pub(super) inventory: VolumeInventory,
+    pub(super) scrubbing: ScrubState,
+    /// The recovery generation of each block that is being recovered. Older generations cannot write it.
     fences: Mutex<BTreeMap<BlockId, GenStamp>>,
-    deleted: Mutex<Deleted>,
+    deleted: Mutex<RecentDeletions>,
     /// The sorted blocks with a description, between the pages of a listing.
     pub(super) described: Mutex<Option<Vec<BlockId>>>,
     writers: AtomicU32,
@@ -55,15 +56,15 @@ pub(crate) struct Volume {
     pub(super) zeros_allowed: AtomicBool,
     /// Whether the settings and the file system allow direct writes.
     pub(super) direct_allowed: AtomicBool,
-    /// Equal for volumes on one file system; 0 if it is not known.
+    /// An id that is equal for volumes on the same file system, or 0 if it is unknown.
     pub(crate) disk_id: u64,
 }
 
-/// What is known of a block that is being written here. The lock is held for as long as its files are worked on.
+/// The state of a block that is being written. Its lock is held during all work on the block's files.
 #[derive(Debug, Default)]
-struct Slot {
+struct BlockSlot {
     writing: SlotState,
-    /// Taken out of the map: look there again.
+    /// Whether the slot has been removed from the map, in which case the lookup must be repeated.
     removed: bool,
 }
 
@@ -71,28 +72,28 @@ struct Slot {
 enum SlotState {
     #[default]
     Empty,
-    /// Found at the start, by its name; not looked into so far.
+    /// A file that was listed at startup and has not been read yet.
     Unread(GenStamp),
-    Writing(Writing),
+    Writing(IncompleteReplica),
 }
 
-/// How a volume is doing.
+/// The space and the health of a volume. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Report {
+pub(crate) struct VolumeReport {
     pub(crate) storage: StorageId,
     pub(crate) capacity: u64,
     pub(crate) used: u64,
-    /// Without both reserves.
+    /// The free space, excluding the configured reserve and the work reserve.
     pub(crate) free: u64,
     /// The part of the work reserve that is free.
     pub(crate) work_reserve: u64,
     pub(crate) replicas: u64,
     pub(crate) failed: bool,
-    /// Why it stores no new replicas although its disk has free space. `free` is 0 then.
+    /// The reason why the volume accepts no new replicas although its disk has free space. `free` is 0 then.
     pub(crate) obstacle: Option<String>,
-    /// A test write or a probe does not finish.
+    /// Whether a test write or a probe is hanging.
     pub(crate) stalled: bool,
-    pub(crate) scrub: Progress,
+    pub(crate) scrub: VolumeScrubProgress,
 }
 
 impl Volume {
@@ -115,39 +116,40 @@ impl Volume {
         failed: Arc<Notify>,
         sync: Box<dyn SyncDirectory>,
     ) -> Result<Self, IdentityError> {
-        let identity = Identity::open(root, cluster)?;
+        let identity = VolumeIdentity::open(root, cluster)?;
         let io = |reason| IdentityError::Io { path: root.to_owned(), reason };
         let storage = identity.storage;
-        let disk = Disk::new(&storage.to_string()[..8], threads, QUEUE).map_err(io)?;
-        let remembered = identity::recall_usage(root).unwrap_or_else(|error| {
+        let disk = DiskPool::new(&storage.to_string()[..8], threads, QUEUE_CAPACITY).map_err(io)?;
+        let saved_usage = identity::read_usage(root).unwrap_or_else(|error| {
             warn!(%storage, %error, "volume usage unknown until the inventory finishes");
             None
         });
         identity::make_replica_directories(root).map_err(io)?;
         let containers = Containers::open(root).map_err(io)?;
         identity::restrict(root);
-        // Whoever made them may have ended before they were on disk.
+        // The process that created the subdirectories may have stopped before it synced them.
         fs::File::open(root).and_then(|root| root.sync_all()).map_err(io)?;
         let mut blocks: BTreeMap<BlockId, GenStamp> = BTreeMap::new();
         for (block, generation) in list(&root.join(WRITING)).map_err(io)? {
             let newest = blocks.entry(block).or_insert(generation);
             *newest = generation.max(*newest);
         }
-        let slot = |generation| Arc::new(Mutex::new(Slot { writing: SlotState::Unread(generation), removed: false }));
+        let slot =
+            |generation| Arc::new(Mutex::new(BlockSlot { writing: SlotState::Unread(generation), removed: false }));
         Ok(Self {
             storage,
             root: root.to_owned(),
             cluster,
             disk,
-            directories: Directories::new(sync),
+            directories: DirectorySyncer::new(sync),
             containers,
             reserve,
             identity,
             failure: OnceLock::new(),
             failed,
             blocks: Mutex::new(blocks.into_iter().map(|(block, generation)| (block, slot(generation))).collect()),
-            inventory: Inventory::new(remembered),
-            scrubbing: Scrubbing::new(recorded(root, storage)),
+            inventory: VolumeInventory::new(saved_usage),
+            scrubbing: ScrubState::new(load_record(root, storage)),
             fences: Mutex::default(),
             deleted: Mutex::default(),
             described: Mutex::default(),
@@ -159,7 +161,7 @@ impl Volume {
         })
     }
 
-    /// The node that the volume was registered under when it was opened.
+    /// Returns the datanode under which the volume was registered when it was opened.
     pub(crate) fn node(&self) -> Option<NodeId> {
         self.identity.node
     }
@@ -168,7 +170,7 @@ impl Volume {
         self.failure.get().is_some()
     }
 
-    /// Why it was taken out.
+    /// Returns the reason why the volume has failed, or `None` if it is in service.
     pub(crate) fn failure(&self) -> Option<&str> {
         self.failure.get().map(String::as_str)
     }
@@ -180,7 +182,7 @@ impl Volume {
         }
     }
 
-    /// Takes the volume out, for good: its replicas count as lost until somebody has looked at it.
+    /// Takes the volume out of service until the process restarts. Its replicas count as lost.
     pub(crate) fn fail(&self, reason: &str) {
         if self.failure.set(reason.to_owned()).is_ok() {
             error!(
@@ -192,7 +194,7 @@ impl Volume {
         }
     }
 
-    /// A write that the system refused. A disk that cannot write is taken out.
+    /// Converts the error of a write. Fails the volume if the disk is broken, and otherwise requests a test write.
     pub(super) fn write_failed(&self, action: &'static str, source: io::Error) -> StoreError {
         if is_failing(&source) {
             self.fail(&format!("{action}: {source}"));
@@ -204,8 +206,8 @@ impl Volume {
 
     /// Refuses a new replica on a volume that is nearly full. Clients must also leave the work reserve.
     pub(super) fn check_space(&self, is_client: bool) -> Result<(), StoreError> {
-        let found = rustix::fs::statvfs(&self.root).map_err(|errno| during("querying free space")(errno.into()))?;
-        let free = ByteSize::new(found.f_bavail * found.f_frsize);
+        let stats = rustix::fs::statvfs(&self.root).map_err(|errno| during("querying free space")(errno.into()))?;
+        let free = ByteSize::new(stats.f_bavail * stats.f_frsize);
         let work = if is_client { self.work_reserve(free.get()) } else { 0 };
         let reserve = ByteSize::new(self.reserve.get().saturating_add(work));
         if free < reserve { Err(StoreError::NoSpace { free, reserve }) } else { Ok(()) }
@@ -216,27 +218,27 @@ impl Volume {
         work_reserve(free.saturating_sub(self.reserve.get()).saturating_add(self.usage().bytes))
     }
 
-    /// Looks whether the volume is still there and writable, and how full it is.
-    pub(crate) fn probe(&self) -> Report {
+    /// Returns the current report. Fails the volume if it has vanished or become read-only.
+    pub(crate) fn probe(&self) -> VolumeReport {
         let mut report = self.report_failed();
         if self.has_failed() {
             return report;
         }
         if let Err(error) = identity::is_present(&self.root, self.storage) {
             self.fail(&error.to_string());
-            return Report { failed: true, ..report };
+            return VolumeReport { failed: true, ..report };
         }
         match rustix::fs::statvfs(&self.root) {
-            Ok(found) if found.f_flag.contains(StatVfsMountFlags::RDONLY) => self.fail("it is mounted read-only"),
-            Ok(found) => {
-                report.capacity = found.f_blocks * found.f_frsize;
-                // The reserve is not for the taking: whoever places replicas must not count on it.
-                let free = found.f_bavail * found.f_frsize;
+            Ok(stats) if stats.f_flag.contains(StatVfsMountFlags::RDONLY) => self.fail("it is mounted read-only"),
+            Ok(stats) => {
+                report.capacity = stats.f_blocks * stats.f_frsize;
+                // Placement must not count on the reserves.
+                let free = stats.f_bavail * stats.f_frsize;
                 let usable = free.saturating_sub(self.reserve.get());
                 report.work_reserve = self.work_reserve(free).min(usable);
                 report.free = usable - report.work_reserve;
                 // File systems that allocate inodes on demand report none at all.
-                let lacks_inodes = found.f_files > 0 && found.f_favail < MIN_INODES;
+                let lacks_inodes = stats.f_files > 0 && stats.f_favail < MIN_INODES;
                 let no_inodes = lacks_inodes.then(|| "its file system has no free inodes".to_owned());
                 report.obstacle = no_inodes.or_else(|| self.write_check.error());
                 report.stalled = self.write_check.is_stalled();
@@ -251,10 +253,10 @@ impl Volume {
         report
     }
 
-    /// The report of a volume that cannot be looked at.
-    pub(crate) fn report_failed(&self) -> Report {
-        let Usage { replicas, bytes } = self.usage();
-        Report {
+    /// Returns a report that marks the volume as failed, without accessing the disk.
+    pub(crate) fn report_failed(&self) -> VolumeReport {
+        let VolumeUsage { replicas, bytes } = self.usage();
+        VolumeReport {
             storage: self.storage,
             capacity: 0,
             used: bytes,
@@ -276,8 +278,8 @@ impl Volume {
         self.writers.fetch_add(change as u32, Ordering::Relaxed);
     }
 
-    /// Notes what the volume holds, for the next start.
-    pub(crate) fn remember_usage(&self) -> io::Result<()> {
+    /// Saves the usage for the next start. Does nothing on a failed volume.
+    pub(crate) fn save_usage(&self) -> io::Result<()> {
         if self.has_failed() {
             return Ok(());
         }
@@ -285,17 +287,17 @@ impl Volume {
         identity::record_usage(&self.root, self.usage())
     }
 
-    /// A disk that was taken away leaves its mount point, where nothing is to be written.
+    /// Checks that the disk is still mounted. Nothing may be written to the empty mount point of a removed disk.
     pub(super) fn check_present(&self) -> io::Result<()> {
         identity::is_present(&self.root, self.storage).map_err(io::Error::other)
     }
 
-    /// Ends the disk's threads.
+    /// Stops the disk threads and waits for them.
     pub(crate) fn stop(&self) {
         self.disk.stop();
     }
 
-    /// Refuses a writer that a recovery has overtaken. Asked under the lock of the block.
+    /// Rejects a writer that a recovery has fenced. The caller holds the lock of the block.
     pub(super) fn check_fence(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         let fences = self.fences.lock();
         match fences.get(&block) {
@@ -308,7 +310,7 @@ impl Volume {
         self.fences.lock().insert(block, generation);
     }
 
-    /// Forgets a fence at or below a generation: the replica itself says it now, or nobody asks any more.
+    /// Removes a fence at or below `generation`, once the replica has that generation or is deleted.
     pub(super) fn lift_fence(&self, block: BlockId, generation: GenStamp) {
         let mut fences = self.fences.lock();
         if fences.get(&block).is_some_and(|fence| *fence <= generation) {
@@ -316,7 +318,7 @@ impl Volume {
         }
     }
 
-    /// Refuses a writer whose replica was deleted before it began. Asked under the lock of the block.
+    /// Rejects a writer whose replica was deleted before the write started. The caller holds the lock of the block.
     pub(super) fn check_not_deleted(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         match self.deleted.lock().has(block, generation) {
             true => Err(StoreError::NoSuchReplica { reason: "it was already deleted" }),
@@ -324,17 +326,18 @@ impl Volume {
         }
     }
 
-    pub(super) fn note_deleted(&self, block: BlockId, generation: GenStamp) {
-        self.deleted.lock().note(block, generation);
+    pub(super) fn record_deleted(&self, block: BlockId, generation: GenStamp) {
+        self.deleted.lock().record(block, generation);
     }
 
-    /// A leader wants a replica of the block here, whatever was deleted before.
+    /// Allows a recently deleted block to be written again, because the leader has ordered a new replica.
     pub(crate) fn forget_deleted(&self, block: BlockId) {
         self.deleted.lock().forget(block);
     }
 
-    /// Works on what is being written of a block, alone. What is left as `None` is forgotten.
-    pub(super) fn with_block<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<Writing>) -> T) -> T {
+    /// Runs `work` on the incomplete replica of a block, under the lock of the block. If `work` leaves `None`, the slot
+    /// is removed.
+    pub(super) fn with_block<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<IncompleteReplica>) -> T) -> T {
         self.with_slot(block, |slot| {
             if let Err(error) = self.create_deferred(block, slot) {
                 warn!(%block, storage = %self.storage, %error, "cannot create an empty replica; discarding it");
@@ -343,8 +346,8 @@ impl Volume {
         })
     }
 
-    /// The same for work that can deal with a replica whose file is deferred.
-    pub(super) fn with_slot<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<Writing>) -> T) -> T {
+    /// Like [`Self::with_block`], but does not create a deferred file first.
+    pub(super) fn with_slot<T>(&self, block: BlockId, work: impl FnOnce(&mut Option<IncompleteReplica>) -> T) -> T {
         loop {
             let slot = Arc::clone(self.blocks.lock().entry(block).or_default());
             let mut slot = slot.lock();
@@ -359,7 +362,7 @@ impl Volume {
                     Err(error) => {
                         warn!(%block, %generation, storage = %self.storage, %error, "unfinished replica is unusable");
                         if error.is_damage() {
-                            self.remove_useless(block, generation);
+                            self.remove_unusable(block, generation);
                         }
                         None
                     }
@@ -377,22 +380,22 @@ impl Volume {
         }
     }
 
-    /// A file of `writing/` that tells nothing: nobody can go on with it, and no deletion would find it.
-    fn remove_useless(&self, block: BlockId, generation: GenStamp) {
+    /// Removes a damaged file from `writing/`. No writer can resume it, and no deletion would find it.
+    fn remove_unusable(&self, block: BlockId, generation: GenStamp) {
         if let Err(error) = fs::remove_file(writing_path(&self.root, block, generation)) {
             warn!(%block, %generation, storage = %self.storage, %error, "cannot remove an unusable replica");
         }
     }
 
-    /// Replicas in a bucket that are not complete, and that nobody writes at this moment.
-    pub(super) fn left(&self, bucket: Bucket) -> Vec<(BlockId, GenStamp)> {
-        let slots: Vec<(BlockId, Arc<Mutex<Slot>>)> = {
+    /// Returns the incomplete replicas in a bucket that currently have no writer.
+    pub(super) fn abandoned_replicas(&self, bucket: Bucket) -> Vec<(BlockId, GenStamp)> {
+        let slots: Vec<(BlockId, Arc<Mutex<BlockSlot>>)> = {
             let blocks = self.blocks.lock();
-            let of_bucket = blocks.iter().filter(|(block, _)| Bucket::of(**block) == bucket);
-            of_bucket.map(|(block, slot)| (*block, Arc::clone(slot))).collect()
+            let in_bucket = blocks.iter().filter(|(block, _)| Bucket::of(**block) == bucket);
+            in_bucket.map(|(block, slot)| (*block, Arc::clone(slot))).collect()
         };
-        let left = |(block, slot): (BlockId, Arc<Mutex<Slot>>)| {
-            // One that is locked is being worked on.
+        let if_abandoned = |(block, slot): (BlockId, Arc<Mutex<BlockSlot>>)| {
+            // A locked slot is in use, so it is not abandoned.
             let slot = slot.try_lock()?;
             match &slot.writing {
                 SlotState::Empty => None,
@@ -402,23 +405,23 @@ impl Volume {
                 }
             }
         };
-        slots.into_iter().filter_map(left).collect()
+        slots.into_iter().filter_map(if_abandoned).collect()
     }
 
-    /// The generations of a block that are complete.
-    pub(super) fn finals(&self, block: BlockId) -> Result<BTreeSet<GenStamp>, StoreError> {
+    /// Returns the generations of the complete replicas of a block.
+    pub(super) fn final_generations(&self, block: BlockId) -> Result<BTreeSet<GenStamp>, StoreError> {
         let files = match list(&final_directory(&self.root, block)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             listed => listed.map_err(|error| self.write_failed("listing a directory", error))?,
         };
-        let of_files = files.into_iter().filter(|(name, _)| *name == block).map(|(_, generation)| generation);
-        Ok(of_files.chain(self.containers.generations(block)).collect())
+        let in_files = files.into_iter().filter(|(name, _)| *name == block).map(|(_, generation)| generation);
+        Ok(in_files.chain(self.containers.generations(block)).collect())
     }
 }
 
-/// Jobs that wait for a disk; whoever has more waits with them.
-const QUEUE: usize = 256;
-/// A replica needs a file, and may need directories.
+/// The capacity of a disk's job queue. Further callers wait.
+const QUEUE_CAPACITY: usize = 256;
+/// The number of free inodes required for a new replica, which needs a file and possibly directories.
 const MIN_INODES: u64 = 8;
 
 /// Returns the space that is kept for compaction and for the retirement of stripes, which must write before they can free anything. `total`
@@ -433,7 +436,7 @@ fn disk_id(root: &Path) -> io::Result<u64> {
     Ok((boot >> 64) as u64 ^ boot as u64 ^ fs::metadata(root)?.dev())
 }
 
-/// The replicas in a directory, by their names.
+/// Returns the blocks and generations of the replica files in a directory.
 fn list(directory: &Path) -> io::Result<Vec<(BlockId, GenStamp)>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(directory)? {

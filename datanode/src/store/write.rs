@@ -1,4 +1,4 @@
-//! Writing a replica, from its beginning or from where another chain left it.
+//! Writes a replica, from the start or from where an earlier pipeline stopped.
 
 use std::fs::{self, File};
 use std::io;
@@ -13,13 +13,13 @@ use super::StoreError;
 use super::error::during;
 use super::volume::Volume;
 use crate::replica::container::MAX_REPLICA;
-use crate::replica::{Header, Layout, State, SyncMarks, final_path, writing_path};
+use crate::replica::{ReplicaFileState, ReplicaHeader, ReplicaLayout, SyncMarks, final_path, writing_path};
 use crate::store::read::read_word;
-use crate::store::writing::{Acked, Writing, ZerosAhead};
+use crate::store::writing::{AckedExtent, IncompleteReplica, ZerosAhead};
 
-/// A wish to write.
+/// The parameters for starting or resuming a write.
 #[derive(Debug, Clone)]
-pub(crate) struct Begin {
+pub(crate) struct BeginWrite {
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
     pub(crate) level: Level,
@@ -29,35 +29,36 @@ pub(crate) struct Begin {
 
 impl Volume {
     /// Does the same as [`Self::begin`] for a client. A new replica of a client must leave the work reserve free.
-    pub(crate) fn begin_for_client(&self, begin: &Begin) -> Result<(Extent, Acked), StoreError> {
+    pub(crate) fn begin_for_client(&self, begin: &BeginWrite) -> Result<(Extent, AckedExtent), StoreError> {
         self.check_alive()?;
         self.check_space(begin.resume.is_none())?;
         self.begin_unchecked(begin)
     }
 
-    /// Makes the caller the writer of a block (invariant 1). Gives what is there, and where to note what is acknowledged.
-    pub(crate) fn begin(&self, begin: &Begin) -> Result<(Extent, Acked), StoreError> {
+    /// Makes the caller the writer of a block (invariant 1). Returns the existing extent, and the cell in which the
+    /// caller publishes the acknowledged extent.
+    pub(crate) fn begin(&self, begin: &BeginWrite) -> Result<(Extent, AckedExtent), StoreError> {
         self.check_alive()?;
         self.check_space(false)?;
         self.begin_unchecked(begin)
     }
 
-    fn begin_unchecked(&self, begin: &Begin) -> Result<(Extent, Acked), StoreError> {
+    fn begin_unchecked(&self, begin: &BeginWrite) -> Result<(Extent, AckedExtent), StoreError> {
         self.with_block(begin.block, |writing| {
-            let finals = self.finals(begin.block)?;
+            let finals = self.final_generations(begin.block)?;
             let newest = writing.iter().map(|writing| writing.generation).chain(finals.iter().copied()).max();
             if let Some(have) = newest.filter(|have| *have >= begin.generation) {
                 return Err(StoreError::Stale { have });
             }
             self.check_fence(begin.block, begin.generation)?;
             self.check_not_deleted(begin.block, begin.generation)?;
-            let last = match begin.resume {
+            let resumed = match begin.resume {
                 None => None,
                 Some(resume) => self.find_resumable(begin, resume, writing, newest)?,
             };
-            let started = match last {
+            let started = match resumed {
                 None => self.create(begin, writing)?,
-                Some(last) => last,
+                Some(resumed) => resumed,
             };
             let result = (started.written, started.acked.clone());
             *writing = Some(started);
@@ -68,52 +69,57 @@ impl Volume {
         })
     }
 
-    /// A new, empty replica; one that an older writer had begun is dropped.
-    fn create(&self, begin: &Begin, old: &mut Option<Writing>) -> Result<Writing, StoreError> {
+    /// Returns a new, empty replica, and deletes the incomplete replica of an older writer.
+    fn create(&self, begin: &BeginWrite, old: &mut Option<IncompleteReplica>) -> Result<IncompleteReplica, StoreError> {
         if let Some(old) = old.take() {
             let path = writing_path(&self.root, begin.block, old.generation);
             fs::remove_file(path).map_err(|error| self.write_failed("removing an older replica", error))?;
         }
-        Ok(Writing {
+        Ok(IncompleteReplica {
             generation: begin.generation,
             max_length: begin.max_length,
-            layout: Layout::new(begin.max_length),
+            layout: ReplicaLayout::new(begin.max_length),
             level: begin.level,
             file: None,
             is_deferred: true,
             written: Extent::default(),
             synced: Extent::default(),
-            acked: Acked::new(Extent::default()),
-            behind: 0,
-            named: false,
+            acked: AckedExtent::new(Extent::default()),
+            writeback_end: 0,
+            name_synced: false,
             intact: true,
             zeros: ZerosAhead::OFF,
         })
     }
 
-    /// Gives a new replica its file, if it has none. On an error the replica is gone.
-    pub(super) fn create_deferred(&self, block: BlockId, slot: &mut Option<Writing>) -> Result<(), StoreError> {
+    /// Creates the file of a replica if it was deferred. On an error the replica is discarded.
+    pub(super) fn create_deferred(
+        &self,
+        block: BlockId,
+        slot: &mut Option<IncompleteReplica>,
+    ) -> Result<(), StoreError> {
         let Some(writing) = slot.take_if(|writing| writing.is_deferred) else { return Ok(()) };
         let path = writing_path(&self.root, block, writing.generation);
         let file = File::options().read(true).write(true).create(true).truncate(true).open(&path);
         let file = file.map_err(|error| self.write_failed("creating a replica", error))?;
-        let header = self.header(block, writing.generation, writing.max_length, State::Writing);
+        let header = self.header(block, writing.generation, writing.max_length, ReplicaFileState::Writing);
         if let Err(error) = file.write_all_at(&header.encode(), 0) {
             let _ = fs::remove_file(&path);
             return Err(self.write_failed("writing the header", error));
         }
-        *slot = Some(Writing { file: Some(file), is_deferred: false, ..writing });
+        *slot = Some(IncompleteReplica { file: Some(file), is_deferred: false, ..writing });
         Ok(())
     }
 
-    /// The replica to go on with, cut to what was acknowledged (invariant 2). None: nothing was, so a new one will do.
+    /// Returns the replica to resume, truncated to the acknowledged length (invariant 2). Returns `None` if there is no
+    /// such replica and nothing was acknowledged, so that a new one suffices.
     fn find_resumable(
         &self,
-        begin: &Begin,
+        begin: &BeginWrite,
         resume: Resume,
-        writing: &mut Option<Writing>,
+        writing: &mut Option<IncompleteReplica>,
         newest: Option<GenStamp>,
-    ) -> Result<Option<Writing>, StoreError> {
+    ) -> Result<Option<IncompleteReplica>, StoreError> {
         let offset = resume.offset.get();
         let Some(have) = newest.filter(|have| *have >= resume.from_generation) else {
             return match offset {
@@ -125,23 +131,23 @@ impl Volume {
         if !in_writing {
             self.reopen_final(begin.block, have, writing)?;
         }
-        let mut found = writing.take().expect("it was there, or was reopened");
-        let result = self.cut(begin, offset, &mut found);
+        let mut replica = writing.take().expect("it was there, or was reopened");
+        let result = self.truncate_replica(begin, offset, &mut replica);
         if let Err(error) = result {
-            // As it was: another chain may ask for less.
-            found.file = None;
-            *writing = Some(found);
+            // Keep the replica: another pipeline may resume it at a lower offset.
+            replica.file = None;
+            *writing = Some(replica);
             return Err(error);
         }
-        Ok(Some(found))
+        Ok(Some(replica))
     }
 
-    /// Moves a complete replica back: its chain was lost before all of it was acknowledged.
+    /// Moves a complete replica back to `writing/`, because its pipeline failed before the final acknowledgement.
     pub(super) fn reopen_final(
         &self,
         block: BlockId,
         generation: GenStamp,
-        writing: &mut Option<Writing>,
+        writing: &mut Option<IncompleteReplica>,
     ) -> Result<(), StoreError> {
         if let Some(older) = writing.take() {
             let path = writing_path(&self.root, block, older.generation);
@@ -150,7 +156,7 @@ impl Volume {
         let path = final_path(&self.root, block, generation);
         let size = self.size_of(block, generation);
         let change = self.inventory.change(block);
-        let stored = self.look(block, generation).ok().flatten().map(|(stored, _)| stored);
+        let stored = self.inspect(block, generation).ok().flatten().map(|(stored, _)| stored);
         let failed = |error| self.write_failed("reopening a replica", error);
         match (fs::rename(&path, writing_path(&self.root, block, generation)), self.containers.entry(block, generation))
         {
@@ -162,60 +168,68 @@ impl Volume {
         drop(change);
         let reopened = self.recover(block, generation, stored.map(|stored| stored.length))?;
         let intact = stored.is_some_and(|stored| stored.length.get() == reopened.written.length);
-        *writing = Some(Writing { intact, ..reopened });
+        *writing = Some(IncompleteReplica { intact, ..reopened });
         Ok(())
     }
 
-    pub(super) fn cut(&self, begin: &Begin, offset: u64, found: &mut Writing) -> Result<(), StoreError> {
-        let available = found.written.length;
+    /// Truncates a replica to `offset` and gives it the generation of `begin`. Each step leaves a state that can be
+    /// recovered after a crash.
+    pub(super) fn truncate_replica(
+        &self,
+        begin: &BeginWrite,
+        offset: u64,
+        replica: &mut IncompleteReplica,
+    ) -> Result<(), StoreError> {
+        let available = replica.written.length;
         if available < offset {
             return Err(StoreError::Short { available, wanted: offset });
         }
-        let old = writing_path(&self.root, begin.block, found.generation);
+        let old = writing_path(&self.root, begin.block, replica.generation);
         let file = File::options().read(true).write(true).open(&old).map_err(during("opening a replica"))?;
-        let partial = cut_chunk(&file, found.layout, begin.block, found.written, offset)?;
+        let partial = truncated_checksum(&file, replica.layout, begin.block, replica.written, offset)?;
         let failed = |error| self.write_failed("truncating a replica", error);
         let extent = Extent { length: offset, partial };
         // The bytes that stay must be durable before their mark replaces the older ones.
-        self.sync_before_cut(&file)?;
-        let digest = found.zeros.is_on().then(|| crc32fast::hash(&[]));
+        self.sync_before_truncation(&file)?;
+        let digest = replica.zeros.is_on().then(|| crc32fast::hash(&[]));
         let marks = SyncMarks { previous: extent, latest: extent, digest };
         if marks.are_needed() {
             // The older marks may lie in later chunks, and would not explain the checksum of a shorter one.
             self.write_sync_marks(&file, marks)?;
-            self.sync_before_cut(&file)?;
+            self.sync_before_truncation(&file)?;
         }
         if let Some(word) = partial {
-            file.write_all_at(&word.to_le_bytes(), found.layout.word(offset)).map_err(failed)?;
-            // A power cut between the two must not leave a shorter chunk under the word of the longer one: that could not be
-            // told from damage. The other way round, the word says how much of the chunk counts.
-            self.sync_before_cut(&file)?;
+            file.write_all_at(&word.to_le_bytes(), replica.layout.word(offset)).map_err(failed)?;
+            // The checksum must be durable before the file shrinks. A short chunk with the checksum of the longer one
+            // would look like damage, whereas a long chunk with the new checksum is recovered as the matching prefix.
+            self.sync_before_truncation(&file)?;
         }
-        file.set_len(found.layout.data(offset)).map_err(failed)?;
-        // The header first: after a crash in between, it tells the generation, and the name is mended.
-        let header = self.header(begin.block, begin.generation, found.max_length, State::Writing);
+        file.set_len(replica.layout.data(offset)).map_err(failed)?;
+        // The header precedes the rename: after a crash in between, recovery renames the file to the generation in the
+        // header.
+        let header = self.header(begin.block, begin.generation, replica.max_length, ReplicaFileState::Writing);
         self.rewrite_header(&file, &header)?;
         fs::rename(&old, writing_path(&self.root, begin.block, begin.generation)).map_err(failed)?;
-        found.generation = begin.generation;
-        found.level = begin.level;
-        found.file = Some(file);
-        found.written = extent;
-        found.synced = extent;
-        // A new cell: a writer that was overtaken keeps noting in the old one.
-        found.acked = Acked::new(extent);
-        found.behind = found.behind.min(offset);
-        found.named = false;
-        if found.zeros.is_on() {
-            found.zeros = ZerosAhead::on(Some(offset));
+        replica.generation = begin.generation;
+        replica.level = begin.level;
+        replica.file = Some(file);
+        replica.written = extent;
+        replica.synced = extent;
+        // Use a new cell, because the fenced writer may still update the old one.
+        replica.acked = AckedExtent::new(extent);
+        replica.writeback_end = replica.writeback_end.min(offset);
+        replica.name_synced = false;
+        if replica.zeros.is_on() {
+            replica.zeros = ZerosAhead::on(Some(offset));
         }
         Ok(())
     }
 
-    /// Stores packets that were checked, in order, and does what their flags ask for.
+    /// Stores verified packets in order, and syncs or finalizes the replica according to their flags.
     pub(crate) fn append(&self, block: BlockId, generation: GenStamp, packets: &[Packet]) -> Result<(), StoreError> {
         self.check_alive()?;
         self.with_slot(block, |slot| {
-            // A fence or a newer writer would have given it a file.
+            // No fence check is needed: a fence or a newer writer would have created the deferred file.
             if let [whole] = packets
                 && whole.flags.has(Flags::FINISH)
                 && (1..=MAX_REPLICA).contains(&whole.end())
@@ -250,11 +264,16 @@ impl Volume {
         })
     }
 
-    pub(super) fn finish(&self, file: &File, block: BlockId, slot: &mut Option<Writing>) -> Result<(), StoreError> {
+    pub(super) fn finish(
+        &self,
+        file: &File,
+        block: BlockId,
+        slot: &mut Option<IncompleteReplica>,
+    ) -> Result<(), StoreError> {
         let writing = slot.as_ref().expect("the caller has one");
         let generation = writing.generation;
         let level = writing.level;
-        let state = State::Final { length: ByteSize::new(writing.written.length) };
+        let state = ReplicaFileState::Final { length: ByteSize::new(writing.written.length) };
         let header = self.header(block, generation, writing.max_length, state);
         self.remove_zeros(file, writing)?;
         let change = self.inventory.change(block);
@@ -266,10 +285,10 @@ impl Volume {
         self.remove_older(block, generation)
     }
 
-    fn finish_as_record(&self, block: BlockId, writing: &Writing, whole: &Packet) -> Result<(), StoreError> {
+    fn finish_as_record(&self, block: BlockId, writing: &IncompleteReplica, whole: &Packet) -> Result<(), StoreError> {
         let generation = writing.generation;
         let length = ByteSize::new(whole.end());
-        let header = self.header(block, generation, writing.max_length, State::Final { length });
+        let header = self.header(block, generation, writing.max_length, ReplicaFileState::Final { length });
         let change = self.inventory.change(block);
         change.stored(&Stored { block, generation, length }, self.store_record(&header, whole)?);
         drop(change);
@@ -280,8 +299,8 @@ impl Volume {
         if generation > GenStamp::FIRST { self.remove_finals(block, |older| older < generation) } else { Ok(()) }
     }
 
-    /// The caller does not write any more. What is there stays, for another chain or for deletion.
-    pub(crate) fn leave(&self, block: BlockId, generation: GenStamp) {
+    /// Closes the writer's file. The replica remains until another pipeline resumes it or it is deleted.
+    pub(crate) fn detach_writer(&self, block: BlockId, generation: GenStamp) {
         self.with_block(block, |slot| {
             if let Some(writing) = slot.as_mut().filter(|writing| writing.generation == generation) {
                 writing.file = None;
@@ -289,7 +308,8 @@ impl Volume {
         });
     }
 
-    /// Deletes the replicas of a block up to a generation. A newer one stays; none there is fine.
+    /// Deletes the replicas of a block up to and including `generation`. Succeeds if there are none, and does nothing
+    /// while a newer generation is being written.
     pub(crate) fn delete(&self, block: BlockId, generation: GenStamp) -> Result<(), StoreError> {
         self.check_alive()?;
         self.with_block(block, |slot| {
@@ -297,7 +317,7 @@ impl Volume {
                 return Ok(());
             }
             self.lift_fence(block, generation);
-            self.note_deleted(block, generation);
+            self.record_deleted(block, generation);
             let found = slot.take().map_or(generation, |writing| writing.generation);
             match fs::remove_file(writing_path(&self.root, block, found)) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -310,11 +330,15 @@ impl Volume {
         })
     }
 
-    pub(super) fn remove_finals(&self, block: BlockId, which: impl Fn(GenStamp) -> bool) -> Result<(), StoreError> {
-        for generation in self.finals(block)?.into_iter().filter(|found| which(*found)) {
+    pub(super) fn remove_finals(
+        &self,
+        block: BlockId,
+        should_remove: impl Fn(GenStamp) -> bool,
+    ) -> Result<(), StoreError> {
+        for generation in self.final_generations(block)?.into_iter().filter(|found| should_remove(*found)) {
             let path = final_path(&self.root, block, generation);
             let change = self.inventory.change(block);
-            let stored = self.look(block, generation).ok().flatten().map(|(stored, _)| stored);
+            let stored = self.inspect(block, generation).ok().flatten().map(|(stored, _)| stored);
             let size = self.size_of(block, generation);
             let removed = match fs::remove_file(path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -326,16 +350,22 @@ impl Volume {
         Ok(())
     }
 
-    fn header(&self, block: BlockId, generation: GenStamp, max_length: ByteSize, state: State) -> Header {
-        Header { cluster: self.cluster, block, generation, max_length, state }
+    fn header(
+        &self,
+        block: BlockId,
+        generation: GenStamp,
+        max_length: ByteSize,
+        state: ReplicaFileState,
+    ) -> ReplicaHeader {
+        ReplicaHeader { cluster: self.cluster, block, generation, max_length, state }
     }
 }
 
-/// The word of the chunk that a cut at `offset` makes short; none for a cut between chunks. The chunk is checked first:
-/// a new word over damaged bytes would make them look good.
-fn cut_chunk(
+/// Returns the checksum of the last chunk after a truncation at `offset`, or `None` at a chunk boundary. The chunk is
+/// verified first, because a new checksum would hide its damage.
+fn truncated_checksum(
     file: &File,
-    layout: Layout,
+    layout: ReplicaLayout,
     block: BlockId,
     written: Extent,
     offset: u64,
@@ -348,11 +378,11 @@ fn cut_chunk(
     let mut chunk = vec![0; (written.length - start).min(CHUNK as u64) as usize];
     file.read_exact_at(&mut chunk, layout.data(start)).map_err(during("reading the last chunk"))?;
     let number = start / CHUNK as u64;
-    let known = match written.partial {
-        Some(known) if written.length - start < CHUNK as u64 => known,
+    let expected = match written.partial {
+        Some(expected) if written.length - start < CHUNK as u64 => expected,
         Some(_) | None => read_word(file, layout, start)?,
     };
-    if word(block, number, &chunk) != known {
+    if word(block, number, &chunk) != expected {
         return Err(StoreError::Damaged { reason: format!("chunk {number} does not match its checksum") });
     }
     Ok(Some(word(block, number, &chunk[..short])))

@@ -21,7 +21,7 @@ pub(super) struct WriteCheck(Mutex<CheckState>);
 struct CheckState {
     due: Instant,
     running_since: Option<Instant>,
-    /// Of the last test write.
+    /// The error of the last test write.
     error: Option<String>,
 }
 

@@ -7,34 +7,34 @@ use nonpoison::Mutex;
 use transfer::{Extent, Level};
 use types::{ByteSize, GenStamp};
 
-use crate::replica::{Layout, SyncMarks};
+use crate::replica::{ReplicaLayout, SyncMarks};
 
 /// A replica that is not complete.
 #[derive(Debug)]
-pub(crate) struct Writing {
+pub(crate) struct IncompleteReplica {
     pub(super) generation: GenStamp,
     pub(super) max_length: ByteSize,
-    pub(super) layout: Layout,
+    pub(super) layout: ReplicaLayout,
     pub(super) level: Level,
-    /// Open while somebody writes.
+    /// The open file, or `None` if the replica has no writer or is deferred.
     pub(super) file: Option<File>,
-    /// There is no file yet: the first packet decides whether the replica goes into a container.
+    /// Whether the file is yet to be created. The first packet decides whether the replica goes into a container.
     pub(super) is_deferred: bool,
-    /// What is in the file.
+    /// The extent that has been written to the file.
     pub(super) written: Extent,
-    /// The part of it that this process has synced.
+    /// The extent that this process has synced.
     pub(super) synced: Extent,
-    pub(super) acked: Acked,
-    /// Up to here, the kernel was asked to write.
-    pub(super) behind: u64,
-    /// Whether the name of the file outlives a power cut.
-    pub(super) named: bool,
-    /// Whether this process took all of it, or it was complete: then nothing of it can have been lost.
+    pub(super) acked: AckedExtent,
+    /// The offset up to which write-back has been started.
+    pub(super) writeback_end: u64,
+    /// Whether the directory entry of the file is durable.
+    pub(super) name_synced: bool,
+    /// Whether no bytes can have been lost, because this process received all of them or the replica was complete.
     pub(super) intact: bool,
     pub(super) zeros: ZerosAhead,
 }
 
-impl Writing {
+impl IncompleteReplica {
     /// Returns the sync marks for the bytes that are in the file.
     pub(super) fn marks(&self) -> SyncMarks {
         let digest = match &self.zeros {
@@ -72,12 +72,12 @@ impl ZerosAhead {
     }
 }
 
-/// How much of a replica was acknowledged, and may be read. Apart from the rest, so that a server can note it without
-/// waiting for a disk.
+/// The acknowledged, and thus readable, extent of a replica. It has its own lock, so that the server can update it
+/// without waiting for the disk.
 #[derive(Debug, Clone)]
-pub(crate) struct Acked(Arc<Mutex<Extent>>);
+pub(crate) struct AckedExtent(Arc<Mutex<Extent>>);
 
-impl Acked {
+impl AckedExtent {
     pub(super) fn new(extent: Extent) -> Self {
         Self(Arc::new(Mutex::new(extent)))
     }

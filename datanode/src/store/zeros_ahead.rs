@@ -16,7 +16,7 @@ use types::checksum::CHUNK;
 use super::StoreError;
 use super::error::is_full;
 use super::volume::Volume;
-use super::writing::{Writing, ZerosAhead};
+use super::writing::{IncompleteReplica, ZerosAhead};
 use crate::replica::SyncMarks;
 
 /// The zeros that are written at a time, in bytes.
@@ -36,14 +36,14 @@ impl Volume {
     }
 
     /// Makes all that was written durable, with one sync of the file.
-    pub(super) fn sync_written(&self, file: &File, writing: &mut Writing) -> Result<(), StoreError> {
+    pub(super) fn sync_written(&self, file: &File, writing: &mut IncompleteReplica) -> Result<(), StoreError> {
         let is_small = writing.written.length - writing.synced.length <= SMALL_SYNC;
         if is_small {
             self.extend_zeros(file, writing)?;
         }
         self.write_sync_marks(file, writing.marks())?;
-        self.sync_writing(file, writing.named)?;
-        writing.named = true;
+        self.sync_writing(file, writing.name_synced)?;
+        writing.name_synced = true;
         writing.synced = writing.written;
         match &mut writing.zeros {
             ZerosAhead::Off { small_syncs } => {
@@ -58,7 +58,7 @@ impl Volume {
     }
 
     /// Records bytes that were stored without a sync, so that they survive the end of the process (invariant 2).
-    pub(super) fn mark_unsynced(&self, file: &File, writing: &Writing) -> Result<(), StoreError> {
+    pub(super) fn mark_unsynced(&self, file: &File, writing: &IncompleteReplica) -> Result<(), StoreError> {
         match writing.marks() {
             marks @ SyncMarks { digest: Some(_), .. } => self.write_sync_marks(file, marks),
             SyncMarks { digest: None, .. } => Ok(()),
@@ -66,7 +66,7 @@ impl Volume {
     }
 
     /// Truncates the file behind the data (invariant 3).
-    pub(super) fn remove_zeros(&self, file: &File, writing: &Writing) -> Result<(), StoreError> {
+    pub(super) fn remove_zeros(&self, file: &File, writing: &IncompleteReplica) -> Result<(), StoreError> {
         if !writing.zeros.is_on() {
             return Ok(());
         }
@@ -75,7 +75,7 @@ impl Volume {
     }
 
     /// Writes more zeros if the data has reached their end. On a volume that is nearly full the replica continues without.
-    fn extend_zeros(&self, file: &File, writing: &mut Writing) -> Result<(), StoreError> {
+    fn extend_zeros(&self, file: &File, writing: &mut IncompleteReplica) -> Result<(), StoreError> {
         let length = writing.written.length;
         let ZerosAhead::On { end: Some(end), .. } = &mut writing.zeros else { return Ok(()) };
         if length < *end || self.check_space(true).is_err() {

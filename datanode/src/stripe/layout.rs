@@ -10,7 +10,7 @@ use types::token::Token;
 use types::{BlockId, GenStamp, StripeId};
 
 use crate::erasure::CAUCHY_MATRIX;
-use crate::source::Source;
+use crate::source::ReplicaSource;
 
 const MAX_MEMBERS: usize = 512;
 const MAX_COLUMN_LENGTH: u64 = 2 << 30;
@@ -52,7 +52,7 @@ pub(crate) struct StripeBlock {
     /// The offset of the block in its column, a multiple of the chunk size.
     pub(crate) start: u64,
     pub(crate) length: u64,
-    pub(crate) sources: Vec<Source>,
+    pub(crate) sources: Vec<ReplicaSource>,
     pub(crate) token: Token,
 }
 
@@ -64,7 +64,7 @@ impl StripeBlock {
             column,
             start,
             length: wire.length,
-            sources: wire.sources.iter().take(MAX_SOURCES).map(Source::read).collect::<Result<_, _>>()?,
+            sources: wire.sources.iter().take(MAX_SOURCES).map(ReplicaSource::read).collect::<Result<_, _>>()?,
             token: proto::token(wire.token.clone()),
         })
     }

@@ -14,7 +14,7 @@ use tonic::transport::{Channel, Endpoint};
 use types::{BlockId, ClusterId, NodeId};
 
 use super::layout::StripeLayout;
-use crate::namenodes::Namenodes;
+use crate::namenodes::KnownNamenodes;
 
 const MAX_CACHED: usize = 128;
 /// The time for each namenode, including the connection.
@@ -55,7 +55,7 @@ impl LocatedStripe {
 #[derive(Debug)]
 pub(crate) struct StripeLocator {
     cluster: ClusterId,
-    namenodes: Arc<Namenodes>,
+    namenodes: Arc<KnownNamenodes>,
     /// The namenode that answered last.
     preferred: Mutex<Option<(NodeAddress, Channel)>>,
     /// The newest layout is first.
@@ -63,7 +63,7 @@ pub(crate) struct StripeLocator {
 }
 
 impl StripeLocator {
-    pub(crate) fn new(cluster: ClusterId, namenodes: Arc<Namenodes>) -> Self {
+    pub(crate) fn new(cluster: ClusterId, namenodes: Arc<KnownNamenodes>) -> Self {
         Self { cluster, namenodes, preferred: Mutex::default(), cache: Mutex::default() }
     }
 

@@ -20,30 +20,30 @@ use types::storage_class::Medium;
 use types::token::{Right, Subject, Token};
 use types::{BlockId, BlockOffset, ByteSize, ClusterId, Code, GenStamp, InodeId, NodeId, StorageId, Timestamp};
 
-use crate::namenode::Namenode;
+use crate::namenode::FakeNamenode;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 pub(crate) const MAX: ByteSize = ByteSize::mib(8);
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// What the namenode says that time it is: nobody's clock.
+/// The time that the fake namenode reports. It is far from the system time.
 pub(crate) const NOW: Timestamp = Timestamp::from_nanos(1_000_000_000_000);
 
-/// A key of block tokens, as the namenode tells it.
+/// Returns a block token key in the form that the namenode sends.
 pub(crate) fn key(id: u32) -> v1::TokenKey {
     v1::TokenKey { id, secret: vec![id as u8; 32] }
 }
 
-/// Datanodes with key pairs have numbers from this one on.
+/// The lowest id of a datanode with a key pair.
 pub(crate) const FIRST_KEYED: u64 = 101;
 
-/// What a datanode with a key pair gets of it.
+/// Returns the key that is derived from `key` for a datanode with a key pair.
 pub(crate) fn own_key(node: NodeId, key: &v1::TokenKey) -> v1::TokenKey {
     let secret = proto::token_key(key).expect("a key").secret_of(&[node.get() as u8; 32]);
     v1::TokenKey { id: key.id, secret: secret.as_bytes().to_vec() }
 }
 
-/// A token for these datanodes.
+/// Signs a token for `nodes` with the key `id`.
 pub(crate) fn sign(id: u32, subject: &Subject, right: Right, expires: Timestamp, nodes: &[NodeId]) -> Token {
     let shared = proto::token_key(&key(id)).expect("a key");
     let keys: Vec<_> = nodes
@@ -56,14 +56,14 @@ pub(crate) fn sign(id: u32, subject: &Subject, right: Right, expires: Timestamp,
     shared.sign_for(subject, right, expires, keys.iter().map(|(node, key)| (*node, key)))
 }
 
-/// A token that is good for an hour on every datanode of a test.
+/// Returns a token that is valid for an hour on every datanode of a test.
 pub(crate) fn token(block: BlockId, generation: GenStamp, right: Right) -> Token {
     let subject = Subject { cluster: CLUSTER, block, generation };
     let nodes: Vec<NodeId> = (1..33).chain(FIRST_KEYED..FIRST_KEYED + 8).map(NodeId::new).collect();
     sign(1, &subject, right, NOW.saturating_add(Duration::from_secs(3600)), &nodes)
 }
 
-pub(crate) struct Node {
+pub(crate) struct TestDatanode {
     pub(crate) running: Option<Datanode>,
     pub(crate) directory: TempDir,
     pub(crate) storage: StorageId,
@@ -75,16 +75,16 @@ pub(crate) struct Node {
     settings: Settings,
 }
 
-impl Node {
-    pub(crate) async fn start(namenode: &Namenode) -> Self {
+impl TestDatanode {
+    pub(crate) async fn start(namenode: &FakeNamenode) -> Self {
         Self::with_settings(namenode, Settings::default()).await
     }
 
-    pub(crate) async fn scrubbed_every(namenode: &Namenode, scrub_interval: Duration) -> Self {
+    pub(crate) async fn scrubbed_every(namenode: &FakeNamenode, scrub_interval: Duration) -> Self {
         Self::with_settings(namenode, Settings { scrub_interval, ..Settings::default() }).await
     }
 
-    pub(crate) async fn with_settings(namenode: &Namenode, settings: Settings) -> Self {
+    pub(crate) async fn with_settings(namenode: &FakeNamenode, settings: Settings) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let storage = datanode::format(directory.path(), CLUSTER).expect("formats");
         let port = ReservedPort::new().expect("a free port");
@@ -103,10 +103,10 @@ impl Node {
         node
     }
 
-    /// Starts it, and waits until it has heard who may do what.
+    /// Starts the datanode and waits until it has received the token keys.
     pub(crate) async fn run(&mut self) {
         self.launch().await;
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while matches!(read(self, block(u32::MAX), 1, 0, 1).await, Err(ReadError::Failed(failed)) if failed.code == Code::Busy)
         {
             assert!(Instant::now() < deadline, "it hears no keys");
@@ -138,12 +138,12 @@ impl Node {
 
     pub(crate) fn hop(&self) -> Hop {
         let key = self.key().map(|key| (*key.as_bytes()).into());
-        // Zero before it has registered.
+        // The id is zero before registration.
         let node = NodeId::new(self.id().unwrap_or_default());
         Hop { node, storage: self.storage, address: self.address, key, peer_token: None }
     }
 
-    /// By which it is known, if connections to it are encrypted.
+    /// Returns the public key of the datanode, or `None` if its connections are not encrypted.
     pub(crate) fn key(&self) -> Option<PublicKey> {
         self.credentials.as_ref().map(|credentials| credentials.key_pair.public())
     }
@@ -152,7 +152,7 @@ impl Node {
         self.running.as_ref().and_then(Datanode::id).map(NodeId::get)
     }
 
-    /// The files of complete replicas.
+    /// Returns the paths of the complete replicas.
     pub(crate) fn complete(&self) -> Vec<PathBuf> {
         fn files(directory: &Path, found: &mut Vec<PathBuf>) {
             for entry in std::fs::read_dir(directory).expect("lists") {
@@ -174,30 +174,30 @@ pub(crate) fn content(length: usize) -> Bytes {
     (0..length).map(|at| (at / 3 + at / 5000) as u8).collect::<Vec<_>>().into()
 }
 
-/// Frames on a socket, as simple as can be.
-pub(crate) struct Wire {
+/// A minimal client connection that sends and receives frames.
+pub(crate) struct TestConnection {
     pub(crate) stream: DataStream,
     received: BytesMut,
 }
 
-impl Wire {
+impl TestConnection {
     pub(crate) async fn connect(address: SocketAddr, cluster: ClusterId) -> Option<Self> {
-        Self::greet(address, None, cluster).await
+        Self::handshake(address, None, cluster).await
     }
 
-    /// Encrypted, if the hop has a key.
+    /// Connects to a hop, with TLS if it has a key. Returns `None` if the connection or the handshake fails.
     pub(crate) async fn to(hop: &Hop) -> Option<Self> {
-        Self::greet(hop.address, hop.key.map(|key| PublicKey::from_bytes(key.into())), CLUSTER).await
+        Self::handshake(hop.address, hop.key.map(|key| PublicKey::from_bytes(key.into())), CLUSTER).await
     }
 
-    async fn greet(address: SocketAddr, key: Option<PublicKey>, cluster: ClusterId) -> Option<Self> {
+    async fn handshake(address: SocketAddr, key: Option<PublicKey>, cluster: ClusterId) -> Option<Self> {
         let stream = Connector::anonymous().connect_to_datanode(address, key).await.ok()?;
         let mut wire = Self { stream, received: BytesMut::new() };
         wire.send(&Frame::Control(Control::Hello(Hello::new(cluster)))).await;
         matches!(wire.next().await?, Frame::Control(Control::HelloAck(_))).then_some(wire)
     }
 
-    /// A socket that takes nothing any more may still have something to say: read on.
+    /// Sends a frame. Errors are ignored, because a peer that has stopped reading may still have sent a reply.
     pub(crate) async fn send(&mut self, frame: &Frame) {
         let bytes = match frame {
             Frame::Control(control) => control.to_frame(),
@@ -219,18 +219,18 @@ impl Wire {
                 }
             }
         };
-        timeout(PATIENCE, read).await.expect("an answer in time")
+        timeout(TIMEOUT, read).await.expect("an answer in time")
     }
 }
 
-/// The shell of a writer.
-pub(crate) struct Chain {
+/// Drives the state machine of a writer over a real connection.
+pub(crate) struct TestPipeline {
     pub(crate) writer: Writer,
-    wire: Option<Wire>,
+    wire: Option<TestConnection>,
     begun: Instant,
 }
 
-impl Chain {
+impl TestPipeline {
     pub(crate) async fn open(block: BlockId, level: Level, hops: Vec<Hop>) -> Self {
         let options = WriterOptions { packet: 64 << 10, ..WriterOptions::new(block, level, MAX) };
         let writer = Writer::new(
@@ -239,20 +239,20 @@ impl Chain {
             hops,
             Buffers::new(64 << 10, 8),
         );
-        let mut chain = Self { writer, wire: None, begun: Instant::now() };
-        assert_eq!(chain.give(Input::Start).await, []);
-        chain
+        let mut pipeline = Self { writer, wire: None, begun: Instant::now() };
+        assert_eq!(pipeline.feed(Input::Start).await, []);
+        pipeline
     }
 
-    /// Hands an input in, does what comes out, and gives what is for the application.
-    pub(crate) async fn give(&mut self, input: Input) -> Vec<Output> {
+    /// Passes an input to the writer, performs the resulting IO, and returns the outputs for the application.
+    pub(crate) async fn feed(&mut self, input: Input) -> Vec<Output> {
         let mut inputs = vec![input];
-        let mut told = Vec::new();
+        let mut outputs = Vec::new();
         while let Some(input) = inputs.pop() {
             for output in self.writer.handle(self.begun.elapsed(), input) {
                 match output {
                     Output::Connect(hop) => {
-                        self.wire = Wire::to(&hop).await;
+                        self.wire = TestConnection::to(&hop).await;
                         inputs.push(match self.wire {
                             Some(_) => Input::Connected,
                             None => Input::Disconnected { code: Code::Io, reason: "no connection".to_owned() },
@@ -266,15 +266,15 @@ impl Chain {
                     }
                     Output::Acked { .. } => {}
                     Output::Flushed { .. } | Output::Finished { .. } | Output::Lost { .. } | Output::Broken { .. } => {
-                        told.push(output);
+                        outputs.push(output);
                     }
                 }
             }
         }
-        told
+        outputs
     }
 
-    /// The next thing that the application is told.
+    /// Waits for the next output for the application.
     pub(crate) async fn next(&mut self) -> Output {
         loop {
             let wire = self.wire.as_mut().expect("connected");
@@ -283,21 +283,21 @@ impl Chain {
                 Some(_) => panic!("data for a writer"),
                 None => Input::Disconnected { code: Code::Io, reason: "closed".to_owned() },
             };
-            if let Some(output) = self.give(input).await.pop() {
+            if let Some(output) = self.feed(input).await.pop() {
                 return output;
             }
         }
     }
 
     pub(crate) async fn flush(&mut self, sync: bool) {
-        let told = self.give(Input::Flush { ticket: 1, sync }).await;
+        let outputs = self.feed(Input::Flush { ticket: 1, sync }).await;
         let length = self.writer.length();
-        let told = if told.is_empty() { vec![self.next().await] } else { told };
-        assert_eq!(told, [Output::Flushed { ticket: 1, length }]);
+        let outputs = if outputs.is_empty() { vec![self.next().await] } else { outputs };
+        assert_eq!(outputs, [Output::Flushed { ticket: 1, length }]);
     }
 
     pub(crate) async fn finish(&mut self) -> Output {
-        assert_eq!(self.give(Input::Finish).await, []);
+        assert_eq!(self.feed(Input::Finish).await, []);
         self.next().await
     }
 }
@@ -305,26 +305,26 @@ impl Chain {
 /// Writes a whole block.
 pub(crate) async fn write(block: BlockId, level: Level, hops: Vec<Hop>, content: &Bytes) {
     let replicas = hops.iter().map(|hop| hop.storage).collect();
-    let mut chain = Chain::open(block, level, hops).await;
-    chain.give(Input::Write(content.clone())).await;
+    let mut pipeline = TestPipeline::open(block, level, hops).await;
+    pipeline.feed(Input::Write(content.clone())).await;
     let length = ByteSize::new(content.len() as u64);
-    assert_eq!(chain.finish().await, Output::Finished { length, replicas });
+    assert_eq!(pipeline.finish().await, Output::Finished { length, replicas });
 }
 
 pub(crate) async fn read(
-    node: &Node,
+    node: &TestDatanode,
     block: BlockId,
     generation: u64,
     offset: u64,
     length: u64,
 ) -> Result<Vec<u8>, ReadError> {
-    let mut wire = Wire::to(&node.hop()).await.expect("connects");
+    let mut wire = TestConnection::to(&node.hop()).await.expect("connects");
     read_on(&mut wire, node, block, generation, offset, length).await
 }
 
 pub(crate) async fn read_on(
-    wire: &mut Wire,
-    node: &Node,
+    wire: &mut TestConnection,
+    node: &TestDatanode,
     block: BlockId,
     generation: u64,
     offset: u64,
@@ -347,9 +347,9 @@ pub(crate) async fn read_on(
     Ok(bytes)
 }
 
-/// Waits for a condition that the nodes bring about by themselves.
+/// Polls `condition` until it holds. Panics after `TIMEOUT`.
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while !condition() {
         assert!(Instant::now() < deadline, "in vain: {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;

@@ -3,17 +3,17 @@
 use datanode::Settings;
 use transfer::Level;
 
-use crate::bench::{Node, Wire, block, content, read_on, write};
-use crate::namenode::Namenode;
+use crate::bench::{TestConnection, TestDatanode, block, content, read_on, write};
+use crate::namenode::FakeNamenode;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_make_room_for_new_ones() {
-    let namenode = Namenode::start().await;
-    let node = Node::with_settings(&namenode, Settings { max_connections: 3, ..Settings::default() }).await;
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::with_settings(&namenode, Settings { max_connections: 3, ..Settings::default() }).await;
     write(block(1), Level::Memory, vec![node.hop()], &content(10)).await;
     let mut kept = Vec::new();
     for _ in 0..10 {
-        let mut wire = Wire::to(&node.hop()).await.expect("connects");
+        let mut wire = TestConnection::to(&node.hop()).await.expect("connects");
         assert_eq!(read_on(&mut wire, &node, block(1), 1, 0, 10).await.expect("reads"), content(10));
         kept.push(wire);
     }

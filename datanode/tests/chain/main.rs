@@ -1,4 +1,4 @@
-//! Chains of datanodes on real sockets and disks, under a namenode that does what the test wants.
+//! Tests of datanode pipelines on real sockets and disks, with a fake namenode.
 
 mod bench;
 mod connections;
@@ -21,15 +21,17 @@ use transfer::{Control, Failed, Frame, Level, ReadError, Setup, frame};
 use types::token::{Right, Token};
 use types::{ByteSize, ClusterId, Code, GenStamp, StorageId};
 
-use crate::bench::{CLUSTER, Chain, MAX, Node, Wire, block, content, read, read_on, token, until, write};
-use crate::namenode::Namenode;
+use crate::bench::{
+    CLUSTER, MAX, TestConnection, TestDatanode, TestPipeline, block, content, read, read_on, token, until, write,
+};
+use crate::namenode::FakeNamenode;
 
-async fn three(namenode: &Namenode) -> [Node; 3] {
-    [Node::start(namenode).await, Node::start(namenode).await, Node::start(namenode).await]
+async fn start_three(namenode: &FakeNamenode) -> [TestDatanode; 3] {
+    [TestDatanode::start(namenode).await, TestDatanode::start(namenode).await, TestDatanode::start(namenode).await]
 }
 
-/// Lets a writer go on with block 1 in its second generation.
-fn second() -> Token {
+/// Returns a write token for the second generation of block 1.
+fn resume_token() -> Token {
     token(block(1), GenStamp::new(2), Right::Write)
 }
 
@@ -41,20 +43,20 @@ fn failed_with(result: Result<Vec<u8>, ReadError>) -> Code {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_written_is_read_back_from_every_replica_at_every_level() {
-    write_and_read_at_every_level(&Namenode::start().await).await;
+async fn every_replica_returns_written_data_at_every_level() {
+    write_and_read_at_every_level(&FakeNamenode::start().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn encrypted_chains_and_reads_give_the_same() {
-    write_and_read_at_every_level(&Namenode::start_with_keys().await).await;
+async fn encrypted_writes_and_reads_round_trip() {
+    write_and_read_at_every_level(&FakeNamenode::start_with_keys().await).await;
 }
 
-async fn write_and_read_at_every_level(namenode: &Namenode) {
-    let nodes = three(namenode).await;
+async fn write_and_read_at_every_level(namenode: &FakeNamenode) {
+    let nodes = start_three(namenode).await;
     let content = content((3 << 20) + 777);
     for (number, level) in [(1, Level::Memory), (2, Level::Close), (3, Level::Always)] {
-        write(block(number), level, nodes.iter().map(Node::hop).collect(), &content).await;
+        write(block(number), level, nodes.iter().map(TestDatanode::hop).collect(), &content).await;
         for node in &nodes {
             assert!(read(node, block(number), 1, 0, content.len() as u64).await.expect("reads") == content);
             assert_eq!(read(node, block(number), 1, 4095, 3).await.expect("reads"), content[4095..4098]);
@@ -68,19 +70,19 @@ async fn write_and_read_at_every_level(namenode: &Namenode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_datanode_with_keys_finds_a_namenode_that_requires_them() {
-    let namenode = Namenode::start_with_keys().await;
-    let node = Node::start(&namenode).await;
+async fn datanode_registers_with_namenode_that_requires_keys() {
+    let namenode = FakeNamenode::start_with_keys().await;
+    let node = TestDatanode::start(&namenode).await;
     assert_eq!(node.id(), Some(bench::FIRST_KEYED));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn one_connection_serves_many_reads() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
     let content = content(3 << 20);
     write(block(1), Level::Memory, vec![node.hop()], &content).await;
-    let mut wire = Wire::connect(node.address, CLUSTER).await.expect("connects");
+    let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     for offset in (0..2 << 20).step_by(100_001) {
         let read = read_on(&mut wire, &node, block(1), 1, offset as u64, 1 << 20).await.expect("reads");
         assert!(read == content[offset..offset + (1 << 20)]);
@@ -90,97 +92,97 @@ async fn one_connection_serves_many_reads() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn flushed_bytes_can_be_read_while_the_block_is_written() {
-    let namenode = Namenode::start().await;
-    let nodes = three(&namenode).await;
+async fn flushed_bytes_are_readable_during_write() {
+    let namenode = FakeNamenode::start().await;
+    let nodes = start_three(&namenode).await;
     let content = content(300_000);
-    let mut chain = Chain::open(block(1), Level::Close, nodes.iter().map(Node::hop).collect()).await;
+    let mut pipeline = TestPipeline::open(block(1), Level::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
     let mut written = 0;
     for (length, sync) in [(10, false), (5000, true), (5001, false), (200_000, false), (300_000, true)] {
-        chain.give(Input::Write(content.slice(written..length))).await;
+        pipeline.feed(Input::Write(content.slice(written..length))).await;
         written = length;
-        chain.flush(sync).await;
+        pipeline.flush(sync).await;
         for node in &nodes {
             assert!(read(node, block(1), 1, 0, length as u64).await.expect("reads") == content[..length]);
         }
     }
-    assert!(matches!(chain.finish().await, Output::Finished { .. }));
+    assert!(matches!(pipeline.finish().await, Output::Finished { .. }));
     assert!(read(&nodes[2], block(1), 1, 0, 300_000).await.expect("reads") == content);
 }
 
-async fn a_chain_survives_the_loss_of(lost: usize) {
-    let namenode = Namenode::start().await;
-    let mut nodes = three(&namenode).await;
+async fn write_and_lose_hop(lost: usize) {
+    let namenode = FakeNamenode::start().await;
+    let mut nodes = start_three(&namenode).await;
     let content = content(3 << 20);
-    let mut chain = Chain::open(block(1), Level::Close, nodes.iter().map(Node::hop).collect()).await;
-    chain.give(Input::Write(content.slice(..1_000_005))).await;
-    chain.flush(false).await;
+    let mut pipeline = TestPipeline::open(block(1), Level::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
+    pipeline.feed(Input::Write(content.slice(..1_000_005))).await;
+    pipeline.flush(false).await;
 
     nodes[lost].stop().await;
-    let mut told = chain.give(Input::Write(content.slice(1_000_005..))).await;
-    let output = match told.pop() {
+    let mut outputs = pipeline.feed(Input::Write(content.slice(1_000_005..))).await;
+    let output = match outputs.pop() {
         Some(output) => output,
-        None => chain.next().await,
+        None => pipeline.next().await,
     };
-    let left: Vec<_> = (0..3).filter(|at| *at != lost).map(|at| &nodes[at]).collect();
+    let remaining: Vec<_> = (0..3).filter(|at| *at != lost).map(|at| &nodes[at]).collect();
     let Output::Lost { failed, survivors, acked } = output else { panic!("a hop is lost, not {output:?}") };
     assert_eq!(failed.storage, nodes[lost].storage, "{failed}");
-    assert_eq!(survivors, left.iter().map(|node| node.storage).collect::<Vec<_>>());
+    assert_eq!(survivors, remaining.iter().map(|node| node.storage).collect::<Vec<_>>());
     assert!(acked >= ByteSize::new(1_000_005));
 
-    let chain_left = left.iter().map(|node| node.hop()).collect();
-    let resume = Input::Resume { generation: GenStamp::new(2), token: second(), chain: chain_left };
-    assert_eq!(chain.give(resume).await, []);
+    let remaining_hops = remaining.iter().map(|node| node.hop()).collect();
+    let resume = Input::Resume { generation: GenStamp::new(2), token: resume_token(), chain: remaining_hops };
+    assert_eq!(pipeline.feed(resume).await, []);
     let length = ByteSize::new(content.len() as u64);
-    assert_eq!(chain.finish().await, Output::Finished { length, replicas: survivors });
-    for node in left {
+    assert_eq!(pipeline.finish().await, Output::Finished { length, replicas: survivors });
+    for node in remaining {
         assert!(read(node, block(1), 2, 0, content.len() as u64).await.expect("reads") == content);
         assert_eq!(failed_with(read(node, block(1), 1, 0, 1).await), Code::StaleGeneration);
     }
-    // What the lost node had is of a generation that nobody asks for any more.
+    // The replica on the lost node has an outdated generation.
     nodes[lost].run().await;
     assert_eq!(failed_with(read(&nodes[lost], block(1), 2, 0, 1).await), Code::NoSuchBlock);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_survives_the_loss_of_its_head() {
-    a_chain_survives_the_loss_of(0).await;
+async fn pipeline_survives_loss_of_first_hop() {
+    write_and_lose_hop(0).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_survives_the_loss_of_its_middle() {
-    a_chain_survives_the_loss_of(1).await;
+async fn pipeline_survives_loss_of_middle_hop() {
+    write_and_lose_hop(1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_survives_the_loss_of_its_tail() {
-    a_chain_survives_the_loss_of(2).await;
+async fn pipeline_survives_loss_of_last_hop() {
+    write_and_lose_hop(2).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_that_came_back_can_be_resumed_from_what_its_disk_has() {
-    let namenode = Namenode::start().await;
-    let mut node = Node::start(&namenode).await;
+async fn synced_bytes_of_open_block_survive_restart() {
+    let namenode = FakeNamenode::start().await;
+    let mut node = TestDatanode::start(&namenode).await;
     let content = content(200_000);
-    let mut chain = Chain::open(block(1), Level::Close, vec![node.hop()]).await;
-    chain.give(Input::Write(content.slice(..100_001))).await;
-    chain.flush(true).await;
-    drop(chain);
+    let mut pipeline = TestPipeline::open(block(1), Level::Close, vec![node.hop()]).await;
+    pipeline.feed(Input::Write(content.slice(..100_001))).await;
+    pipeline.flush(true).await;
+    drop(pipeline);
     node.stop().await;
     node.run().await;
     assert!(read(&node, block(1), 1, 0, 100_001).await.expect("reads") == content[..100_001]);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_zombie_writer_is_fenced_by_the_next_generation() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
+async fn zombie_writer_is_fenced_by_next_generation() {
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
     let content = content(100_000);
-    let mut zombie = Chain::open(block(1), Level::Close, vec![node.hop()]).await;
-    zombie.give(Input::Write(content.slice(..5000))).await;
+    let mut zombie = TestPipeline::open(block(1), Level::Close, vec![node.hop()]).await;
+    zombie.feed(Input::Write(content.slice(..5000))).await;
     zombie.flush(false).await;
 
-    let mut wire = Wire::connect(node.address, CLUSTER).await.expect("connects");
+    let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     let setup = |generation, offset| {
         Frame::Control(Control::Setup(Setup {
             block: block(1),
@@ -193,29 +195,29 @@ async fn a_zombie_writer_is_fenced_by_the_next_generation() {
                 from_generation: GenStamp::FIRST,
                 offset: types::BlockOffset::new(offset),
             }),
-            token: second(),
+            token: resume_token(),
         }))
     };
     wire.send(&setup(2, 5000)).await;
     assert_eq!(wire.next().await, Some(Frame::Control(Control::Ready)));
 
-    zombie.give(Input::Write(content.slice(5000..))).await;
-    let told = zombie.finish().await;
-    assert!(matches!(&told, Output::Broken { failed } if failed.code == Code::StaleGeneration), "{told:?}");
+    zombie.feed(Input::Write(content.slice(5000..))).await;
+    let outcome = zombie.finish().await;
+    assert!(matches!(&outcome, Output::Broken { failed } if failed.code == Code::StaleGeneration), "{outcome:?}");
     assert_eq!(read(&node, block(1), 2, 0, 5000).await.expect("reads"), content[..5000]);
-    let mut late = Wire::connect(node.address, CLUSTER).await.expect("connects");
+    let mut late = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     late.send(&setup(2, 0)).await;
-    let answer = late.next().await;
+    let reply = late.next().await;
     assert!(
-        matches!(&answer, Some(Frame::Control(Control::Failed(failed))) if failed.code == Code::StaleGeneration),
-        "{answer:?}"
+        matches!(&reply, Some(Frame::Control(Control::Failed(failed))) if failed.code == Code::StaleGeneration),
+        "{reply:?}"
     );
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_byte_that_changed_on_disk_is_found_by_the_reader() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
+async fn reader_detects_corruption_on_disk() {
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
     let content = content(100_000);
     write(block(1), Level::Close, vec![node.hop()], &content).await;
     let file = File::options().write(true).open(&node.complete()[0]).expect("opens");
@@ -225,21 +227,21 @@ async fn a_byte_that_changed_on_disk_is_found_by_the_reader() {
     assert!(matches!(error, ReadError::Corrupt(mismatch) if mismatch.chunk == 12), "{error}");
     assert_eq!(read(&node, block(1), 1, 60_000, 100).await.expect("another chunk"), content[60_000..60_100]);
 
-    // A damaged header is the server's to find, and to report.
+    // The server itself detects and reports a damaged header.
     file.write_all_at(&[0xff; 64], 0).expect("writes");
     assert_eq!(failed_with(read(&node, block(1), 1, 60_000, 100).await), Code::Corrupt);
-    until("the bad replica is reported", || namenode.seen(|seen| !seen.bad.is_empty())).await;
-    assert_eq!(namenode.seen(|seen| seen.bad[0].block), Some(block(1).into()));
+    until("the bad replica is reported", || namenode.with_state(|leader| !leader.bad.is_empty())).await;
+    assert_eq!(namenode.with_state(|leader| leader.bad[0].block), Some(block(1).into()));
 }
 
-fn delete(node: &Node, number: u32) -> v1::Task {
+fn delete(node: &TestDatanode, number: u32) -> v1::Task {
     let storage = node.storage.as_bytes().to_vec();
     let task = v1::DeleteReplica { storage, block: Some(block(number).into()), generation: 1, due: 9 };
     v1::Task { kind: Some(v1::task::Kind::Delete(task)) }
 }
 
-fn copy(from: &[&Node], to: &Node, length: u64) -> v1::Task {
-    let location = |node: &&Node| v1::Location {
+fn copy(from: &[&TestDatanode], to: &TestDatanode, length: u64) -> v1::Task {
+    let location = |node: &&TestDatanode| v1::Location {
         node: 1,
         storage: node.storage.as_bytes().to_vec(),
         transfer: node.address.to_string(),
@@ -263,27 +265,29 @@ fn copy(from: &[&Node], to: &Node, length: u64) -> v1::Task {
     v1::Task { kind: Some(v1::task::Kind::Copy(task)) }
 }
 
-async fn result_of(namenode: &Namenode, node: &Node, task: v1::Task) -> v1::TaskResult {
+async fn result_of(namenode: &FakeNamenode, node: &TestDatanode, task: v1::Task) -> v1::TaskResult {
     until("the node is registered", || node.id().is_some()).await;
     let id = node.id().expect("registered");
-    namenode.seen(|seen| seen.tasks.entry(id).or_default().push(task.clone()));
-    let find = || namenode.seen(|seen| seen.results.iter().find(|result| result.task.as_ref() == Some(&task)).cloned());
+    namenode.with_state(|leader| leader.tasks.entry(id).or_default().push(task.clone()));
+    let find = || {
+        namenode.with_state(|leader| leader.results.iter().find(|result| result.task.as_ref() == Some(&task)).cloned())
+    };
     until("there is a result", || find().is_some()).await;
     find().expect("just seen")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_is_copied_around_a_damaged_source_and_deleted() {
-    copy_and_delete(&Namenode::start().await).await;
+async fn copy_skips_damaged_source_and_can_be_deleted() {
+    copy_and_delete(&FakeNamenode::start().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_is_copied_over_an_encrypted_connection() {
-    copy_and_delete(&Namenode::start_with_keys().await).await;
+async fn copy_works_over_encrypted_connection() {
+    copy_and_delete(&FakeNamenode::start_with_keys().await).await;
 }
 
-async fn copy_and_delete(namenode: &Namenode) {
-    let nodes = three(namenode).await;
+async fn copy_and_delete(namenode: &FakeNamenode) {
+    let nodes = start_three(namenode).await;
     let [good, bad, new] = &nodes;
     let content = content((2 << 20) + 5);
     write(block(1), Level::Close, vec![good.hop(), bad.hop()], &content).await;
@@ -296,8 +300,8 @@ async fn copy_and_delete(namenode: &Namenode) {
     let bad_sources = vec![bad.storage.as_bytes().to_vec()];
     assert_eq!(result, v1::TaskResult { task: Some(task.clone()), bad_sources, ..Default::default() });
     assert!(read(new, block(1), 1, 0, content.len() as u64).await.expect("reads") == content);
-    // Again is harmless.
-    namenode.seen(|seen| seen.results.clear());
+    // Repeating the task is harmless.
+    namenode.with_state(|leader| leader.results.clear());
     assert_eq!(result_of(namenode, new, task).await.error, None);
 
     let result = result_of(namenode, new, delete(new, 1)).await;
@@ -305,14 +309,14 @@ async fn copy_and_delete(namenode: &Namenode) {
     assert!(new.complete().is_empty());
     assert_eq!(failed_with(read(new, block(1), 1, 0, 1).await), Code::NoSuchBlock);
 
-    // From nowhere, nothing.
+    // A copy without an intact source leaves no replica.
     let result = result_of(namenode, new, copy(&[bad], new, content.len() as u64)).await;
     assert_eq!(result.error.expect("fails").typed_code(), Code::Corrupt);
     assert!(new.complete().is_empty());
 }
 
-fn gather(from: &[&Node], to: &Node, pieces: &[(u32, u64, u64)]) -> v1::Task {
-    let location = |node: &&Node| v1::Location {
+fn gather(from: &[&TestDatanode], to: &TestDatanode, pieces: &[(u32, u64, u64)]) -> v1::Task {
+    let location = |node: &&TestDatanode| v1::Location {
         storage: node.storage.as_bytes().to_vec(),
         transfer: node.address.to_string(),
         ..Default::default()
@@ -335,20 +339,20 @@ fn gather(from: &[&Node], to: &Node, pieces: &[(u32, u64, u64)]) -> v1::Task {
     v1::Task { kind: Some(v1::task::Kind::Gather(task)) }
 }
 
-/// The result of a gathering echoes its task without the pieces.
-async fn gathered(namenode: &Namenode, node: &Node, task: v1::Task) -> v1::TaskResult {
-    namenode.seen(|seen| seen.results.clear());
+/// Runs a gather task and returns its result. `result_of` cannot match it, because the echoed task lacks its pieces.
+async fn run_gather(namenode: &FakeNamenode, node: &TestDatanode, task: v1::Task) -> v1::TaskResult {
+    namenode.with_state(|leader| leader.results.clear());
     until("the node is registered", || node.id().is_some()).await;
     let id = node.id().expect("registered");
-    namenode.seen(|seen| seen.tasks.entry(id).or_default().push(task));
-    until("there is a result", || namenode.seen(|seen| !seen.results.is_empty())).await;
-    namenode.seen(|seen| seen.results.remove(0))
+    namenode.with_state(|leader| leader.tasks.entry(id).or_default().push(task));
+    until("there is a result", || namenode.with_state(|leader| !leader.results.is_empty())).await;
+    namenode.with_state(|leader| leader.results.remove(0))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_is_gathered_of_parts_of_others_around_a_damaged_source() {
-    let namenode = Namenode::start().await;
-    let nodes = three(&namenode).await;
+async fn gather_joins_ranges_and_skips_damaged_source() {
+    let namenode = FakeNamenode::start().await;
+    let nodes = start_three(&namenode).await;
     let [good, bad, new] = &nodes;
     let content = content(900_000);
     write(block(1), Level::Close, vec![good.hop(), bad.hop()], &content).await;
@@ -357,36 +361,36 @@ async fn a_replica_is_gathered_of_parts_of_others_around_a_damaged_source() {
     let data = file.metadata().expect("a size").len() - content.len() as u64;
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
 
-    // Parts that begin and end anywhere, short and long, of two blocks.
+    // Short and long ranges of two blocks, mostly unaligned.
     let pieces = [(1, 7, 1), (2, 4095, 2), (1, 0, 300_001), (2, 100_000, 799_999), (1, 8192, 4096)];
     let expected: Vec<u8> = pieces
         .iter()
         .flat_map(|(_, offset, length)| content[*offset as usize..(*offset + *length) as usize].to_vec())
         .collect();
-    let result = gathered(&namenode, new, gather(&[bad, good], new, &pieces)).await;
+    let result = run_gather(&namenode, new, gather(&[bad, good], new, &pieces)).await;
     assert_eq!(result.error, None);
-    let made = read(new, block(9), 1, 0, expected.len() as u64).await.expect("reads");
-    assert!(made == expected);
+    let actual = read(new, block(9), 1, 0, expected.len() as u64).await.expect("reads");
+    assert!(actual == expected);
     let Some(v1::Gathered { checksum, bad: reported }) = result.gathered else { panic!("{result:?}") };
     assert!(!reported.is_empty() && reported.iter().all(|replica| replica.storage == bad.storage.as_bytes()));
 
-    // On another node it comes out alike. What is there already is left alone: it may be in use.
-    let elsewhere = gathered(&namenode, bad, gather(&[good], bad, &pieces)).await;
+    // Another node produces the same checksum. An existing replica is not replaced, because it may be in use.
+    let elsewhere = run_gather(&namenode, bad, gather(&[good], bad, &pieces)).await;
     assert_eq!(elsewhere.gathered.map(|gathered| gathered.checksum), Some(checksum));
-    let again = gathered(&namenode, new, gather(&[good], new, &pieces)).await;
+    let again = run_gather(&namenode, new, gather(&[good], new, &pieces)).await;
     assert_eq!(again.error.map(|error| error.typed_code()), Some(Code::Exists));
     assert!(read(new, block(9), 1, 0, 10).await.is_ok());
 
-    // Of what is nowhere, nothing is left.
-    let missing = gathered(&namenode, good, gather(&[bad], good, &[(1, 0, 10), (3, 0, 10)])).await;
+    // A task with a missing source block leaves no replica.
+    let missing = run_gather(&namenode, good, gather(&[bad], good, &[(1, 0, 10), (3, 0, 10)])).await;
     assert_eq!(missing.error.map(|error| error.typed_code()), Some(Code::NoSuchBlock));
     assert_eq!(good.complete().len(), 2);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
-    let namenode = Namenode::start().await;
-    let [remote, local, _] = &three(&namenode).await;
+    let namenode = FakeNamenode::start().await;
+    let [remote, local, _] = &start_three(&namenode).await;
     let content = content(100_000);
     write(block(1), Level::Close, vec![remote.hop(), local.hop()], &content).await;
     let file = File::options().write(true).open(&local.complete()[0]).expect("opens");
@@ -394,7 +398,7 @@ async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
 
     let pieces = [(1, 4095, 2), (1, 49_990, 20), (1, 99_000, 1000)];
-    let result = gathered(&namenode, local, gather(&[remote, local], local, &pieces)).await;
+    let result = run_gather(&namenode, local, gather(&[remote, local], local, &pieces)).await;
     assert_eq!(result.error, None);
     let expected = [&content[4095..4097], &content[49_990..50_010], &content[99_000..]].concat();
     assert!(read(local, block(9), 1, 0, expected.len() as u64).await.expect("reads") == expected);
@@ -402,85 +406,86 @@ async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
     assert_eq!(reported, [local.storage.as_bytes()]);
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_deposed_leader_is_not_obeyed() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
+async fn orders_of_deposed_leader_are_ignored() {
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
     write(block(1), Level::Close, vec![node.hop()], &content(10)).await;
     assert_eq!(result_of(&namenode, &node, delete(&node, 77)).await.error, None);
     let id = node.id().expect("registered");
-    namenode.seen(|seen| {
-        seen.term = 4;
-        seen.tasks.insert(id, vec![delete(&node, 1)]);
+    namenode.with_state(|leader| {
+        leader.term = 4;
+        leader.tasks.insert(id, vec![delete(&node, 1)]);
     });
-    until("the task is handed out", || namenode.seen(|seen| seen.tasks.is_empty())).await;
-    namenode.seen(|seen| seen.term = 6);
+    until("the task is handed out", || namenode.with_state(|leader| leader.tasks.is_empty())).await;
+    namenode.with_state(|leader| leader.term = 6);
     assert_eq!(result_of(&namenode, &node, delete(&node, 78)).await.error, None);
     assert_eq!(node.complete().len(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_and_rubbish_are_refused_and_the_server_lives() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
-    assert!(Wire::connect(node.address, ClusterId::from_bytes([1; 16])).await.is_none());
-    for rubbish in
+async fn server_survives_garbage_and_foreign_clients() {
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
+    assert!(TestConnection::connect(node.address, ClusterId::from_bytes([1; 16])).await.is_none());
+    for garbage in
         [&b"GET / HTTP/1.1\r\n\r\n"[..], &[0; 100], &[0xff; 100], b"As\x02\x02\xff\xff\xff\xff\0\0\0\0\0\0\0\0"]
     {
-        let mut wire = Wire::connect(node.address, CLUSTER).await.expect("connects");
-        wire.stream.write_all(rubbish).await.expect("sends");
-        let told = wire.next().await;
-        assert!(matches!(told, Some(Frame::Control(Control::Failed(_)))), "{told:?}");
+        let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
+        wire.stream.write_all(garbage).await.expect("sends");
+        let outcome = wire.next().await;
+        assert!(matches!(outcome, Some(Frame::Control(Control::Failed(_)))), "{outcome:?}");
         let mut early = tokio::net::TcpStream::connect(node.address).await.expect("connects");
-        early.write_all(rubbish).await.expect("sends");
+        early.write_all(garbage).await.expect("sends");
     }
-    let mut wire = Wire::connect(node.address, CLUSTER).await.expect("connects");
+    let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     wire.send(&Frame::Control(Control::Ready)).await;
     assert!(matches!(wire.next().await, Some(Frame::Control(Control::Failed(_)))));
 
-    let stranger = transfer::Hop { storage: StorageId::from_bytes([9; 16]), ..node.hop() };
-    let mut chain = Chain::open(block(1), Level::Close, vec![stranger]).await;
-    let told = chain.finish().await;
-    assert!(matches!(&told, Output::Broken { failed } if failed.code == Code::NotFound), "{told:?}");
+    let unknown = transfer::Hop { storage: StorageId::from_bytes([9; 16]), ..node.hop() };
+    let mut pipeline = TestPipeline::open(block(1), Level::Close, vec![unknown]).await;
+    let outcome = pipeline.finish().await;
+    assert!(matches!(&outcome, Output::Broken { failed } if failed.code == Code::NotFound), "{outcome:?}");
     write(block(1), Level::Close, vec![node.hop()], &content(10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_chain_names_the_hop_that_cannot_be_reached() {
-    let namenode = Namenode::start().await;
-    let mut nodes = three(&namenode).await;
+async fn pipeline_reports_unreachable_hop() {
+    let namenode = FakeNamenode::start().await;
+    let mut nodes = start_three(&namenode).await;
     nodes[2].stop().await;
-    let mut chain = Chain::open(block(1), Level::Close, nodes.iter().map(Node::hop).collect()).await;
-    let Output::Lost { failed, survivors, .. } = chain.next().await else { panic!("a hop is lost") };
+    let mut pipeline = TestPipeline::open(block(1), Level::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
+    let Output::Lost { failed, survivors, .. } = pipeline.next().await else { panic!("a hop is lost") };
     assert_eq!(failed.storage, nodes[2].storage);
     assert_eq!(survivors, [nodes[0].storage, nodes[1].storage]);
-    // The others have an empty replica, or none: both can be gone on with.
-    let hops = nodes[..2].iter().map(Node::hop).collect();
-    chain.give(Input::Resume { generation: GenStamp::new(2), token: second(), chain: hops }).await;
-    chain.give(Input::Write(content(100))).await;
-    assert!(matches!(chain.finish().await, Output::Finished { .. }));
+    // The other hops have an empty replica or none. The write can resume in both cases.
+    let hops = nodes[..2].iter().map(TestDatanode::hop).collect();
+    pipeline.feed(Input::Resume { generation: GenStamp::new(2), token: resume_token(), chain: hops }).await;
+    pipeline.feed(Input::Write(content(100))).await;
+    assert!(matches!(pipeline.finish().await, Output::Finished { .. }));
 }
 
-/// Invariant 3.
+/// Checks invariant 3.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_without_a_volume_left_says_so_and_gives_up() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
+async fn loss_of_last_volume_is_fatal_and_reported() {
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
     let failed = node.running.as_ref().expect("it runs").failed();
     std::fs::remove_file(node.directory.path().join("volume.toml")).expect("removes");
     assert_eq!(failed.await.part, "volumes");
     until("the namenode hears of it", || {
-        namenode.seen(|seen| seen.storages.get(&node.storage.as_bytes()[..]).is_some_and(|report| report.failed))
+        namenode
+            .with_state(|leader| leader.storages.get(&node.storage.as_bytes()[..]).is_some_and(|report| report.failed))
     })
     .await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_node_keeps_its_id_and_its_replicas_over_a_restart() {
-    let namenode = Namenode::start().await;
-    let _first = Node::start(&namenode).await;
-    let mut node = Node::start(&namenode).await;
+async fn node_keeps_id_and_replicas_across_restart() {
+    let namenode = FakeNamenode::start().await;
+    let _first = TestDatanode::start(&namenode).await;
+    let mut node = TestDatanode::start(&namenode).await;
     until("it is registered", || node.id().is_some()).await;
     let id = node.id();
     write(block(1), Level::Close, vec![node.hop()], &content(10)).await;
@@ -489,7 +494,9 @@ async fn a_node_keeps_its_id_and_its_replicas_over_a_restart() {
     assert_eq!(node.id(), id);
     assert_eq!(read(&node, block(1), 1, 0, 10).await.expect("reads"), content(10));
     until("the replica is counted", || {
-        namenode.seen(|seen| seen.storages.get(&node.storage.as_bytes()[..]).is_some_and(|report| report.replicas == 1))
+        namenode.with_state(|leader| {
+            leader.storages.get(&node.storage.as_bytes()[..]).is_some_and(|report| report.replicas == 1)
+        })
     })
     .await;
 }

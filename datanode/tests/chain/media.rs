@@ -3,14 +3,14 @@
 use proto::v1;
 use types::storage_class::Medium;
 
-use crate::bench::{Node, until};
-use crate::namenode::Namenode;
+use crate::bench::{TestDatanode, until};
+use crate::namenode::FakeNamenode;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn heartbeats_report_the_configured_medium() {
-    let namenode = Namenode::start().await;
-    let mut node = Node::start(&namenode).await;
-    let reported = || namenode.seen(|seen| seen.volumes.first().map(v1::VolumeDetails::medium));
+    let namenode = FakeNamenode::start().await;
+    let mut node = TestDatanode::start(&namenode).await;
+    let reported = || namenode.with_state(|leader| leader.volumes.first().map(v1::VolumeDetails::medium));
     assert_eq!(reported(), Some(v1::Medium::Hdd));
     for (medium, expected) in [(Medium::Ssd, v1::Medium::Ssd), (Medium::Archive, v1::Medium::Archive)] {
         node.stop().await;

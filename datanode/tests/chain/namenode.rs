@@ -1,4 +1,4 @@
-//! A leader that takes every datanode and hands out the tasks that a test gives it.
+//! A fake leader that registers every datanode and sends the tasks that a test queues.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,10 +17,11 @@ use types::{Code, NodeId};
 
 use crate::bench;
 
+/// The reports that the fake leader has received, and the contents of its replies.
 #[derive(Debug, Default)]
-pub(crate) struct Seen {
+pub(crate) struct FakeLeaderState {
     pub(crate) term: u64,
-    /// The number of the first datanode.
+    /// The id to assign to the first datanode.
     first: u64,
     ids: BTreeMap<Vec<u8>, u64>,
     pub(crate) tasks: BTreeMap<u64, Vec<v1::Task>>,
@@ -33,42 +34,42 @@ pub(crate) struct Seen {
     /// The reply to `LocateStripe`, and the number of its calls.
     pub(crate) stripe: Option<v1::StripeLayout>,
     pub(crate) locates: usize,
-    /// Of block tokens.
+    /// The block token keys.
     pub(crate) keys: Vec<v1::TokenKey>,
 }
 
 #[derive(Debug, Clone, Default)]
-pub(crate) struct State(pub(crate) Arc<Mutex<Seen>>);
+pub(crate) struct FakeLeaderService(pub(crate) Arc<Mutex<FakeLeaderState>>);
 
 #[derive(Debug)]
-pub(crate) struct Namenode {
+pub(crate) struct FakeNamenode {
     pub(crate) address: SocketAddr,
-    pub(crate) state: State,
-    /// Of its datanodes, if it requires keys.
+    pub(crate) state: FakeLeaderService,
+    /// The credentials for datanodes, if the namenode requires keys.
     pub(crate) credentials: Option<Credentials>,
     serving: JoinHandle<()>,
 }
 
-impl Namenode {
+impl FakeNamenode {
     pub(crate) async fn start() -> Self {
         Self::start_with(None).await
     }
 
-    /// One that admits nobody but its datanodes.
+    /// Starts a namenode that accepts only connections with the key of its datanodes.
     pub(crate) async fn start_with_keys() -> Self {
         Self::start_with(Some((KeyPair::generate(), KeyPair::generate()))).await
     }
 
-    /// With the key pairs of the cluster and of its datanodes.
+    /// Starts a namenode, optionally with the key pairs of the cluster and of its datanodes.
     async fn start_with(keys: Option<(KeyPair, KeyPair)>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("an address");
-        let state = State::default();
+        let state = FakeLeaderService::default();
         {
-            let mut seen = state.0.lock();
-            seen.term = 5;
-            seen.first = if keys.is_some() { bench::FIRST_KEYED } else { 1 };
-            seen.keys = vec![bench::key(1)];
+            let mut leader = state.0.lock();
+            leader.term = 5;
+            leader.first = if keys.is_some() { bench::FIRST_KEYED } else { 1 };
+            leader.keys = vec![bench::key(1)];
         }
         let server = tonic::transport::Server::builder().add_service(DatanodesServer::new(state.clone()));
         let acceptor = keys.as_ref().map(|(cluster, node)| {
@@ -91,28 +92,28 @@ impl Namenode {
         Self { address, state, credentials, serving }
     }
 
-    pub(crate) fn seen<T>(&self, look: impl FnOnce(&mut Seen) -> T) -> T {
-        look(&mut self.state.0.lock())
+    pub(crate) fn with_state<T>(&self, access: impl FnOnce(&mut FakeLeaderState) -> T) -> T {
+        access(&mut self.state.0.lock())
     }
 }
 
-impl Drop for Namenode {
+impl Drop for FakeNamenode {
     fn drop(&mut self) {
         self.serving.abort();
     }
 }
 
 #[tonic::async_trait]
-impl Datanodes for State {
+impl Datanodes for FakeLeaderService {
     async fn join(&self, _: Request<v1::JoinNodeRequest>) -> Result<Response<v1::JoinNodeReply>, Status> {
         Err(Status::unimplemented("its nodes have keys from the start"))
     }
 
     async fn register(&self, request: Request<v1::RegisterRequest>) -> Result<Response<v1::RegisterReply>, Status> {
         let request = request.into_inner();
-        let mut seen = self.0.lock();
-        let next = seen.ids.len() as u64 + seen.first;
-        let id = *seen.ids.entry(request.storages[0].clone()).or_insert(next);
+        let mut leader = self.0.lock();
+        let next = leader.ids.len() as u64 + leader.first;
+        let id = *leader.ids.entry(request.storages[0].clone()).or_insert(next);
         Ok(Response::new(v1::RegisterReply {
             result: Some(v1::register_reply::Result::Node(id)),
             ..Default::default()
@@ -123,9 +124,9 @@ impl Datanodes for State {
         &self,
         _: Request<v1::LocateStripeRequest>,
     ) -> Result<Response<v1::LocateStripeReply>, Status> {
-        let mut seen = self.0.lock();
-        seen.locates += 1;
-        let result = match &seen.stripe {
+        let mut leader = self.0.lock();
+        leader.locates += 1;
+        let result = match &leader.stripe {
             Some(layout) => v1::locate_stripe_reply::Result::Layout(layout.clone()),
             None => v1::locate_stripe_reply::Result::Error(proto::error(Code::NoSuchBlock, "it is in no stripe")),
         };
@@ -134,28 +135,34 @@ impl Datanodes for State {
 
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
         let request = request.into_inner();
-        let mut seen = self.0.lock();
-        seen.results.extend(request.results);
-        seen.suspects.extend(request.suspects);
-        seen.volumes = request.volumes;
+        let mut leader = self.0.lock();
+        leader.results.extend(request.results);
+        leader.suspects.extend(request.suspects);
+        leader.volumes = request.volumes;
         let bad = |(storage, delta): (Vec<u8>, v1::ReplicaDelta)| {
             let is_bad = delta.kind == v1::replica_delta::Kind::Bad as i32;
             is_bad.then_some(v1::BadReplica { storage, block: delta.block, generation: delta.generation })
         };
         let deltas = request.deltas.into_iter();
-        let deltas = deltas.flat_map(|of| of.deltas.into_iter().map(move |delta| (of.storage.clone(), delta)));
-        seen.bad.extend(deltas.filter_map(bad));
+        let deltas =
+            deltas.flat_map(|volume| volume.deltas.into_iter().map(move |delta| (volume.storage.clone(), delta)));
+        leader.bad.extend(deltas.filter_map(bad));
         for report in request.storages {
-            seen.storages.insert(report.storage.clone(), report);
+            leader.storages.insert(report.storage.clone(), report);
         }
-        let tasks = seen.tasks.remove(&request.node).unwrap_or_default();
-        let reply =
-            v1::HeartbeatReply { term: seen.term, leader: true, tasks, now: bench::NOW.nanos(), ..Default::default() };
-        Ok(Response::new(if seen.first == bench::FIRST_KEYED {
+        let tasks = leader.tasks.remove(&request.node).unwrap_or_default();
+        let reply = v1::HeartbeatReply {
+            term: leader.term,
+            leader: true,
+            tasks,
+            now: bench::NOW.nanos(),
+            ..Default::default()
+        };
+        Ok(Response::new(if leader.first == bench::FIRST_KEYED {
             let own = |key| bench::own_key(NodeId::new(request.node), key);
-            v1::HeartbeatReply { own_keys: seen.keys.iter().map(own).collect(), ..reply }
+            v1::HeartbeatReply { own_keys: leader.keys.iter().map(own).collect(), ..reply }
         } else {
-            v1::HeartbeatReply { keys: seen.keys.clone(), ..reply }
+            v1::HeartbeatReply { keys: leader.keys.clone(), ..reply }
         }))
     }
 }

@@ -1,4 +1,4 @@
-//! Replicas that nobody reads are read by the scrubber.
+//! Tests that the scrubber detects damage in replicas that no client reads.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::*;
 
 const CONTENT: usize = (2 << 20) + 77;
 
-/// Inverts a byte this far from the end of a file.
+/// Inverts the byte that is `from_end` bytes before the end of a file.
 fn flip(replica: &std::path::Path, from_end: u64) {
     let file = File::options().read(true).write(true).open(replica).expect("opens");
     let place = file.metadata().expect("a size").len() - from_end;
@@ -15,21 +15,21 @@ fn flip(replica: &std::path::Path, from_end: u64) {
     file.write_all_at(&[!byte[0]], place).expect("writes");
 }
 
-fn report(namenode: &Namenode, node: &Node) -> v1::StorageReport {
+fn report(namenode: &FakeNamenode, node: &TestDatanode) -> v1::StorageReport {
     let storage = node.storage.as_bytes().to_vec();
-    namenode.seen(|seen| seen.storages.get(&storage).cloned()).unwrap_or_default()
+    namenode.with_state(|leader| leader.storages.get(&storage).cloned()).unwrap_or_default()
 }
 
-fn bad(namenode: &Namenode) -> Vec<u32> {
+fn bad(namenode: &FakeNamenode) -> Vec<u32> {
     let mut bad: Vec<u32> =
-        namenode.seen(|seen| seen.bad.iter().map(|bad| bad.block.expect("a block").number).collect());
+        namenode.with_state(|leader| leader.bad.iter().map(|bad| bad.block.expect("a block").number).collect());
     bad.sort_unstable();
     bad.dedup();
     bad
 }
 
-/// Blocks 1 to 4 on a node; a byte of the data of 1 and of the checksums of 2 is not what it was.
-async fn two_of_four_damaged(node: &Node) {
+/// Writes blocks 1 to 4, and then corrupts the data of block 1 and a checksum of block 2.
+async fn two_of_four_damaged(node: &TestDatanode) {
     let content = content(CONTENT);
     for number in 1..=4 {
         write(block(number), Level::Close, vec![node.hop()], &content).await;
@@ -37,14 +37,14 @@ async fn two_of_four_damaged(node: &Node) {
     let mut complete = node.complete();
     complete.sort();
     flip(&complete[0], 1_000_000);
-    // The table is right before the data.
+    // The checksum table directly precedes the data.
     flip(&complete[1], CONTENT as u64 + u64::from(4 * (MAX.get() / 4096) as u32) - 40);
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_that_nobody_reads_is_found_within_the_scrub_interval() {
-    let namenode = Namenode::start().await;
-    let node = Node::scrubbed_every(&namenode, Duration::from_secs(2)).await;
+async fn damage_is_detected_within_scrub_interval() {
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::scrubbed_every(&namenode, Duration::from_secs(2)).await;
     two_of_four_damaged(&node).await;
     until("both are reported", || bad(&namenode) == [1, 2]).await;
     until("the oldest byte is young", || {
@@ -55,9 +55,9 @@ async fn damage_that_nobody_reads_is_found_within_the_scrub_interval() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pass_that_is_asked_for_reads_everything_now_and_tells_how_far_it_is() {
-    let namenode = Namenode::start().await;
-    let mut node = Node::start(&namenode).await;
+async fn requested_pass_verifies_all_and_reports_progress() {
+    let namenode = FakeNamenode::start().await;
+    let mut node = TestDatanode::start(&namenode).await;
     assert_eq!(report(&namenode, &node).scrub, None, "nobody has asked");
     two_of_four_damaged(&node).await;
     let task = v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass: 77, cancel: false })) };
@@ -69,11 +69,11 @@ async fn a_pass_that_is_asked_for_reads_everything_now_and_tells_how_far_it_is()
     assert_eq!(scrub.checked, scrub.bytes);
     assert!(scrub.bytes > 4 * CONTENT as u64, "{scrub:?}");
 
-    // It is over, whoever asks for it again, and after a restart.
-    namenode.seen(|seen| seen.results.clear());
+    // The pass stays finished after a repeated request and after a restart.
+    namenode.with_state(|leader| leader.results.clear());
     assert_eq!(result_of(&namenode, &node, task).await.error, None);
     node.stop().await;
-    namenode.seen(|seen| seen.storages.clear());
+    namenode.with_state(|leader| leader.storages.clear());
     node.run().await;
     until("the node reports", || report(&namenode, &node).scrub.is_some()).await;
     let after = report(&namenode, &node).scrub.expect("just seen");

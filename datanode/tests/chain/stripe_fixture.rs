@@ -10,8 +10,8 @@ use transfer::{Frame, Level, Read, ReadError, Reader};
 use types::token::Right;
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, NodeId, StorageId, StripeId};
 
-use crate::bench::{Node, Wire, read, token, until, write};
-use crate::namenode::Namenode;
+use crate::bench::{TestConnection, TestDatanode, read, token, until, write};
+use crate::namenode::FakeNamenode;
 
 pub(crate) const STRIPE: StripeId = StripeId::new(900);
 
@@ -20,15 +20,15 @@ pub(crate) const UNEQUAL: &[&[usize]] = &[&[1_100_001], &[300_000, 1, 4096, 500_
 pub(crate) const SMALL: &[&[usize]] = &[&[20_000], &[5000, 9000], &[12_288]];
 
 pub(crate) struct Stripe {
-    pub(crate) namenode: Namenode,
+    pub(crate) namenode: FakeNamenode,
     /// The home of each column, data first.
-    pub(crate) nodes: Vec<Node>,
+    pub(crate) nodes: Vec<TestDatanode>,
     pub(crate) layout: v1::StripeLayout,
     /// The column, the id and the content of each member.
     pub(crate) members: Vec<(usize, BlockId, Bytes)>,
 }
 
-pub(crate) fn location(node: &Node) -> v1::Location {
+pub(crate) fn location(node: &TestDatanode) -> v1::Location {
     v1::Location {
         node: node.id().expect("registered"),
         storage: node.storage.as_bytes().to_vec(),
@@ -38,7 +38,7 @@ pub(crate) fn location(node: &Node) -> v1::Location {
     }
 }
 
-pub(crate) fn decoder_of(node: &Node) -> StorageId {
+pub(crate) fn decoder_of(node: &TestDatanode) -> StorageId {
     StorageId::decoder(NodeId::new(node.id().expect("registered")))
 }
 
@@ -46,7 +46,7 @@ pub(crate) fn wire_token(block: BlockId, right: Right) -> Option<v1::Token> {
     Some((&token(block, GenStamp::FIRST, right)).into())
 }
 
-fn stripe_block(block: BlockId, length: usize, home: &Node) -> v1::StripeBlock {
+fn stripe_block(block: BlockId, length: usize, home: &TestDatanode) -> v1::StripeBlock {
     let sources = vec![location(home)];
     let token = wire_token(block, Right::Copy);
     v1::StripeBlock { block: Some(block.into()), generation: 1, length: length as u64, sources, token }
@@ -64,10 +64,10 @@ fn random_content(seed: usize, length: usize) -> Bytes {
 
 impl Stripe {
     /// Stores members of these lengths, but no parity.
-    pub(crate) async fn written(namenode: Namenode, columns: &[&[usize]], m: usize, settings: Settings) -> Self {
+    pub(crate) async fn written(namenode: FakeNamenode, columns: &[&[usize]], m: usize, settings: Settings) -> Self {
         let mut nodes = Vec::new();
         for _ in 0..columns.len() + m {
-            nodes.push(Node::with_settings(&namenode, settings.clone()).await);
+            nodes.push(TestDatanode::with_settings(&namenode, settings.clone()).await);
         }
         let mut members = Vec::new();
         let mut data = Vec::new();
@@ -99,7 +99,7 @@ impl Stripe {
 
     /// Returns an encoded stripe with two parity columns, which the namenode locates.
     pub(crate) async fn encoded(columns: &[&[usize]]) -> Self {
-        Self::written(Namenode::start().await, columns, 2, Settings::default()).await.encode().await
+        Self::written(FakeNamenode::start().await, columns, 2, Settings::default()).await.encode().await
     }
 
     pub(crate) async fn encode(mut self) -> Self {
@@ -112,7 +112,7 @@ impl Stripe {
 
     /// Makes the namenode return the current layout.
     pub(crate) fn publish(&self) {
-        self.namenode.seen(|seen| seen.stripe = Some(self.layout.clone()));
+        self.namenode.with_state(|leader| leader.stripe = Some(self.layout.clone()));
     }
 
     /// Returns each parity index with its home.
@@ -152,12 +152,12 @@ impl Stripe {
 
     pub(crate) async fn run(&self, node: usize, kind: v1::task::Kind) -> v1::TaskResult {
         let id = self.nodes[node].id().expect("registered");
-        self.namenode.seen(|seen| {
-            seen.results.clear();
-            seen.tasks.entry(id).or_default().push(v1::Task { kind: Some(kind) });
+        self.namenode.with_state(|leader| {
+            leader.results.clear();
+            leader.tasks.entry(id).or_default().push(v1::Task { kind: Some(kind) });
         });
-        until("there is a result", || self.namenode.seen(|seen| !seen.results.is_empty())).await;
-        self.namenode.seen(|seen| seen.results.remove(0))
+        until("there is a result", || self.namenode.with_state(|leader| !leader.results.is_empty())).await;
+        self.namenode.with_state(|leader| leader.results.remove(0))
     }
 
     pub(crate) async fn read_parity(&self, index: usize, node: usize) -> Result<Vec<u8>, ReadError> {
@@ -173,7 +173,7 @@ impl Stripe {
         let mut words = Vec::new();
         types::checksum::append_words(block, 0, &content, &mut words);
         self.layout.parity_checksums[index] = crc32fast::hash(&words);
-        let node = Node::start(&self.namenode).await;
+        let node = TestDatanode::start(&self.namenode).await;
         write(block, Level::Memory, vec![node.hop()], &content.into()).await;
         self.layout.parity[index].sources = vec![location(&node)];
         self.nodes[home] = node;
@@ -206,8 +206,8 @@ impl Stripe {
     }
 
     /// Sends a request, and returns the connection with its reader.
-    pub(crate) async fn send(&self, node: usize, request: Read) -> (Wire, Reader) {
-        let mut wire = Wire::to(&self.nodes[node].hop()).await.expect("connects");
+    pub(crate) async fn send(&self, node: usize, request: Read) -> (TestConnection, Reader) {
+        let mut wire = TestConnection::to(&self.nodes[node].hop()).await.expect("connects");
         let reader = Reader::new(request);
         wire.send(&Frame::Control(reader.request())).await;
         (wire, reader)
@@ -222,7 +222,7 @@ impl Stripe {
     }
 }
 
-pub(crate) async fn receive((mut wire, mut reader): (Wire, Reader)) -> Result<Vec<u8>, ReadError> {
+pub(crate) async fn receive((mut wire, mut reader): (TestConnection, Reader)) -> Result<Vec<u8>, ReadError> {
     let mut bytes = Vec::new();
     while !reader.is_done() {
         let frame = wire.next().await.expect("the connection stays open");

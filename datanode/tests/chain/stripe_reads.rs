@@ -9,7 +9,7 @@ use types::{Code, GenStamp};
 
 use crate::bench::{read, until};
 use crate::failed_with;
-use crate::namenode::Namenode;
+use crate::namenode::FakeNamenode;
 use crate::stripe_fixture::{SMALL, Stripe, UNEQUAL, decoder_of, location, receive, wire_token};
 
 fn code_of(result: Result<(), ReadError>) -> Code {
@@ -31,7 +31,11 @@ async fn members_are_readable_after_any_two_losses() {
             stripe.nodes[node].run().await;
         }
     }
-    assert_eq!(stripe.namenode.seen(|seen| seen.suspects.clone()), [], "an unreachable replica is not damaged");
+    assert_eq!(
+        stripe.namenode.with_state(|leader| leader.suspects.clone()),
+        [],
+        "an unreachable replica is not damaged"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -45,7 +49,7 @@ async fn unaligned_ranges_are_decoded_with_one_cached_layout() {
         assert!(read(offset, length).await.expect("decodes") == content[offset..offset + length], "at {offset}");
     }
     assert_eq!(read(500_000, 124).await, Err(ReadError::Short { wanted: 500_124, total: 500_123 }));
-    assert_eq!(stripe.namenode.seen(|seen| seen.locates), 1);
+    assert_eq!(stripe.namenode.with_state(|leader| leader.locates), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,7 +73,8 @@ async fn partly_unreadable_columns_complement_each_other() {
     stripe.publish();
     let suspects = [stripe.damage(2, 100), stripe.damage(3, 13_000)];
     assert_eq!(stripe.decode(3, 0).await, Ok(()));
-    let is_reported = || stripe.namenode.seen(|seen| suspects.iter().all(|suspect| seen.suspects.contains(suspect)));
+    let is_reported =
+        || stripe.namenode.with_state(|leader| suspects.iter().all(|suspect| leader.suspects.contains(suspect)));
     until("the damaged sources are reported", is_reported).await;
 }
 
@@ -88,7 +93,7 @@ async fn wrong_parity_never_reaches_a_reader() {
 #[tokio::test(flavor = "multi_thread")]
 async fn failure_refreshes_the_layout() {
     let mut stripe = Stripe::encoded(SMALL).await;
-    stripe.namenode.seen(|seen| seen.stripe = None);
+    stripe.namenode.with_state(|leader| leader.stripe = None);
     assert_eq!(code_of(stripe.decode(3, 0).await), Code::Io);
     let valid = stripe.layout.clone();
     stripe.layout.data.iter_mut().flat_map(|column| &mut column.blocks).for_each(|block| block.token = None);
@@ -107,7 +112,7 @@ async fn decoder_checks_token_generation_and_node() {
     assert_eq!(refusal(Read { token: Token::default(), ..request.clone() }).await, Code::Denied);
     assert_eq!(refusal(Read { token: stripe.request(3, 1, 0, 10).token, ..request.clone() }).await, Code::Denied);
     assert_eq!(refusal(Read { storage: decoder_of(&stripe.nodes[4]), ..request.clone() }).await, Code::Io);
-    assert_eq!(stripe.namenode.seen(|seen| seen.locates), 0);
+    assert_eq!(stripe.namenode.with_state(|leader| leader.locates), 0);
     let generation = GenStamp::new(2);
     let token = crate::bench::token(request.block, generation, Right::Read);
     assert_eq!(refusal(Read { generation, token, ..request }).await, Code::StaleGeneration);
@@ -163,7 +168,7 @@ async fn late_column_is_replaced_before_it_times_out() {
 async fn only_hedged_reads_are_refused_at_the_limit() {
     let settings = Settings { max_decodes: 1, ..Settings::default() };
     let mut stripe =
-        Stripe::written(Namenode::start().await, &[&[4096; 4], &[4096; 4]], 1, settings).await.encode().await;
+        Stripe::written(FakeNamenode::start().await, &[&[4096; 4], &[4096; 4]], 1, settings).await.encode().await;
     // Member 0 needs a source that hangs, member 1 has a replica, member 2 has none, and that of member 3 fails.
     let listener = hang(&mut stripe.layout.data[1].blocks[0]).await;
     stripe.layout.data[0].blocks[2].sources.clear();

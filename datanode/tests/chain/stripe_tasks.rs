@@ -7,8 +7,8 @@ use proto::v1;
 use types::Code;
 use types::checksum::append_words;
 
-use crate::bench::Node;
-use crate::namenode::Namenode;
+use crate::bench::TestDatanode;
+use crate::namenode::FakeNamenode;
 use crate::stripe_fixture::{SMALL, STRIPE, Stripe, UNEQUAL, location};
 
 /// Returns the code of the error, the flag `mismatch` and the bad sources.
@@ -21,7 +21,7 @@ const PASSED: (Option<Code>, bool, Vec<v1::SuspectReplica>) = (None, false, Vec:
 const MISMATCH: (Option<Code>, bool, Vec<v1::SuspectReplica>) = (Some(Code::Corrupt), true, Vec::new());
 
 async fn written(columns: &[&[usize]]) -> Stripe {
-    Stripe::written(Namenode::start().await, columns, 2, Settings::default()).await
+    Stripe::written(FakeNamenode::start().await, columns, 2, Settings::default()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -77,7 +77,8 @@ async fn sources_and_all_targets_may_be_local() {
 #[tokio::test(flavor = "multi_thread")]
 async fn stripe_of_512_members_works_over_encrypted_connections() {
     let column = [3000; 256];
-    let stripe = Stripe::written(Namenode::start_with_keys().await, &[&column, &column], 2, Settings::default()).await;
+    let stripe =
+        Stripe::written(FakeNamenode::start_with_keys().await, &[&column, &column], 2, Settings::default()).await;
     let stripe = stripe.encode().await;
     assert_eq!(outcome(stripe.run_check().await), PASSED);
     assert_eq!(stripe.decode(3, 511).await, Ok(()));
@@ -130,7 +131,7 @@ async fn encoding_keeps_to_its_rate() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rebuilt_parity_must_have_the_recorded_checksum() {
     let mut stripe = Stripe::encoded(SMALL).await;
-    stripe.nodes.push(Node::start(&stripe.namenode).await);
+    stripe.nodes.push(TestDatanode::start(&stripe.namenode).await);
     stripe.layout.data.swap(0, 1);
     assert_eq!(outcome(stripe.run_encode(&[(1, 5)]).await), MISMATCH);
     assert!(stripe.read_parity(1, 5).await.is_err());

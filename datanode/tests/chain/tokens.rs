@@ -1,4 +1,4 @@
-//! Invariant 4 of the crate: every operation, with every token that is not good.
+//! Checks invariant 4 of the crate by trying every operation with every kind of invalid token.
 
 use std::time::Duration;
 
@@ -13,13 +13,13 @@ const LENGTH: u64 = 100_000;
 
 macro_rules! operations {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {
-        /// What can be done to a block.
+        /// An operation on a block that requires a token.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-        enum Operation {
+        enum BlockOperation {
             $($(#[$doc])* $name),*
         }
 
-        impl Operation {
+        impl BlockOperation {
             const ALL: &[Self] = &[$(Self::$name),*];
         }
     };
@@ -28,16 +28,16 @@ macro_rules! operations {
 operations! {
     /// Write a new block.
     Begin,
-    /// Write on in the next generation.
+    /// Resume a write in the next generation.
     Resume,
     Read,
     /// Get the open file of a replica.
     OpenLocal,
 }
 
-impl Operation {
-    /// Returns what a message asks for, if that is something to be done to a block. A new message fails the build here, and an
-    /// operation without a request below.
+impl BlockOperation {
+    /// Returns the block operation that a message requests, if any. The matches here and in `request` are exhaustive,
+    /// so a new message or operation fails the build until it is covered.
     const fn of(message: &Control) -> Option<Self> {
         match message {
             Control::Setup(Setup { resume: None, .. }) => Some(Self::Begin),
@@ -55,7 +55,7 @@ impl Operation {
         }
     }
 
-    /// The rights of which it needs one.
+    /// Returns the rights that permit the operation. One of them is sufficient.
     const fn rights(self) -> &'static [Right] {
         match self {
             Self::Begin | Self::Resume => &[Right::Write],
@@ -74,7 +74,7 @@ impl Operation {
         Subject { cluster: CLUSTER, block, generation }
     }
 
-    fn request(self, node: &Node, token: Token) -> Control {
+    fn request(self, node: &TestDatanode, token: Token) -> Control {
         let Subject { block, generation, .. } = self.subject();
         let storage = node.storage;
         let offset = BlockOffset::new(0);
@@ -98,25 +98,25 @@ impl Operation {
         Control::Setup(Setup { block, generation, storage, downstream, level, max_length: MAX, resume, token })
     }
 
-    /// Returns the code with which a datanode refuses it, if it does.
-    async fn refused(self, node: &Node, token: Token) -> Option<Code> {
+    /// Attempts the operation. Returns the error code, or `None` if the datanode accepts it.
+    async fn refused(self, node: &TestDatanode, token: Token) -> Option<Code> {
         let request = self.request(node, token);
         assert_eq!(Self::of(&request), Some(self));
-        let answer = if self == Self::OpenLocal {
-            Some(Frame::Control(local::ask(node, request).await.0))
+        let reply = if self == Self::OpenLocal {
+            Some(Frame::Control(local::send_request(node, request).await.0))
         } else {
-            let mut wire = Wire::to(&node.hop()).await.expect("connects");
+            let mut wire = TestConnection::to(&node.hop()).await.expect("connects");
             wire.send(&Frame::Control(request)).await;
             wire.next().await
         };
-        match answer.expect("an answer") {
+        match reply.expect("an answer") {
             Frame::Control(Control::Failed(failed)) => Some(failed.code),
             _ => None,
         }
     }
 }
 
-/// What is wrong with a token for a datanode, and what that one says to it.
+/// Returns invalid tokens for a datanode, each with a description and the expected error code.
 fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static str, Token, Code)> {
     let later = NOW.saturating_add(Duration::from_secs(3600));
     let right = rights[0];
@@ -128,7 +128,7 @@ fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static
         change(&mut bytes);
         Token::from_bytes(&bytes)
     };
-    // A key that another datanode has, or nobody.
+    // A key that was derived for another datanode.
     let foreign = proto::token_key(&bench::own_key(other, &key(1))).expect("a key");
     let next = GenStamp::new(subject.generation.get() + 1);
     let mut bad = vec![
@@ -153,38 +153,38 @@ fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static
     bad
 }
 
-/// The same that every datanode without a key pair accepts.
-fn for_all(id: u32, subject: &Subject, right: Right, expires: Timestamp) -> Token {
+/// Signs a token that every datanode without a key pair accepts.
+fn shared_token(id: u32, subject: &Subject, right: Right, expires: Timestamp) -> Token {
     proto::token_key(&key(id)).expect("a key").sign(subject, right, expires)
 }
 
-async fn nothing_is_done_without_a_good_token(namenode: &Namenode) {
-    let node = Node::start(namenode).await;
+async fn check_all_operations(namenode: &FakeNamenode) {
+    let node = TestDatanode::start(namenode).await;
     let id = NodeId::new(node.id().expect("registered"));
     let has_own_keys = id.get() >= FIRST_KEYED;
     let content = content(LENGTH as usize);
     write(block(1), Level::Close, vec![node.hop()], &content).await;
-    let is_as_before = async || {
+    let is_unchanged = async || {
         let writing = std::fs::read_dir(node.directory.path().join("writing")).expect("lists").count();
         (writing, node.complete().len()) == (0, 1)
             && read(&node, block(1), 1, 0, LENGTH).await.expect("reads") == content
     };
     let later = NOW.saturating_add(Duration::from_secs(3600));
-    for operation in Operation::ALL {
+    for operation in BlockOperation::ALL {
         let subject = operation.subject();
         let rights = operation.rights();
         let mut bad = bad_tokens(id, subject, rights);
-        let for_all = for_all(1, &subject, rights[0], later);
+        let shared_token = shared_token(1, &subject, rights[0], later);
         if has_own_keys {
-            bad.push(("for datanodes without keys", for_all.clone(), Code::TokenExpired));
+            bad.push(("for datanodes without keys", shared_token.clone(), Code::TokenExpired));
         }
         for (flaw, token, code) in bad {
             assert_eq!(operation.refused(&node, token).await, Some(code), "{operation:?}: {flaw}");
-            assert!(is_as_before().await, "{operation:?}: {flaw}");
+            assert!(is_unchanged().await, "{operation:?}: {flaw}");
         }
     }
-    // The first ones change what the others read.
-    for operation in Operation::ALL.iter().rev() {
+    // Run in reverse order, because the writes change the replica that the reads need.
+    for operation in BlockOperation::ALL.iter().rev() {
         let subject = operation.subject();
         let rights = operation.rights();
         for right in rights {
@@ -194,19 +194,19 @@ async fn nothing_is_done_without_a_good_token(namenode: &Namenode) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_done_to_a_block_without_a_good_token() {
-    nothing_is_done_without_a_good_token(&Namenode::start().await).await;
+async fn every_operation_requires_valid_token() {
+    check_all_operations(&FakeNamenode::start().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_datanode_with_keys_of_its_own_does_nothing_without_a_token_for_itself() {
-    nothing_is_done_without_a_good_token(&Namenode::start_with_keys().await).await;
+async fn datanode_with_own_keys_requires_its_own_token() {
+    check_all_operations(&FakeNamenode::start_with_keys().await).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_block_is_not_copied_without_a_good_token_and_its_source_is_not_blamed() {
-    let namenode = Namenode::start().await;
-    let [source, target] = [Node::start(&namenode).await, Node::start(&namenode).await];
+async fn copy_with_invalid_token_fails_without_blaming_source() {
+    let namenode = FakeNamenode::start().await;
+    let [source, target] = [TestDatanode::start(&namenode).await, TestDatanode::start(&namenode).await];
     write(block(1), Level::Close, vec![source.hop()], &content(LENGTH as usize)).await;
     let id = NodeId::new(source.id().expect("registered"));
     let subject = Subject { cluster: CLUSTER, block: block(1), generation: GenStamp::FIRST };
@@ -218,22 +218,22 @@ async fn a_block_is_not_copied_without_a_good_token_and_its_source_is_not_blamed
         let result = result_of(&namenode, &target, task).await;
         assert_eq!(result.error.map(|error| error.typed_code()), Some(code), "{flaw}");
         assert_eq!((result.bad_sources.len(), target.complete().len()), (0, 0), "{flaw}");
-        namenode.seen(|seen| seen.results.clear());
+        namenode.with_state(|leader| leader.results.clear());
     }
 }
 
-/// A node that was just started knows nobody's rights: it serves nobody, and says that this will pass.
+/// A node that has just started cannot verify tokens, so it refuses every request with a transient error.
 #[tokio::test(flavor = "multi_thread")]
-async fn before_it_has_heard_a_leader_a_node_serves_nobody() {
-    let namenode = Namenode::start().await;
-    let mut node = Node::start(&namenode).await;
+async fn node_is_busy_until_it_receives_keys() {
+    let namenode = FakeNamenode::start().await;
+    let mut node = TestDatanode::start(&namenode).await;
     write(block(1), Level::Close, vec![node.hop()], &content(LENGTH as usize)).await;
     node.stop().await;
-    namenode.seen(|seen| seen.keys.clear());
+    namenode.with_state(|leader| leader.keys.clear());
     node.launch().await;
     assert_eq!(failed_with(read(&node, block(1), 1, 0, 1).await), Code::Busy);
-    assert_eq!(Operation::Resume.refused(&node, second()).await, Some(Code::Busy));
-    namenode.seen(|seen| seen.keys = vec![key(1)]);
+    assert_eq!(BlockOperation::Resume.refused(&node, resume_token()).await, Some(Code::Busy));
+    namenode.with_state(|leader| leader.keys = vec![key(1)]);
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     while read(&node, block(1), 1, 0, 1).await.is_err() {
         assert!(std::time::Instant::now() < deadline, "it hears the keys again");
@@ -241,26 +241,28 @@ async fn before_it_has_heard_a_leader_a_node_serves_nobody() {
     }
 }
 
-/// While a file is open the keys change: old tokens are good as long as their key is told.
+/// Keys may rotate while a file is open. An old token is valid as long as the leader sends its key.
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_come_and_go_with_heartbeats() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
+async fn heartbeats_add_and_remove_keys() {
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
     write(block(1), Level::Close, vec![node.hop()], &content(LENGTH as usize)).await;
     let [old, new] = [1, 2].map(|id| {
         let subject = Subject { cluster: CLUSTER, block: block(1), generation: GenStamp::FIRST };
-        for_all(id, &subject, Right::Read, NOW.saturating_add(Duration::from_secs(3600)))
+        shared_token(id, &subject, Right::Read, NOW.saturating_add(Duration::from_secs(3600)))
     });
     for (keys, expected) in [
         (vec![key(1), key(2)], (None, None)),
         (vec![key(2)], (Some(Code::Busy), None)),
         (vec![key(1)], (None, Some(Code::Busy))),
     ] {
-        namenode.seen(|seen| seen.keys = keys);
+        namenode.with_state(|leader| leader.keys = keys);
         let deadline = std::time::Instant::now() + Duration::from_secs(20);
         loop {
-            let found =
-                (Operation::Read.refused(&node, old.clone()).await, Operation::Read.refused(&node, new.clone()).await);
+            let found = (
+                BlockOperation::Read.refused(&node, old.clone()).await,
+                BlockOperation::Read.refused(&node, new.clone()).await,
+            );
             if found == expected {
                 break;
             }
@@ -272,12 +274,12 @@ async fn keys_come_and_go_with_heartbeats() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn parity_token_permits_only_the_write_of_its_block() {
-    let namenode = Namenode::start().await;
-    let node = Node::start(&namenode).await;
+    let namenode = FakeNamenode::start().await;
+    let node = TestDatanode::start(&namenode).await;
     let signer = proto::token_key(&key(1)).expect("a key");
     let later = NOW.saturating_add(Duration::from_secs(3600));
-    let token = |operation: Operation| signer.sign(&ParitySubject(operation.subject()), Right::Write, later);
-    assert_eq!(Operation::Read.refused(&node, token(Operation::Read)).await, Some(Code::Denied));
-    assert_eq!(Operation::Begin.refused(&node, token(Operation::Read)).await, Some(Code::Denied));
-    assert_eq!(Operation::Begin.refused(&node, token(Operation::Begin)).await, None);
+    let token = |operation: BlockOperation| signer.sign(&ParitySubject(operation.subject()), Right::Write, later);
+    assert_eq!(BlockOperation::Read.refused(&node, token(BlockOperation::Read)).await, Some(Code::Denied));
+    assert_eq!(BlockOperation::Begin.refused(&node, token(BlockOperation::Read)).await, Some(Code::Denied));
+    assert_eq!(BlockOperation::Begin.refused(&node, token(BlockOperation::Begin)).await, None);
 }

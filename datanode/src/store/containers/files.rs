@@ -40,7 +40,7 @@ impl ContainerFiles {
         Ok(ids)
     }
 
-    /// Makes the directory, and returns whether its file system frees single pages of a file, as deletions need.
+    /// Creates the directory, and returns whether its file system can punch holes of one page, which deletions require.
     pub(super) fn prepare(&self) -> io::Result<bool> {
         DirBuilder::new().recursive(true).mode(0o700).create(&self.directory)?;
         let path = self.directory.join("probe");
@@ -55,7 +55,8 @@ impl ContainerFiles {
         File::create_new(self.path(id)).map(|_| id)
     }
 
-    /// Each writer opens the file itself, because the kernel reports a failed write-back once to each descriptor.
+    /// Opens a container for writing. Each writer needs its own descriptor, because the kernel reports a failed
+    /// write-back once to each.
     pub(super) fn open_to_write(&self, id: u64) -> io::Result<File> {
         File::options().write(true).open(self.path(id))
     }
@@ -77,14 +78,15 @@ impl ContainerFiles {
         if let Some(entries) = read(&self.index_path(id)).ok().and_then(|bytes| container::decode_index(&bytes, id)) {
             return without_holes(&file, entries);
         }
-        // What a killed process wrote may be in the page cache alone.
+        // The writes of a killed process may exist only in the page cache.
         file.sync_data()?;
         let entries = container::scan(&read(&self.path(id))?, id);
         self.write_index(id, &entries);
         Ok(entries)
     }
 
-    /// An index only saves time: one that is lost or torn is made anew at the next start.
+    /// Writes the index of a container. Errors are only logged, because a lost or torn index is rebuilt at the next
+    /// start.
     pub(super) fn write_index(&self, id: u64, entries: &[IndexEntry]) {
         if let Err(error) = fs::write(self.index_path(id), container::encode_index(entries, id)) {
             warn!(directory = %self.directory.display(), %error, "cannot write the index of a container");
@@ -109,7 +111,7 @@ fn punch(file: &File, offset: u64, length: u64) -> io::Result<()> {
     Ok(fallocate(file, FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE, offset, length)?)
 }
 
-/// Leaves out the records that begin in a hole. Reads no data.
+/// Returns the entries whose record does not start in a hole. Reads no data.
 fn without_holes(file: &File, mut entries: Vec<IndexEntry>) -> io::Result<Vec<IndexEntry>> {
     entries.sort_unstable_by_key(|entry| entry.place.offset);
     let mut live = Vec::new();

@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 use transfer::Packet;
 
 use crate::identity;
-use crate::replica::Header;
-use crate::replica::Layout;
-use crate::replica::State;
+use crate::replica::ReplicaFileState;
+use crate::replica::ReplicaHeader;
+use crate::replica::ReplicaLayout;
 use crate::replica::container::{self, IndexEntry, RecordPlace};
 use crate::replica::writing_path;
 use crate::store::StoreError;
@@ -21,8 +21,8 @@ impl Volume {
         self.containers.is_allowed.store(true, Ordering::Relaxed);
     }
 
-    /// Stores a replica that is one packet, durably. Returns the bytes that it takes.
-    pub(in crate::store) fn store_record(&self, header: &Header, packet: &Packet) -> Result<u64, StoreError> {
+    /// Durably stores a replica that consists of one packet. Returns the size of its record in bytes.
+    pub(in crate::store) fn store_record(&self, header: &ReplicaHeader, packet: &Packet) -> Result<u64, StoreError> {
         let place = self.reserve_record(packet.data.len() as u32)?;
         let write = || {
             let failed = |error| self.write_failed("writing to a container", error);
@@ -31,7 +31,7 @@ impl Volume {
             file.write_all_at(&record, place.offset.into()).map_err(failed)?;
             self.sync(&file, "syncing a container")
         };
-        // What a failed write leaves goes with the container at the latest.
+        // If erasing fails too, the space is freed when the container is removed.
         let written = write().inspect_err(|_| drop(self.containers.files.erase(place)));
         let mut table = self.containers.table();
         table.release(IndexEntry { block: header.block, generation: header.generation, place }, written.is_ok());
@@ -54,19 +54,19 @@ impl Volume {
         Ok(table.reserve(length).expect("an empty container has room"))
     }
 
-    /// Writes a record to a durable file in `writing/`, where it can be cut and continued.
+    /// Copies a record to a durable file in `writing/`, where it can be truncated and resumed.
     pub(in crate::store) fn unpack_record(&self, entry: IndexEntry) -> Result<(), StoreError> {
         let found = self.containers.read(entry, entry.place.size() as usize)?;
         let (header, record) = found.ok_or(StoreError::NoSuchReplica { reason: "its record is missing" })?;
-        let layout = Layout::new(header.max_length);
+        let layout = ReplicaLayout::new(header.max_length);
         let [words, data] = entry.place.parts();
         let failed = |error| self.write_failed("reopening a replica", error);
         let file = File::create(writing_path(&self.root, entry.block, entry.generation)).map_err(failed)?;
         file.write_all_at(&record[data], layout.data(0)).map_err(failed)?;
         file.write_all_at(&record[words], layout.word(0)).map_err(failed)?;
-        // The header last: a file without one is removed, and does not hide the record.
+        // The header is written last: after a crash, a file without one is removed and does not hide the record.
         self.sync(&file, "syncing the replica")?;
-        file.write_all_at(&Header { state: State::Writing, ..header }.encode(), 0).map_err(failed)?;
+        file.write_all_at(&ReplicaHeader { state: ReplicaFileState::Writing, ..header }.encode(), 0).map_err(failed)?;
         self.sync_writing(&file, false)
     }
 }

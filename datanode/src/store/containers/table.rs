@@ -1,4 +1,4 @@
-//! Which records the containers of a volume have, and where the next one goes.
+//! The in-memory table of the records in a volume's containers, which also allocates new records.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -18,13 +18,13 @@ pub(super) struct RecordTable {
 #[derive(Debug, Default)]
 struct ContainerState {
     records: usize,
-    /// Reserved places that are still being written.
+    /// The number of reserved records that are still being written.
     writers: usize,
-    /// What its index is to list.
+    /// The records for the index, which has not been written yet.
     unindexed: Vec<IndexEntry>,
 }
 
-/// What is to be done with a container that gets no more records.
+/// The action that is due for a container that accepts no more records.
 #[derive(Debug)]
 pub(super) enum Cleanup {
     WriteIndex(Vec<IndexEntry>),
@@ -37,12 +37,12 @@ impl RecordTable {
         Some(IndexEntry { block, generation, place })
     }
 
-    /// Lists the replicas of a bucket in order, from a block on.
+    /// Lists the replicas of a bucket in order, starting at the block `from`.
     pub(super) fn list(&self, bucket: Bucket, from: Option<BlockId>) -> impl Iterator<Item = (BlockId, GenStamp)> {
         let first = (bucket, from.unwrap_or(BlockId::new(InodeId::NONE, 0)), GenStamp::new(0));
-        self.records
-            .range(first..)
-            .map_while(move |((of, block, generation), _)| (*of == bucket).then_some((*block, *generation)))
+        self.records.range(first..).map_while(move |((record_bucket, block, generation), _)| {
+            (*record_bucket == bucket).then_some((*block, *generation))
+        })
     }
 
     pub(super) fn insert(&mut self, IndexEntry { block, generation, place }: IndexEntry) {
@@ -51,7 +51,7 @@ impl RecordTable {
         self.containers.entry(place.container).or_default().records += 1;
     }
 
-    /// Does nothing if the replica has another record by now, or none.
+    /// Removes an entry, unless it has been removed or replaced already.
     pub(super) fn remove(&mut self, entry: IndexEntry) {
         if self.get(entry.block, entry.generation) == Some(entry) {
             self.records.remove(&(Bucket::of(entry.block), entry.block, entry.generation));
@@ -59,7 +59,7 @@ impl RecordTable {
         }
     }
 
-    /// Reserves a place in the active container, if that has room.
+    /// Reserves space in the active container. Returns `None` if there is none or the record does not fit.
     pub(super) fn reserve(&mut self, length: u32) -> Option<RecordPlace> {
         let (container, offset) = self.active?;
         let place = Some(RecordPlace { container, offset, length }).filter(|place| place.end() <= MAX_CONTAINER)?;
@@ -80,7 +80,7 @@ impl RecordTable {
         }
     }
 
-    /// Makes an empty container the active one, and returns the one before.
+    /// Makes an empty container the active one, and returns the previous one.
     pub(super) fn activate(&mut self, container: u64) -> Option<u64> {
         self.active.replace((container, 0)).map(|(before, _)| before)
     }

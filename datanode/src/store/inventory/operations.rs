@@ -8,28 +8,28 @@ use std::os::unix::fs::MetadataExt as _;
 use types::inventory::{Bucket, Digest, ReplicaChange, Stored};
 use types::{BlockId, GenStamp};
 
-use crate::identity::Usage;
-use crate::replica::{FINAL, Layout, State, directory_path, final_path, parse_name};
+use crate::identity::VolumeUsage;
+use crate::replica::{FINAL, ReplicaFileState, ReplicaLayout, directory_path, final_path, parse_name};
 use crate::store::StoreError;
 use crate::store::error::during;
-use crate::store::inventory::{ATTEMPTS, BucketState, Counted, Sum};
+use crate::store::inventory::{ATTEMPTS, BucketCount, BucketState, BucketSummary};
 use crate::store::volume::Volume;
 
 impl Volume {
-    /// What the complete replicas are and take. Until all are counted, this is what was known at the last start and what
-    /// changed since.
-    pub(crate) fn usage(&self) -> Usage {
+    /// Returns the number and size of the complete replicas. Until all buckets are counted, this is the saved usage
+    /// plus the changes since startup.
+    pub(crate) fn usage(&self) -> VolumeUsage {
         self.inventory.sums().usage()
     }
 
-    /// What each bucket holds; none for those that are not counted yet.
-    pub(crate) fn held(&self) -> Vec<Option<Usage>> {
+    /// Returns the usage of each bucket, with `None` for those that have not been counted yet.
+    pub(crate) fn bucket_usages(&self) -> Vec<Option<VolumeUsage>> {
         let sums = self.inventory.sums();
-        let held = |known: &BucketState| {
-            let Sum { replicas, bytes, .. } = known.sum;
-            known.counted.then_some(Usage { replicas: replicas.max(0) as u64, bytes: bytes.max(0) as u64 })
+        let usage_of = |state: &BucketState| {
+            let BucketSummary { replicas, bytes, .. } = state.sum;
+            state.counted.then_some(VolumeUsage { replicas: replicas.max(0) as u64, bytes: bytes.max(0) as u64 })
         };
-        sums.buckets.iter().map(held).collect()
+        sums.buckets.iter().map(usage_of).collect()
     }
 
     /// Returns whether a bucket has been counted since the volume was opened.
@@ -37,42 +37,43 @@ impl Volume {
         self.inventory.sums().buckets[bucket.index()].counted
     }
 
-    /// The digests of all buckets, once every bucket was counted.
+    /// Returns the digests of all buckets, or `None` until every bucket has been counted.
     pub(crate) fn digests(&self) -> Option<Vec<Digest>> {
         let sums = self.inventory.sums();
-        (sums.uncounted == 0).then(|| sums.buckets.iter().map(|known| known.sum.digest).collect())
+        (sums.uncounted == 0).then(|| sums.buckets.iter().map(|state| state.sum.digest).collect())
     }
 
-    /// The number of the first change that nobody heard of, and at most `limit` changes from there on.
+    /// Returns the number of the first unacknowledged change, and up to `limit` changes starting with it.
     pub(crate) fn deltas(&self, limit: usize) -> (u64, Vec<ReplicaChange>) {
         let sums = self.inventory.sums();
         (sums.first, sums.log.iter().take(limit).copied().collect())
     }
 
-    /// Everything below this number was heard.
-    pub(crate) fn deltas_heard(&self, next: u64) {
+    /// Drops the changes with numbers below `next`, which a leader has acknowledged.
+    pub(crate) fn acknowledge_deltas(&self, next: u64) {
         let mut sums = self.inventory.sums();
         while sums.first < next && sums.log.pop_front().is_some() {
             sums.first += 1;
         }
     }
 
-    /// A replica does not hold what it should.
-    pub(crate) fn note_bad(&self, block: BlockId, generation: GenStamp) {
-        self.inventory.sums().note(ReplicaChange::Bad { block, generation });
+    /// Queues a damaged replica for the next heartbeat.
+    pub(crate) fn report_bad(&self, block: BlockId, generation: GenStamp) {
+        self.inventory.sums().push_unique(ReplicaChange::Bad { block, generation });
     }
 
-    /// Tells of replicas in a bucket that are not complete and that nobody writes. Their writer may be back, or their
-    /// deletion be on its way: a leader knows. True: there are some.
-    pub(crate) fn note_left(&self, bucket: Bucket) -> bool {
-        let left = self.left(bucket);
+    /// Queues the incomplete replicas of a bucket that have no writer, and returns whether there are any. Only the
+    /// leader knows whether the writer will return or a deletion is pending.
+    pub(crate) fn report_abandoned(&self, bucket: Bucket) -> bool {
+        let abandoned = self.abandoned_replicas(bucket);
         let mut sums = self.inventory.sums();
-        left.iter()
-            .for_each(|(block, generation)| sums.note(ReplicaChange::Left { block: *block, generation: *generation }));
-        !left.is_empty()
+        abandoned.iter().for_each(|(block, generation)| {
+            sums.push_unique(ReplicaChange::Left { block: *block, generation: *generation })
+        });
+        !abandoned.is_empty()
     }
 
-    /// The complete replicas in a bucket by their names, in order.
+    /// Returns the sorted blocks and generations of the complete replicas in a bucket, without opening them.
     pub(crate) fn names(&self, bucket: Bucket) -> Result<Vec<(BlockId, GenStamp)>, StoreError> {
         self.check_alive()?;
         let mut names = self.containers.names(bucket);
@@ -87,7 +88,7 @@ impl Volume {
             for entry in entries {
                 let entry = entry.map_err(|error| self.write_failed("listing a directory", error))?;
                 let name = entry.file_name().to_str().and_then(parse_name);
-                // A file in another directory than its own is found by nobody.
+                // Skip files in the wrong directory, which no lookup would find.
                 names.extend(name.filter(|(block, _)| Bucket::directory_of(*block) == directory));
             }
         }
@@ -111,35 +112,39 @@ impl Volume {
         Ok(numbers)
     }
 
-    /// Looks at the header and the size of a complete replica. None: it is not there.
-    pub(crate) fn look(&self, block: BlockId, generation: GenStamp) -> Result<Option<(Stored, u64)>, StoreError> {
+    /// Checks the header and the size of a complete replica. Returns its description and the bytes that it occupies on
+    /// disk, or `None` if it does not exist.
+    pub(crate) fn inspect(&self, block: BlockId, generation: GenStamp) -> Result<Option<(Stored, u64)>, StoreError> {
         let file = match File::open(final_path(&self.root, block, generation)) {
             Ok(file) => file,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(self.containers.look(block, generation)?.map(|entry| (entry.stored(), entry.place.size())));
+                return Ok(self
+                    .containers
+                    .inspect(block, generation)?
+                    .map(|entry| (entry.stored(), entry.place.size())));
             }
             Err(error) => return Err(during("opening a replica")(error)),
         };
         let header = self.read_header(&file, block)?;
         let damaged = |reason: String| StoreError::Damaged { reason };
-        let State::Final { length } = header.state else {
+        let ReplicaFileState::Final { length } = header.state else {
             return Err(damaged("the header marks it as being written".to_owned()));
         };
         if header.generation != generation {
             return Err(damaged(format!("the header belongs to {}", header.generation)));
         }
         let metadata = file.metadata().map_err(during("reading the file size"))?;
-        let there = Layout::new(header.max_length).length(metadata.len());
-        if there < length.get() {
-            return Err(damaged(format!("the file ends after {there} of {length} bytes")));
+        let available = ReplicaLayout::new(header.max_length).length(metadata.len());
+        if available < length.get() {
+            return Err(damaged(format!("the file ends after {available} of {length} bytes")));
         }
         Ok(Some((Stored { block, generation, length }, metadata.blocks() * 512)))
     }
 
-    /// Counts a bucket anew. An older generation beside a newer one is what an interrupted finish left: it goes.
-    pub(crate) fn count(&self, bucket: Bucket) -> Result<Counted, StoreError> {
+    /// Recounts a bucket. Also deletes older generations that an interrupted finalization has left beside a newer one.
+    pub(crate) fn count(&self, bucket: Bucket) -> Result<BucketCount, StoreError> {
         for _ in 0..ATTEMPTS {
-            let Some(begun) = self.inventory.begin_count(bucket) else {
+            let Some(changes_at_start) = self.inventory.begin_count(bucket) else {
                 std::thread::yield_now();
                 continue;
             };
@@ -150,24 +155,30 @@ impl Volume {
                 }
                 continue;
             }
-            if let Some((strayed, lost)) = self.inventory.end_count(bucket, begun, sum) {
-                return Ok(Counted { strayed, lost: lost.saturating_sub(bad.len() as u64), unsettled: false, bad });
+            if let Some((mismatched, lost)) = self.inventory.end_count(bucket, changes_at_start, sum) {
+                return Ok(BucketCount {
+                    mismatched,
+                    lost: lost.saturating_sub(bad.len() as u64),
+                    unsettled: false,
+                    bad,
+                });
             }
         }
-        Ok(Counted { unsettled: true, ..Counted::default() })
+        Ok(BucketCount { unsettled: true, ..BucketCount::default() })
     }
 
+    /// Returns the summary of a bucket, its damaged replicas, and the replicas that supersede an older generation.
     #[allow(clippy::type_complexity)]
     fn sum_up(
         &self,
         bucket: Bucket,
-    ) -> Result<(Sum, Vec<(BlockId, GenStamp, String)>, Vec<(BlockId, GenStamp)>), StoreError> {
-        let mut sum = Sum::default();
+    ) -> Result<(BucketSummary, Vec<(BlockId, GenStamp, String)>, Vec<(BlockId, GenStamp)>), StoreError> {
+        let mut sum = BucketSummary::default();
         let mut bad = Vec::new();
         let mut outdated = Vec::new();
         let mut last: Option<(BlockId, GenStamp)> = None;
         for (block, generation) in self.names(bucket)? {
-            let (digest, bytes) = match self.look(block, generation) {
+            let (digest, bytes) = match self.inspect(block, generation) {
                 Ok(None) => continue,
                 Ok(Some((stored, bytes))) => {
                     if last.is_some_and(|(before, _)| before == block) {
@@ -189,10 +200,10 @@ impl Volume {
         Ok((sum, bad, outdated))
     }
 
-    /// What a complete replica takes of the disk, whatever is in it.
+    /// Returns the bytes that a complete replica occupies on disk, even if it is damaged, or 0 if it is missing.
     pub(in crate::store) fn size_of(&self, block: BlockId, generation: GenStamp) -> u64 {
-        let of_record = |_| self.containers.entry(block, generation).map_or(0, |entry| entry.place.size());
+        let record_size = |_| self.containers.entry(block, generation).map_or(0, |entry| entry.place.size());
         fs::metadata(final_path(&self.root, block, generation))
-            .map_or_else(of_record, |metadata| metadata.blocks() * 512)
+            .map_or_else(record_size, |metadata| metadata.blocks() * 512)
     }
 }

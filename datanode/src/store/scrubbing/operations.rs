@@ -8,17 +8,17 @@ use types::inventory::Bucket;
 use types::{BlockId, GenStamp};
 
 use crate::identity::{self, SCRUB_FILE};
-use crate::store::scrub::UnderWay;
-use crate::store::scrubbing::{Pass, Progress, SUSPECTS, timestamp};
+use crate::store::scrub::ScrubCursor;
+use crate::store::scrubbing::{MAX_SUSPECTS, ScrubPassProgress, VolumeScrubProgress, timestamp};
 use crate::store::volume::Volume;
 
 impl Volume {
-    /// Something was wrong when the replica was read: it is checked before all others.
+    /// Queues a replica on which a read has failed, so that the scrubber verifies it first.
     pub(crate) fn suspect(&self, block: BlockId, generation: GenStamp) {
         let mut suspects = self.scrubbing.suspects();
-        if suspects.len() < SUSPECTS && !suspects.contains(&(block, generation)) {
+        if suspects.len() < MAX_SUSPECTS && !suspects.contains(&(block, generation)) {
             suspects.push_back((block, generation));
-            self.scrubbing.wishes.notify_one();
+            self.scrubbing.wakeup.notify_one();
         }
     }
 
@@ -26,68 +26,68 @@ impl Volume {
         self.scrubbing.suspects().pop_front()
     }
 
-    /// Has everything on the volume checked as soon as possible.
+    /// Requests an immediate full pass over the volume.
     pub(crate) fn scrub_now(&self, pass: u64) {
-        if self.scrubbing.record().ask(pass, timestamp(SystemTime::now())) {
-            self.scrubbing.wishes.notify_one();
+        if self.scrubbing.record().request_pass(pass, timestamp(SystemTime::now())) {
+            self.scrubbing.wakeup.notify_one();
         }
     }
 
-    /// Ends a pass that was asked for. The scrubber goes on at its own pace.
+    /// Cancels a requested pass. The scrubber returns to its regular pace.
     pub(crate) fn cancel_scrub(&self, pass: u64) {
         if self.scrubbing.record().cancel(pass) {
             info!(storage = %self.storage, pass, "scrub pass cancelled");
         }
     }
 
-    /// Resolves when a scrub is requested.
-    pub(crate) async fn scrub_wished(&self) {
-        self.scrubbing.wishes.notified().await;
+    /// Waits until a pass is requested or a suspect is queued.
+    pub(crate) async fn wait_for_scrub_work(&self) {
+        self.scrubbing.wakeup.notified().await;
     }
 
-    pub(crate) fn scrub_next(&self) -> UnderWay {
+    pub(crate) fn scrub_next(&self) -> ScrubCursor {
         self.scrubbing.record().next(timestamp(SystemTime::now()))
     }
 
     pub(crate) fn scrub_passed(&self, bucket: Bucket, block: BlockId) {
-        self.scrubbing.record().passed(bucket, block);
+        self.scrubbing.record().advance(bucket, block);
     }
 
     pub(crate) fn scrub_ended(&self, bucket: Bucket) {
-        self.scrubbing.record().ended(bucket);
+        self.scrubbing.record().finish_bucket(bucket);
     }
 
     pub(crate) fn scrub_found_bad(&self) {
         self.scrubbing.record().found_bad();
     }
 
-    /// Whether a pass that was asked for has not ended.
-    pub(crate) fn scrub_is_asked(&self) -> bool {
+    /// Returns whether a requested pass is in progress.
+    pub(crate) fn has_requested_pass(&self) -> bool {
         let record = self.scrubbing.record();
         !Bucket::all().all(|bucket| record.has_passed(bucket))
     }
 
-    pub(crate) fn scrub_progress(&self) -> Progress {
-        let held = self.held();
+    pub(crate) fn scrub_progress(&self) -> VolumeScrubProgress {
+        let usages = self.bucket_usages();
         let record = self.scrubbing.record();
-        let oldest = record.oldest(|bucket| held[bucket.index()].is_none_or(|usage| usage.replicas > 0));
-        let asked = record.asked().map(|asked| {
-            let bytes_of = |bucket: Bucket| held[bucket.index()].map_or(0, |usage| usage.bytes);
+        let oldest = record.oldest(|bucket| usages[bucket.index()].is_none_or(|usage| usage.replicas > 0));
+        let requested = record.requested().map(|requested| {
+            let bytes_of = |bucket: Bucket| usages[bucket.index()].map_or(0, |usage| usage.bytes);
             let passed = || Bucket::all().filter(|bucket| record.has_passed(*bucket));
-            Pass {
-                pass: asked.pass,
+            ScrubPassProgress {
+                pass: requested.pass,
                 checked: passed().map(bytes_of).sum(),
                 bytes: Bucket::all().map(bytes_of).sum(),
-                bad: asked.bad,
+                bad: requested.bad,
                 ended: passed().count() == Bucket::all().count(),
             }
         });
         let now = timestamp(SystemTime::now());
-        Progress { oldest_unverified: oldest.map_or(Duration::ZERO, |oldest| now.since(oldest)), asked }
+        VolumeScrubProgress { oldest_unverified: oldest.map_or(Duration::ZERO, |oldest| now.since(oldest)), requested }
     }
 
-    /// Keeps the record over a restart.
-    pub(crate) fn remember_scrub(&self) -> io::Result<()> {
+    /// Saves the scrub record durably. Does nothing on a failed volume.
+    pub(crate) fn save_scrub_record(&self) -> io::Result<()> {
         if self.has_failed() {
             return Ok(());
         }

@@ -19,7 +19,9 @@ fn begin(volume: &Volume) {
     volume.allow_direct_writes();
     let generation = GenStamp::FIRST;
     let resume = None;
-    volume.begin(&Begin { block: block(), generation, level: Level::Close, max_length: MAX, resume }).expect("begins");
+    volume
+        .begin(&BeginWrite { block: block(), generation, level: Level::Close, max_length: MAX, resume })
+        .expect("begins");
 }
 
 /// Writes two suitable packets, a short one, a suitable one that repeats the short chunk, and a tail.
@@ -40,7 +42,7 @@ fn write_and_verify(volume: &Volume) {
 
 #[test]
 fn direct_and_buffered_packets_alternate() {
-    write_and_verify(&Bench::new().volume);
+    write_and_verify(&VolumeFixture::new().volume);
 }
 
 #[test]
@@ -64,5 +66,5 @@ fn full_disk_fails_a_direct_write_and_keeps_earlier_ones() {
     assert_eq!(error.code(), types::Code::NoSpace);
     let offered = volume.offer(block(), GenStamp::new(2)).expect("offers");
     let length = ByteSize::new(MIN_LENGTH as u64);
-    assert_eq!(offered, Offered { length, intact: true, reaches_sync_mark: false, has_all_syncs: false });
+    assert_eq!(offered, ReplicaOffer { length, intact: true, reaches_sync_mark: false, has_all_syncs: false });
 }

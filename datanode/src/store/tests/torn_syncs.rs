@@ -32,16 +32,16 @@ fn sync_times(volume: &Volume, length: usize, syncs: u32) {
     }
 }
 
-fn synced_replica(length: usize, syncs: u32) -> Bench {
-    let bench = Bench::with_zeros_ahead();
-    bench.begin(1, None).expect("begins");
-    sync_times(&bench.volume, length, syncs);
-    bench
+fn synced_replica(length: usize, syncs: u32) -> VolumeFixture {
+    let fixture = VolumeFixture::with_zeros_ahead();
+    fixture.begin(1, None).expect("begins");
+    sync_times(&fixture.volume, length, syncs);
+    fixture
 }
 
 /// Returns every file that a power cut can leave on the way from `old` to `new`.
 fn crash_states(old: &[u8], new: &[u8]) -> Vec<Vec<u8>> {
-    let layout = Layout::new(MAX);
+    let layout = ReplicaLayout::new(MAX);
     let table = layout.word(0) as usize;
     let data = layout.data(CHUNK as u64) as usize;
     let units: [Range<usize>; 5] =
@@ -69,26 +69,31 @@ fn crash_states(old: &[u8], new: &[u8]) -> Vec<Vec<u8>> {
 fn assert_keeps_synced_bytes(old: &[u8], new: &[u8], synced: usize) {
     // The states are made by hand, so real syncs would only cost time.
     let directory = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).expect("a directory");
-    let mut bench = Bench::in_directory(directory);
+    let mut fixture = VolumeFixture::in_directory(directory);
     let mut generation = 1;
     for state in crash_states(old, new) {
         for ends_at_offer in [false, true] {
-            if bench.complete(generation).exists() {
-                fs::remove_file(bench.complete(generation)).expect("removes");
+            if fixture.complete(generation).exists() {
+                fs::remove_file(fixture.complete(generation)).expect("removes");
             }
-            fs::write(bench.writing(1), &state).expect("writes");
-            bench = bench.restart();
+            fs::write(fixture.writing(1), &state).expect("writes");
+            fixture = fixture.restart();
             generation += 2;
             let recovery = GenStamp::new(generation);
-            let offered = bench.volume.offer(block(), recovery).expect("offers").length.get() as usize;
+            let offered = fixture.volume.offer(block(), recovery).expect("offers").length.get() as usize;
             assert!(offered >= synced, "{offered} of {synced} synced bytes are left");
             if has_digest(&state) {
-                let named = Header::decode(state.first_chunk().expect("a header")).expect("a header").generation;
-                assert_eq!(bench.readable(named.get()).expect("opens").0, content(offered), "zeros are not data");
+                let name_synced =
+                    ReplicaHeader::decode(state.first_chunk().expect("a header")).expect("a header").generation;
+                assert_eq!(
+                    fixture.readable(name_synced.get()).expect("opens").0,
+                    content(offered),
+                    "zeros are not data"
+                );
             }
             let length = if ends_at_offer { offered } else { synced };
-            bench.volume.end(block(), recovery, ByteSize::new(length as u64)).expect("ends");
-            assert_eq!(bench.readable(generation).expect("opens"), (content(length), true));
+            fixture.volume.end(block(), recovery, ByteSize::new(length as u64)).expect("ends");
+            assert_eq!(fixture.readable(generation).expect("opens"), (content(length), true));
         }
     }
 }
@@ -101,10 +106,10 @@ fn has_digest(file: &[u8]) -> bool {
 fn assert_next_write_keeps_synced_bytes(flags: Flags) {
     for (syncs, synced) in HISTORIES.into_iter().flat_map(|syncs| [(syncs, CHUNK), (syncs, SYNCED)]) {
         for length in EXTENDED {
-            let bench = synced_replica(synced, syncs);
-            let old = fs::read(bench.writing(1)).expect("reads");
-            bench.append(1, extension(synced, length, flags)).expect("stores");
-            let path = if flags == Flags::FINISH { bench.complete(1) } else { bench.writing(1) };
+            let fixture = synced_replica(synced, syncs);
+            let old = fs::read(fixture.writing(1)).expect("reads");
+            fixture.append(1, extension(synced, length, flags)).expect("stores");
+            let path = if flags == Flags::FINISH { fixture.complete(1) } else { fixture.writing(1) };
             assert_keeps_synced_bytes(&old, &fs::read(path).expect("reads"), synced);
         }
     }
@@ -128,47 +133,47 @@ fn synced_bytes_survive_a_power_cut_during_the_finish() {
 #[test]
 fn synced_bytes_survive_a_power_cut_after_pipeline_recovery() {
     for syncs in HISTORIES {
-        let bench = synced_replica(SYNCED, syncs);
+        let fixture = synced_replica(SYNCED, syncs);
         // Two syncs that the client never saw acknowledged displace the mark of the first.
-        bench.append(1, extension(SYNCED, SYNCED + 10, Flags::SYNC)).expect("syncs");
-        bench.append(1, extension(SYNCED + 10, SYNCED + 20, Flags::SYNC)).expect("syncs");
-        bench.begin(2, Some((1, SYNCED as u64))).expect("resumes");
-        let old = fs::read(bench.writing(2)).expect("reads");
-        bench.append(2, extension(SYNCED, 2 * CHUNK + 300, Flags::SYNC)).expect("syncs");
-        assert_keeps_synced_bytes(&old, &fs::read(bench.writing(2)).expect("reads"), SYNCED);
+        fixture.append(1, extension(SYNCED, SYNCED + 10, Flags::SYNC)).expect("syncs");
+        fixture.append(1, extension(SYNCED + 10, SYNCED + 20, Flags::SYNC)).expect("syncs");
+        fixture.begin(2, Some((1, SYNCED as u64))).expect("resumes");
+        let old = fs::read(fixture.writing(2)).expect("reads");
+        fixture.append(2, extension(SYNCED, 2 * CHUNK + 300, Flags::SYNC)).expect("syncs");
+        assert_keeps_synced_bytes(&old, &fs::read(fixture.writing(2)).expect("reads"), SYNCED);
     }
 }
 
 #[test]
 fn restarted_replica_has_all_syncs_unless_the_last_is_damaged() {
     for (syncs, is_damaged) in HISTORIES.into_iter().flat_map(|syncs| [(syncs, false), (syncs, true)]) {
-        let bench = synced_replica(SYNCED, syncs);
+        let fixture = synced_replica(SYNCED, syncs);
         if is_damaged {
-            flip(&bench.writing(1), Layout::new(MAX).data(SYNCED as u64 - 1));
+            flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(SYNCED as u64 - 1));
         }
-        let offered = bench.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
+        let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
         assert_eq!((offered.intact, offered.has_all_syncs), (false, !is_damaged), "after {syncs} syncs");
     }
 }
 
 #[test]
 fn outdated_marks_do_not_vouch_for_all_syncs() {
-    let bench = synced_replica(100, 1);
+    let fixture = synced_replica(100, 1);
     for (from, to) in [(100, CHUNK), (CHUNK, 2 * CHUNK)] {
-        bench.append(1, extension(from, to, Flags::SYNC)).expect("syncs");
+        fixture.append(1, extension(from, to, Flags::SYNC)).expect("syncs");
     }
-    flip(&bench.writing(1), Layout::new(MAX).data(2 * CHUNK as u64 - 1));
-    let offered = bench.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
+    flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(2 * CHUNK as u64 - 1));
+    let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
     assert_eq!((offered.length.get(), offered.has_all_syncs), (CHUNK as u64, false));
 }
 
 #[test]
 fn sync_mark_does_not_hide_damage() {
     for syncs in HISTORIES {
-        let bench = synced_replica(SYNCED, syncs);
-        bench.append(1, packet(SYNCED as u64, b"", Flags::SYNC)).expect("syncs");
-        flip(&bench.writing(1), Layout::new(MAX).data(SYNCED as u64 - 1));
-        let offered = bench.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
+        let fixture = synced_replica(SYNCED, syncs);
+        fixture.append(1, packet(SYNCED as u64, b"", Flags::SYNC)).expect("syncs");
+        flip(&fixture.writing(1), ReplicaLayout::new(MAX).data(SYNCED as u64 - 1));
+        let offered = fixture.restart().volume.offer(block(), GenStamp::new(2)).expect("offers");
         assert_eq!(offered.length.get(), CHUNK as u64);
     }
 }
