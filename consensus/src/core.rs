@@ -1,4 +1,4 @@
-//! The protocol of one member, stepped by inputs.
+//! The Raft state machine of one member.
 
 mod announce;
 mod changes;
@@ -20,92 +20,93 @@ use tracing::{debug, info, warn};
 
 use crate::dice;
 use crate::execute::Committed;
-use crate::lease::{ELECTION_TICKS, Lease, PAUSE_TICKS};
+use crate::lease::{ELECTION_TICKS, PAUSE_TICKS, ReadLease};
 use crate::log::{LogError, LogStore};
 use crate::manifest::{AppliedState, Manifest};
-use crate::reads::Reads;
+use crate::reads::PendingReads;
 use crate::storage::{Snapshots, Storage};
 use crate::write::Write;
 use crate::{Leadership, Proposal, Refusal, Status};
-use hand_over::HandOver;
-use proposals::Waiting;
+use hand_over::LeadershipTransfer;
+use proposals::PendingEntry;
 use reading::ForwardedReads;
 
 const HEARTBEAT_TICKS: usize = 2;
-/// What the library writes into the request for a vote of a member that was told to take over.
+/// The context that the library puts into the vote requests of a leadership transfer.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
-/// Ticks between two looks at what the log may forget.
+/// The number of ticks between two attempts to truncate the log.
 const TRUNCATE_TICKS: u64 = 100;
-/// Ticks between two looks at who may get a vote.
+/// The number of ticks between two attempts to promote a learner.
 const CHANGE_TICKS: u64 = 4;
-/// A member that is told nothing sleeps over so many ticks at most.
+/// The maximum number of ticks for which an idle follower sleeps.
 const IDLE_TICKS: u64 = 4;
 
-/// What a member needs to take part.
+/// The configuration of one member's core.
 #[derive(Debug, Clone)]
 pub struct Settings {
     pub node: u64,
     pub tick: Duration,
-    /// Fewer entries are not worth cutting off the log.
+    /// The minimum number of entries for a truncation, unless they are large.
     pub truncate_entries: u64,
-    /// Bytes of log for members that are away.
+    /// The number of log bytes to retain for absent members.
     pub log_keep: u64,
-    /// For the election timeouts. Members of one cluster must differ in it.
+    /// The seed for election timeouts and read contexts. It must differ between members and between restarts.
     pub seed: u64,
 }
 
-/// How far the stages around the core have come. No number ever gets less.
+/// The progress of the log and apply stages around the core. All values are monotonic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Progressed {
     /// The last [`Write::number`] that is durable.
     pub written: u64,
-    /// The last log index in the state.
+    /// The last log index that has been applied to the state.
     pub applied: u64,
-    /// The last log index in the state on disk.
+    /// The last log index that is durable in the state.
     pub persisted: u64,
-    /// What the leader said of how far logs may be cut.
+    /// The index up to which the leader permits truncating the log.
     pub truncatable: u64,
-    /// The namespace has been formatted, as of `applied`.
+    /// Whether the namespace is formatted as of `applied`.
     pub formatted: bool,
 }
 
-/// What is to be done, in this order.
+/// An action that the caller of the core must perform. Outputs are performed in order.
 #[derive(Debug)]
 pub enum Output<P, R> {
-    /// They leave now.
+    /// Send these messages immediately.
     Send(Vec<Message>),
-    /// Append what is to be synced, sync, tell the number as `written`, and then let the messages leave (invariant 1).
+    /// Append and sync the write if required, report its number as `written`, and only then send its messages
+    /// (invariant 1).
     Write(Write),
-    /// Forget the front of the log, after the writes before.
+    /// Discard the log up to and including `index`, after all earlier writes.
     Truncate {
         index: u64,
         term: u64,
     },
-    /// Execute these, tell the index as `applied`, and then answer.
+    /// Execute these entries, report the last index as `applied`, and then reply to their waiters.
     Apply(Vec<Committed<P>>),
-    /// Pull this snapshot from a member, then tell by [`Core::fetched`].
+    /// Fetch this snapshot from a member, and report the result with [`Core::fetched`].
     Fetch {
         from: u64,
         manifest: Manifest,
     },
-    /// Put the snapshot that was pulled in the place of state and log, after all that was put out before; tell its index
-    /// as `applied` and `persisted`, and call [`Core::installed`]. Nothing else comes out before.
+    /// Replace the state and the log with the fetched snapshot, after all earlier outputs. Then report its index as
+    /// `applied` and `persisted`, and call [`Core::installed`]. The core processes no further ready until then.
     Install(Manifest),
-    /// The leader counts on more of the log than there is: entries that were acknowledged are lost. The member must stop,
-    /// and never take part again.
+    /// The log ends before an index that this member has acknowledged, so entries are lost. The member must stop
+    /// permanently.
     Lost {
         last: u64,
         acknowledged: u64,
     },
-    /// All members may cut their logs up to here.
+    /// All members may truncate their logs up to this index.
     Truncatable(u64),
     Refused(P, Refusal),
-    /// The state may be read, at least as of this index.
+    /// The read may be served from a state at this index or later.
     Readable(R, u64),
     ReadRefused(R, Refusal),
 }
 
-/// Why a member does not start.
+/// An error that prevents a core from starting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]
@@ -120,55 +121,58 @@ pub enum StartError {
     Library(String),
 }
 
-/// One member. `P` and `R` stand for who waits for a proposal and for a read.
+/// The Raft core of one member. `P` and `R` are the tickets that identify the callers of proposals and of reads.
 pub struct Core<P, R> {
     node: RawNode<Storage>,
     settings: Settings,
     now: Duration,
     next_tick: Duration,
     ticks: u64,
-    known: Progressed,
-    /// A snapshot message whose files are being pulled.
+    progress: Progressed,
+    /// A snapshot message that is held back while its files are fetched.
     held: Option<(Message, Manifest)>,
-    /// The snapshot whose files are all there, until Raft has seen its message.
+    /// A fully fetched snapshot whose message Raft has not processed yet.
     staged: Option<Manifest>,
-    /// A ready that goes on when its snapshot is installed.
+    /// A ready that is suspended until its snapshot is installed.
     installing: Option<(Ready, Manifest)>,
     proposals: Vec<Proposal<P>>,
-    waiting: VecDeque<Waiting<P>>,
+    waiting: VecDeque<PendingEntry<P>>,
     waiting_requests: usize,
-    reads: Reads<R>,
-    asking: Option<ForwardedReads>,
-    lease: Lease,
-    /// From then on this member votes.
+    reads: PendingReads<R>,
+    forwarded: Option<ForwardedReads>,
+    lease: ReadLease,
+    /// The time from which this member grants votes.
     votes_from: Duration,
-    /// When each member was last heard. The library's own flag is cleared at every look at the quorum.
-    heard: BTreeMap<u64, Duration>,
-    /// The numbers of the last ready that went to the log, and of the last at all.
-    handed: u64,
+    /// The time of the last message from each member. The library's own flag is reset at every quorum check.
+    last_contact: BTreeMap<u64, Duration>,
+    /// The number of the last ready that was submitted to the log.
+    last_submitted: u64,
+    /// The number of the last ready, whether or not it needed a write.
     last_ready: u64,
-    /// The term that this member leads, as of the last ready.
+    /// The term in which this member is the leader, as of the last ready.
     leading: Option<u64>,
     /// The term in which the cluster's first command was proposed.
     format_proposed: u64,
     /// The last entry whose commit is broadcast at once (see `announce`).
     last_urgent: u64,
-    /// The last entry that changes the group and was given out to be applied.
+    /// The index of the last membership change that was output to be applied.
     last_change: u64,
-    /// The disk does not finish a write.
+    /// Whether a write to the disk is hanging.
     stalled: bool,
-    handing_over: Option<HandOver>,
+    active_transfer: Option<LeadershipTransfer>,
     outputs: Vec<Output<P, R>>,
 }
 
 impl<P, R> std::fmt::Debug for Core<P, R> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Core").field("settings", &self.settings).field("known", &self.known).finish_non_exhaustive()
+        f.debug_struct("Core").field("settings", &self.settings).field("known", &self.progress).finish_non_exhaustive()
     }
 }
 
 impl<P, R> Core<P, R> {
-    /// Goes on from a log and a state at `applied`. `now` is of any clock that never runs backwards.
+    /// Creates a core from a log and a state at `applied`. `now` may come from any monotonic clock.
+    ///
+    /// Fails if the log is damaged or does not cover the index of the state.
     pub fn new(
         settings: Settings,
         now: Duration,
@@ -184,8 +188,8 @@ impl<P, R> Core<P, R> {
             return Err(StartError::LogShort { applied: applied.index, last: contents.last });
         }
         check_entries(&**log, applied.index + 1, contents.last)?;
-        // The commit index is not synced on its own, so the state may be ahead of it; the library panics on that. What
-        // is applied was committed, and the log covers it, as just checked.
+        // The commit index is not synced on its own, so the state may be ahead of it, which makes the library panic.
+        // Raising it is safe: applied entries are committed, and the log covers them, as checked above.
         contents.hard_state.commit = contents.hard_state.commit.max(applied.index);
         let storage = Storage::new(
             log.clone(),
@@ -199,7 +203,7 @@ impl<P, R> Core<P, R> {
         let config = config(settings.node, applied.index);
         let mut node = RawNode::new(&config, storage, &crate::logger::logger()).map_err(library)?;
         if applied.group.voters == [settings.node] && applied.group.outgoing.is_empty() {
-            // Nobody else can win, and nothing is outstanding yet: there is no reason to wait.
+            // A sole voter with no outstanding writes need not wait for an election timeout.
             node.campaign().map_err(library)?;
         }
         let votes_from = now + settings.tick * ELECTION_TICKS as u32;
@@ -207,33 +211,33 @@ impl<P, R> Core<P, R> {
             node,
             now,
             next_tick: now + settings.tick,
-            reads: Reads::new(settings.node, settings.seed),
-            asking: None,
+            reads: PendingReads::new(settings.node, settings.seed),
+            forwarded: None,
             settings,
             ticks: 0,
-            known: Progressed::default(),
+            progress: Progressed::default(),
             held: None,
             staged: None,
             installing: None,
             proposals: Vec::new(),
             waiting: VecDeque::new(),
             waiting_requests: 0,
-            lease: Lease::default(),
+            lease: ReadLease::default(),
             votes_from,
-            heard: BTreeMap::new(),
-            handed: 0,
+            last_contact: BTreeMap::new(),
+            last_submitted: 0,
             last_ready: 0,
             leading: None,
             format_proposed: 0,
             last_urgent: 0,
             last_change: 0,
             stalled: false,
-            handing_over: None,
+            active_transfer: None,
             outputs: Vec::new(),
         })
     }
 
-    /// When [`advance`](Self::advance) is to be called, if nothing happens before: at the next tick that does more than count.
+    /// Returns the latest time at which [`advance`](Self::advance) must be called: that of the next tick with work.
     pub fn deadline(&self) -> Duration {
         self.next_tick + self.settings.tick * self.idle_ticks()
     }
@@ -247,11 +251,11 @@ impl<P, R> Core<P, R> {
         holds_up_leader || self.reads.oldest_proven().is_some() || raft.raft_log.applied < self.last_change
     }
 
-    /// How many ticks come that do no more than count.
+    /// Returns the number of upcoming ticks that only advance counters.
     fn idle_ticks(&self) -> u32 {
         let raft = &self.node.raft;
         let waits = self.held.is_some() || self.installing.is_some() || self.reads.are_pending();
-        if self.stalled || self.handing_over.is_some() || waits {
+        if self.stalled || self.active_transfer.is_some() || waits {
             return 0;
         }
         let until = |every: u64| every - self.ticks % every;
@@ -263,22 +267,22 @@ impl<P, R> Core<P, R> {
         due.min(until(TRUNCATE_TICKS)).saturating_sub(1) as u32
     }
 
-    /// Moves what is to be done to the end of `outputs`.
+    /// Moves the pending outputs to the end of `outputs`.
     pub fn take_outputs(&mut self, outputs: &mut Vec<Output<P, R>>) {
         outputs.append(&mut self.outputs);
     }
 
-    /// Lets the protocol go on after inputs, or because time has passed. `persisted_by` tells what each member last said
-    /// of how far its state on disk is; 0 when it said nothing.
+    /// Runs the protocol after new inputs or at the deadline. `persisted_by` returns the persisted index that a member
+    /// has last reported, or 0 if it has reported none.
     pub fn advance(&mut self, now: Duration, progressed: Progressed, persisted_by: impl Fn(u64) -> u64) {
         self.now = now;
-        self.known = progressed;
+        self.progress = progressed;
         self.skip_idle_ticks(now);
         if now >= self.next_tick {
             self.next_tick += self.settings.tick;
             self.on_tick(persisted_by);
         }
-        self.take_progress();
+        self.apply_progress();
         self.propose();
         self.begin_reads();
         self.handle_readies();
@@ -290,19 +294,19 @@ impl<P, R> Core<P, R> {
             self.handle_ready();
         }
         if self.installing.is_none() {
-            // If Raft had no use for it, it is of none.
+            // Discard a fetched snapshot that Raft has not used.
             self.staged = None;
-            while let Some(reads) = self.reads.release(self.known.applied) {
-                let applied = self.known.applied;
+            while let Some(reads) = self.reads.release(self.progress.applied) {
+                let applied = self.progress.applied;
                 self.outputs.extend(reads.into_iter().map(|ticket| Output::Readable(ticket, applied)));
             }
         }
     }
 
-    /// Counts what has passed of the ticks that do no more than count. All others wait for [`advance`](Self::advance): a message of the
-    /// leader that is here already goes before an election.
+    /// Counts the idle ticks that have elapsed. Other ticks wait for [`advance`](Self::advance), so that a queued
+    /// message from the leader is handled before an election can start.
     fn skip_idle_ticks(&mut self, now: Duration) {
-        // Before any of them is made up for: a lease counts on that (see `lease`).
+        // Detect a pause before catching up on any tick. Leases depend on this order (see `lease`).
         if now > self.next_tick + self.settings.tick * PAUSE_TICKS {
             warn!(pause = ?(now - self.next_tick), "process pause detected");
             self.next_tick = now;
@@ -316,29 +320,29 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    /// Takes in a message of another member.
+    /// Handles a message from another member.
     pub fn step(&mut self, now: Duration, message: Message) {
         self.skip_idle_ticks(now);
         if self.node.raft.prs().get(message.from).is_some() {
-            self.heard.insert(message.from, now);
+            self.last_contact.insert(message.from, now);
         }
         match message.get_msg_type() {
             // Invariant 2: other members do not propose through this one.
             MessageType::MsgPropose => warn!(from = message.from, "forwarded proposal dropped"),
-            MessageType::MsgReadIndex => self.asked(&message),
-            MessageType::MsgReadIndexResp => self.told(&message),
-            MessageType::MsgSnapshot => self.take_snapshot(message),
-            MessageType::MsgTimeoutNow if self.settles() => {
+            MessageType::MsgReadIndex => self.handle_read_request(&message),
+            MessageType::MsgReadIndexResp => self.handle_read_response(&message),
+            MessageType::MsgSnapshot => self.handle_snapshot(message),
+            MessageType::MsgTimeoutNow if self.is_snapshot_pending() => {
                 debug!("leadership transfer declined: snapshot not yet durable")
             }
-            // It may have heard of a leader just before it stopped, and that one may count on it (see `lease`). A leader
-            // that hands over counts on nothing.
+            // This member may have acknowledged a leader just before it restarted, and that leader's lease relies on it
+            // not voting (see `lease`). A leader that transfers leadership has no lease.
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote
                 if now < self.votes_from && message.context.as_ref() != CAMPAIGN_TRANSFER =>
             {
                 debug!(from = message.from, "vote request ignored: too soon after startup");
             }
-            MessageType::MsgHeartbeat if self.is_behind(&message) => {
+            MessageType::MsgHeartbeat if self.has_lost_entries(&message) => {
                 let last = self.node.raft.raft_log.last_index();
                 let acknowledged = message.commit;
                 self.outputs.push(Output::Lost { last, acknowledged });
@@ -355,24 +359,24 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    /// A leader counts on no more of this member's log than it has acknowledged in the same term. With less, entries are
-    /// lost; the library panics on that.
-    fn is_behind(&self, heartbeat: &Message) -> bool {
+    /// Returns whether a heartbeat commits entries beyond the end of this log. A leader commits no more than the member
+    /// has acknowledged in the same term, so this proves data loss, on which the library would panic.
+    fn has_lost_entries(&self, heartbeat: &Message) -> bool {
         let raft = &self.node.raft;
         heartbeat.term >= raft.term && heartbeat.commit > raft.raft_log.last_index()
     }
 
-    /// Messages to this member are being lost.
+    /// Reports that messages to `node` are being lost.
     pub fn unreachable(&mut self, node: u64) {
         self.node.report_unreachable(node);
-        // A snapshot on its way to it may be lost. Told again of the same one, it goes on where it is.
+        // A snapshot message may be lost too. If the same one is resent, the member resumes its fetch.
         self.node.report_snapshot(node, SnapshotStatus::Failure);
     }
 
-    /// Tells whether the disk of this member has stalled. Such a member gives the lead away, and does not ask for it.
+    /// Sets whether this member's disk has stalled. A stalled member transfers its leadership and does not campaign.
     pub fn stalled(&mut self, now: Duration, stalled: bool) {
         self.stalled = stalled;
-        if stalled && self.is_leader() && self.handing_over.is_none() {
+        if stalled && self.is_leader() && self.active_transfer.is_none() {
             self.transfer(now, None);
         }
     }
@@ -381,9 +385,9 @@ impl<P, R> Core<P, R> {
         self.node.raft.state == StateRole::Leader
     }
 
-    /// A snapshot is in the place of the log, and the library does not know it to be durable yet. Until then it counts as
-    /// applied what was so before, and panics when it looks at what follows, as it does to campaign.
-    fn settles(&self) -> bool {
+    /// Returns whether an installed snapshot is not yet durable in the library's view. Until then the library keeps its
+    /// old applied index, and panics if it reads the entries after that, as it does to campaign.
+    fn is_snapshot_pending(&self) -> bool {
         self.node.raft.raft_log.applied < self.node.store().truncated()
     }
 
@@ -396,23 +400,23 @@ impl<P, R> Core<P, R> {
 
     fn count_tick(&mut self) {
         self.ticks += 1;
-        // Invariant 7. The library draws a timeout with every change of its role; only a tick looks at it.
+        // Override the random timeout that the library draws at every role change (invariant 7). Only ticks read it.
         let timeout = self.election_timeout();
         self.node.raft.set_randomized_election_timeout(timeout);
         // A single voter wins as soon as it campaigns, and the library panics if entries are not durable by then.
-        let alone = self.node.raft.prs().is_singleton();
-        let durable = !alone || self.known.written >= self.handed;
-        // One whose disk has stalled could not vote for itself. Its time stops short of campaigning, and not before: until
-        // some of it has passed, it would refuse its vote to others.
-        let campaigns = self.stalled && self.node.raft.election_elapsed + 1 >= timeout;
-        if self.is_leader() || (durable && !campaigns && !self.settles()) {
+        let is_sole_voter = self.node.raft.prs().is_singleton();
+        let durable = !is_sole_voter || self.progress.written >= self.last_submitted;
+        // A stalled member could not persist its own vote, so its clock stops one tick before it would campaign.
+        // Stopping earlier would make it refuse its vote to others.
+        let would_campaign = self.stalled && self.node.raft.election_elapsed + 1 >= timeout;
+        if self.is_leader() || (durable && !would_campaign && !self.is_snapshot_pending()) {
             self.node.tick();
         }
     }
 
     fn on_tick(&mut self, persisted_by: impl Fn(u64) -> u64) {
         self.count_tick();
-        self.go_on_handing_over();
+        self.continue_transfer();
         if self.ticks.is_multiple_of(CHANGE_TICKS) {
             self.promote();
         }
@@ -422,15 +426,15 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    fn take_progress(&mut self) {
-        let written = self.known.written;
-        // A ready that had nothing for the log is durable with the last one before it that had.
-        let durable = if written >= self.handed { self.last_ready } else { written };
+    fn apply_progress(&mut self) {
+        let written = self.progress.written;
+        // A ready without a write is durable as soon as the preceding write is.
+        let durable = if written >= self.last_submitted { self.last_ready } else { written };
         if durable > 0 {
             self.node.on_persist_ready(durable);
         }
         // A snapshot is applied before the library knows it to be durable.
-        let applied = self.known.applied.min(self.node.raft.raft_log.persisted);
+        let applied = self.progress.applied.min(self.node.raft.raft_log.persisted);
         if applied > self.node.raft.raft_log.applied {
             self.node.advance_apply_to(applied);
         }
@@ -440,47 +444,48 @@ impl<P, R> Core<P, R> {
 
     fn handle_ready(&mut self) {
         let mut ready = self.node.ready();
-        self.take_role();
+        self.handle_role_change();
         self.send(ready.take_messages());
         for state in ready.take_read_states() {
-            self.lead_proven(&state.request_ctx, state.index);
+            self.handle_read_state(&state.request_ctx, state.index);
         }
-        if ready.snapshot().is_empty() { self.take_ready(ready) } else { self.install(ready) }
+        if ready.snapshot().is_empty() { self.finish_ready(ready) } else { self.install(ready) }
     }
 
-    /// What is left of a ready when its snapshot, if it had one, is installed.
-    fn take_ready(&mut self, mut ready: Ready) {
+    /// Processes the rest of a ready, after its snapshot, if any, has been installed.
+    fn finish_ready(&mut self, mut ready: Ready) {
         let committed = ready.take_committed_entries();
         if !committed.is_empty() {
-            let entries = committed.into_iter().map(|entry| self.give_out(entry)).collect();
+            let entries = committed.into_iter().map(|entry| self.match_waiters(entry)).collect();
             self.outputs.push(Output::Apply(entries));
         }
         let mut messages = ready.take_persisted_messages();
         let entries = ready.take_entries();
-        // The library asks for this before it is told of an advance.
-        self.node.mut_store().show(&entries);
+        // The library requires the entries to be readable before the ready is advanced.
+        self.node.mut_store().append_unstable(&entries);
         let number = ready.number();
         let mut hard_state = ready.hs().cloned();
         let sync = ready.must_sync();
         if entries.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal) {
-            // Invariant 9. The change before it is committed by now, here too; the library has that synced with nothing.
+            // Persist the commit index, which covers the previous change by now (invariant 9). The library would not
+            // sync it.
             hard_state = Some(self.node.raft.hard_state());
         }
         self.node.advance_append_async(ready);
         self.last_ready = number;
         if !sync {
-            let idle = self.known.written >= self.handed;
-            // Invariant 1. When all before is durable, nothing here waits. Else a heartbeat's answer may still go: it
-            // acknowledges neither an entry nor a vote, only that no later leader has been heard of, and the reads of
-            // the leader wait for it.
-            let (prompt, rest) = messages
+            let idle = self.progress.written >= self.last_submitted;
+            // Messages wait for earlier writes that are not durable yet (invariant 1). Heartbeat responses are exempt:
+            // they acknowledge neither an entry nor a vote, only that no later leader is known, and the leader's reads
+            // wait for them.
+            let (immediate, rest) = messages
                 .into_iter()
                 .partition(|message| idle || message.get_msg_type() == MessageType::MsgHeartbeatResponse);
-            self.send(prompt);
+            self.send(immediate);
             messages = rest;
         }
         if sync || !messages.is_empty() {
-            self.handed = number;
+            self.last_submitted = number;
             self.outputs.push(Output::Write(Write { number, entries, hard_state, sync, messages }));
         }
     }
@@ -491,8 +496,8 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    /// Notices that the lead was won or lost.
-    fn take_role(&mut self) {
+    /// Handles the gain or loss of leadership.
+    fn handle_role_change(&mut self) {
         let leading = self.is_leader().then_some(self.node.raft.term);
         if leading == self.leading {
             return;
@@ -503,8 +508,8 @@ impl<P, R> Core<P, R> {
         self.lease.end();
         match leading {
             Some(term) => {
-                // What it asked its predecessor for, it proves itself.
-                self.reads.give_up_round();
+                // Reads that were forwarded to the previous leader now need a round of this one.
+                self.reads.abandon_round();
                 self.last_urgent = self.node.raft.raft_log.last_index();
                 info!(term, "became leader");
             }
@@ -513,21 +518,22 @@ impl<P, R> Core<P, R> {
         self.leading = leading;
     }
 
-    /// Refuses all that waits: the lead is lost, or the member stops.
+    /// Refuses all pending proposals and reads, after the loss of leadership or at shutdown.
     pub fn refuse_all(&mut self) {
         self.refuse_proposals();
         self.refuse_reads();
     }
 
-    /// Until when this member answers reads without asking others, if it does. No two members ever do at once.
+    /// Returns the expiry time of the leader's read lease, which may have passed, or `None` if there is none. No two
+    /// members hold a valid lease at the same time.
     pub fn lease(&self) -> Option<Duration> {
         self.lease.until().filter(|_| self.is_leader())
     }
 
-    /// Who leads, as of the last [`advance`](Self::advance).
+    /// Returns the known leadership as of the last [`advance`](Self::advance).
     pub fn leadership(&self) -> Leadership {
         let raft = &self.node.raft;
-        let serving = self.is_leader() && raft.apply_to_current_term() && self.known.formatted;
+        let serving = self.is_leader() && raft.apply_to_current_term() && self.progress.formatted;
         Leadership { term: raft.term, leader: raft.leader_id, serving }
     }
 
@@ -548,14 +554,15 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    /// Whether a member was heard lately.
-    fn lives(&self, now: Duration, node: u64) -> bool {
-        self.heard_within(now, node, ELECTION_TICKS as u32)
+    /// Returns whether `node` is this member or has sent a message within the election timeout.
+    fn is_alive(&self, now: Duration, node: u64) -> bool {
+        self.is_active_within(now, node, ELECTION_TICKS as u32)
     }
 
-    fn heard_within(&self, now: Duration, node: u64, ticks: u32) -> bool {
-        let patience = self.settings.tick * ticks;
-        node == self.settings.node || self.heard.get(&node).is_some_and(|heard| now.saturating_sub(*heard) < patience)
+    fn is_active_within(&self, now: Duration, node: u64, ticks: u32) -> bool {
+        let timeout = self.settings.tick * ticks;
+        node == self.settings.node
+            || self.last_contact.get(&node).is_some_and(|last_contact| now.saturating_sub(*last_contact) < timeout)
     }
 }
 
@@ -572,7 +579,7 @@ fn config(node: u64, applied: u64) -> Config {
         max_inflight_msgs: 256,
         check_quorum: true,
         pre_vote: true,
-        // It would save messages, and mixes up entries: see the test `entries_sent_again_do_not_pass_for_later_ones`.
+        // Batching would save messages but mixes up entries: see the test `resent_entries_keep_their_indexes`.
         batch_append: false,
         read_only_option: ReadOnlyOption::Safe,
         max_uncommitted_size: 64 << 20,
@@ -581,7 +588,7 @@ fn config(node: u64, applied: u64) -> Config {
     }
 }
 
-/// Reads the entries that are to be replayed, so that damage shows before this member takes part.
+/// Reads the entries that will be replayed, to detect damage before this member joins the group.
 fn check_entries(log: &dyn LogStore, first: u64, last: u64) -> Result<(), LogError> {
     const BYTES: u64 = 8 << 20;
     let mut next = first;

@@ -1,11 +1,12 @@
-//! Election timeouts from a seed. The library draws its own from the thread's dice, which no test can repeat.
+//! Derives election timeouts from a seed. The library's own come from the thread's random generator, which tests cannot
+//! reproduce.
 
-/// The ticks without a leader after which a member campaigns: `base <= ticks < 2 * base`, by its dice and the term.
+/// Returns the election timeout for a seed and a term, in ticks within `base..2 * base`.
 pub(crate) fn election_timeout(seed: u64, term: u64, base: usize) -> usize {
     base + (mix(seed ^ mix(term)) % base as u64) as usize
 }
 
-/// SplitMix64: near seeds give unrelated numbers.
+/// Hashes with SplitMix64, so that adjacent seeds give unrelated results.
 const fn mix(seed: u64) -> u64 {
     let mut mixed = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
     mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

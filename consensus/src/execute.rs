@@ -11,40 +11,41 @@ use types::ClusterLevel;
 use crate::group::Group;
 use crate::manifest::AppliedState;
 
-/// The requests of one proposal, and who waits for what they answer.
+/// The caller of one proposal: the number of its requests and its ticket.
 #[derive(Debug)]
 pub struct Waiter<P> {
     pub requests: usize,
     pub ticket: P,
 }
 
+/// A committed entry with the callers that wait for it.
 #[derive(Debug)]
 pub struct Committed<P> {
     pub entry: Entry,
-    /// In the order of the requests in the entry; empty for one that this member did not propose.
+    /// The waiters in the order of their requests in the entry. Empty if another member proposed it.
     pub waiters: Vec<Waiter<P>>,
-    /// The group from this entry on, if it changes it.
+    /// The new group, if the entry is a membership change.
     pub group: Option<Group>,
 }
 
-/// What the requests of one proposal answer, in their order. It counts once the writes are part of the state.
+/// The replies to the requests of one proposal, in order. They may be sent once the writes are part of the state.
 #[derive(Debug)]
 pub struct ProposalReplies<P> {
     pub ticket: P,
     pub outcomes: Vec<Result<Reply, namespace::Error>>,
 }
 
-/// What came of some entries.
+/// The results of executing a batch of entries.
 #[derive(Debug)]
 pub struct Executed<P> {
     pub answers: Vec<ProposalReplies<P>>,
     pub effects: Vec<Effect>,
-    /// Datanodes were registered, or take part otherwise than before.
+    /// Whether a datanode was registered, changed or removed.
     pub nodes_changed: bool,
-    /// The keys of block tokens are others.
+    /// Whether the keys for block tokens may have changed.
     pub keys_changed: bool,
     pub formatted: bool,
-    /// The group is another one, or another one's address is known.
+    /// Whether the members or their addresses have changed.
     pub regrouped: bool,
     pub commands: u64,
 }
@@ -63,7 +64,7 @@ impl<P> Default for Executed<P> {
     }
 }
 
-/// The committed log and the state do not go together, or one of them cannot be read. The member must stop.
+/// An inconsistency between the committed log and the state, or a failure to read either. The member must stop.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ExecuteError {
     #[error("entry {found} follows {last} in the committed log")]
@@ -82,7 +83,7 @@ pub enum ExecuteError {
     Level { index: u64, level: ClusterLevel },
 }
 
-/// Applies entries in their order to `overlay`, and moves `state` along.
+/// Applies entries in order to `overlay`, and advances `state` accordingly.
 pub fn execute<P, V: View>(
     overlay: &mut Overlay<'_, V>,
     state: &mut AppliedState,
@@ -91,7 +92,7 @@ pub fn execute<P, V: View>(
     execute_watched(overlay, state, entries, |_, _, _| Ok(()))
 }
 
-/// As [`execute`], and shows `watch` the state before each request, the request, and its writes.
+/// Like [`execute`], but calls `watch` for each request with the preceding state, the request and its writes.
 pub fn execute_watched<P, V: View>(
     overlay: &mut Overlay<'_, V>,
     state: &mut AppliedState,
@@ -105,8 +106,7 @@ pub fn execute_watched<P, V: View>(
             return Err(ExecuteError::Gap { last: state.index, found: index });
         }
         (state.index, state.term) = (index, entry.term);
-        // The kind is compared rather than guessed from the bytes: a change of members may come back from the library as
-        // an empty entry.
+        // Match on the type rather than the content, because a membership change may be an empty entry.
         match (entry.get_entry_type(), group) {
             (EntryType::EntryNormal, None) => {}
             (EntryType::EntryConfChangeV2, Some(group)) => {
@@ -159,9 +159,9 @@ mod tests {
 
     use super::*;
 
-    /// The leader chooses datanodes from a view of its own, which is loaded again when this says so.
+    /// The leader reloads its view of the datanodes for placement whenever this flag is set.
     #[test]
-    fn what_changes_whether_a_datanode_takes_part_changes_the_nodes() {
+    fn datanode_commands_set_nodes_changed() {
         let view = MemoryView::new();
         let mut overlay = Overlay::new(&view);
         let mut state = AppliedState::new(Group::of(&[1]));
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_stops_at_a_level_that_it_does_not_support() {
+    fn unsupported_level_stops_member() {
         let view = MemoryView::new();
         let raise = |levels: &[u32]| {
             let request = |level: &u32| Request {
@@ -225,9 +225,9 @@ mod tests {
         assert_eq!(raise(&[2, beyond]), Err(ExecuteError::Level { index: 1, level: ClusterLevel::new(beyond) }));
     }
 
-    /// The library may answer with an empty entry where a change of members was proposed: its kind tells.
+    /// The library may commit an empty entry in place of a membership change. Only the type distinguishes them.
     #[test]
-    fn an_entry_that_changes_members_is_not_taken_for_an_empty_one() {
+    fn entry_type_must_match_membership_change() {
         let view = MemoryView::new();
         let before = AppliedState { index: 4, term: 1, ..AppliedState::new(Group::of(&[1])) };
         let run = |index, kind, group| {

@@ -1,39 +1,40 @@
-//! Who belongs to the Raft group, as of an index of the log, and how that changes.
+//! The membership of the Raft group at a log index, and its changes.
 //!
-//! 1. The group changes by entries of the log only. What a cluster begins with is the same on every member.
-//! 2. The number of a member that was removed is never used again.
-//! 3. One change at a time. A member joins without a vote, and votes when it has the log; whoever gets or loses a vote does
-//!    so by joint consensus.
+//! 1. The group changes only through log entries. The initial group is the same on every member.
+//! 2. The id of a removed member is never reused.
+//! 3. Only one change runs at a time. A member joins as a learner and is promoted when it has caught up. Every change
+//!    of the voters uses joint consensus.
 
 use minicbor::{Decode, Encode};
 use protobuf::Message as _;
 use raft::eraftpb::{ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState};
 use types::DiskId;
 
-/// More members than this do not vote faster, nor live longer.
-const MEMBERS: usize = 9;
+/// The maximum number of members. More would improve neither latency nor availability.
+const MAX_MEMBERS: usize = 9;
 
 /// A namenode that belongs to the group, whether it votes or not.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Member {
     #[n(0)]
     pub node: u64,
-    /// Where it listens; empty while no leader has recorded it.
+    /// The address of the member. Empty until a leader has recorded it.
     #[n(1)]
     pub address: String,
-    /// Of its directory: another one is not this member. Absent if it was formatted without.
+    /// The id of the member's directory, without which a node is not this member. `None` if it was formatted without
+    /// one.
     #[n(2)]
     pub disk: Option<DiskId>,
 }
 
-/// The members, and how they vote.
+/// The members of the Raft group and their roles.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Group {
     #[n(0)]
     pub voters: Vec<u64>,
     #[n(1)]
     pub learners: Vec<u64>,
-    /// The voters before the change that is under way; a majority of these is needed too.
+    /// The voters before the change in progress. A majority of them is required too.
     #[n(2)]
     pub outgoing: Vec<u64>,
     /// Outgoing voters that are learners after the change.
@@ -41,10 +42,10 @@ pub struct Group {
     pub learners_next: Vec<u64>,
     #[n(4)]
     pub auto_leave: bool,
-    /// In the order of their numbers.
+    /// All members, sorted by id.
     #[n(5)]
     pub members: Vec<Member>,
-    /// Invariant 2.
+    /// The ids of removed members, which are never reused (invariant 2).
     #[n(6)]
     pub removed: Vec<u64>,
     /// The index of the last change.
@@ -52,18 +53,18 @@ pub struct Group {
     pub changed: u64,
 }
 
-/// A change that a leader may propose.
+/// A membership change that a leader can propose.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// A member that gets the log, and a vote once it has it.
+    /// Adds a learner, which is promoted once it has caught up.
     Add(Member),
     Remove(u64),
     Promote(u64),
-    /// Where members listen, if that is not what the group says.
+    /// Updates the addresses of members.
     Record(Vec<(u64, String)>),
 }
 
-/// Why a change is not proposed. It has no effect.
+/// The reason why a change was not proposed. The change has no effect.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     #[error("this member is not the leader")]
@@ -78,20 +79,20 @@ pub enum ChangeError {
     Stranger(u64),
     #[error("node {0} is the leader; transfer leadership first")]
     Leads(u64),
-    #[error("the limit of {MEMBERS} members is reached")]
+    #[error("the limit of {MAX_MEMBERS} members is reached")]
     Full,
     #[error("of the voters {voters:?} only {live:?} would be alive, but {needed} are needed; bring others back first")]
     NoQuorum { voters: Vec<u64>, live: Vec<u64>, needed: usize },
 }
 
 impl Group {
-    /// The group that a cluster begins with (invariant 1).
+    /// Returns the initial group of a cluster, in which all members vote (invariant 1).
     pub fn founding(members: Vec<Member>) -> Self {
         let voters = members.iter().map(|member| member.node).collect();
         Self { voters, members, ..Self::default() }
     }
 
-    /// Voters of whom nothing else is known.
+    /// Returns a group of voters without addresses and directory ids.
     pub fn of(voters: &[u64]) -> Self {
         let member = |node: &u64| Member { node: *node, address: String::new(), disk: None };
         Self::founding(voters.iter().map(member).collect())
@@ -101,7 +102,7 @@ impl Group {
         self.members.iter().find(|member| member.node == node)
     }
 
-    /// Whether a member votes, and did so before the change that is under way.
+    /// Returns whether `node` is a voter, and during a change also was one before it.
     pub fn votes(&self, node: u64) -> bool {
         self.voters.contains(&node) && (self.outgoing.is_empty() || self.outgoing.contains(&node))
     }
@@ -117,8 +118,8 @@ impl Group {
         }
     }
 
-    /// The group after the entry at `index`, which led to `state` and tells of `told`.
-    pub(crate) fn after(&self, index: u64, state: ConfState, told: Vec<Member>) -> Self {
+    /// Returns the group after the change at `index`, which has produced `state` and carries the members in `updated`.
+    pub(crate) fn after(&self, index: u64, state: ConfState, updated: Vec<Member>) -> Self {
         let sorted = |mut nodes: Vec<u64>| {
             nodes.sort_unstable();
             nodes
@@ -133,64 +134,64 @@ impl Group {
             removed: self.removed.clone(),
             changed: index,
         };
-        for member in told {
+        for member in updated {
             next.members.retain(|known| known.node != member.node);
             next.members.push(member);
         }
         let belongs = |node: u64| {
             [&next.voters, &next.learners, &next.outgoing, &next.learners_next].iter().any(|list| list.contains(&node))
         };
-        let (mut members, gone): (Vec<Member>, Vec<Member>) =
+        let (mut members, removed): (Vec<Member>, Vec<Member>) =
             std::mem::take(&mut next.members).into_iter().partition(|member| belongs(member.node));
         members.sort_by_key(|member| member.node);
         next.members = members;
-        next.removed.extend(gone.iter().map(|member| member.node));
+        next.removed.extend(removed.iter().map(|member| member.node));
         next.removed.sort_unstable();
         next
     }
 
-    /// The entry of a change that goes together with this group. `me` proposes it.
-    pub(crate) fn propose(&self, me: u64, change: &Change) -> Result<ConfChangeV2, ChangeError> {
+    /// Validates a change against this group, and builds the entry for the leader `proposer`.
+    pub(crate) fn propose(&self, proposer: u64, change: &Change) -> Result<ConfChangeV2, ChangeError> {
         use ConfChangeTransition::{Auto, Implicit};
         use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
-        let (kind, node, transition, told) = match change {
+        let (kind, node, transition, updated) = match change {
             Change::Add(member) if self.removed.contains(&member.node) => {
                 return Err(ChangeError::Removed(member.node));
             }
             Change::Add(member) => match self.member(member.node) {
                 Some(known) if known.disk != member.disk => return Err(ChangeError::Taken(member.node)),
-                Some(_) => return self.propose(me, &Change::Record(vec![(member.node, member.address.clone())])),
-                None if self.members.len() >= MEMBERS => return Err(ChangeError::Full),
+                Some(_) => return self.propose(proposer, &Change::Record(vec![(member.node, member.address.clone())])),
+                None if self.members.len() >= MAX_MEMBERS => return Err(ChangeError::Full),
                 None => (AddLearnerNode, member.node, Auto, vec![member.clone()]),
             },
             Change::Promote(node) if self.learners.contains(node) => (AddNode, *node, Implicit, vec![]),
-            Change::Remove(node) if *node == me => return Err(ChangeError::Leads(*node)),
+            Change::Remove(node) if *node == proposer => return Err(ChangeError::Leads(*node)),
             Change::Remove(node) if self.voters.contains(node) => (RemoveNode, *node, Implicit, vec![]),
             Change::Remove(node) if self.learners.contains(node) => (RemoveNode, *node, Auto, vec![]),
             Change::Promote(node) | Change::Remove(node) => return Err(ChangeError::Stranger(*node)),
-            // For the library, a voter that is one already becomes one.
-            Change::Record(addresses) => (AddNode, me, Auto, self.with_addresses(addresses)),
+            // Adding an existing voter is a no-op for the library, so the entry only carries the addresses.
+            Change::Record(addresses) => (AddNode, proposer, Auto, self.with_addresses(addresses)),
         };
         let single = ConfChangeSingle { change_type: kind, node_id: node, ..ConfChangeSingle::default() };
-        let context = encode(&told).into();
+        let context = encode(&updated).into();
         let mut change = ConfChangeV2 { changes: vec![single].into(), context, ..ConfChangeV2::default() };
         change.set_transition(transition);
         Ok(change)
     }
 
     fn with_addresses(&self, addresses: &[(u64, String)]) -> Vec<Member> {
-        let told = |(node, address): &(u64, String)| {
+        let updated = |(node, address): &(u64, String)| {
             let member = self.member(*node)?;
             Some(Member { address: address.clone(), ..member.clone() })
         };
-        addresses.iter().filter_map(told).collect()
+        addresses.iter().filter_map(updated).collect()
     }
 
-    /// The voters when `change` is done.
+    /// Returns the voters after `change` has completed.
     pub(crate) fn voters_after(&self, change: &Change) -> Vec<u64> {
         let mut voters = self.voters.clone();
         match change {
-            Change::Remove(gone) => voters.retain(|node| node != gone),
+            Change::Remove(removed) => voters.retain(|node| node != removed),
             Change::Promote(node) => voters.push(*node),
             Change::Add(_) | Change::Record(_) => {}
         }
@@ -198,18 +199,18 @@ impl Group {
     }
 }
 
-fn encode(told: &[Member]) -> Vec<u8> {
+fn encode(updated: &[Member]) -> Vec<u8> {
     let mut bytes = Vec::new();
-    minicbor::encode(told, &mut bytes).expect("writing to memory does not fail");
+    minicbor::encode(updated, &mut bytes).expect("writing to memory does not fail");
     bytes
 }
 
-/// What an entry that changes the group says; nothing if it cannot be read.
+/// Decodes a membership change and the members that it carries. Returns `None` if it is malformed.
 pub(crate) fn read(data: &[u8]) -> Option<(ConfChangeV2, Vec<Member>)> {
     // The library's own entry, which ends a joint change, is empty.
     let change = ConfChangeV2::parse_from_bytes(data).ok()?;
-    let told = if change.context.is_empty() { Vec::new() } else { minicbor::decode(&change.context).ok()? };
-    Some((change, told))
+    let updated = if change.context.is_empty() { Vec::new() } else { minicbor::decode(&change.context).ok()? };
+    Some((change, updated))
 }
 
 #[cfg(test)]

@@ -1,49 +1,49 @@
-//! The leader's right to answer reads without asking the others each time.
+//! The read lease, which lets a leader serve reads without contacting the other members.
 //!
-//! A round of proof that began at some moment shows that a majority has heard of this leader since. Each of them keeps
-//! from voting for another until its election timeout has passed without a word of the leader. So from the beginning of
-//! the round on, for less than the shortest election timeout, nobody else can lead.
+//! A successful confirmation round shows that a majority has received a message from this leader since the round began.
+//! None of them votes for another candidate until its election timeout has expired. No other leader can therefore be
+//! elected within the shortest election timeout from the start of the round.
 //!
-//! What could break this, and what is done about it:
-//! - Timeouts count ticks, and a member that was held up makes up for at most [`PAUSE_TICKS`] of them at once:
-//!   [`LEASE_TICKS`] leaves them off, and more for clocks that do not run alike.
-//! - A member that starts anew has forgotten whom it heard: it votes for nobody before an election timeout has passed
-//!   (see [`Core::step`](crate::Core::step)).
-//! - A leader that hands over has itself replaced without any timeout, and its word may arrive late: it takes no lease for
-//!   the rest of its term.
-//! - Another set of voters may have another majority: a change of members ends the lease, and what a round that began
-//!   before it would have given.
-//! - This member may have been stopped: the lease is compared with the time of each turn, by a clock that goes on while
-//!   the machine sleeps.
+//! These cases could break the argument, and are handled as follows:
+//! - Timeouts count ticks, and a delayed member catches up on at most [`PAUSE_TICKS`] at once. [`LEASE_TICKS`]
+//!   subtracts these, and a margin for clock drift.
+//! - A restarted member does not remember its last leader, so it grants no vote for one election timeout (see
+//!   [`Core::step`](crate::Core::step)).
+//! - A leadership transfer bypasses the timeout, and its request may arrive late. The leader therefore takes no lease
+//!   for the rest of its term.
+//! - Other voters may form another majority. A membership change therefore ends the lease, and a round that began
+//!   before it grants none.
+//! - This member may have been paused. The lease is compared with the current time on every turn, using a clock that
+//!   keeps running while the machine is suspended.
 
 use std::time::Duration;
 
-/// How long a lease lasts from the beginning of its round.
+/// The duration of a lease in ticks, from the start of its round.
 pub(crate) const LEASE_TICKS: u32 = ELECTION_TICKS as u32 - PAUSE_TICKS - 2;
-/// Reads that come so long before its end have it renewed.
+/// The number of remaining ticks at which a read triggers a renewal.
 const RENEW_TICKS: u32 = LEASE_TICKS / 2;
 
 #[derive(Debug, Default)]
-pub(crate) struct Lease {
+pub(crate) struct ReadLease {
     until: Option<Duration>,
-    /// When the round under way began.
-    asked: Option<Duration>,
-    /// The term in which none is taken any more.
-    barred: u64,
+    /// The start time of the round in progress.
+    round_start: Option<Duration>,
+    /// The term in which leases are disabled.
+    disabled_term: u64,
 }
 
-impl Lease {
-    /// A round begins.
-    pub(crate) fn asked(&mut self, now: Duration) {
-        self.asked = Some(now);
+impl ReadLease {
+    /// Records the start of a confirmation round.
+    pub(crate) fn start_round(&mut self, now: Duration) {
+        self.round_start = Some(now);
     }
 
-    /// The round has proven the lead of `term`.
-    pub(crate) fn proven(&mut self, term: u64, tick: Duration) {
-        if let Some(asked) = self.asked.take()
-            && term != self.barred
+    /// Grants a lease for the round that has confirmed the leadership of `term`, unless leases are disabled in it.
+    pub(crate) fn complete_round(&mut self, term: u64, tick: Duration) {
+        if let Some(round_start) = self.round_start.take()
+            && term != self.disabled_term
         {
-            self.until = Some(asked + tick * LEASE_TICKS);
+            self.until = Some(round_start + tick * LEASE_TICKS);
         }
     }
 
@@ -51,29 +51,31 @@ impl Lease {
         self.until.is_some_and(|until| now < until)
     }
 
-    /// Whether a read at `now` should have it renewed, although it is valid.
-    pub(crate) fn is_old(&self, now: Duration, tick: Duration) -> bool {
+    /// Returns whether the lease is missing or close enough to its expiry to be renewed.
+    pub(crate) fn needs_renewal(&self, now: Duration, tick: Duration) -> bool {
         self.until.is_none_or(|until| now + tick * RENEW_TICKS >= until)
     }
 
-    /// When it ends, if there is one.
+    /// Returns the expiry time, if a lease has been granted.
     pub(crate) fn until(&self) -> Option<Duration> {
         self.until
     }
 
-    /// The lead is lost, or its voters change.
+    /// Revokes the lease and discards the round in progress, after a change of role or of the voters.
     pub(crate) fn end(&mut self) {
-        (self.until, self.asked) = (None, None);
+        (self.until, self.round_start) = (None, None);
     }
 
-    /// The lead of `term` is handed over.
-    pub(crate) fn bar(&mut self, term: u64) {
+    /// Revokes the lease and grants no other in `term`, because leadership is being transferred.
+    pub(crate) fn disable_for_term(&mut self, term: u64) {
         self.end();
-        self.barred = term;
+        self.disabled_term = term;
     }
 }
 
+/// The shortest election timeout in ticks.
 pub(crate) const ELECTION_TICKS: usize = 16;
 
-/// A pause of so many ticks (a stopped process, a suspended machine) counts as one.
+/// The longest delay that a member catches up on, in ticks. A longer pause, as of a stopped process, counts as one
+/// tick.
 pub(crate) const PAUSE_TICKS: u32 = 8;

@@ -1,24 +1,24 @@
-//! The Raft core of a metadata member: what happens goes in, what is to be done comes out as data.
+//! The Raft core of a namenode: a state machine that takes events and returns actions as data.
 //!
-//! [`Core`] wraps the library's `RawNode`. It has no threads, no clock, no dice and no IO: the time is an argument,
-//! election timeouts come from a seed, the log is behind [`LogStore`], and everything that a member has to do is an
-//! [`Output`]. The namenode runs it between three threads; the simulator runs many in one.
+//! [`Core`] wraps the library's `RawNode`. It has no threads, clock, randomness or IO: the time is an argument,
+//! election timeouts derive from a seed, the log is behind [`LogStore`], and every action is an [`Output`]. The
+//! namenode drives it with three threads, and the simulator runs many cores in one thread.
 //!
 //! Invariants, cited by tests and comments:
-//! 1. A message of a follower or candidate leaves only after everything it acknowledges is durable.
-//! 2. Only the leader proposes, and only itself: no proposal is forwarded. Who does not lead may ask the leader how far its
-//!    state must be for a read, and is told an index, never an answer.
-//! 3. A proposal is answered by the entry that has its index *and* its term; otherwise its outcome is unknown.
-//! 4. Outputs are carried out in their order. An error of the log ends the member.
-//! 5. The log is cut only below what the state of this member has on disk, and below what *every* member has, unless it
-//!    grew longer than is kept for one that is away: that one gets a snapshot, and the log stays behind it while it is
-//!    pulled. The leader tells how far all may cut.
-//! 6. A read is answered by a state that includes everything acknowledged before the read was asked for.
+//! 1. A follower or candidate sends a message only after everything that it acknowledges is durable.
+//! 2. Only the leader proposes, and proposals are never forwarded. For a read, a follower requests only a read index
+//!    from the leader, never the result.
+//! 3. A proposal gets its reply from the entry with the same index *and* term. Otherwise its outcome is unknown.
+//! 4. Outputs are performed in order. A log error stops the member.
+//! 5. The log is truncated only up to the persisted index of this member, and only up to that of *every* member unless
+//!    it exceeds the size that is retained for absent ones. Such a member gets a snapshot, and the log after the
+//!    snapshot is retained during the fetch. The leader announces the truncation index.
+//! 6. A read is served from a state that includes everything acknowledged before the read was submitted.
 //! 7. The same inputs at the same times give the same outputs.
 //! 8. Raft sees a snapshot only when all of it is on this member's disk.
-//! 9. A log that has a change of the members tells too that the change before it is committed. A member applies what it
-//!    knows to be committed before it campaigns, so it counts votes by the last change or the one before it, never by an
-//!    older one, whose majorities may have none in common with those of today.
+//! 9. A log that contains a membership change also records that the previous change is committed. A member applies all
+//!    known commits before it campaigns, so it counts votes by the latest configuration or its predecessor. The
+//!    majorities of an older one might not intersect the current ones.
 
 mod core;
 mod dice;
@@ -45,53 +45,54 @@ pub use manifest::{AppliedState, Manifest, ManifestFile};
 pub use storage::Snapshots;
 pub use write::{Merged, Write};
 
-/// Requests in one entry, and their bytes: past either, the next entry begins.
+/// The maximum number of requests that are batched into one entry.
 pub const ENTRY_REQUESTS: usize = 512;
+/// The approximate maximum size of the requests that are batched into one entry, in bytes.
 pub const ENTRY_BYTES: usize = 256 << 10;
 
-/// Why a proposal or a read got no answer.
+/// The reason why a proposal or a read was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Refusal {
-    /// This member does not lead, or has lost the lead meanwhile; or, for a read, hears of no leader how far its state must
-    /// be, or does not get there. A proposal may still take effect.
+    /// This member is not the leader, or has lost its leadership; a proposal may still take effect. For a read, the
+    /// member did not obtain or reach a read index in time.
     NotLeader,
-    /// Too much is under way. The proposal has no effect.
+    /// Too many proposals, or a conflicting operation, are in progress. The proposal has no effect.
     Busy,
-    /// Another entry took the place of the proposal in the log.
+    /// Another entry has replaced the proposal in the log, so its outcome is unknown.
     Unknown,
-    /// Members of the cluster's level do not know what was proposed. It has no effect.
+    /// The proposal requires a higher cluster level. It has no effect.
     NotFinalized,
 }
 
-/// Requests that are applied in their order, side by side. At most [`ENTRY_REQUESTS`] of about [`ENTRY_BYTES`].
+/// Requests that are applied consecutively in one entry: at most [`ENTRY_REQUESTS`], of about [`ENTRY_BYTES`] in total.
 #[derive(Debug)]
 pub struct Proposal<P> {
     pub requests: Vec<Request>,
-    /// Who is to be answered; comes back with the entry, or with a refusal.
+    /// Identifies the caller. It is returned with the committed entry or with a refusal.
     pub ticket: P,
 }
 
-/// Who leads, as this member knows.
+/// This member's view of the current leadership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Leadership {
     pub term: u64,
-    /// 0: not known.
+    /// The id of the leader, or 0 if it is unknown.
     pub leader: u64,
-    /// This member leads, has applied an entry of its own term, and the namespace is formatted.
+    /// Whether this member is the leader, has applied an entry of its own term, and has a formatted namespace.
     pub serving: bool,
 }
 
-/// How the protocol stands.
+/// The Raft state of a member, for status reports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     pub term: u64,
     pub leader: u64,
     pub commit: u64,
-    /// The log begins here; it may be empty.
+    /// The first index of the log. It exceeds `last` if the log is empty.
     pub first: u64,
     pub last: u64,
-    /// Members and how far their logs match; zeros unless this member leads.
+    /// Each member's id and matched index. The indexes are 0 unless this member is the leader.
     pub matched: Vec<(u64, u64)>,
-    /// As of the last entry that was given out to be applied.
+    /// The group as of the last entry that was output to be applied.
     pub group: Group,
 }

@@ -1,4 +1,4 @@
-//! Where the log is kept.
+//! The interface to the persistent log.
 
 use raft::eraftpb::{Entry, HardState};
 
@@ -10,20 +10,20 @@ pub enum LogError {
     Damaged(String),
 }
 
-/// What a log holds when it is opened.
+/// The hard state and the index range of a log when it is opened.
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Contents {
     pub hard_state: HardState,
-    /// Index and term of the last entry that was cut off at the front; zeros when none was.
+    /// The index and the term of the last truncated entry, or zeros if there is none.
     pub truncated: (u64, u64),
-    /// Index of the last entry; that of `truncated` when there is none.
+    /// The index of the last entry, or the truncated index if the log is empty.
     pub last: u64,
 }
 
-/// What goes to the log in one write.
+/// The entries and the hard state of one log write.
 #[derive(Debug, Default)]
 pub struct Append {
-    /// Contiguous. They replace what the log holds from the first of them on.
+    /// Contiguous entries, which replace the log from their first index on.
     pub entries: Vec<Entry>,
     pub hard_state: Option<HardState>,
 }
@@ -32,17 +32,17 @@ pub struct Append {
 pub trait LogStore: Send + Sync + 'static {
     fn contents(&self) -> Result<Contents, LogError>;
 
-    /// Entries with `low <= index < high`: the first always, more while the sum of their lengths stays within `budget`.
+    /// Reads the entries in `low..high` while their total size is within `budget` bytes, but always at least one.
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError>;
 
-    /// Stores; on return it survives a power cut. Tells the number of bytes. An error leaves the log in an unknown
-    /// state: the caller must not write again.
+    /// Appends durably and returns the number of bytes written. After an error the state of the log is unknown, and the
+    /// caller must not write again.
     fn append(&self, append: &Append) -> Result<u64, LogError>;
 
-    /// Forgets the entries up to `index`, which has `term`.
+    /// Discards the entries up to and including `index`, whose term is `term`.
     fn truncate(&self, index: u64, term: u64) -> Result<(), LogError>;
 
-    /// Forgets every entry: the log begins anew behind `index`, which has `term`. The vote stays, unless `term` is
-    /// later. Harmless when it has been done. On return it survives a power cut.
+    /// Durably discards all entries, so that the log continues after `index` with `term`. The vote is kept unless
+    /// `term` is later. The operation is idempotent.
     fn reset(&self, index: u64, term: u64) -> Result<(), LogError>;
 }

@@ -1,25 +1,25 @@
-//! The Raft library logs through `slog`; this hands its records on to `tracing`.
+//! Forwards the `slog` records of the Raft library to `tracing`.
 
 use std::fmt::Write as _;
 
 use slog::{Drain, Key, Level, OwnedKVList, Record, Serializer};
 
 pub(crate) fn logger() -> slog::Logger {
-    slog::Logger::root(Tracing, slog::o!())
+    slog::Logger::root(TracingDrain, slog::o!())
 }
 
-struct Tracing;
+struct TracingDrain;
 
 /// The fields of a record as text.
-struct Fields(String);
+struct FormattedFields(String);
 
-impl Serializer for Fields {
+impl Serializer for FormattedFields {
     fn emit_arguments(&mut self, key: Key, value: &std::fmt::Arguments<'_>) -> slog::Result {
         write!(self.0, " {key}={value}").map_err(slog::Error::from)
     }
 }
 
-impl Drain for Tracing {
+impl Drain for TracingDrain {
     type Ok = ();
     type Err = slog::Never;
 
@@ -28,8 +28,8 @@ impl Drain for Tracing {
         if !self.is_enabled(level) {
             return Ok(());
         }
-        let mut fields = Fields(String::new());
-        // A field that cannot be shown is left out: the message matters more.
+        let mut fields = FormattedFields(String::new());
+        // Omit a field that cannot be formatted rather than lose the message.
         let _ = slog::KV::serialize(&record.kv(), record, &mut fields);
         let _ = slog::KV::serialize(values, record, &mut fields);
         let message = record.msg();

@@ -1,35 +1,35 @@
-//! What a snapshot consists of.
+//! The manifest of a Raft snapshot, and the applied state that it describes.
 //!
 //! ```text
 //! version (2 or 3) | CBOR: [index, term, group, [[name, length, CRC-32], ..], level] | CRC-32 of all before (big-endian)
 //! ```
 //!
-//! Version 1 had the ids of the voting members in the place of the group. Version 2 has no level: it is written as long as the
-//! cluster has the first. From the second on it is version 3, which programs that know no levels refuse.
+//! Version 1 has the ids of the voters instead of the group. Version 2 has no level, and is written while the cluster
+//! is at the first level. Higher levels use version 3, which programs that predate levels reject.
 
 use minicbor::{Decode, Encode};
 use types::ClusterLevel;
 
 use crate::group::Group;
 
-/// Of manifests and of applied states.
+/// The format versions of manifests and applied states.
 const LEVELLED: u8 = 3;
 const FIRST_LEVEL: u8 = 2;
 const VOTERS_ONLY: u8 = 1;
-/// More files than any store has.
-const FILES: usize = 1 << 20;
+/// The maximum number of files in a manifest, which is far above that of any store.
+const MAX_FILES: usize = 1 << 20;
 
-/// How far a state has come, and with whom.
+/// The log position of a state, with the membership and the cluster level at that position.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct AppliedState {
     #[n(0)]
     pub index: u64,
     #[n(1)]
     pub term: u64,
-    /// As of `index`.
+    /// The group as of `index`.
     #[n(2)]
     pub group: Group,
-    /// As of `index`.
+    /// The cluster level as of `index`.
     #[n(3)]
     pub level: ClusterLevel,
 }
@@ -44,12 +44,12 @@ struct AppliedState1 {
     voters: Vec<u64>,
 }
 
-/// The version to write, which tells programs of a lower level to stay away.
+/// Returns the format version for `level`, which keeps programs that predate levels from reading a later state.
 fn version(level: ClusterLevel) -> u8 {
     if level == ClusterLevel::FIRST { FIRST_LEVEL } else { LEVELLED }
 }
 
-fn supported(level: ClusterLevel) -> Result<(), String> {
+fn check_supported(level: ClusterLevel) -> Result<(), String> {
     if level <= ClusterLevel::HIGHEST {
         return Ok(());
     }
@@ -58,12 +58,12 @@ fn supported(level: ClusterLevel) -> Result<(), String> {
 }
 
 impl AppliedState {
-    /// The state before the first entry.
+    /// Returns the state before the first entry.
     pub const fn new(group: Group) -> Self {
         Self { index: 0, term: 0, group, level: ClusterLevel::FIRST }
     }
 
-    /// A version, and CBOR.
+    /// Encodes the state as a version byte followed by CBOR.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![version(self.level)];
         minicbor::encode(self, &mut bytes).expect("writing to memory does not fail");
@@ -74,7 +74,7 @@ impl AppliedState {
         match bytes.split_first() {
             Some((&(FIRST_LEVEL | LEVELLED), body)) => {
                 let state: Self = minicbor::decode(body).map_err(|error| error.to_string())?;
-                supported(state.level).map(|()| state)
+                check_supported(state.level).map(|()| state)
             }
             Some((&VOTERS_ONLY, body)) => {
                 let old: AppliedState1 = minicbor::decode(body).map_err(|error| error.to_string())?;
@@ -86,18 +86,19 @@ impl AppliedState {
     }
 }
 
+/// The log position and the files of a Raft snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Manifest {
     #[n(0)]
     pub index: u64,
     #[n(1)]
     pub term: u64,
-    /// As of `index`.
+    /// The group as of `index`.
     #[n(2)]
     pub group: Group,
     #[n(3)]
     pub files: Vec<ManifestFile>,
-    /// As of `index`.
+    /// The cluster level as of `index`.
     #[n(4)]
     pub level: ClusterLevel,
 }
@@ -131,12 +132,12 @@ impl Manifest {
         Self { index, term, group, files, level }
     }
 
-    /// Index and term.
+    /// Returns the index and the term of the snapshot.
     pub fn at(&self) -> (u64, u64) {
         (self.index, self.term)
     }
 
-    /// The state that the files hold.
+    /// Returns the applied state that the files contain.
     pub fn applied(&self) -> AppliedState {
         AppliedState { index: self.index, term: self.term, group: self.group.clone(), level: self.level }
     }
@@ -157,7 +158,7 @@ impl Manifest {
         bytes
     }
 
-    /// Reads what [`encode`](Self::encode) made, and checks that every name is one of a file in a directory.
+    /// Decodes a manifest. Fails if it is damaged, has an unsupported version or level, or has an unsafe file name.
     pub fn decode(bytes: &[u8]) -> Result<Self, String> {
         let split = bytes.len().checked_sub(4).ok_or("it is too short")?;
         let (head, crc) = bytes.split_at(split);
@@ -175,19 +176,19 @@ impl Manifest {
             Some((version, _)) => return Err(format!("its version {version} is unknown")),
             None => return Err("it is empty".to_owned()),
         };
-        supported(manifest.level)?;
-        if manifest.files.len() > FILES {
+        check_supported(manifest.level)?;
+        if manifest.files.len() > MAX_FILES {
             return Err(format!("it has {} files", manifest.files.len()));
         }
-        match manifest.files.iter().find(|file| !plain(&file.name)) {
+        match manifest.files.iter().find(|file| !is_safe_file_name(&file.name)) {
             Some(file) => Err(format!("{:?} is not a valid file name", file.name)),
             None => Ok(manifest),
         }
     }
 }
 
-/// Whether a name from the network may be joined to a directory.
-fn plain(name: &str) -> bool {
+/// Returns whether an untrusted name can safely be joined to a directory path.
+fn is_safe_file_name(name: &str) -> bool {
     let legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     !name.is_empty() && name.len() <= 255 && !name.starts_with('.') && name.bytes().all(legal)
 }
@@ -201,9 +202,9 @@ mod tests {
         Manifest { index: 5, term: 2, group: Group::of(&[1, 2]), files, level: ClusterLevel::FIRST }
     }
 
-    /// Golden: members of different versions exchange it.
+    /// Members of different versions exchange these golden bytes.
     #[test]
-    fn the_bytes_are_stable_and_damage_is_refused() {
+    fn encoding_is_stable_and_damage_is_rejected() {
         let bytes = manifest("CURRENT").encode();
         let group = b"\x88\x82\x01\x02\x80\x80\x80\xf4\x82\x82\x01\x60\x82\x02\x60\x80\x00";
         let golden = [b"\x02\x84\x05\x02", &group[..], b"\x81\x83\x67CURRENT\x09\x07"].concat();
@@ -217,9 +218,9 @@ mod tests {
         }
     }
 
-    /// Golden: what the version before wrote is still read.
+    /// These golden bytes of version 1 must stay readable.
     #[test]
-    fn voters_alone_are_read_as_a_group() {
+    fn version_1_voters_decode_as_group() {
         let mut bytes = b"\x01\x84\x05\x02\x82\x01\x02\x81\x83\x67CURRENT\x09\x07".to_vec();
         bytes.extend(crc32fast::hash(&bytes).to_be_bytes());
         assert_eq!(Manifest::decode(&bytes), Ok(manifest("CURRENT")));
@@ -229,9 +230,9 @@ mod tests {
         assert!(AppliedState::decode(b"").is_err() && AppliedState::decode(b"\x04\x80").is_err());
     }
 
-    /// Golden: programs that know no levels refuse version 3, and later ones go by the level in it.
+    /// Programs that predate levels reject these golden bytes by their version, and later programs check the level.
     #[test]
-    fn a_state_of_a_later_level_is_written_so_that_older_programs_refuse_it() {
+    fn higher_level_is_encoded_as_version_3() {
         let at = |level| AppliedState { index: 5, term: 2, level, ..AppliedState::new(Group::of(&[1, 2])) };
         let second = ClusterLevel::new(2);
         let beyond = ClusterLevel::new(ClusterLevel::HIGHEST.get() + 1);
@@ -248,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_that_leaves_the_directory_is_refused() {
+    fn unsafe_file_name_is_rejected() {
         for name in ["", ".", "..", "../state", "a/b", "/etc/passwd", ".hidden", "a\0b", &"x".repeat(256)] {
             assert!(Manifest::decode(&manifest(name).encode()).is_err(), "{name:?}");
         }

@@ -1,133 +1,135 @@
-//! Reads that wait for the proof of how far the state must be, and for the state to have come there.
+//! Tracks the reads that wait for a read index, and then for the state to reach it.
 //!
-//! The leader's proof is a round of messages, or the lease that an earlier round gave (see `lease`). Another member asks
-//! the leader, whose next round is for it too: what is proven is that everything up to an index was committed when the
-//! round began, and whoever has a state of that index may answer.
+//! The leader confirms its commit index with a round of messages, or with the lease from an earlier round (see
+//! `lease`). A follower's request joins the leader's next round. A round establishes the commit index at its start, and
+//! any member whose state has reached that index may serve the reads.
 //!
-//! One round of a member is under way at a time; reads that arrive meanwhile share the next (a proof that began before a
-//! read was asked for proves nothing for it).
+//! Each member runs one round at a time. Reads that arrive meanwhile share the next one, because a round that began
+//! before a read proves nothing for it.
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// What a member puts on a round to know its answer by. No two rounds of a cluster have the same.
+/// The id that matches a response with its round. It is unique in the cluster.
 pub(crate) type Context = Vec<u8>;
-/// The members that ask for the index, and the contexts of their rounds.
-pub(crate) type Askers = BTreeMap<u64, Context>;
+/// The members that have requested a read index, each with the context of its round.
+pub(crate) type Requesters = BTreeMap<u64, Context>;
 
-/// Longer contexts are of no member.
-const CONTEXT: usize = 24;
+/// The length of a valid context in bytes.
+const CONTEXT_LENGTH: usize = 24;
 
-pub(crate) struct Reads<R> {
+pub(crate) struct PendingReads<R> {
     waiting: Vec<R>,
-    askers: Askers,
-    round: Option<Round<R>>,
-    /// Of this member and this process.
+    requesters: Requesters,
+    round: Option<ReadRound<R>>,
+    /// The part of the contexts that identifies this member and process.
     prefix: [u8; 16],
     rounds: u64,
-    /// Waiting for the state to get there, in the order of their rounds.
-    proven: VecDeque<Proven<R>>,
+    /// The reads that wait for the state to reach their index, in the order of their rounds.
+    proven: VecDeque<ConfirmedReads<R>>,
 }
 
-struct Proven<R> {
+struct ConfirmedReads<R> {
     index: u64,
-    /// The tick of the proof.
+    /// The tick at which the index was confirmed.
     at: u64,
     reads: Vec<R>,
 }
 
-struct Round<R> {
+struct ReadRound<R> {
     context: Context,
     reads: Vec<R>,
-    askers: Askers,
+    requesters: Requesters,
 }
 
-impl<R> Reads<R> {
-    /// `seed`: another one each time that the member starts, so that it takes no answer for its own that an earlier process
-    /// asked for.
+impl<R> PendingReads<R> {
+    /// Creates an empty queue. `seed` must differ at each start, so that responses to an earlier process do not match.
     pub(crate) fn new(node: u64, seed: u64) -> Self {
         let mut prefix = [0; 16];
         prefix[..8].copy_from_slice(&node.to_be_bytes());
         prefix[8..].copy_from_slice(&seed.to_be_bytes());
         let waiting = Vec::new();
-        let askers = Askers::new();
+        let requesters = Requesters::new();
         let proven = VecDeque::new();
-        Self { waiting, askers, round: None, prefix, rounds: 0, proven }
+        Self { waiting, requesters, round: None, prefix, rounds: 0, proven }
     }
 
     pub(crate) fn add(&mut self, ticket: R) {
         self.waiting.push(ticket);
     }
 
-    /// A member asks for the index; it has one round under way, so this one takes the place of an earlier.
-    pub(crate) fn ask(&mut self, member: u64, context: &[u8]) {
-        if context.len() == CONTEXT {
-            self.askers.insert(member, context.to_vec());
+    /// Queues a member's request for a read index. It replaces an earlier one, because a member runs one round at a
+    /// time.
+    pub(crate) fn add_requester(&mut self, member: u64, context: &[u8]) {
+        if context.len() == CONTEXT_LENGTH {
+            self.requesters.insert(member, context.to_vec());
         }
     }
 
-    /// Under a lease, whatever is committed up to `index` may be read by all that wait. Tells who is to be told of it;
-    /// nothing if nobody waited.
-    pub(crate) fn grant(&mut self, index: u64, at: u64) -> Option<Askers> {
-        if self.waiting.is_empty() && self.askers.is_empty() {
+    /// Assigns `index` to all waiting reads under a lease, at the tick `at`. Returns the members to respond to, or
+    /// `None` if nothing was waiting.
+    pub(crate) fn grant(&mut self, index: u64, at: u64) -> Option<Requesters> {
+        if self.waiting.is_empty() && self.requesters.is_empty() {
             return None;
         }
-        self.proven.push_back(Proven { index, at, reads: std::mem::take(&mut self.waiting) });
-        Some(std::mem::take(&mut self.askers))
+        self.proven.push_back(ConfirmedReads { index, at, reads: std::mem::take(&mut self.waiting) });
+        Some(std::mem::take(&mut self.requesters))
     }
 
-    /// The context of a round to begin now, if one is due: for reads that wait, or for its own sake.
-    pub(crate) fn begin(&mut self, anyhow: bool) -> Option<Context> {
-        if self.round.is_some() || (self.waiting.is_empty() && self.askers.is_empty() && !anyhow) {
+    /// Starts a round and returns its context. Returns `None` if one is in progress, or if nothing waits and `force` is
+    /// not set.
+    pub(crate) fn begin(&mut self, force: bool) -> Option<Context> {
+        if self.round.is_some() || (self.waiting.is_empty() && self.requesters.is_empty() && !force) {
             return None;
         }
         self.rounds += 1;
         let context = [&self.prefix[..], &self.rounds.to_be_bytes()].concat();
         let reads = std::mem::take(&mut self.waiting);
-        let askers = std::mem::take(&mut self.askers);
-        self.round = Some(Round { context: context.clone(), reads, askers });
+        let requesters = std::mem::take(&mut self.requesters);
+        self.round = Some(ReadRound { context: context.clone(), reads, requesters });
         Some(context)
     }
 
-    /// The answer to the round under way does not come: all that it was for waits for the next.
-    pub(crate) fn give_up_round(&mut self) {
-        let Some(Round { mut reads, mut askers, .. }) = self.round.take() else { return };
+    /// Abandons the round in progress, and requeues its reads and requests for the next one.
+    pub(crate) fn abandon_round(&mut self) {
+        let Some(ReadRound { mut reads, mut requesters, .. }) = self.round.take() else { return };
         reads.append(&mut self.waiting);
         self.waiting = reads;
-        askers.append(&mut self.askers);
-        self.askers = askers;
+        requesters.append(&mut self.requesters);
+        self.requesters = requesters;
     }
 
-    /// The round with this context has proven that everything up to `index` was committed when it began. Tells whom it was
-    /// for besides, if that is the round under way.
-    pub(crate) fn prove(&mut self, context: &[u8], index: u64, at: u64) -> Option<Askers> {
-        let Round { reads, askers, .. } = self.round.take_if(|round| round.context == context)?;
-        self.proven.push_back(Proven { index, at, reads });
-        Some(askers)
+    /// Completes the round with `context` at the read index `index`, and returns the members to respond to. Returns
+    /// `None` if that is not the round in progress.
+    pub(crate) fn prove(&mut self, context: &[u8], index: u64, at: u64) -> Option<Requesters> {
+        let ReadRound { reads, requesters, .. } = self.round.take_if(|round| round.context == context)?;
+        self.proven.push_back(ConfirmedReads { index, at, reads });
+        Some(requesters)
     }
 
-    /// The reads that a state at `applied` may answer.
+    /// Takes the oldest batch of reads if a state at `applied` can serve it.
     pub(crate) fn release(&mut self, applied: u64) -> Option<Vec<R>> {
         self.proven.pop_front_if(|proven| proven.index <= applied).map(|proven| proven.reads)
     }
 
-    /// When the reads were proven that wait longest for the state to get there.
+    /// Returns the confirmation tick of the oldest reads that wait for the state, if any.
     pub(crate) fn oldest_proven(&self) -> Option<u64> {
         self.proven.front().map(|proven| proven.at)
     }
 
-    /// Whether a read waits for anything.
+    /// Returns whether any read or request is pending.
     pub(crate) fn are_pending(&self) -> bool {
-        self.is_unproven() || !self.askers.is_empty() || !self.proven.is_empty()
+        self.is_unproven() || !self.requesters.is_empty() || !self.proven.is_empty()
     }
 
-    /// Whether a read waits for a proof.
+    /// Returns whether a read waits for its index, or a round is in progress.
     pub(crate) fn is_unproven(&self) -> bool {
         !self.waiting.is_empty() || self.round.is_some()
     }
 
-    /// Nothing can be proven, or not soon. Members that asked ask again, of whoever leads.
+    /// Takes all pending reads, to be refused. The requests of other members are dropped; they retry with the current
+    /// leader.
     pub(crate) fn refuse(&mut self) -> impl Iterator<Item = R> {
-        self.askers.clear();
+        self.requesters.clear();
         let proven = std::mem::take(&mut self.proven).into_iter().flat_map(|proven| proven.reads);
         let round = self.round.take().into_iter().flat_map(|round| round.reads);
         std::mem::take(&mut self.waiting).into_iter().chain(round).chain(proven)

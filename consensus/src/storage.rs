@@ -1,7 +1,7 @@
 //! The log as Raft reads it: the newest entries from memory, older ones from the log store.
 //!
-//! 1. An entry is visible here as soon as it is handed to the log thread, before it is durable: Raft demands that of
-//!    what it is told to have advanced over.
+//! 1. An entry is visible as soon as it is submitted to the log thread, before it is durable. Raft requires this of
+//!    every ready that has been advanced.
 //! 2. Entries that replace others truncate first, here as in the log store.
 //! 3. An entry leaves memory only when it is durable; beyond that, memory is bounded by [`CACHE_BYTES`].
 
@@ -14,22 +14,23 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
 
 use crate::group::Group;
-use crate::length::Length;
+use crate::length::LogSizeEstimate;
 use crate::log::LogStore;
 use crate::manifest::Manifest;
 
-/// Durable entries are kept in memory up to this sum, for followers that are a little behind.
+/// The size up to which durable entries are cached for slightly lagging followers, in bytes.
 const CACHE_BYTES: u64 = 32 << 20;
 
-/// The snapshots of its own state that this member has for others.
+/// Provides snapshots of this member's state to other members.
 pub trait Snapshots: std::fmt::Debug + Send + Sync {
-    /// A snapshot at `least` or later, if there is one; else one is ordered.
-    fn get_or_order(&self, least: u64) -> Option<Manifest>;
+    /// Returns a snapshot at `min_index` or later. If there is none, requests one and returns `None`.
+    fn get_or_order(&self, min_index: u64) -> Option<Manifest>;
 
-    /// The log is needed behind this index, by who installs a snapshot. `truncated`: where it begins now.
+    /// Returns the index after which the log must be retained for a snapshot, if any. `truncated` is the current
+    /// truncation index.
     fn hold(&self, truncated: u64) -> Option<u64>;
 
-    /// How long nobody has asked for anything of the snapshot; nothing without one.
+    /// Returns the time since the snapshot was last used, or `None` if there is none.
     fn idle(&self) -> Option<Duration>;
 }
 
@@ -39,10 +40,10 @@ pub(crate) struct Storage {
     group: Group,
     truncated: (u64, u64),
     last: u64,
-    /// Contiguous, up to `last`; may be empty.
+    /// The newest entries, contiguous up to `last`. May be empty.
     cache: VecDeque<Entry>,
     cached_bytes: u64,
-    length: Length,
+    length: LogSizeEstimate,
     snapshots: Arc<dyn Snapshots>,
 }
 
@@ -56,12 +57,12 @@ impl Storage {
         snapshots: Arc<dyn Snapshots>,
     ) -> Self {
         let cache = VecDeque::new();
-        let length = Length::default();
+        let length = LogSizeEstimate::default();
         Self { log, hard_state, group, truncated, last, cache, cached_bytes: 0, length, snapshots }
     }
 
-    /// Shows entries that are on their way to the log (invariants 1 and 2).
-    pub(crate) fn show(&mut self, entries: &[Entry]) {
+    /// Caches entries that are about to be written to the log (invariants 1 and 2).
+    pub(crate) fn append_unstable(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         assert!(first.index > self.truncated.0 && first.index <= self.last + 1, "entries follow the log");
         while self.cache.back().is_some_and(|entry| entry.index >= first.index) {
@@ -77,7 +78,7 @@ impl Storage {
         self.last = entries.last().expect("not empty").index;
     }
 
-    /// Lets go of entries up to `durable` that memory has no room for (invariant 3).
+    /// Evicts entries up to `durable` while the cache exceeds its size (invariant 3).
     pub(crate) fn shrink(&mut self, durable: u64) {
         while self.cached_bytes > CACHE_BYTES && self.cache.front().is_some_and(|entry| entry.index <= durable) {
             let entry = self.cache.pop_front().expect("just seen");
@@ -85,11 +86,12 @@ impl Storage {
         }
     }
 
-    /// The front of the log ends at `index` from now on. The log store forgets it later; Raft asks for nothing before.
+    /// Hides the entries up to and including `index` from Raft, and returns the term at `index`. The log store discards
+    /// them later.
     pub(crate) fn truncate(&mut self, index: u64) -> raft::Result<u64> {
         let term = raft::Storage::term(self, index)?;
         self.truncated = (index, term);
-        self.length.cut(index);
+        self.length.truncate(index);
         while self.cache.front().is_some_and(|entry| entry.index <= index) {
             let entry = self.cache.pop_front().expect("just seen");
             self.cached_bytes -= size(&entry);
@@ -97,24 +99,24 @@ impl Storage {
         Ok(term)
     }
 
-    /// The log has begun anew behind `index`: a snapshot is installed.
+    /// Restarts the log after `index`, once a snapshot has been installed.
     pub(crate) fn reset(&mut self, index: u64, term: u64, group: Group) {
         (self.truncated, self.last, self.group) = ((index, term), index, group);
         self.cache.clear();
         self.cached_bytes = 0;
-        self.length = Length::default();
+        self.length = LogSizeEstimate::default();
     }
 
-    /// The group as of the last entry that was given out to be applied.
+    /// Returns the group as of the last entry that was output to be applied.
     pub(crate) fn group(&self) -> &Group {
         &self.group
     }
 
-    pub(crate) fn regroup(&mut self, group: Group) {
+    pub(crate) fn set_group(&mut self, group: Group) {
         self.group = group;
     }
 
-    pub(crate) fn length(&self) -> &Length {
+    pub(crate) fn length(&self) -> &LogSizeEstimate {
         &self.length
     }
 
@@ -122,7 +124,7 @@ impl Storage {
         &*self.snapshots
     }
 
-    /// The log is needed behind this index, by who installs a snapshot.
+    /// Returns the index after which the log must be retained for a snapshot, if any.
     pub(crate) fn hold(&self) -> Option<u64> {
         self.snapshots.hold(self.truncated.0)
     }
@@ -177,7 +179,7 @@ impl raft::Storage for Storage {
         for index in low.max(first_cached)..high {
             let entry = self.cached(index).expect("the cache reaches the end of the log without holes");
             let size = size(entry);
-            // The first entry goes whatever its size, or a follower would never get it.
+            // Return the first entry regardless of its size, or a follower would never get it.
             if size > budget && !entries.is_empty() {
                 break;
             }
@@ -212,11 +214,12 @@ impl raft::Storage for Storage {
         Ok(self.last)
     }
 
-    /// The manifest of a checkpoint that the log goes on from. Without one it is ordered, and Raft asks again.
+    /// Returns the manifest of a checkpoint from which the log continues. If there is none, one is requested and Raft
+    /// retries.
     fn snapshot(&self, request_index: u64, _: u64) -> raft::Result<Snapshot> {
         // A member refuses a snapshot of a group that it did not belong to yet.
-        let least = request_index.max(self.truncated.0).max(self.group.changed);
-        let Some(manifest) = self.snapshots.get_or_order(least) else {
+        let min_index = request_index.max(self.truncated.0).max(self.group.changed);
+        let Some(manifest) = self.snapshots.get_or_order(min_index) else {
             return Err(raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable));
         };
         let mut snapshot = Snapshot { data: manifest.encode().into(), ..Snapshot::default() };
@@ -232,7 +235,7 @@ mod tests {
     use raft::Storage as _;
 
     use super::*;
-    use crate::tests::{List, NoSnapshots};
+    use crate::tests::{FixedLog, NoSnapshots};
 
     fn entry(index: u64, term: u64) -> Entry {
         Entry { index, term, data: vec![7; 100].into(), ..Entry::default() }
@@ -246,15 +249,15 @@ mod tests {
         indexes(&storage.entries(low, high, budget, GetEntriesContext::empty(false)).expect("there"))
     }
 
-    /// Invariants 1 and 2.
+    /// Checks invariants 1 and 2.
     #[test]
     fn new_entries_are_visible_at_once_and_replace_old_ones() {
-        let log = Arc::new(List::default());
+        let log = Arc::new(FixedLog::default());
         *log.0.lock() = vec![entry(1, 1), entry(2, 1)];
         let mut storage = Storage::new(log, HardState::default(), Group::of(&[1]), (0, 0), 2, Arc::new(NoSnapshots));
-        storage.show(&[entry(3, 1), entry(4, 1)]);
+        storage.append_unstable(&[entry(3, 1), entry(4, 1)]);
         assert_eq!(read(&storage, 1, 5, u64::MAX), [(1, 1), (2, 1), (3, 1), (4, 1)]);
-        storage.show(&[entry(2, 2), entry(3, 2)]);
+        storage.append_unstable(&[entry(2, 2), entry(3, 2)]);
         assert_eq!(read(&storage, 1, 4, u64::MAX), [(1, 1), (2, 2), (3, 2)]);
         assert_eq!((storage.last_index(), storage.term(3)), (Ok(3), Ok(2)));
         assert!(storage.entries(1, 5, None, GetEntriesContext::empty(false)).is_err());
@@ -263,27 +266,27 @@ mod tests {
     }
 
     #[test]
-    fn a_truncated_front_keeps_its_last_term() {
+    fn truncation_keeps_term_of_last_removed_entry() {
         let mut storage = Storage::new(
-            Arc::new(List::default()),
+            Arc::new(FixedLog::default()),
             HardState::default(),
             Group::of(&[1]),
             (0, 0),
             0,
             Arc::new(NoSnapshots),
         );
-        storage.show(&[entry(1, 1), entry(2, 4), entry(3, 4)]);
+        storage.append_unstable(&[entry(1, 1), entry(2, 4), entry(3, 4)]);
         assert_eq!(storage.truncate(2), Ok(4));
         assert_eq!((storage.first_index(), storage.term(2), storage.term(3)), (Ok(3), Ok(4), Ok(4)));
         assert_eq!(storage.term(1), Err(raft::Error::Store(StorageError::Compacted)));
         assert_eq!(read(&storage, 3, 4, u64::MAX), [(3, 4)]);
     }
 
-    /// Invariant 3.
+    /// Checks invariant 3.
     #[test]
     fn only_durable_entries_leave_memory() {
         let mut storage = Storage::new(
-            Arc::new(List::default()),
+            Arc::new(FixedLog::default()),
             HardState::default(),
             Group::of(&[1]),
             (0, 0),
@@ -291,7 +294,7 @@ mod tests {
             Arc::new(NoSnapshots),
         );
         let big = |index| Entry { data: vec![0; (CACHE_BYTES / 2) as usize].into(), ..entry(index, 1) };
-        storage.show(&[big(1), big(2), big(3)]);
+        storage.append_unstable(&[big(1), big(2), big(3)]);
         storage.shrink(0);
         assert_eq!(storage.cache.len(), 3);
         storage.shrink(1);

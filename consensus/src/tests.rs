@@ -1,4 +1,4 @@
-//! What the tests of the core stand on: a log in a list, and no snapshots.
+//! Test doubles for the log store and the snapshot provider.
 
 use std::time::Duration;
 
@@ -25,11 +25,11 @@ impl Snapshots for NoSnapshots {
     }
 }
 
-/// A durable log that begins as a list from index 1, and that nobody writes.
+/// A log with preset entries from index 1 on. It ignores appends and truncations.
 #[derive(Debug, Default)]
-pub(crate) struct List(pub(crate) Mutex<Vec<Entry>>);
+pub(crate) struct FixedLog(pub(crate) Mutex<Vec<Entry>>);
 
-impl LogStore for List {
+impl LogStore for FixedLog {
     fn contents(&self) -> Result<Contents, LogError> {
         Ok(Contents::default())
     }

@@ -1,43 +1,44 @@
-//! What goes to the log, and how several such writes share one sync.
+//! The writes to the log, and their batching into one sync.
 
 use raft::eraftpb::{Entry, HardState, Message};
 
 use crate::log::Append;
 
-/// What one ready of the library has for the log.
+/// The log write for one ready of the library.
 #[derive(Debug)]
 pub struct Write {
     /// Raft's number of the ready.
     pub number: u64,
     pub entries: Vec<Entry>,
     pub hard_state: Option<HardState>,
-    /// Whether anything here must be durable before `messages` leave.
+    /// Whether the write must be durable before `messages` are sent.
     pub sync: bool,
     pub messages: Vec<Message>,
 }
 
-/// Several writes on their way to one sync.
+/// A batch of writes that share one sync.
 #[derive(Debug, Default)]
 pub struct Merged {
     pub append: Append,
     pub bytes: usize,
     /// Whether there is anything to append.
     pub sync: bool,
-    /// Of the last ready; 0 for none.
+    /// The number of the last ready, or 0 if the batch is empty.
     pub number: u64,
-    /// They leave when `append` is durable: invariant 1 of the crate.
+    /// The messages to send once `append` is durable (invariant 1 of the crate).
     pub messages: Vec<Message>,
 }
 
 impl Merged {
     pub fn add(&mut self, write: Write) {
         if let Some(first) = write.entries.first() {
-            // Entries may replace ones handed over before that are not written yet.
+            // New entries may replace earlier ones of the same batch.
             while self.append.entries.pop_if(|entry| entry.index >= first.index).is_some() {}
             self.bytes += write.entries.iter().map(|entry| entry.data.len()).sum::<usize>();
             self.append.entries.extend(write.entries);
         }
-        // The vote and the term count; the commit index alone is not worth a sync, and is found again after a restart.
+        // The term and the vote must be durable. The commit index alone needs no sync, because it is relearned after a
+        // restart.
         if write.sync && write.hard_state.is_some() {
             self.append.hard_state = write.hard_state;
         }
@@ -51,9 +52,9 @@ impl Merged {
 mod tests {
     use super::*;
 
-    /// A new leader's entries may come before those that they replace are written.
+    /// A new leader's entries may arrive before those that they replace are written.
     #[test]
-    fn entries_on_their_way_to_the_log_are_replaced_from_the_first_new_one_on() {
+    fn new_entries_replace_tail_of_batch() {
         let entry = |index, term| Entry { index, term, ..Entry::default() };
         let write = |number, entries, hard_state, sync| Write { number, entries, hard_state, sync, messages: vec![] };
         let mut merged = Merged::default();

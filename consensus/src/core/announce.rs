@@ -1,4 +1,4 @@
-//! When the leader sends its commit index to the other members.
+//! Decides when the leader sends its commit index to the other members.
 //!
 //! Usually the index travels with the next append or heartbeat, which halves the messages of a commit. It is sent at once:
 //! 1. to a member that has a read waiting for it;

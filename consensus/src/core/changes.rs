@@ -1,27 +1,29 @@
-//! How members come and go.
+//! Proposes and applies membership changes.
 
 use raft::ProgressState;
 use raft::eraftpb::Entry;
 use tracing::{info, warn};
 
-use super::proposals::Waiting;
+use super::proposals::PendingEntry;
 use super::{Core, Duration};
 use crate::execute::Waiter;
 use crate::group::{self, Change, ChangeError, Group};
 
-/// A member that was not heard for so many ticks is not counted on: some election timeouts, since a busy one comes back.
+/// The number of silent ticks after which a member does not count toward the quorum of a change. It spans several
+/// election timeouts, because a busy member recovers.
 const ALIVE_TICKS: u32 = 64;
-/// A learner that lacks no more entries than this has the log.
-const CAUGHT_UP: u64 = 1024;
+/// The maximum number of entries by which a learner may lag and still be promoted.
+const MAX_LEARNER_LAG: u64 = 1024;
 
 impl<P, R> Core<P, R> {
-    /// Proposes a change of the group. Unless it is refused here, the ticket comes back with its entry, or with a refusal.
+    /// Proposes a membership change. On success, the ticket is returned later with the committed entry or with a
+    /// refusal.
     pub fn change(&mut self, now: Duration, change: &Change, ticket: impl FnOnce() -> P) -> Result<(), ChangeError> {
         self.propose_change(now, change)?;
         let index = self.node.raft.raft_log.last_index();
         let term = self.node.raft.term;
         let waiters = vec![Waiter { requests: 0, ticket: ticket() }];
-        self.waiting.push_back(Waiting { index, term, waiters, requests: 0, change: true });
+        self.waiting.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
         Ok(())
     }
 
@@ -32,31 +34,33 @@ impl<P, R> Core<P, R> {
         let group = self.node.store().group();
         let entry = group.propose(self.settings.node, change)?;
         let raft = &self.node.raft;
-        // Proposed now, the library would make an empty entry of it.
+        // In these states the library would replace the change with an empty entry.
         if !raft.apply_to_current_term() || raft.has_pending_conf() || !group.outgoing.is_empty() {
             return Err(ChangeError::Pending);
         }
         let voters = group.voters_after(change);
-        let live: Vec<u64> = voters.iter().copied().filter(|node| self.heard_within(now, *node, ALIVE_TICKS)).collect();
+        let live: Vec<u64> =
+            voters.iter().copied().filter(|node| self.is_active_within(now, *node, ALIVE_TICKS)).collect();
         let needed = voters.len() / 2 + 1;
         if voters != group.voters && live.len() < needed {
             return Err(ChangeError::NoQuorum { voters, live, needed });
         }
-        // Dropped by the library: too much is uncommitted, or the lead is being handed over.
+        // The library drops the proposal if too much is uncommitted or a leadership transfer is in progress.
         self.node.propose_conf_change(Vec::new(), entry).map_err(|_| ChangeError::Pending)?;
         info!(?change, "membership change proposed");
         Ok(())
     }
 
-    /// Has the group say where members listen, if it does not and this member leads.
+    /// Proposes to record these member addresses in the group. Does nothing unless this member is the leader and no
+    /// change is pending.
     pub fn record(&mut self, now: Duration, addresses: Vec<(u64, String)>) {
         if self.is_leader() && !self.node.raft.has_pending_conf() && !addresses.is_empty() {
-            // Whatever is in the way now, the next time it may be gone.
+            // A refusal is harmless, because the caller retries.
             let _ = self.propose_change(now, &Change::Record(addresses));
         }
     }
 
-    /// Gives a vote to a learner that has the log.
+    /// Proposes to promote a learner that has caught up.
     pub(super) fn promote(&mut self) {
         let raft = &self.node.raft;
         if !self.is_leader() || raft.has_pending_conf() {
@@ -66,39 +70,41 @@ impl<P, R> Core<P, R> {
         let learners = self.node.store().group().learners.iter().copied();
         let ready = learners.clone().find(|node| {
             let progress = raft.prs().get(*node);
-            // After a snapshot it is probed until the next entry comes, and there may be none for long.
-            self.lives(self.now, *node)
+            // After a snapshot, a member stays in the probe state until the next entry, which may take a long time.
+            self.is_alive(self.now, *node)
                 && progress.is_some_and(|progress| {
-                    let follows = progress.state == ProgressState::Replicate && progress.matched + CAUGHT_UP >= last;
+                    let follows =
+                        progress.state == ProgressState::Replicate && progress.matched + MAX_LEARNER_LAG >= last;
                     follows || progress.matched == last
                 })
         });
         if let Some(node) = ready {
-            // Whatever is in the way now, the next look finds it gone.
+            // A refusal is harmless, because a later tick retries.
             let _ = self.propose_change(self.now, &Change::Promote(node));
         }
     }
 
-    /// The group from this entry on. The library knows it from here on too: what is committed happens.
-    pub(super) fn regroup(&mut self, entry: &Entry) -> Option<Group> {
+    /// Applies a committed membership change to the library and the storage, and returns the new group. Returns `None`
+    /// if the entry cannot be decoded.
+    pub(super) fn apply_membership_change(&mut self, entry: &Entry) -> Option<Group> {
         self.last_change = entry.index;
-        let (change, told) = group::read(&entry.data)?;
+        let (change, updated) = group::read(&entry.data)?;
         let before = self.node.store().group().clone();
         let group = match self.node.raft.apply_conf_change(&change) {
-            Ok(state) => before.after(entry.index, state, told),
-            // Every member finds the same.
+            Ok(state) => before.after(entry.index, state, updated),
+            // The error is deterministic, so all members keep the same group.
             Err(error) => {
                 warn!(index = entry.index, %error, "membership change has no effect");
                 before
             }
         };
-        self.node.mut_store().regroup(group.clone());
-        // Other voters may have another majority (see `lease`).
+        self.node.mut_store().set_group(group.clone());
+        // The new voters may form a majority that does not honor the lease (see `lease`).
         self.lease.end();
         info!(index = entry.index, voters = ?group.voters, learners = ?group.learners, "membership changed");
-        let me = self.settings.node;
-        if self.is_leader() && !group.voters.contains(&me) && !group.outgoing.contains(&me) {
-            // It was removed by the leader before it. The library would let it go on.
+        let own_id = self.settings.node;
+        if self.is_leader() && !group.voters.contains(&own_id) && !group.outgoing.contains(&own_id) {
+            // The previous leader has proposed this member's removal. The library would let it keep leading.
             let term = self.node.raft.term;
             self.node.raft.become_follower(term, 0);
         }

@@ -1,4 +1,4 @@
-//! How far the log may be cut.
+//! Decides how far the log may be truncated.
 
 use tracing::{debug, warn};
 
@@ -10,30 +10,31 @@ impl<P, R> Core<P, R> {
         self.settings.log_keep = self.settings.log_keep.max(bytes);
     }
 
-    /// Cuts the log as far as it may be, even if that is little.
+    /// Truncates the log as far as permitted, even if that frees only one entry.
     pub fn cut(&mut self, progressed: Progressed, persisted_by: impl Fn(u64) -> u64) {
-        self.known = progressed;
-        self.take_progress();
+        self.progress = progressed;
+        self.apply_progress();
         self.truncate(persisted_by, 1);
     }
 
-    /// Invariant 5. It is done for so many entries, or for many bytes.
-    pub(super) fn truncate(&mut self, persisted_by: impl Fn(u64) -> u64, entries: u64) {
-        // The library reads the log from what it knows to be applied, and that is behind while entries that a majority has
-        // are not durable here.
-        let own = self.known.persisted.min(self.node.raft.raft_log.applied);
-        let mut truncatable = self.known.truncatable;
+    /// Truncates the log as far as invariant 5 permits, if that frees at least `min_entries` entries or more than a
+    /// sixteenth of `log_keep`.
+    pub(super) fn truncate(&mut self, persisted_by: impl Fn(u64) -> u64, min_entries: u64) {
+        // The library reads the log from its own applied index, which lags while committed entries are not durable on
+        // this member.
+        let own = self.progress.persisted.min(self.node.raft.raft_log.applied);
+        let mut truncatable = self.progress.truncatable;
         if self.is_leader() {
             let storage = self.node.store();
             let others = self.node.raft.prs().iter().map(|(node, _)| *node).filter(|node| *node != self.settings.node);
-            let least = least(own, others.map(persisted_by));
-            let index = least.max(storage.length().floor(self.settings.log_keep)).min(own);
+            let min_persisted = min_persisted(own, others.map(persisted_by));
+            let index = min_persisted.max(storage.length().floor(self.settings.log_keep)).min(own);
             truncatable = truncatable.max(storage.hold().map_or(index, |hold| index.min(hold)));
             self.outputs.push(Output::Truncatable(truncatable));
         }
         let storage = self.node.store();
         let index = truncatable.min(own);
-        let few = index < storage.truncated() + entries;
+        let few = index < storage.truncated() + min_entries;
         if index <= storage.truncated() || (few && storage.length().up_to(index) <= self.settings.log_keep / 16) {
             return;
         }
@@ -47,8 +48,8 @@ impl<P, R> Core<P, R> {
     }
 }
 
-/// The index that the state of every member has reached on disk, as far as this one has heard since it started.
-fn least(own: u64, others: impl Iterator<Item = u64>) -> u64 {
+/// Returns the lowest persisted index of all members. One that has not reported since this process started counts as 0.
+fn min_persisted(own: u64, others: impl Iterator<Item = u64>) -> u64 {
     others.fold(own, u64::min)
 }
 
@@ -56,12 +57,12 @@ fn least(own: u64, others: impl Iterator<Item = u64>) -> u64 {
 mod tests {
     use super::*;
 
-    /// Invariant 5: one silent member keeps the log, as long as it is short.
+    /// Checks invariant 5: one silent member prevents truncation while the log is short.
     #[test]
-    fn the_slowest_member_decides_what_may_be_cut() {
-        assert_eq!(least(100, [70, 0].into_iter()), 0);
-        assert_eq!(least(100, [70, 200].into_iter()), 70);
-        assert_eq!(least(50, [70, 200].into_iter()), 50);
-        assert_eq!(least(9, [].into_iter()), 9);
+    fn slowest_member_limits_truncation() {
+        assert_eq!(min_persisted(100, [70, 0].into_iter()), 0);
+        assert_eq!(min_persisted(100, [70, 200].into_iter()), 70);
+        assert_eq!(min_persisted(50, [70, 200].into_iter()), 50);
+        assert_eq!(min_persisted(9, [].into_iter()), 9);
     }
 }

@@ -1,9 +1,9 @@
-//! How a leader gives its lead away.
+//! Transfers leadership to another member.
 //!
-//! The library tells one member to take over, and forgets about it after an election timeout. That member may not be able
-//! to: it has a change of members to apply still, or a snapshot to make durable, as one that has just come back often has.
-//! So whoever is told has a few ticks, and then another one is told; until one has taken over, or it has been tried for
-//! long enough.
+//! The library sends one request to the target and gives up after an election timeout. The target may be unable to
+//! campaign, because it has an unapplied membership change or a snapshot that is not durable yet; both are common after
+//! a restart. Each target therefore gets a few ticks before the next one is tried, until one takes over or the transfer
+//! times out.
 
 use std::collections::BTreeSet;
 
@@ -13,83 +13,89 @@ use tracing::{debug, info};
 use super::{Core, Duration};
 use crate::lease::ELECTION_TICKS;
 
-/// What one member has to take over, once its turn has come.
-const TRY_TICKS: u64 = 6;
-/// After so many ticks in vain, this member goes on leading.
-const HAND_OVER_TICKS: u64 = 3 * ELECTION_TICKS as u64;
+/// The number of ticks that each target has to take over.
+const ATTEMPT_TICKS: u64 = 6;
+/// The number of ticks after which a transfer is abandoned and this member stays the leader.
+const TRANSFER_TICKS: u64 = 3 * ELECTION_TICKS as u64;
 
-/// A lead that is being given away.
+/// A leadership transfer in progress.
 #[derive(Debug)]
-pub(super) struct HandOver {
-    /// To this member, or to any.
+pub(super) struct LeadershipTransfer {
+    /// The requested target, or `None` for any voter.
     to: Option<u64>,
-    /// Told in this round.
-    told: BTreeSet<u64>,
-    /// The tick at which the next one is told, and the one at which nobody is told any more.
+    /// The targets that have been tried in this round.
+    tried: BTreeSet<u64>,
+    /// The tick at which the next target is tried.
     next: u64,
+    /// The tick at which the transfer is abandoned.
     end: u64,
 }
 
 impl<P, R> Core<P, R> {
-    /// Gives the lead to this member, or to the one that has most of the log; if this member has it, and another was heard
-    /// lately. Who is told and does not take over is not the last one.
+    /// Starts transferring leadership to `to`, or with `None` to the most up-to-date voter, and retries until the
+    /// transfer times out. Does nothing unless this member is the leader and a target is alive.
     pub fn transfer(&mut self, now: Duration, to: Option<u64>) {
-        let hand_over =
-            HandOver { to, told: BTreeSet::new(), next: self.ticks + TRY_TICKS, end: self.ticks + HAND_OVER_TICKS };
-        if let Some(node) = self.heir(now, &hand_over).filter(|_| self.is_leader()) {
-            self.lease.bar(self.node.raft.term);
-            self.handing_over = Some(hand_over);
-            self.tell_heir(node);
+        let transfer = LeadershipTransfer {
+            to,
+            tried: BTreeSet::new(),
+            next: self.ticks + ATTEMPT_TICKS,
+            end: self.ticks + TRANSFER_TICKS,
+        };
+        if let Some(node) = self.next_target(now, &transfer).filter(|_| self.is_leader()) {
+            self.lease.disable_for_term(self.node.raft.term);
+            self.active_transfer = Some(transfer);
+            self.try_target(node);
         }
     }
 
-    /// The voter that is to be told next: one that follows closely, and of those the one that has most of the log.
-    fn heir(&self, now: Duration, hand_over: &HandOver) -> Option<u64> {
-        let me = self.settings.node;
+    /// Returns the best live voter that has not been tried, preferring those in the replicate state and then the
+    /// longest log.
+    fn next_target(&self, now: Duration, transfer: &LeadershipTransfer) -> Option<u64> {
+        let own_id = self.settings.node;
         let voters = &self.node.store().group().voters;
-        let may = |node: u64| {
-            node != me
+        let is_eligible = |node: u64| {
+            node != own_id
                 && voters.contains(&node)
-                && self.lives(now, node)
-                && hand_over.to.is_none_or(|to| node == to)
-                && !hand_over.told.contains(&node)
+                && self.is_alive(now, node)
+                && transfer.to.is_none_or(|to| node == to)
+                && !transfer.tried.contains(&node)
         };
-        let candidates = self.node.raft.prs().iter().filter(|(node, _)| may(**node));
+        let candidates = self.node.raft.prs().iter().filter(|(node, _)| is_eligible(**node));
         let best = candidates
             .max_by_key(|(node, progress)| (progress.state == ProgressState::Replicate, progress.matched, **node));
         best.map(|(node, _)| *node)
     }
 
-    fn tell_heir(&mut self, node: u64) {
+    fn try_target(&mut self, node: u64) {
         info!(node, "transferring leadership");
-        if let Some(hand_over) = &mut self.handing_over {
-            hand_over.told.insert(node);
+        if let Some(transfer) = &mut self.active_transfer {
+            transfer.tried.insert(node);
         }
-        // Told of one that is told already, the library does nothing.
+        // The library ignores a repeated request for the same target unless the first is aborted.
         self.node.raft.abort_leader_transfer();
         self.node.transfer_leader(node);
     }
 
-    /// With each tick: the one that was told may not have taken over.
-    pub(super) fn go_on_handing_over(&mut self) {
+    /// Tries the next target if the current one has not taken over in time. Runs on every tick.
+    pub(super) fn continue_transfer(&mut self) {
         if !self.is_leader() {
-            self.handing_over = None;
+            self.active_transfer = None;
         }
-        let Some(mut hand_over) = self.handing_over.take_if(|hand_over| self.ticks >= hand_over.next) else { return };
-        if self.ticks >= hand_over.end {
+        let Some(mut transfer) = self.active_transfer.take_if(|transfer| self.ticks >= transfer.next) else { return };
+        if self.ticks >= transfer.end {
             info!("no member took over leadership");
             self.node.raft.abort_leader_transfer();
             return;
         }
-        let next = self.heir(self.now, &hand_over).or_else(|| {
+        let next = self.next_target(self.now, &transfer).or_else(|| {
             debug!("all leadership transfer targets tried; retrying");
-            hand_over.told.clear();
-            self.heir(self.now, &hand_over)
+            transfer.tried.clear();
+            self.next_target(self.now, &transfer)
         });
-        hand_over.next = self.ticks + TRY_TICKS;
-        self.handing_over = Some(hand_over);
+        transfer.next = self.ticks + ATTEMPT_TICKS;
+        self.active_transfer = Some(transfer);
         if let Some(node) = next {
-            self.tell_heir(node);
+            self.try_target(node);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! From requests to entries of the log, and back to who waits for them.
+//! Batches requests into log entries, and matches committed entries with their waiters.
 
 use namespace::command::{
     AdoptStripe, Command, Delete, DropUnlisted, Exchange, KeepMargin, Mkdir, PutInline, RemoveXattr, Rename,
@@ -12,30 +12,32 @@ use super::{Core, Output, announce};
 use crate::execute::{Committed, Waiter};
 use crate::{ENTRY_BYTES, ENTRY_REQUESTS, Proposal, Refusal};
 
-/// Requests in the log that are not answered yet; past it, proposals are refused as busy.
-const WAITING_REQUESTS: usize = 1 << 16;
+/// The maximum number of proposed requests that are not committed yet. Further proposals are refused as busy.
+const MAX_PENDING_REQUESTS: usize = 1 << 16;
 
-/// A proposal in the log.
-pub(super) struct Waiting<P> {
+/// A proposed entry that is not committed yet, with its waiters.
+pub(super) struct PendingEntry<P> {
     pub(super) index: u64,
     pub(super) term: u64,
     pub(super) waiters: Vec<Waiter<P>>,
     pub(super) requests: usize,
-    /// It is a change of the group.
+    /// Whether the entry is a membership change.
     pub(super) change: bool,
 }
 
 impl<P, R> Core<P, R> {
-    /// Takes in requests, to be applied if this member leads when it [`advance`](Self::advance)s.
+    /// Queues a proposal. The next [`advance`](Self::advance) proposes it, or refuses it if this member is not the
+    /// leader.
     pub fn take(&mut self, proposal: Proposal<P>) {
         self.proposals.push(proposal);
     }
 
-    /// The first leader of an empty cluster makes its root: whether `Format` is to be proposed now. True once in a term.
+    /// Returns whether the caller must propose `Format`, because this member leads an unformatted cluster. Returns
+    /// `true` at most once per term.
     pub fn format_due(&mut self) -> bool {
         let due = self.is_leader()
             && self.node.raft.apply_to_current_term()
-            && !self.known.formatted
+            && !self.progress.formatted
             && self.format_proposed != self.node.raft.term;
         if due {
             self.format_proposed = self.node.raft.term;
@@ -57,11 +59,11 @@ impl<P, R> Core<P, R> {
         let mut bytes = 0;
         let mut waiters = Vec::new();
         for proposal in proposals {
-            if self.waiting_requests + batch.requests.len() >= WAITING_REQUESTS {
+            if self.waiting_requests + batch.requests.len() >= MAX_PENDING_REQUESTS {
                 self.outputs.push(Output::Refused(proposal.ticket, Refusal::Busy));
                 continue;
             }
-            let size = proposal.requests.iter().map(estimate).sum::<usize>();
+            let size = proposal.requests.iter().map(estimated_size).sum::<usize>();
             let requests = batch.requests.len() + proposal.requests.len();
             if !batch.requests.is_empty() && (requests > ENTRY_REQUESTS || bytes + size > ENTRY_BYTES) {
                 self.propose_entry(std::mem::take(&mut batch), std::mem::take(&mut waiters));
@@ -79,7 +81,7 @@ impl<P, R> Core<P, R> {
     fn propose_entry(&mut self, batch: Batch, waiters: Vec<Waiter<P>>) {
         let requests = batch.requests.len();
         if let Err(error) = self.node.propose(Vec::new(), batch.encode()) {
-            // Dropped by the library: too much is uncommitted, or the lead is being handed over.
+            // The library drops the proposal if too much is uncommitted or a leadership transfer is in progress.
             debug!(%error, requests, "proposal refused");
             self.outputs.extend(waiters.into_iter().map(|waiter| Output::Refused(waiter.ticket, Refusal::Busy)));
             return;
@@ -90,19 +92,20 @@ impl<P, R> Core<P, R> {
             self.last_urgent = index;
         }
         self.waiting_requests += requests;
-        self.waiting.push_back(Waiting { index, term, waiters, requests, change: false });
+        self.waiting.push_back(PendingEntry { index, term, waiters, requests, change: false });
     }
 
-    /// Invariant 3. A change that came to the log while another was under way is an empty entry there, of the usual kind.
-    pub(super) fn give_out(&mut self, entry: Entry) -> Committed<P> {
-        let changes = entry.get_entry_type() == EntryType::EntryConfChangeV2;
+    /// Pairs a committed entry with its waiters, and refuses those whose entry was replaced (invariant 3). A membership
+    /// change that was proposed during another one arrives as an empty normal entry, and is refused as busy.
+    pub(super) fn match_waiters(&mut self, entry: Entry) -> Committed<P> {
+        let is_change = entry.get_entry_type() == EntryType::EntryConfChangeV2;
         let mut waiters = Vec::new();
         while self.waiting.front().is_some_and(|waiting| waiting.index <= entry.index) {
             let waiting = self.waiting.pop_front().expect("just seen");
             self.waiting_requests -= waiting.requests;
             let refusal = if (waiting.index, waiting.term) != (entry.index, entry.term) {
                 Refusal::Unknown
-            } else if waiting.change != changes {
+            } else if waiting.change != is_change {
                 Refusal::Busy
             } else {
                 waiters = waiting.waiters;
@@ -110,7 +113,7 @@ impl<P, R> Core<P, R> {
             };
             self.outputs.extend(waiting.waiters.into_iter().map(|waiter| Output::Refused(waiter.ticket, refusal)));
         }
-        let group = if changes { self.regroup(&entry) } else { None };
+        let group = if is_change { self.apply_membership_change(&entry) } else { None };
         Committed { entry, waiters, group }
     }
 
@@ -123,11 +126,12 @@ impl<P, R> Core<P, R> {
     }
 }
 
-/// About how many bytes a request takes in an entry; only contents and paths are of a size that matters.
-fn estimate(request: &Request) -> usize {
-    const REST: usize = 160;
+/// Estimates the encoded size of a request in bytes. Only fields that can be large are counted individually.
+fn estimated_size(request: &Request) -> usize {
+    const OVERHEAD: usize = 160;
     let groups = request.principal.as_ref().map_or(0, |principal| 5 * principal.groups.len());
-    REST + groups
+    OVERHEAD
+        + groups
         + match &request.command {
             Command::PutInline(PutInline { content, destination, .. }) => content.len() + destination.place.path.len(),
             Command::Mkdir(Mkdir { place, .. })

@@ -1,8 +1,8 @@
-//! When the state of a member may be read.
+//! Decides when a member may serve a linearizable read.
 //!
-//! The leader proves its lead. Another member asks the leader how far the state must be (invariant 2), and waits until its
-//! own is. It asks again when no answer comes, and when another leads; in vain for long enough, it refuses what waits, and
-//! whoever asked goes to another member.
+//! The leader confirms its leadership. A follower requests a read index from the leader (invariant 2) and waits until
+//! its state has reached it. It repeats the request after a timeout or a change of leader. If that fails for too long,
+//! it refuses the reads, and their clients try another member.
 
 use raft::eraftpb::{Message, MessageType};
 use tracing::debug;
@@ -10,41 +10,42 @@ use tracing::debug;
 use super::{Core, Output};
 use crate::Refusal;
 use crate::lease::ELECTION_TICKS;
-use crate::reads::Askers;
+use crate::reads::Requesters;
 
-/// A member that got no answer from the leader asks again after so many ticks.
-const ASK_TICKS: u64 = 4;
-/// Reads of one that does not lead are refused when none was answered in so many ticks.
-const PATIENCE_TICKS: u64 = ELECTION_TICKS as u64;
+/// The number of ticks after which a follower repeats its read index request.
+const RETRY_TICKS: u64 = 4;
+/// The number of ticks without progress after which a follower refuses its reads.
+const READ_TIMEOUT_TICKS: u64 = ELECTION_TICKS as u64;
 
-/// What a member that does not lead has asked for.
+/// The outstanding read index request of a follower.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ForwardedReads {
-    /// Whom, and in which term.
-    of: (u64, u64),
-    /// The tick at which it asked, and the one since which reads wait without any answer.
-    at: u64,
+    /// The id and the term of the leader to which it was sent.
+    target: (u64, u64),
+    /// The tick at which it was sent.
+    sent_at: u64,
+    /// The tick since which reads have been waiting without a response.
     since: u64,
 }
 
 impl<P, R> Core<P, R> {
-    /// Asks when the state may be read.
+    /// Queues a read. Its ticket is returned in [`Output::Readable`] or [`Output::ReadRefused`].
     pub fn read(&mut self, ticket: R) {
         self.reads.add(ticket);
     }
 
     pub(super) fn begin_reads(&mut self) {
         if self.is_leader() {
-            self.asking = None;
-            self.prove_lead();
+            self.forwarded = None;
+            self.confirm_leadership();
         } else if self.leading.is_none() {
-            self.ask_leader();
+            self.request_read_index();
         }
     }
 
-    fn prove_lead(&mut self) {
-        // Before an entry of its own term is committed, a leader does not know what is; the library would drop the
-        // round without a word.
+    fn confirm_leadership(&mut self) {
+        // A leader does not know the commit index until an entry of its own term is committed, and the library would
+        // silently drop the round.
         if !self.node.raft.commit_to_current_term() {
             return;
         }
@@ -52,32 +53,32 @@ impl<P, R> Core<P, R> {
         let tick = self.settings.tick;
         let committed = self.node.raft.raft_log.committed;
         let granted = if self.lease.is_valid(now) { self.reads.grant(committed, self.ticks) } else { None };
-        let renew = granted.is_some() && self.lease.is_old(now, tick);
-        if let Some(askers) = granted {
-            self.tell_askers(askers, committed);
+        let renew = granted.is_some() && self.lease.needs_renewal(now, tick);
+        if let Some(requesters) = granted {
+            self.send_read_index(requesters, committed);
         }
         if let Some(context) = self.reads.begin(renew) {
-            self.lease.asked(now);
+            self.lease.start_round(now);
             self.node.read_index(context);
         }
     }
 
-    /// A round of this leader has its answer.
-    pub(super) fn lead_proven(&mut self, context: &[u8], index: u64) {
-        if let Some(askers) = self.reads.prove(context, index, self.ticks) {
-            self.lease.proven(self.node.raft.term, self.settings.tick);
-            self.tell_askers(askers, index);
+    /// Completes a confirmation round of this leader: extends the lease and responds to the followers that wait for it.
+    pub(super) fn handle_read_state(&mut self, context: &[u8], index: u64) {
+        if let Some(requesters) = self.reads.prove(context, index, self.ticks) {
+            self.lease.complete_round(self.node.raft.term, self.settings.tick);
+            self.send_read_index(requesters, index);
         }
     }
 
-    fn tell_askers(&mut self, askers: Askers, index: u64) {
-        askers.keys().for_each(|member| self.announce_commit(*member, index));
-        let answer = |(member, context): (u64, Vec<u8>)| Message {
+    fn send_read_index(&mut self, requesters: Requesters, index: u64) {
+        requesters.keys().for_each(|member| self.announce_commit(*member, index));
+        let response = |(member, context): (u64, Vec<u8>)| Message {
             index,
             context: context.into(),
             ..self.message(MessageType::MsgReadIndexResp, member)
         };
-        let messages = askers.into_iter().map(answer).collect();
+        let messages = requesters.into_iter().map(response).collect();
         self.send(messages);
     }
 
@@ -85,46 +86,48 @@ impl<P, R> Core<P, R> {
         Message { msg_type: kind, from: self.settings.node, to, term: self.node.raft.term, ..Message::default() }
     }
 
-    /// Another member wants to know how far its state must be. One that does not lead leaves it without an answer.
-    pub(super) fn asked(&mut self, message: &Message) {
-        let known = self.node.raft.prs().get(message.from).is_some();
-        if known && self.is_leader() {
-            self.reads.ask(message.from, &message.context);
+    /// Queues the read index request of another member. It is ignored unless this member is the leader.
+    pub(super) fn handle_read_request(&mut self, message: &Message) {
+        let is_member = self.node.raft.prs().get(message.from).is_some();
+        if is_member && self.is_leader() {
+            self.reads.add_requester(message.from, &message.context);
         }
     }
 
-    /// The leader's answer. Whoever led when the round began, what it proves holds.
-    pub(super) fn told(&mut self, message: &Message) {
+    /// Handles a read index response. The index is valid even if the leader has changed since the round began.
+    pub(super) fn handle_read_response(&mut self, message: &Message) {
         if !self.is_leader() && self.reads.prove(&message.context, message.index, self.ticks).is_some() {
-            self.asking = None;
+            self.forwarded = None;
         }
     }
 
-    fn ask_leader(&mut self) {
+    fn request_read_index(&mut self) {
         let ticks = self.ticks;
-        let of = (self.node.raft.leader_id, self.node.raft.term);
-        let known = self.asking.filter(|_| self.reads.is_unproven());
-        let since = known.map_or(ticks, |asking| asking.since).min(self.reads.oldest_proven().unwrap_or(ticks));
-        if ticks - since >= PATIENCE_TICKS {
-            debug!(leader = of.0, "timed out waiting for a read index, or for the state to reach it");
-            self.asking = None;
+        let target = (self.node.raft.leader_id, self.node.raft.term);
+        let previous = self.forwarded.filter(|_| self.reads.is_unproven());
+        let since =
+            previous.map_or(ticks, |forwarded| forwarded.since).min(self.reads.oldest_proven().unwrap_or(ticks));
+        if ticks - since >= READ_TIMEOUT_TICKS {
+            debug!(leader = target.0, "timed out waiting for a read index, or for the state to reach it");
+            self.forwarded = None;
             self.refuse_reads();
             return;
         }
         if !self.reads.is_unproven() {
-            self.asking = None;
+            self.forwarded = None;
             return;
         }
-        let waits = known.is_some_and(|asking| asking.of == of && ticks - asking.at < ASK_TICKS);
-        if !waits {
-            self.reads.give_up_round();
+        let is_in_flight =
+            previous.is_some_and(|forwarded| forwarded.target == target && ticks - forwarded.sent_at < RETRY_TICKS);
+        if !is_in_flight {
+            self.reads.abandon_round();
         }
-        let begun = if of.0 == 0 { None } else { self.reads.begin(false) };
-        let at = if waits { known.map_or(ticks, |asking| asking.at) } else { ticks };
-        self.asking = Some(ForwardedReads { of, at, since });
-        if let Some(context) = begun {
-            let ask = Message { context: context.into(), ..self.message(MessageType::MsgReadIndex, of.0) };
-            self.send(vec![ask]);
+        let new_round = if target.0 == 0 { None } else { self.reads.begin(false) };
+        let sent_at = if is_in_flight { previous.map_or(ticks, |forwarded| forwarded.sent_at) } else { ticks };
+        self.forwarded = Some(ForwardedReads { target, sent_at, since });
+        if let Some(context) = new_round {
+            let request = Message { context: context.into(), ..self.message(MessageType::MsgReadIndex, target.0) };
+            self.send(vec![request]);
         }
     }
 

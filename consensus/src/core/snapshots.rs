@@ -1,4 +1,4 @@
-//! What the core does about snapshots: sees that they are pulled, and has them installed.
+//! Drives the fetching and the installation of Raft snapshots.
 
 use raft::eraftpb::Message;
 use raft::{ProgressState, Ready, SnapshotStatus};
@@ -7,13 +7,13 @@ use tracing::{debug, info, warn};
 use super::{Core, Output};
 use crate::manifest::Manifest;
 
-/// A member that is to pull a snapshot, and does not for so many ticks, is told of it again.
+/// The number of ticks without a fetch after which the leader resends a snapshot message.
 const PULL_TICKS: u32 = 200;
 
 impl<P, R> Core<P, R> {
-    /// Invariant 8: the message waits until the files are there. One that Raft will not install goes to it
-    /// at once, for the answer.
-    pub(super) fn take_snapshot(&mut self, message: Message) {
+    /// Holds back a snapshot message until its files are fetched (invariant 8). One that Raft will not install is
+    /// passed on at once, so that Raft responds to it.
+    pub(super) fn handle_snapshot(&mut self, message: Message) {
         let metadata = message.get_snapshot().get_metadata();
         let index = metadata.index;
         let term = metadata.term;
@@ -44,11 +44,11 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    /// Tells that the files of the snapshot at this index and term are there, or cannot be had.
-    pub fn fetched(&mut self, at: (u64, u64), whole: bool) {
+    /// Reports that the fetch of the snapshot at this index and term has ended, and whether it has succeeded.
+    pub fn fetched(&mut self, at: (u64, u64), succeeded: bool) {
         let Some((message, manifest)) = self.held.take_if(|(_, manifest)| manifest.at() == at) else { return };
-        // Otherwise the leader sends it again: its answer does not come.
-        if whole {
+        // After a failure, the leader gets no response and resends the message.
+        if succeeded {
             self.staged = Some(manifest);
             if let Err(error) = self.node.step(message) {
                 debug!(%error, "snapshot refused");
@@ -56,7 +56,8 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    /// Has the snapshot installed, while nothing else happens: a member that needs one serves nothing.
+    /// Requests the installation of a snapshot, and suspends the ready until then. A member that needs a snapshot
+    /// serves nothing anyway.
     pub(super) fn install(&mut self, ready: Ready) {
         let metadata = ready.snapshot().get_metadata();
         let at = (metadata.index, metadata.term);
@@ -65,16 +66,16 @@ impl<P, R> Core<P, R> {
         self.installing = Some((ready, manifest));
     }
 
-    /// Tells that state and log are those of the snapshot that was to be installed.
+    /// Reports that the snapshot of [`Output::Install`] has replaced the state and the log.
     pub fn installed(&mut self) {
         let Some((ready, manifest)) = self.installing.take() else { return };
         let (index, term) = manifest.at();
         self.node.mut_store().reset(index, term, manifest.group);
-        self.take_ready(ready);
+        self.finish_ready(ready);
         self.handle_readies();
     }
 
-    /// A member that does not pull its snapshot is told again, or of a newer one.
+    /// Makes Raft resend a snapshot, possibly a newer one, to the members that are not fetching theirs.
     pub(super) fn watch_snapshots(&mut self) {
         let idle = self.node.store().snapshots().idle();
         if !self.is_leader() || idle.is_some_and(|idle| idle < self.settings.tick * PULL_TICKS) {

@@ -1,4 +1,4 @@
-//! One core alone: a test plays the threads around it.
+//! Tests of a single core. The test acts as its threads and as the other members.
 
 use raft::eraftpb::Entry;
 
@@ -6,18 +6,19 @@ use super::*;
 use crate::execute::Waiter;
 use crate::group::{Change, Group};
 use crate::lease::LEASE_TICKS;
-use crate::tests::{List, NoSnapshots};
+use crate::tests::{FixedLog, NoSnapshots};
 
 const TICK: Duration = Duration::from_millis(50);
 
-pub(super) struct Alone {
+/// A core with a manual clock, and the outputs that it has produced.
+pub(super) struct CoreFixture {
     pub(super) core: Core<u64, u64>,
     pub(super) now: Duration,
     pub(super) progressed: Progressed,
     outputs: Vec<Output<u64, u64>>,
 }
 
-impl Alone {
+impl CoreFixture {
     pub(super) fn start(voters: &[u64]) -> Self {
         Self::with_seed(voters, 7)
     }
@@ -27,7 +28,7 @@ impl Alone {
     }
 
     pub(super) fn as_member(node: u64, voters: &[u64], seed: u64) -> Self {
-        let log: Arc<dyn LogStore> = Arc::new(List::default());
+        let log: Arc<dyn LogStore> = Arc::new(FixedLog::default());
         let settings = Settings { node, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed };
         let applied = AppliedState::new(Group::of(voters));
         let now = Duration::from_secs(9);
@@ -35,7 +36,7 @@ impl Alone {
         Self { core, now, progressed: Progressed::default(), outputs: Vec::new() }
     }
 
-    /// What a shell does after it has taken something in.
+    /// Advances the core and collects its outputs, as the Raft thread does after an input.
     pub(super) fn turn(&mut self) {
         self.core.advance(self.now, self.progressed, |_| 0);
         self.core.take_outputs(&mut self.outputs);
@@ -46,7 +47,7 @@ impl Alone {
         self.turn();
     }
 
-    /// Time passes until the core wants to be woken.
+    /// Advances the clock to the deadline of the core.
     pub(super) fn sleep(&mut self) {
         self.now = self.core.deadline();
         self.turn();
@@ -57,35 +58,35 @@ impl Alone {
         self.turn();
     }
 
-    pub(super) fn taken<T>(&mut self, take: impl Fn(&mut Output<u64, u64>) -> Option<Vec<T>>) -> Vec<T> {
+    pub(super) fn extract<T>(&mut self, take: impl Fn(&mut Output<u64, u64>) -> Option<Vec<T>>) -> Vec<T> {
         self.outputs.iter_mut().filter_map(take).flatten().collect()
     }
 
-    /// The kinds of messages that have left for `node` since this was asked.
+    /// Takes the messages that were sent to `node`, and returns their types.
     pub(super) fn sent(&mut self, node: u64) -> Vec<MessageType> {
-        let kinds = self.taken(|output| match output {
+        let kinds = self.extract(|output| match output {
             Output::Send(messages) => Some(messages.extract_if(.., |message| message.to == node).collect()),
             _ => None,
         });
         kinds.iter().map(Message::get_msg_type).collect()
     }
 
-    /// The kinds of messages that wait for the log since this was asked.
+    /// Takes the messages that wait for a log write, and returns their types.
     fn waiting(&mut self) -> Vec<MessageType> {
-        let messages = self.taken(|output| match output {
+        let messages = self.extract(|output| match output {
             Output::Write(write) => Some(std::mem::take(&mut write.messages)),
             _ => None,
         });
         messages.iter().map(Message::get_msg_type).collect()
     }
 
-    /// The log thread has written all that it was given.
+    /// Reports all submitted writes as durable.
     pub(super) fn written(&mut self) {
-        self.progressed.written = self.core.handed;
+        self.progressed.written = self.core.last_submitted;
         self.turn();
     }
 
-    /// Wins, with the vote of member 2, and commits its first entry.
+    /// Wins an election with the vote of member 2, and commits the first entry.
     pub(super) fn lead(&mut self) {
         self.core.node.campaign().expect("it may");
         for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
@@ -99,9 +100,9 @@ impl Alone {
         self.turn();
     }
 
-    /// Reads that may be answered since this was asked.
+    /// Returns the reads that have become readable since the last call.
     pub(super) fn readable(&mut self) -> Vec<u64> {
-        self.taken(|output| match output {
+        self.extract(|output| match output {
             Output::Readable(ticket, _) => Some(vec![std::mem::take(ticket)]),
             _ => None,
         })
@@ -110,9 +111,9 @@ impl Alone {
         .collect()
     }
 
-    /// Reads that were refused since this was asked.
+    /// Returns the reads that were refused since the last call.
     pub(super) fn unreadable(&mut self) -> Vec<u64> {
-        self.taken(|output| match output {
+        self.extract(|output| match output {
             Output::ReadRefused(ticket, Refusal::NotLeader) => Some(vec![std::mem::take(ticket)]),
             _ => None,
         })
@@ -121,9 +122,9 @@ impl Alone {
         .collect()
     }
 
-    /// The messages of a kind that have left for `node` since this was asked.
+    /// Takes the messages of type `kind` that were sent to `node`.
     pub(super) fn messages(&mut self, node: u64, kind: MessageType) -> Vec<Message> {
-        self.taken(|output| match output {
+        self.extract(|output| match output {
             Output::Send(messages) => {
                 let of_kind = |message: &mut Message| message.to == node && message.get_msg_type() == kind;
                 Some(messages.extract_if(.., of_kind).collect())
@@ -132,27 +133,27 @@ impl Alone {
         })
     }
 
-    /// Asks for a read.
+    /// Submits a read.
     pub(super) fn read(&mut self, ticket: u64) {
         self.core.read(ticket);
         self.turn();
     }
 
-    /// Answers for member 2 what the leader asks it.
+    /// Confirms the leader's current read round as member 2.
     pub(super) fn prove(&mut self) {
-        let asked = self.taken(|output| match output {
+        let sent = self.extract(|output| match output {
             Output::Send(messages) => Some(messages.extract_if(.., |message| message.to == 2).collect()),
             _ => None,
         });
-        let round = asked.iter().rfind(|message| !message.context.is_empty()).expect("a round is under way");
+        let round = sent.iter().rfind(|message| !message.context.is_empty()).expect("a round is under way");
         let context = round.context.clone();
         self.receive(&Message { context, ..message(MessageType::MsgHeartbeatResponse, 1) });
     }
 
-    /// Proposals that were refused since this was asked.
+    /// Returns the proposals that were refused since the last call.
     fn refused(&mut self) -> Vec<(u64, Refusal)> {
         self.core.take_outputs(&mut self.outputs);
-        self.taken(|output| match output {
+        self.extract(|output| match output {
             Output::Refused(ticket, refusal) => Some(vec![(std::mem::take(ticket), *refusal)]),
             _ => None,
         })
@@ -170,117 +171,117 @@ fn entry(index: u64, term: u64) -> Entry {
     Entry { index, term, ..Entry::default() }
 }
 
-/// Invariant 1: an acknowledgement goes the way of what it acknowledges. A heartbeat's answer need not wait.
+/// Checks invariant 1. Only heartbeat responses may overtake a pending write.
 #[test]
-fn a_follower_acknowledges_entries_and_votes_only_behind_the_sync() {
-    let mut alone = Alone::start(&[1, 2, 3]);
-    alone.receive(&Message { entries: vec![entry(1, 1)].into(), ..message(MessageType::MsgAppend, 1) });
-    assert_eq!(alone.sent(2), []);
-    assert_eq!(alone.waiting(), [MessageType::MsgAppendResponse]);
-    alone.receive(&message(MessageType::MsgHeartbeat, 1));
-    assert_eq!(alone.sent(2), [MessageType::MsgHeartbeatResponse]);
+fn follower_acknowledges_entries_and_votes_after_sync() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.receive(&Message { entries: vec![entry(1, 1)].into(), ..message(MessageType::MsgAppend, 1) });
+    assert_eq!(fixture.sent(2), []);
+    assert_eq!(fixture.waiting(), [MessageType::MsgAppendResponse]);
+    fixture.receive(&message(MessageType::MsgHeartbeat, 1));
+    assert_eq!(fixture.sent(2), [MessageType::MsgHeartbeatResponse]);
     // The vote itself is for a later term, which must be durable first.
     let context = b"CampaignTransfer".to_vec();
     let vote = Message { index: 1, log_term: 1, context: context.into(), ..message(MessageType::MsgRequestVote, 2) };
-    alone.receive(&vote);
-    assert_eq!(alone.sent(2), []);
-    assert_eq!(alone.waiting(), [MessageType::MsgRequestVoteResponse]);
+    fixture.receive(&vote);
+    assert_eq!(fixture.sent(2), []);
+    assert_eq!(fixture.waiting(), [MessageType::MsgRequestVoteResponse]);
 }
 
 /// The library panics if a single member wins while entries are not durable.
 #[test]
-fn a_single_member_does_not_campaign_before_all_is_durable() {
-    let mut alone = Alone::start(&[1]);
-    alone.turn();
-    assert!(alone.core.is_leader() && alone.core.handed > 0);
-    // It hears of a later term, however that came about.
-    alone.receive(&message(MessageType::MsgHeartbeat, 9));
-    assert!(!alone.core.is_leader());
+fn sole_voter_waits_for_durability_to_campaign() {
+    let mut fixture = CoreFixture::start(&[1]);
+    fixture.turn();
+    assert!(fixture.core.is_leader() && fixture.core.last_submitted > 0);
+    // A message from a later term makes it step down.
+    fixture.receive(&message(MessageType::MsgHeartbeat, 9));
+    assert!(!fixture.core.is_leader());
     let ticks = 3 * ELECTION_TICKS;
     for _ in 0..ticks {
-        alone.tick();
+        fixture.tick();
     }
-    assert!(!alone.core.is_leader());
-    alone.written();
+    assert!(!fixture.core.is_leader());
+    fixture.written();
     for _ in 0..ticks {
-        alone.tick();
-        alone.written();
+        fixture.tick();
+        fixture.written();
     }
-    assert!(alone.core.is_leader());
+    assert!(fixture.core.is_leader());
 }
 
-/// When a member that is told nothing asks for votes, and how often it was woken until then.
-fn campaign(mut wake: impl FnMut(&mut Alone), seed: u64) -> (Duration, usize) {
-    let mut alone = Alone::with_seed(&[1, 2, 3], seed);
+/// Returns the time at which an isolated member requests votes, and the number of wakeups until then.
+fn campaign(mut wake: impl FnMut(&mut CoreFixture), seed: u64) -> (Duration, usize) {
+    let mut fixture = CoreFixture::with_seed(&[1, 2, 3], seed);
     for wakes in 1..=2 * ELECTION_TICKS {
-        wake(&mut alone);
-        if alone.sent(2).contains(&MessageType::MsgRequestPreVote) {
-            return (alone.now, wakes);
+        wake(&mut fixture);
+        if fixture.sent(2).contains(&MessageType::MsgRequestPreVote) {
+            return (fixture.now, wakes);
         }
     }
     panic!("it never does");
 }
 
 #[test]
-fn a_member_that_sleeps_over_idle_ticks_campaigns_at_the_same_moment() {
+fn skipping_idle_ticks_keeps_campaign_time() {
     for seed in 0..20 {
-        let (ticked, all) = campaign(Alone::tick, seed);
-        let (slept, few) = campaign(Alone::sleep, seed);
+        let (ticked, all) = campaign(CoreFixture::tick, seed);
+        let (slept, few) = campaign(CoreFixture::sleep, seed);
         assert_eq!(ticked, slept, "seed {seed}");
         assert!(3 * few <= all + 3, "{few} wakes instead of {all}");
     }
 }
 
 #[test]
-fn a_heartbeat_that_comes_into_a_sleep_counts_from_its_arrival() {
-    let late = |alone: &mut Alone| alone.now += TICK * 7 / 2;
+fn heartbeat_during_sleep_resets_timeout_on_arrival() {
+    let late = |fixture: &mut CoreFixture| fixture.now += TICK * 7 / 2;
     let campaigned = [true, false].map(|sleeps| {
-        let mut alone = Alone::start(&[1, 2, 3]);
+        let mut fixture = CoreFixture::start(&[1, 2, 3]);
         if sleeps {
-            late(&mut alone);
+            late(&mut fixture);
         } else {
-            (0..3).for_each(|_| alone.tick());
-            alone.now += TICK / 2;
+            (0..3).for_each(|_| fixture.tick());
+            fixture.now += TICK / 2;
         }
-        alone.receive(&message(MessageType::MsgHeartbeat, 9));
-        alone.written();
-        let wake = if sleeps { Alone::sleep } else { Alone::tick };
-        let asks = |alone: &mut Alone| {
-            wake(alone);
-            alone.sent(2).contains(&MessageType::MsgRequestPreVote)
+        fixture.receive(&message(MessageType::MsgHeartbeat, 9));
+        fixture.written();
+        let wake = if sleeps { CoreFixture::sleep } else { CoreFixture::tick };
+        let requests_votes = |fixture: &mut CoreFixture| {
+            wake(fixture);
+            fixture.sent(2).contains(&MessageType::MsgRequestPreVote)
         };
-        assert!((0..2 * ELECTION_TICKS).any(|_| asks(&mut alone)), "it never campaigns");
-        alone.now
+        assert!((0..2 * ELECTION_TICKS).any(|_| requests_votes(&mut fixture)), "it never campaigns");
+        fixture.now
     });
     assert_eq!(campaigned[0], campaigned[1]);
 }
 
-/// Invariant 3: what is at the index of a proposal may be of another leader.
+/// Checks invariant 3: the entry at the index of a proposal may come from another leader.
 #[test]
-fn a_waiter_gets_only_the_entry_of_its_own_term() {
-    let mut alone = Alone::start(&[1]);
+fn waiter_gets_only_entry_of_its_own_term() {
+    let mut fixture = CoreFixture::start(&[1]);
     let mut wait = |index, term| {
         let waiters = vec![Waiter { requests: 1, ticket: index }];
-        alone.core.waiting.push_back(Waiting { index, term, waiters, requests: 1, change: false });
-        alone.core.waiting_requests += 1;
+        fixture.core.waiting.push_back(PendingEntry { index, term, waiters, requests: 1, change: false });
+        fixture.core.waiting_requests += 1;
     };
     wait(5, 2);
     wait(6, 2);
     wait(7, 2);
     wait(9, 2);
-    assert_eq!(alone.core.give_out(entry(5, 2)).waiters.len(), 1);
-    assert_eq!(alone.core.give_out(entry(6, 3)).waiters.len(), 0);
-    assert_eq!(alone.core.give_out(entry(8, 3)).waiters.len(), 0);
-    assert_eq!(alone.refused(), [(6, Refusal::Unknown), (7, Refusal::Unknown)]);
-    alone.core.refuse_all();
-    assert_eq!(alone.refused(), [(9, Refusal::NotLeader)]);
-    assert_eq!(alone.core.waiting_requests, 0);
+    assert_eq!(fixture.core.match_waiters(entry(5, 2)).waiters.len(), 1);
+    assert_eq!(fixture.core.match_waiters(entry(6, 3)).waiters.len(), 0);
+    assert_eq!(fixture.core.match_waiters(entry(8, 3)).waiters.len(), 0);
+    assert_eq!(fixture.refused(), [(6, Refusal::Unknown), (7, Refusal::Unknown)]);
+    fixture.core.refuse_all();
+    assert_eq!(fixture.refused(), [(9, Refusal::NotLeader)]);
+    assert_eq!(fixture.core.waiting_requests, 0);
 }
 
-/// Invariant 8: without its files, Raft does not hear of it. One that is of no use is answered.
+/// Checks invariant 8, and that an obsolete snapshot still gets a response.
 #[test]
-fn a_snapshot_waits_for_its_files_and_an_old_one_is_answered() {
-    let mut alone = Alone::start(&[1, 2, 3]);
+fn snapshot_waits_for_its_files_unless_obsolete() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
     let state = AppliedState { term: 1, ..AppliedState::new(Group::of(&[1, 2, 3])) };
     let manifest = |index| Manifest::new(AppliedState { index, ..state.clone() }, vec![]);
     let snapshot = |index, term| {
@@ -292,232 +293,231 @@ fn a_snapshot_waits_for_its_files_and_an_old_one_is_answered() {
         message.set_snapshot(snapshot);
         message
     };
-    alone.receive(&snapshot(70, 1));
-    let fetch = alone.taken(|output| match output {
+    fixture.receive(&snapshot(70, 1));
+    let fetch = fixture.extract(|output| match output {
         Output::Fetch { from, manifest } => Some(vec![(*from, manifest.at())]),
         _ => None,
     });
     assert_eq!(fetch, [(2, (70, 1))]);
-    assert_eq!((alone.core.node.raft.raft_log.committed, alone.core.node.snap().is_some()), (0, false));
-    // Of another pull, or one that failed: nothing happens.
-    alone.core.fetched((69, 1), true);
-    assert!(alone.core.held.is_some());
-    alone.core.fetched((70, 1), false);
-    assert!(alone.core.held.is_none() && alone.core.staged.is_none());
+    assert_eq!((fixture.core.node.raft.raft_log.committed, fixture.core.node.snap().is_some()), (0, false));
+    // Neither the result of another fetch nor a failure stages the snapshot.
+    fixture.core.fetched((69, 1), true);
+    assert!(fixture.core.held.is_some());
+    fixture.core.fetched((70, 1), false);
+    assert!(fixture.core.held.is_none() && fixture.core.staged.is_none());
 
-    // All of it came from the log meanwhile.
+    // Meanwhile the entries have arrived through the log.
     let entries: Vec<Entry> = (1..=80).map(|index| entry(index, 1)).collect();
-    alone.receive(&Message { entries: entries.into(), commit: 75, ..message(MessageType::MsgAppend, 1) });
-    alone.written();
-    assert!(alone.outputs.iter().any(|output| matches!(output, Output::Apply(_))), "committed");
-    alone.waiting();
-    alone.receive(&snapshot(70, 1));
-    assert!(alone.core.held.is_none());
-    assert_eq!([alone.sent(2), alone.waiting()].concat(), [MessageType::MsgAppendResponse]);
+    fixture.receive(&Message { entries: entries.into(), commit: 75, ..message(MessageType::MsgAppend, 1) });
+    fixture.written();
+    assert!(fixture.outputs.iter().any(|output| matches!(output, Output::Apply(_))), "committed");
+    fixture.waiting();
+    fixture.receive(&snapshot(70, 1));
+    assert!(fixture.core.held.is_none());
+    assert_eq!([fixture.sent(2), fixture.waiting()].concat(), [MessageType::MsgAppendResponse]);
 }
 
-/// Only what is on disk counts: the pulled files become the state before the member says that it has them.
+/// A member acknowledges only durable state.
 #[test]
-fn a_pulled_snapshot_is_installed_before_it_is_acknowledged() {
-    let mut alone = Alone::start(&[1, 2, 3]);
+fn snapshot_is_installed_before_it_is_acknowledged() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
     let state = AppliedState { index: 70, term: 1, ..AppliedState::new(Group::of(&[1, 2, 3])) };
     let manifest = Manifest::new(state, vec![]);
     let mut snapshot = raft::eraftpb::Snapshot { data: manifest.encode().into(), ..Default::default() };
     let metadata = snapshot.mut_metadata();
     (metadata.index, metadata.term) = (70, 1);
     metadata.mut_conf_state().voters = vec![1, 2, 3];
-    let mut told = message(MessageType::MsgSnapshot, 1);
-    told.set_snapshot(snapshot);
-    alone.receive(&told);
-    alone.core.fetched((70, 1), true);
-    alone.turn();
-    assert!(matches!(alone.outputs.pop(), Some(Output::Install(manifest)) if manifest.at() == (70, 1)));
-    assert_eq!(alone.waiting(), []);
-    // As the apply thread does.
-    alone.progressed.applied = 70;
-    alone.core.installed();
-    alone.turn();
-    assert_eq!(alone.sent(2), []);
-    assert_eq!(alone.waiting(), [MessageType::MsgAppendResponse]);
-    // The disk takes its time: longer than an election timeout, and the leader would hand over.
+    let mut offer = message(MessageType::MsgSnapshot, 1);
+    offer.set_snapshot(snapshot);
+    fixture.receive(&offer);
+    fixture.core.fetched((70, 1), true);
+    fixture.turn();
+    assert!(matches!(fixture.outputs.pop(), Some(Output::Install(manifest)) if manifest.at() == (70, 1)));
+    assert_eq!(fixture.waiting(), []);
+    // Act as the apply thread.
+    fixture.progressed.applied = 70;
+    fixture.core.installed();
+    fixture.turn();
+    assert_eq!(fixture.sent(2), []);
+    assert_eq!(fixture.waiting(), [MessageType::MsgAppendResponse]);
+    // The write takes longer than an election timeout, and the leader attempts a transfer.
     for _ in 0..2 * ELECTION_TICKS {
-        alone.tick();
+        fixture.tick();
     }
-    alone.receive(&message(MessageType::MsgTimeoutNow, 1));
-    assert_eq!([alone.sent(2), alone.waiting()].concat(), [], "it does not campaign");
-    alone.written();
-    let log = &alone.core.node.raft.raft_log;
+    fixture.receive(&message(MessageType::MsgTimeoutNow, 1));
+    assert_eq!([fixture.sent(2), fixture.waiting()].concat(), [], "it does not campaign");
+    fixture.written();
+    let log = &fixture.core.node.raft.raft_log;
     assert_eq!((log.first_index(), log.last_index(), log.committed, log.applied), (71, 70, 70, 70));
-    alone.receive(&Message {
+    fixture.receive(&Message {
         index: 70,
         log_term: 1,
         entries: vec![entry(71, 1)].into(),
         ..message(MessageType::MsgAppend, 1)
     });
-    assert_eq!(alone.core.node.raft.raft_log.last_index(), 71);
+    assert_eq!(fixture.core.node.raft.raft_log.last_index(), 71);
 }
 
-/// The library forgets regularly whom it has heard, and a hand-over must not depend on when.
+/// The library resets its activity flags periodically, and a transfer must not depend on their timing.
 #[test]
-fn the_lead_goes_to_a_member_that_was_heard_lately() {
-    let mut alone = Alone::start(&[1, 2, 3]);
-    alone.lead();
+fn transfer_targets_only_recently_active_members() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.lead();
     for node in [2, 3] {
-        alone.core.node.raft.mut_prs().get_mut(node).expect("a member").recent_active = false;
-        alone.sent(node);
+        fixture.core.node.raft.mut_prs().get_mut(node).expect("a member").recent_active = false;
+        fixture.sent(node);
     }
-    alone.core.transfer(alone.now, Some(3));
-    alone.turn();
-    assert_eq!(alone.sent(3), [], "it was never heard");
-    alone.core.transfer(alone.now, None);
-    alone.turn();
-    assert_eq!(alone.sent(2), [MessageType::MsgTimeoutNow]);
+    fixture.core.transfer(fixture.now, Some(3));
+    fixture.turn();
+    assert_eq!(fixture.sent(3), [], "it was never heard");
+    fixture.core.transfer(fixture.now, None);
+    fixture.turn();
+    assert_eq!(fixture.sent(2), [MessageType::MsgTimeoutNow]);
 }
 
-/// The ticks between the campaigns of a member that hears nobody, in each of the next terms.
-fn campaigns(alone: &mut Alone) -> Vec<u32> {
+/// Returns the ticks that an isolated member waits before it campaigns, for each of the next terms.
+fn campaigns(fixture: &mut CoreFixture) -> Vec<u32> {
     let mut ticks = Vec::new();
     for term in 1..60 {
         let mut waited = 0;
-        while ![alone.sent(2), alone.waiting()].concat().contains(&MessageType::MsgRequestPreVote) {
-            alone.tick();
-            alone.written();
+        while ![fixture.sent(2), fixture.waiting()].concat().contains(&MessageType::MsgRequestPreVote) {
+            fixture.tick();
+            fixture.written();
             waited += 1;
         }
         ticks.push(waited);
-        // Another has won that term meanwhile, and is heard no more.
-        alone.receive(&message(MessageType::MsgHeartbeat, term));
-        alone.written();
+        // Another member wins the term and then falls silent.
+        fixture.receive(&message(MessageType::MsgHeartbeat, term));
+        fixture.written();
     }
     ticks
 }
 
-/// Invariant 7: the library draws election timeouts from the dice of the thread, and nothing that runs on them can be
-/// repeated.
+/// Checks invariant 7. The library draws timeouts from the thread's random generator, which is not reproducible.
 #[test]
 fn election_timeouts_come_from_the_seed_alone() {
-    let of = |seed| campaigns(&mut Alone::with_seed(&[1, 2, 3], seed));
-    assert_eq!(of(1), of(1));
-    assert_ne!(of(1), of(2));
-    assert!(of(1).iter().all(|ticks| (16..32).contains(ticks)), "{:?}", of(1));
+    let timeouts = |seed| campaigns(&mut CoreFixture::with_seed(&[1, 2, 3], seed));
+    assert_eq!(timeouts(1), timeouts(1));
+    assert_ne!(timeouts(1), timeouts(2));
+    assert!(timeouts(1).iter().all(|ticks| (16..32).contains(ticks)), "{:?}", timeouts(1));
 }
 
-/// Invariant 6, with what a lease takes from it: one round, then no messages while nobody else can lead.
+/// Checks invariant 6 with leases: after one round, reads need no messages while no other leader can be elected.
 #[test]
-fn reads_under_a_lease_need_no_messages_and_end_with_it() {
-    let mut alone = Alone::start(&[1, 2, 3]);
-    alone.lead();
-    alone.read(5);
-    assert_eq!(alone.readable(), [], "nothing is proven yet");
-    let asked = alone.now;
-    // What takes long in coming back counts from when it was asked.
-    alone.now += TICK / 2;
-    alone.prove();
-    assert_eq!(alone.readable(), [5]);
-    let until = alone.core.lease().expect("the round gave one");
-    assert_eq!(until, asked + TICK * 6);
-    alone.sent(2);
-    alone.read(6);
-    assert_eq!((alone.readable(), alone.sent(2)), (vec![6], vec![]));
-    // Reads late in a lease are answered, and have it renewed.
-    alone.now = asked + TICK * 3;
-    alone.read(7);
-    assert_eq!(alone.readable(), [7]);
-    alone.prove();
-    assert_eq!(alone.core.lease(), Some(asked + TICK * 9));
-    // Stopped until others may have voted, it asks again.
-    alone.now = asked + TICK * 9;
-    alone.read(8);
-    assert_eq!(alone.readable(), []);
-    alone.prove();
-    assert_eq!(alone.readable(), [8]);
+fn reads_need_no_messages_until_lease_expires() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.lead();
+    fixture.read(5);
+    assert_eq!(fixture.readable(), [], "nothing is proven yet");
+    let round_start = fixture.now;
+    // The lease counts from the start of the round, even if the response is late.
+    fixture.now += TICK / 2;
+    fixture.prove();
+    assert_eq!(fixture.readable(), [5]);
+    let until = fixture.core.lease().expect("the round gave one");
+    assert_eq!(until, round_start + TICK * 6);
+    fixture.sent(2);
+    fixture.read(6);
+    assert_eq!((fixture.readable(), fixture.sent(2)), (vec![6], vec![]));
+    // A read in the second half of a lease is served, and triggers a renewal.
+    fixture.now = round_start + TICK * 3;
+    fixture.read(7);
+    assert_eq!(fixture.readable(), [7]);
+    fixture.prove();
+    assert_eq!(fixture.core.lease(), Some(round_start + TICK * 9));
+    // After a pause that outlasts the lease, a read needs a new round.
+    fixture.now = round_start + TICK * 9;
+    fixture.read(8);
+    assert_eq!(fixture.readable(), []);
+    fixture.prove();
+    assert_eq!(fixture.readable(), [8]);
 }
 
-/// Whoever hands over is replaced without waiting for a timeout, and nobody knows when.
+/// The target of a transfer can take over at any time, without an election timeout.
 #[test]
-fn a_leader_that_hands_over_takes_no_lease_in_its_term() {
-    let mut alone = Alone::start(&[1, 2, 3]);
-    alone.lead();
-    alone.read(5);
-    alone.prove();
-    assert!(alone.core.lease().is_some());
-    alone.core.transfer(alone.now, None);
-    assert_eq!(alone.core.lease(), None);
-    alone.sent(2);
-    alone.readable();
-    // It comes to nothing: the other one did not take over.
-    alone.core.node.raft.abort_leader_transfer();
+fn transfer_disables_lease_for_rest_of_term() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.lead();
+    fixture.read(5);
+    fixture.prove();
+    assert!(fixture.core.lease().is_some());
+    fixture.core.transfer(fixture.now, None);
+    assert_eq!(fixture.core.lease(), None);
+    fixture.sent(2);
+    fixture.readable();
+    // The target does not take over.
+    fixture.core.node.raft.abort_leader_transfer();
     for ticket in [6, 7] {
-        alone.read(ticket);
-        assert_eq!(alone.readable(), [], "it needs a round of its own");
-        alone.prove();
-        assert_eq!((alone.readable(), alone.core.lease()), (vec![ticket], None));
+        fixture.read(ticket);
+        assert_eq!(fixture.readable(), [], "it needs a round of its own");
+        fixture.prove();
+        assert_eq!((fixture.readable(), fixture.core.lease()), (vec![ticket], None));
     }
 }
 
-/// A leader that was just heard may answer reads for some more ticks without asking.
+/// The leader that sent the heartbeat may hold a lease for several more ticks.
 #[test]
-fn a_member_that_was_paused_does_not_vote_just_after_a_heartbeat() {
+fn paused_member_does_not_vote_right_after_heartbeat() {
     for late in 0..40 {
-        let mut alone = Alone::start(&[1, 2, 3]);
-        alone.now += TICK * ELECTION_TICKS as u32;
-        alone.turn();
-        alone.receive(&message(MessageType::MsgHeartbeat, 9));
-        alone.now += TICK * late / 2;
-        // What has come meanwhile, before its own clock goes on.
+        let mut fixture = CoreFixture::start(&[1, 2, 3]);
+        fixture.now += TICK * ELECTION_TICKS as u32;
+        fixture.turn();
+        fixture.receive(&message(MessageType::MsgHeartbeat, 9));
+        fixture.now += TICK * late / 2;
+        // Deliver the queued messages before the core catches up on its ticks.
         let vote = Message { index: 1, log_term: 1, ..message(MessageType::MsgRequestVote, 10) };
-        alone.core.step(alone.now, message(MessageType::MsgHeartbeat, 9));
-        (0..8).for_each(|_| alone.core.step(alone.now, vote.clone()));
+        fixture.core.step(fixture.now, message(MessageType::MsgHeartbeat, 9));
+        (0..8).for_each(|_| fixture.core.step(fixture.now, vote.clone()));
         for _ in 1..LEASE_TICKS {
-            alone.turn();
-            alone.now += TICK;
-            alone.receive(&vote);
+            fixture.turn();
+            fixture.now += TICK;
+            fixture.receive(&vote);
         }
-        alone.written();
-        let sent = [alone.sent(2), alone.waiting()].concat();
+        fixture.written();
+        let sent = [fixture.sent(2), fixture.waiting()].concat();
         assert!(!sent.contains(&MessageType::MsgRequestVoteResponse), "{late} half ticks late");
     }
 }
 
-/// A leader may count on a member that it heard just before that member stopped.
+/// A leader's lease may rely on a response that this member sent just before it restarted.
 #[test]
-fn a_member_that_just_started_votes_for_nobody() {
-    let mut alone = Alone::start(&[1, 2, 3]);
+fn restarted_member_withholds_its_vote() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
     let votes = |kind, term| Message { index: 1, log_term: 1, ..message(kind, term) };
     for kind in [MessageType::MsgRequestPreVote, MessageType::MsgRequestVote] {
-        alone.receive(&votes(kind, 2));
-        assert_eq!([alone.sent(2), alone.waiting()].concat(), []);
+        fixture.receive(&votes(kind, 2));
+        assert_eq!([fixture.sent(2), fixture.waiting()].concat(), []);
     }
-    alone.now += TICK * ELECTION_TICKS as u32;
-    alone.receive(&votes(MessageType::MsgRequestVote, 2));
-    assert_eq!(alone.waiting(), [MessageType::MsgRequestVoteResponse]);
+    fixture.now += TICK * ELECTION_TICKS as u32;
+    fixture.receive(&votes(MessageType::MsgRequestVote, 2));
+    assert_eq!(fixture.waiting(), [MessageType::MsgRequestVoteResponse]);
 }
 
-/// The library puts entries into a message to the same member that is there already. If that one has none, it does not
-/// look whether they follow the index that it tells, and the member acknowledges entries that it does not have.
+/// With `batch_append`, the library adds entries to a queued message for the same member. If that message is empty, it
+/// does not check that they follow its index, and the member acknowledges entries that it does not have.
 #[test]
-fn entries_sent_again_do_not_pass_for_later_ones() {
-    let mut alone = Alone::start(&[1, 2, 3]);
-    alone.core.node.campaign().expect("it may");
+fn resent_entries_keep_their_indexes() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.core.node.campaign().expect("it may");
     for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
-        alone.written();
-        alone.receive(&message(kind, 1));
+        fixture.written();
+        fixture.receive(&message(kind, 1));
     }
-    assert!(alone.core.is_leader());
-    alone.written();
-    let answer = |from, index| Message { from, index, ..message(MessageType::MsgAppendResponse, 1) };
-    alone.receive(&answer(2, 1));
+    assert!(fixture.core.is_leader());
+    fixture.written();
+    let response = |from, index| Message { from, index, ..message(MessageType::MsgAppendResponse, 1) };
+    fixture.receive(&response(2, 1));
     for _ in 0..2 {
-        alone.core.node.propose(Vec::new(), vec![1]).expect("it leads");
-        alone.turn();
-        alone.written();
+        fixture.core.node.propose(Vec::new(), vec![1]).expect("it leads");
+        fixture.turn();
+        fixture.written();
     }
-    alone.sent(2);
-    // In one turn: another member's answer commits, which is told; and this one has lost the entries.
-    alone.core.step(alone.now, answer(3, 3));
-    alone.core.step(alone.now, Message { reject: true, reject_hint: 1, ..answer(2, 2) });
-    alone.turn();
-    let appends = alone.taken(|output| match output {
+    fixture.sent(2);
+    // In a single turn, member 3 advances the commit index, which is broadcast, and member 2 rejects the entries.
+    fixture.core.step(fixture.now, response(3, 3));
+    fixture.core.step(fixture.now, Message { reject: true, reject_hint: 1, ..response(2, 2) });
+    fixture.turn();
+    let appends = fixture.extract(|output| match output {
         Output::Send(messages) => Some(messages.iter().filter(|message| message.to == 2).cloned().collect()),
         _ => None,
     });
@@ -526,11 +526,11 @@ fn entries_sent_again_do_not_pass_for_later_ones() {
     assert_eq!(sent, [(1, 2)]);
 }
 
-/// Invariant 9: the library has the commit index synced with nothing, and after a power cut it may be forgotten.
+/// Checks invariant 9. The library never syncs the commit index, so a power cut could lose it.
 #[test]
-fn a_change_of_members_goes_to_the_log_with_the_commit_index() {
-    let changes = |alone: &mut Alone| {
-        alone.taken(|output| match output {
+fn membership_change_is_written_with_commit_index() {
+    let changes = |fixture: &mut CoreFixture| {
+        fixture.extract(|output| match output {
             Output::Write(write) => {
                 let change = write.entries.iter().any(|entry| entry.get_entry_type() == EntryType::EntryConfChangeV2);
                 change.then(|| vec![write.hard_state.as_ref().map(|state| (state.term, state.commit))])
@@ -538,41 +538,41 @@ fn a_change_of_members_goes_to_the_log_with_the_commit_index() {
             _ => None,
         })
     };
-    // By the leader, with nothing else new.
-    let mut alone = Alone::start(&[1, 2, 3]);
-    alone.lead();
-    alone.written();
+    // On the leader, whose hard state is otherwise unchanged.
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.lead();
+    fixture.written();
     let change = Change::Record(vec![(2, "elsewhere".to_owned())]);
-    assert_eq!(alone.core.change(alone.now, &change, || 7), Ok(()));
-    alone.turn();
-    assert_eq!(changes(&mut alone), [Some((1, 1))]);
-    // By a member that was told of both before.
-    let mut alone = Alone::start(&[1, 2, 3]);
-    alone.receive(&Message { entries: vec![entry(1, 1)].into(), ..message(MessageType::MsgAppend, 1) });
-    alone.receive(&Message { commit: 1, ..message(MessageType::MsgHeartbeat, 1) });
-    alone.written();
+    assert_eq!(fixture.core.change(fixture.now, &change, || 7), Ok(()));
+    fixture.turn();
+    assert_eq!(changes(&mut fixture), [Some((1, 1))]);
+    // On a follower that already knows the term and the commit index.
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
+    fixture.receive(&Message { entries: vec![entry(1, 1)].into(), ..message(MessageType::MsgAppend, 1) });
+    fixture.receive(&Message { commit: 1, ..message(MessageType::MsgHeartbeat, 1) });
+    fixture.written();
     let change = Entry { entry_type: EntryType::EntryConfChangeV2, ..entry(2, 1) };
     let append = message(MessageType::MsgAppend, 1);
-    alone.receive(&Message { index: 1, log_term: 1, commit: 1, entries: vec![change].into(), ..append });
-    assert_eq!(changes(&mut alone), [Some((1, 1))]);
+    fixture.receive(&Message { index: 1, log_term: 1, commit: 1, entries: vec![change].into(), ..append });
+    assert_eq!(changes(&mut fixture), [Some((1, 1))]);
 }
 
-/// A majority without this member may commit what is not durable here; applied and flushed, it could be cut. The library
-/// still looks at it when it campaigns, and panics if it is gone.
+/// A majority may commit entries that are not durable on this member, which can then apply and flush them. The library
+/// still reads them when it campaigns, and panics if they were truncated.
 #[test]
-fn what_the_library_does_not_know_to_be_applied_is_not_cut() {
-    let mut alone = Alone::start(&[1, 2, 3]);
+fn truncation_stops_at_applied_index_of_library() {
+    let mut fixture = CoreFixture::start(&[1, 2, 3]);
     let entries: Vec<Entry> = (1..=30).map(|index| entry(index, 1)).collect();
-    alone.receive(&Message { entries: entries.into(), commit: 30, ..message(MessageType::MsgAppend, 1) });
-    // Nothing is written yet, and the state has all of it, as if it were.
-    (alone.progressed.applied, alone.progressed.persisted, alone.progressed.truncatable) = (30, 30, 30);
-    alone.core.cut(alone.progressed, |_| 30);
-    alone.turn();
+    fixture.receive(&Message { entries: entries.into(), commit: 30, ..message(MessageType::MsgAppend, 1) });
+    // The state contains all entries although the log write is still pending.
+    (fixture.progressed.applied, fixture.progressed.persisted, fixture.progressed.truncatable) = (30, 30, 30);
+    fixture.core.cut(fixture.progressed, |_| 30);
+    fixture.turn();
     for _ in 0..2 * ELECTION_TICKS {
-        alone.tick();
+        fixture.tick();
     }
-    assert!(alone.waiting().contains(&MessageType::MsgRequestPreVote), "it campaigns");
-    alone.written();
-    alone.core.cut(alone.progressed, |_| 30);
-    assert_eq!(alone.core.node.raft.raft_log.first_index(), 31);
+    assert!(fixture.waiting().contains(&MessageType::MsgRequestPreVote), "it campaigns");
+    fixture.written();
+    fixture.core.cut(fixture.progressed, |_| 30);
+    assert_eq!(fixture.core.node.raft.raft_log.first_index(), 31);
 }

@@ -5,15 +5,15 @@ use raft::eraftpb::Message;
 use types::{Sequence, SessionId, Timestamp};
 
 use super::*;
-use crate::core::tests::Alone;
+use crate::core::tests::CoreFixture;
 use crate::{Output, Proposal};
 
 /// Members 1 to 3, of which the first leads.
-struct Trio(Vec<Alone>);
+struct Trio(Vec<CoreFixture>);
 
 impl Trio {
     fn start() -> Self {
-        let mut trio = Self((1..=3).map(|node| Alone::as_member(node, &[1, 2, 3], node)).collect());
+        let mut trio = Self((1..=3).map(|node| CoreFixture::as_member(node, &[1, 2, 3], node)).collect());
         trio.0.iter_mut().for_each(|member| member.core.votes_from = member.now);
         trio.0[0].core.node.campaign().expect("it is a voter");
         trio.settle();
@@ -48,17 +48,17 @@ impl Trio {
 }
 
 /// Writes and applies all that the core has put out, and returns its messages.
-fn run_threads(member: &mut Alone) -> Vec<Message> {
+fn run_threads(member: &mut CoreFixture) -> Vec<Message> {
     member.turn();
     let mut progressed = member.progressed;
-    let applied = member.taken(|output| match output {
+    let applied = member.extract(|output| match output {
         Output::Apply(entries) => Some(entries.drain(..).map(|committed| committed.entry.index).collect()),
         _ => None,
     });
     progressed.applied = applied.last().copied().unwrap_or(progressed.applied);
-    progressed.written = member.core.handed;
+    progressed.written = member.core.last_submitted;
     member.progressed = progressed;
-    member.taken(|output| match output {
+    member.extract(|output| match output {
         Output::Send(messages) => Some(std::mem::take(messages)),
         Output::Write(write) => Some(std::mem::take(&mut write.messages)),
         _ => None,

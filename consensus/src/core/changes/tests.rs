@@ -1,4 +1,4 @@
-//! Some cores in one thread, whose logs are durable at once.
+//! Tests of membership changes, with several cores in one thread and instantly durable logs.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,28 +9,28 @@ use types::DiskId;
 use super::*;
 use crate::group::Member;
 use crate::lease::ELECTION_TICKS;
-use crate::tests::{List, NoSnapshots};
+use crate::tests::{FixedLog, NoSnapshots};
 use crate::{AppliedState, LogStore, Output, Progressed, Refusal, Settings};
 
 const TICK: Duration = Duration::from_millis(50);
 
-struct Node {
+struct TestMember {
     core: Core<u64, u64>,
     progressed: Progressed,
-    /// What it was told to apply.
+    /// The index of the last entry that was output to be applied.
     committed: u64,
     group: Group,
 }
 
-/// Members that hear each other at once, except the ones that are cut off.
-struct Net {
-    nodes: BTreeMap<u64, Node>,
+/// A group whose messages are delivered instantly, except to and from the members in `cut_off`.
+struct TestRaftGroup {
+    nodes: BTreeMap<u64, TestMember>,
     cut_off: Vec<u64>,
-    /// These apply nothing.
+    /// The members that do not apply entries.
     slow: Vec<u64>,
     now: Duration,
-    answered: Vec<(u64, Result<(), Refusal>)>,
-    /// The kinds of the entries that change members, and the empty ones, as node 1 got them.
+    replies: Vec<(u64, Result<(), Refusal>)>,
+    /// The type of each entry that member 1 has applied, and whether it was empty.
     kinds: Vec<(EntryType, bool)>,
 }
 
@@ -38,40 +38,42 @@ fn member(node: u64) -> Member {
     Member { node, address: format!("127.0.0.1:{node}"), disk: Some(DiskId::from_bytes([node as u8; 16])) }
 }
 
-impl Net {
+impl TestRaftGroup {
     fn start(voters: &[u64]) -> Self {
         let founders = Group::founding(voters.iter().map(|node| member(*node)).collect());
-        let mut net = Self {
+        let mut cluster = Self {
             nodes: BTreeMap::new(),
             cut_off: Vec::new(),
             slow: Vec::new(),
             now: Duration::from_secs(1),
-            answered: Vec::new(),
+            replies: Vec::new(),
             kinds: Vec::new(),
         };
-        voters.iter().for_each(|node| net.join(*node, &founders));
-        net.until(|net| net.leader().is_some());
-        net
+        voters.iter().for_each(|node| cluster.join(*node, &founders));
+        cluster.until(|cluster| cluster.leader().is_some());
+        cluster
     }
 
     fn join(&mut self, node: u64, founders: &Group) {
         let settings = Settings { node, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed: node };
         let applied = AppliedState::new(founders.clone());
-        let log: Arc<dyn LogStore> = Arc::new(List::default());
+        let log: Arc<dyn LogStore> = Arc::new(FixedLog::default());
         let core = Core::new(settings, self.now, &applied, &log, Arc::new(NoSnapshots)).expect("starts");
-        self.nodes
-            .insert(node, Node { core, progressed: Progressed::default(), committed: 0, group: founders.clone() });
+        self.nodes.insert(
+            node,
+            TestMember { core, progressed: Progressed::default(), committed: 0, group: founders.clone() },
+        );
     }
 
     fn leader(&self) -> Option<u64> {
-        let leads = |(node, member): (&u64, &Node)| {
+        let leads = |(node, member): (&u64, &TestMember)| {
             let raft = &member.core.node.raft;
             (member.core.is_leader() && raft.apply_to_current_term() && !self.cut_off.contains(node)).then_some(*node)
         };
         self.nodes.iter().find_map(leads)
     }
 
-    /// One tick of every member, and all messages that come of it.
+    /// Advances every member by one tick and delivers the resulting messages.
     fn tick(&mut self) {
         self.now += TICK;
         let mut messages: Vec<Message> = Vec::new();
@@ -106,10 +108,10 @@ impl Net {
                                 if let Some(group) = committed.group {
                                     node.group = group;
                                 }
-                                self.answered.extend(committed.waiters.iter().map(|waiter| (waiter.ticket, Ok(()))));
+                                self.replies.extend(committed.waiters.iter().map(|waiter| (waiter.ticket, Ok(()))));
                             }
                         }
-                        Output::Refused(ticket, refusal) => self.answered.push((ticket, Err(refusal))),
+                        Output::Refused(ticket, refusal) => self.replies.push((ticket, Err(refusal))),
                         Output::Truncatable(_) | Output::Truncate { .. } => {}
                         other => panic!("node {id}: {other:?}"),
                     }
@@ -135,193 +137,195 @@ impl Net {
     }
 
     fn all_vote(&self, voters: &[u64]) -> bool {
-        let agree = |node: &Node| node.group.voters == voters && node.group.outgoing.is_empty();
+        let agree = |node: &TestMember| node.group.voters == voters && node.group.outgoing.is_empty();
         voters.iter().all(|node| self.nodes.get(node).is_some_and(agree))
     }
 }
 
-/// Invariant 3 of `group`: without a vote first, with one by itself once it has the log.
+/// Checks invariant 3 of `group`: a new member starts as a learner, and is promoted automatically.
 #[test]
-fn a_member_is_added_gets_the_log_and_then_votes() {
-    let mut net = Net::start(&[1, 2, 3]);
+fn added_member_is_promoted_after_catching_up() {
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let founders = Group::founding([1, 2, 3].map(member).to_vec());
-    net.cut_off = vec![4];
-    net.join(4, &founders);
-    assert_eq!(net.change(&Change::Add(member(4)), 7), Ok(()));
-    net.until(|net| net.answered.contains(&(7, Ok(()))));
-    (0..50).for_each(|_| net.tick());
-    assert_eq!(net.nodes[&1].group.learners, [4], "it has not got the log");
-    assert_eq!(net.nodes[&1].group.member(4), Some(&member(4)));
-    net.cut_off.clear();
-    net.until(|net| net.all_vote(&[1, 2, 3, 4]));
-    // The same again is harmless; another directory is not the same.
-    assert_eq!(net.change(&Change::Add(member(4)), 8), Ok(()));
+    cluster.cut_off = vec![4];
+    cluster.join(4, &founders);
+    assert_eq!(cluster.change(&Change::Add(member(4)), 7), Ok(()));
+    cluster.until(|cluster| cluster.replies.contains(&(7, Ok(()))));
+    (0..50).for_each(|_| cluster.tick());
+    assert_eq!(cluster.nodes[&1].group.learners, [4], "it has not got the log");
+    assert_eq!(cluster.nodes[&1].group.member(4), Some(&member(4)));
+    cluster.cut_off.clear();
+    cluster.until(|cluster| cluster.all_vote(&[1, 2, 3, 4]));
+    // Adding the same member again is harmless, but its id cannot be used with another directory.
+    assert_eq!(cluster.change(&Change::Add(member(4)), 8), Ok(()));
     let other = Member { disk: Some(DiskId::from_bytes([99; 16])), ..member(4) };
-    assert_eq!(net.change(&Change::Add(other), 9), Err(ChangeError::Taken(4)));
-    net.until(|net| net.answered.contains(&(8, Ok(()))));
+    assert_eq!(cluster.change(&Change::Add(other), 9), Err(ChangeError::Taken(4)));
+    cluster.until(|cluster| cluster.replies.contains(&(8, Ok(()))));
 }
 
-/// After a snapshot the leader probes a member, until there is an entry to send; a cluster may be idle for days.
+/// After a snapshot the leader probes a member until it has an entry to send, and a cluster may be idle for days.
 #[test]
-fn a_learner_that_has_the_whole_log_votes_without_another_entry() {
-    let mut net = Net::start(&[1, 2, 3]);
+fn probed_learner_with_full_log_is_promoted() {
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let founders = Group::founding([1, 2, 3].map(member).to_vec());
-    net.join(4, &founders);
-    assert_eq!(net.change(&Change::Add(member(4)), 7), Ok(()));
-    let leader = net.leader().expect("a leader");
+    cluster.join(4, &founders);
+    assert_eq!(cluster.change(&Change::Add(member(4)), 7), Ok(()));
+    let leader = cluster.leader().expect("a leader");
     for _ in 0..100 {
-        net.tick();
-        let raft = &mut net.nodes.get_mut(&leader).expect("it is one").core.node.raft;
+        cluster.tick();
+        let raft = &mut cluster.nodes.get_mut(&leader).expect("it is one").core.node.raft;
         if let Some(progress) = raft.mut_prs().get_mut(4) {
             progress.state = ProgressState::Probe;
         }
     }
-    assert!(net.all_vote(&[1, 2, 3, 4]));
+    assert!(cluster.all_vote(&[1, 2, 3, 4]));
 }
 
-/// Invariant 2 of `group`, and that a dead member is not needed for its removal.
+/// Checks invariant 2 of `group`, and that a member can be removed while it is down.
 #[test]
-fn a_dead_member_is_removed_and_its_number_is_not_used_again() {
-    let mut net = Net::start(&[1, 2, 3]);
-    let dead = net.leader().expect("a leader") % 3 + 1;
-    net.cut_off = vec![dead];
-    (0..2 * ALIVE_TICKS).for_each(|_| net.tick());
-    assert_eq!(net.change(&Change::Remove(dead), 7), Ok(()));
-    let left: Vec<u64> = (1..=3).filter(|node| *node != dead).collect();
-    net.until(|net| net.all_vote(&left));
-    assert_eq!(net.nodes[&left[0]].group.removed, [dead]);
-    assert_eq!(net.nodes[&left[0]].group.member(dead), None);
-    assert_eq!(net.change(&Change::Add(member(dead)), 8), Err(ChangeError::Removed(dead)));
-    assert_eq!(net.change(&Change::Remove(dead), 8), Err(ChangeError::Stranger(dead)));
-    let leader = net.leader().expect("a leader");
-    assert_eq!(net.change(&Change::Remove(leader), 8), Err(ChangeError::Leads(leader)));
+fn dead_member_is_removed_and_its_id_is_not_reused() {
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
+    let dead = cluster.leader().expect("a leader") % 3 + 1;
+    cluster.cut_off = vec![dead];
+    (0..2 * ALIVE_TICKS).for_each(|_| cluster.tick());
+    assert_eq!(cluster.change(&Change::Remove(dead), 7), Ok(()));
+    let remaining: Vec<u64> = (1..=3).filter(|node| *node != dead).collect();
+    cluster.until(|cluster| cluster.all_vote(&remaining));
+    assert_eq!(cluster.nodes[&remaining[0]].group.removed, [dead]);
+    assert_eq!(cluster.nodes[&remaining[0]].group.member(dead), None);
+    assert_eq!(cluster.change(&Change::Add(member(dead)), 8), Err(ChangeError::Removed(dead)));
+    assert_eq!(cluster.change(&Change::Remove(dead), 8), Err(ChangeError::Stranger(dead)));
+    let leader = cluster.leader().expect("a leader");
+    assert_eq!(cluster.change(&Change::Remove(leader), 8), Err(ChangeError::Leads(leader)));
 }
 
-/// Whoever is left must be able to agree.
+/// The remaining live voters must form a majority.
 #[test]
-fn a_change_that_would_lose_the_quorum_is_refused() {
-    let mut net = Net::start(&[1, 2, 3]);
-    let leader = net.leader().expect("a leader");
+fn change_that_would_lose_quorum_is_refused() {
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
+    let leader = cluster.leader().expect("a leader");
     let live = leader % 3 + 1;
     let dead = (leader + 1) % 3 + 1;
-    net.cut_off = vec![dead];
-    (0..2 * ALIVE_TICKS).for_each(|_| net.tick());
+    cluster.cut_off = vec![dead];
+    (0..2 * ALIVE_TICKS).for_each(|_| cluster.tick());
     let mut voters = vec![leader, dead];
     voters.sort_unstable();
     let refused = ChangeError::NoQuorum { voters, live: vec![leader], needed: 2 };
-    assert_eq!(net.change(&Change::Remove(live), 7), Err(refused));
-    assert!(net.all_vote(&[1, 2, 3]), "nothing has happened");
+    assert_eq!(cluster.change(&Change::Remove(live), 7), Err(refused));
+    assert!(cluster.all_vote(&[1, 2, 3]), "nothing has happened");
 }
 
-/// One at a time. What the library makes an empty entry of is refused, and not taken for done.
+/// The library turns a concurrent change into an empty entry, which must not be reported as a success.
 #[test]
-fn a_second_change_is_refused_while_one_is_under_way() {
-    let mut net = Net::start(&[1]);
-    assert_eq!(net.change(&Change::Add(member(2)), 7), Ok(()));
-    assert_eq!(net.change(&Change::Add(member(3)), 8), Err(ChangeError::Pending));
-    // Proposed all the same, as by a leader that does not know of the first.
-    let core = &mut net.nodes.get_mut(&1).expect("it is one").core;
+fn concurrent_change_is_refused() {
+    let mut cluster = TestRaftGroup::start(&[1]);
+    assert_eq!(cluster.change(&Change::Add(member(2)), 7), Ok(()));
+    assert_eq!(cluster.change(&Change::Add(member(3)), 8), Err(ChangeError::Pending));
+    // Bypass the check, like a leader that does not know of the first change.
+    let core = &mut cluster.nodes.get_mut(&1).expect("it is one").core;
     let second = Group::of(&[1]).propose(1, &Change::Add(member(3))).expect("legal by itself");
     core.node.propose_conf_change(Vec::new(), second).expect("taken");
     let index = core.node.raft.raft_log.last_index();
     let term = core.node.raft.term;
     let waiters = vec![Waiter { requests: 0, ticket: 8 }];
-    core.waiting.push_back(Waiting { index, term, waiters, requests: 0, change: true });
-    net.kinds.clear();
-    net.until(|net| net.answered.len() == 2);
-    assert_eq!(net.answered, [(8, Err(Refusal::Busy)), (7, Ok(()))]);
-    assert_eq!(net.kinds, [(EntryType::EntryConfChangeV2, false), (EntryType::EntryNormal, true)]);
-    assert_eq!(net.nodes[&1].group.learners, [2]);
+    core.waiting.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
+    cluster.kinds.clear();
+    cluster.until(|cluster| cluster.replies.len() == 2);
+    assert_eq!(cluster.replies, [(8, Err(Refusal::Busy)), (7, Ok(()))]);
+    assert_eq!(cluster.kinds, [(EntryType::EntryConfChangeV2, false), (EntryType::EntryNormal, true)]);
+    assert_eq!(cluster.nodes[&1].group.learners, [2]);
 }
 
-/// A joint change ends by an entry of the library's own, which is empty and no usual one.
+/// The library leaves a joint configuration with an empty entry of the configuration change type.
 #[test]
-fn the_empty_entry_that_ends_a_change_is_not_taken_for_nothing() {
-    let mut net = Net::start(&[1, 2, 3]);
-    let leader = net.leader().expect("a leader");
-    net.kinds.clear();
-    let gone = leader % 3 + 1;
-    assert_eq!(net.change(&Change::Remove(gone), 7), Ok(()));
-    let left: Vec<u64> = (1..=3).filter(|node| *node != gone).collect();
-    net.until(|net| net.all_vote(&left));
-    if gone != 1 {
-        let changes = net.kinds.iter().filter(|(kind, _)| *kind == EntryType::EntryConfChangeV2);
+fn empty_entry_that_leaves_joint_consensus_is_applied() {
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
+    let leader = cluster.leader().expect("a leader");
+    cluster.kinds.clear();
+    let removed = leader % 3 + 1;
+    assert_eq!(cluster.change(&Change::Remove(removed), 7), Ok(()));
+    let remaining: Vec<u64> = (1..=3).filter(|node| *node != removed).collect();
+    cluster.until(|cluster| cluster.all_vote(&remaining));
+    if removed != 1 {
+        let changes = cluster.kinds.iter().filter(|(kind, _)| *kind == EntryType::EntryConfChangeV2);
         assert_eq!(changes.map(|(_, empty)| *empty).collect::<Vec<_>>(), [false, true]);
     }
 }
 
-/// A member whose disk has stalled gives the lead away, and does not ask for it.
+/// A member whose disk has stalled transfers its leadership and does not campaign.
 #[test]
-fn a_stalled_leader_hands_over_and_a_stalled_member_does_not_campaign() {
-    let mut net = Net::start(&[1, 2, 3]);
-    let stalled = net.leader().expect("a leader");
-    let now = net.now;
-    net.nodes.get_mut(&stalled).expect("it is one").core.stalled(now, true);
-    net.until(|net| net.leader().is_some_and(|leader| leader != stalled));
-    // Whoever leads is gone: of the two left, only the other one campaigns.
+fn stalled_member_gives_up_and_avoids_leadership() {
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
+    let stalled = cluster.leader().expect("a leader");
+    let now = cluster.now;
+    cluster.nodes.get_mut(&stalled).expect("it is one").core.stalled(now, true);
+    cluster.until(|cluster| cluster.leader().is_some_and(|leader| leader != stalled));
+    // Isolate the leader. Of the two remaining members, only the healthy one campaigns.
     for _ in 0..3 {
-        let leader = net.leader().expect("a leader");
-        net.cut_off = vec![leader];
-        net.until(|net| net.leader().is_some());
-        assert_ne!(net.leader(), Some(stalled));
-        net.cut_off.clear();
-        net.until(|net| net.leader().is_some());
+        let leader = cluster.leader().expect("a leader");
+        cluster.cut_off = vec![leader];
+        cluster.until(|cluster| cluster.leader().is_some());
+        assert_ne!(cluster.leader(), Some(stalled));
+        cluster.cut_off.clear();
+        cluster.until(|cluster| cluster.leader().is_some());
     }
 }
 
-/// A leader, and the member that it would have take over first, which has a change of members to apply still: so it often
-/// is with one that has just come back.
-fn with_a_slow_heir() -> (Net, u64, u64) {
-    let mut net = Net::start(&[1, 2, 3]);
-    let leader = net.leader().expect("a leader");
-    let heir = (1..=3).rfind(|node| *node != leader).expect("there are others");
-    net.slow = vec![heir];
-    assert_eq!(net.change(&Change::Record(vec![(1, "elsewhere".to_owned())]), 7), Ok(()));
-    net.until(|net| net.answered.contains(&(7, Ok(()))) && net.nodes[&heir].committed == net.nodes[&leader].committed);
-    (net, leader, heir)
+/// Returns a group, its leader, and the preferred transfer target. The target has an unapplied membership change, as is
+/// common after a restart.
+fn with_slow_target() -> (TestRaftGroup, u64, u64) {
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
+    let leader = cluster.leader().expect("a leader");
+    let target = (1..=3).rfind(|node| *node != leader).expect("there are others");
+    cluster.slow = vec![target];
+    assert_eq!(cluster.change(&Change::Record(vec![(1, "elsewhere".to_owned())]), 7), Ok(()));
+    cluster.until(|cluster| {
+        cluster.replies.contains(&(7, Ok(()))) && cluster.nodes[&target].committed == cluster.nodes[&leader].committed
+    });
+    (cluster, leader, target)
 }
 
 #[test]
-fn the_lead_goes_to_another_member_if_the_first_cannot_take_it() {
-    let (mut net, leader, heir) = with_a_slow_heir();
-    let now = net.now;
-    net.nodes.get_mut(&leader).expect("it is one").core.transfer(now, None);
-    net.until(|net| net.leader().is_some_and(|leads| leads != leader));
-    assert_ne!(net.leader(), Some(heir));
+fn transfer_falls_back_to_another_member() {
+    let (mut cluster, leader, target) = with_slow_target();
+    let now = cluster.now;
+    cluster.nodes.get_mut(&leader).expect("it is one").core.transfer(now, None);
+    cluster.until(|cluster| cluster.leader().is_some_and(|leads| leads != leader));
+    assert_ne!(cluster.leader(), Some(target));
 }
 
-/// The library tells it once, and that comes to nothing.
+/// The library sends its request only once, when the target cannot act on it yet.
 #[test]
-fn the_one_that_is_to_lead_is_told_again_when_it_can() {
-    let (mut net, leader, heir) = with_a_slow_heir();
-    let now = net.now;
-    net.nodes.get_mut(&leader).expect("it is one").core.transfer(now, Some(heir));
-    (0..ELECTION_TICKS).for_each(|_| net.tick());
-    assert_eq!(net.leader(), Some(leader));
-    net.slow.clear();
-    net.until(|net| net.leader() == Some(heir));
+fn transfer_is_retried_until_target_is_ready() {
+    let (mut cluster, leader, target) = with_slow_target();
+    let now = cluster.now;
+    cluster.nodes.get_mut(&leader).expect("it is one").core.transfer(now, Some(target));
+    (0..ELECTION_TICKS).for_each(|_| cluster.tick());
+    assert_eq!(cluster.leader(), Some(leader));
+    cluster.slow.clear();
+    cluster.until(|cluster| cluster.leader() == Some(target));
 }
 
-/// In vain: this member leads on, and does what it is asked for.
+/// After the timeout, the leader stays in office and accepts proposals again.
 #[test]
-fn a_hand_over_that_nobody_takes_ends() {
-    let (mut net, leader, heir) = with_a_slow_heir();
-    let now = net.now;
-    net.nodes.get_mut(&leader).expect("it is one").core.transfer(now, Some(heir));
-    (0..4 * ELECTION_TICKS).for_each(|_| net.tick());
-    assert_eq!(net.leader(), Some(leader));
-    let other = 6 - leader - heir;
-    assert_eq!(net.change(&Change::Remove(other), 8), Ok(()));
+fn unsuccessful_transfer_times_out() {
+    let (mut cluster, leader, target) = with_slow_target();
+    let now = cluster.now;
+    cluster.nodes.get_mut(&leader).expect("it is one").core.transfer(now, Some(target));
+    (0..4 * ELECTION_TICKS).for_each(|_| cluster.tick());
+    assert_eq!(cluster.leader(), Some(leader));
+    let other = 6 - leader - target;
+    assert_eq!(cluster.change(&Change::Remove(other), 8), Ok(()));
 }
 
-/// What a leader counts on was acknowledged: with less, a member has lost entries.
+/// The commit index in a heartbeat never exceeds what the member has acknowledged.
 #[test]
-fn a_member_that_lost_acknowledged_entries_is_found_out() {
+fn loss_of_acknowledged_entries_is_detected() {
     let founders = Group::of(&[1, 2, 3]);
-    let mut net = Net::start(&[1, 2, 3]);
-    net.nodes.clear();
-    net.join(1, &founders);
-    let core = &mut net.nodes.get_mut(&1).expect("it is one").core;
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
+    cluster.nodes.clear();
+    cluster.join(1, &founders);
+    let core = &mut cluster.nodes.get_mut(&1).expect("it is one").core;
     let heartbeat = |commit| Message {
         msg_type: raft::eraftpb::MessageType::MsgHeartbeat,
         from: 2,
@@ -330,8 +334,8 @@ fn a_member_that_lost_acknowledged_entries_is_found_out() {
         commit,
         ..Message::default()
     };
-    core.step(net.now, heartbeat(0));
-    core.step(net.now, heartbeat(9));
+    core.step(cluster.now, heartbeat(0));
+    core.step(cluster.now, heartbeat(9));
     let mut outputs = Vec::new();
     core.take_outputs(&mut outputs);
     assert!(matches!(outputs[..], [Output::Lost { last: 0, acknowledged: 9 }]), "{outputs:?}");
@@ -339,16 +343,16 @@ fn a_member_that_lost_acknowledged_entries_is_found_out() {
 
 #[test]
 fn members_await_apply_during_a_change() {
-    let mut net = Net::start(&[1, 2, 3]);
-    net.nodes.values_mut().for_each(|node| node.progressed.formatted = true);
-    net.tick();
-    let awaiting = |net: &Net| net.nodes.values().filter(|node| node.core.awaits_apply()).count();
-    assert_eq!(awaiting(&net), 0);
-    net.slow = vec![1, 2, 3];
-    assert_eq!(net.change(&Change::Add(member(4)), 7), Ok(()));
-    net.tick();
-    assert_eq!(awaiting(&net), 3);
-    net.slow.clear();
-    net.tick();
-    assert_eq!(awaiting(&net), 0);
+    let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
+    cluster.nodes.values_mut().for_each(|node| node.progressed.formatted = true);
+    cluster.tick();
+    let awaiting = |cluster: &TestRaftGroup| cluster.nodes.values().filter(|node| node.core.awaits_apply()).count();
+    assert_eq!(awaiting(&cluster), 0);
+    cluster.slow = vec![1, 2, 3];
+    assert_eq!(cluster.change(&Change::Add(member(4)), 7), Ok(()));
+    cluster.tick();
+    assert_eq!(awaiting(&cluster), 3);
+    cluster.slow.clear();
+    cluster.tick();
+    assert_eq!(awaiting(&cluster), 0);
 }
