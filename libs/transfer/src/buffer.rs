@@ -1,67 +1,68 @@
-//! Buffers for packets, used again and again: fresh memory for every packet costs more than filling it.
+//! A pool of packet buffers. Allocating fresh memory for a packet costs more than filling it.
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 use nonpoison::Mutex;
 
-/// A store of buffers of one size. Clones share it.
+/// A pool of buffers of one capacity. Clones share the pool.
 #[derive(Debug, Clone)]
 pub struct Buffers {
-    store: Arc<Store>,
+    pool: Arc<BufferFreeList>,
 }
 
 #[derive(Debug)]
-struct Store {
+struct BufferFreeList {
     capacity: usize,
-    keep: usize,
+    max_idle: usize,
     free: Mutex<Vec<Vec<u8>>>,
 }
 
 impl Buffers {
-    /// Buffers of `capacity` bytes, of which at most `keep` are kept while nobody uses them.
-    pub fn new(capacity: usize, keep: usize) -> Self {
-        Self { store: Arc::new(Store { capacity, keep, free: Mutex::default() }) }
+    /// Creates a pool for buffers of `capacity` bytes that retains at most `max_idle` unused ones.
+    pub fn new(capacity: usize, max_idle: usize) -> Self {
+        Self { pool: Arc::new(BufferFreeList { capacity, max_idle, free: Mutex::default() }) }
     }
 
-    /// An empty buffer.
+    /// Returns an empty buffer.
     pub fn take(&self) -> Buffer {
         let mut buffer = self.take_used();
         buffer.bytes.clear();
         buffer
     }
 
-    /// An empty buffer for no more than so many bytes: a new one, if those that are kept would be too large by far.
+    /// Returns an empty buffer for up to `length` bytes. It is allocated separately if it would use at most half of a
+    /// pooled one.
     pub fn take_for(&self, length: usize) -> Buffer {
-        if length > self.store.capacity / 2 {
+        if length > self.pool.capacity / 2 {
             return self.take();
         }
-        Buffer { bytes: Vec::with_capacity(length), home: Arc::clone(&self.store) }
+        Buffer { bytes: Vec::with_capacity(length), pool: Arc::clone(&self.pool) }
     }
 
-    /// A buffer of so many bytes, of which each is to be overwritten: zeros, or what was there at the last use.
+    /// Returns a buffer of `length` bytes, which the caller must overwrite: it may hold data from an earlier use.
     pub fn take_filled(&self, length: usize) -> Buffer {
-        let mut buffer = if length > self.store.capacity / 2 { self.take_used() } else { self.take_for(length) };
+        let mut buffer = if length > self.pool.capacity / 2 { self.take_used() } else { self.take_for(length) };
         buffer.bytes.resize(length, 0);
         buffer
     }
 
     fn take_used(&self) -> Buffer {
-        let kept = self.store.free.lock().pop();
-        let bytes = kept.unwrap_or_else(|| Vec::with_capacity(self.store.capacity));
-        Buffer { bytes, home: Arc::clone(&self.store) }
+        let kept = self.pool.free.lock().pop();
+        let bytes = kept.unwrap_or_else(|| Vec::with_capacity(self.pool.capacity));
+        Buffer { bytes, pool: Arc::clone(&self.pool) }
     }
 }
 
-/// A growing run of bytes that goes back to its store when it, and every [`Bytes`] made of it, is dropped.
+/// A growable buffer that returns to its pool when it and every [`Bytes`] derived from it are dropped.
 #[derive(Debug)]
 pub struct Buffer {
     bytes: Vec<u8>,
-    home: Arc<Store>,
+    pool: Arc<BufferFreeList>,
 }
 
 impl Buffer {
-    /// The bytes, to be filled. Growing past the capacity works, but defeats the purpose.
+    /// Returns the vector to fill. A buffer that grows beyond its capacity is not reused.
     pub fn bytes_mut(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
@@ -74,7 +75,7 @@ impl Buffer {
         self.bytes.is_empty()
     }
 
-    /// The bytes as they are now, to be shared without copying.
+    /// Converts the buffer into shared bytes without copying.
     pub fn freeze(self) -> Bytes {
         Bytes::from_owner(self)
     }
@@ -95,8 +96,8 @@ impl AsMut<[u8]> for Buffer {
 impl Drop for Buffer {
     fn drop(&mut self) {
         let bytes = std::mem::take(&mut self.bytes);
-        let mut free = self.home.free.lock();
-        if free.len() < self.home.keep && bytes.capacity() == self.home.capacity {
+        let mut free = self.pool.free.lock();
+        if free.len() < self.pool.max_idle && bytes.capacity() == self.pool.capacity {
             free.push(bytes);
         }
     }
@@ -107,25 +108,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_returns_when_its_last_bytes_are_dropped() {
+    fn buffer_is_reused_after_last_slice_is_dropped() {
         let buffers = Buffers::new(64, 1);
         let mut buffer = buffers.take();
         buffer.bytes_mut().extend_from_slice(b"abc");
-        let place = buffer.as_ref().as_ptr();
+        let address = buffer.as_ref().as_ptr();
         let bytes = buffer.freeze();
         let part = bytes.slice(1..);
         drop(bytes);
-        assert!(buffers.store.free.lock().is_empty());
+        assert!(buffers.pool.free.lock().is_empty());
         assert_eq!(&part[..], b"bc");
         drop(part);
         let again = buffers.take();
         assert!(again.is_empty());
-        assert_eq!(again.as_ref().as_ptr(), place);
+        assert_eq!(again.as_ref().as_ptr(), address);
         drop(again);
         assert!(buffers.take_for(5).bytes.capacity() < 64, "a short packet does not keep a long buffer");
-        assert_eq!(buffers.take_for(64).as_ref().as_ptr(), place);
+        assert_eq!(buffers.take_for(64).as_ref().as_ptr(), address);
         assert!(buffers.take_filled(5).bytes.capacity() < 64, "nor does a short read");
         let filled = buffers.take_filled(40);
-        assert_eq!((filled.as_ref().as_ptr(), filled.len()), (place, 40));
+        assert_eq!((filled.as_ref().as_ptr(), filled.len()), (address, 40));
     }
 }

@@ -1,4 +1,4 @@
-//! How bytes become frames and back. See `docs/formats/transfer.md`.
+//! Encodes and decodes frames. See `docs/formats/transfer.md`.
 //!
 //! A frame is a header of [`HEADER`] bytes and a body: a control message, a packet (of a write) or a piece (of a read).
 //! Numbers are little-endian.
@@ -9,23 +9,23 @@ use types::{BlockOffset, Code};
 
 use crate::Control;
 
-/// Magic (2), version (1), kind (1), length of the body (4), CRC-32 of what the body begins with (4), CRC-32 of the
-/// header before (4).
+/// The size of a frame header in bytes: magic (2), version (1), kind (1), body length (4), CRC-32 of the body's head
+/// (4), and CRC-32 of the preceding header bytes (4).
 pub const HEADER: usize = 16;
-/// The most data in a packet or a piece.
+/// The maximum number of data bytes in a packet or a piece.
 pub const MAX_DATA: usize = 1 << 20;
-/// The longest control message.
+/// The maximum size of a control message in bytes.
 pub const MAX_CONTROL: usize = 64 << 10;
-/// The longest body of all.
+/// The maximum size of any frame body in bytes.
 pub const MAX_BODY: usize = PACKET_HEAD + 4 * (MAX_DATA / CHUNK) + MAX_DATA;
 
 const MAGIC: [u8; 2] = *b"As";
 const VERSION: u8 = 2;
-/// How much of a header its own checksum is for.
+/// The number of header bytes that the header checksum covers.
 const CHECKED: usize = 12;
-/// Sequence (8), offset (8), length of the data (4), flags (1), zero (3).
+/// The size of a packet's head: sequence (8), offset (8), data length (4), flags (1), zeros (3).
 const PACKET_HEAD: usize = 24;
-/// Offset (8), length of the data (4), zero (4).
+/// The size of a piece's head: offset (8), data length (4), zeros (4).
 const PIECE_HEAD: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +44,8 @@ impl Kind {
         }
     }
 
-    /// How much of a body its header has a checksum for: all but words and data, which vouch for each other.
+    /// Returns the number of body bytes that the header's checksum covers: all but the data and its checksums, which
+    /// verify each other.
     const fn head(self, body: usize) -> usize {
         match self {
             Self::Control => body,
@@ -62,7 +63,7 @@ impl Kind {
     }
 }
 
-/// Bytes that are not a frame of this protocol. The connection that they came from is of no further use.
+/// The reason why bytes are not a valid frame. The connection is unusable afterwards.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     #[error("not a transfer frame: it begins with {found:02x?}")]
@@ -92,12 +93,12 @@ pub enum FrameError {
 }
 
 impl FrameError {
-    /// Whether it was damaged on its way, or whoever sent it speaks something else.
+    /// Returns the error code, which distinguishes another protocol, damage in transit, and an invalid frame.
     pub fn code(&self) -> Code {
         match self {
             Self::Magic { .. } | Self::Version { .. } => Code::Incompatible,
             Self::DamagedHeader | Self::DamagedHead { .. } => Code::Corrupt,
-            // Its checksums are good: so it was sent.
+            // The checksums match, so the peer has sent the frame like this.
             Self::Kind { .. }
             | Self::Length { .. }
             | Self::Control { .. }
@@ -110,29 +111,29 @@ impl FrameError {
     }
 }
 
-/// The first bytes of a frame: enough to know how many follow.
+/// The fixed-size header of a frame, which gives the length of its body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
     pub kind: Kind,
-    /// Of the body, within the limits of its kind.
+    /// The length of the body in bytes, within the limits of its kind.
     pub length: usize,
-    /// CRC-32 of what the body begins with.
+    /// The CRC-32 of the head of the body.
     head: u32,
 }
 
 impl Header {
-    /// The header of a body of this length, which begins with `head`.
+    /// Encodes the header for a body of `length` bytes that begins with `head`.
     fn encode(kind: Kind, length: usize, head: &[u8]) -> [u8; HEADER] {
-        let (least, most) = kind.body_limits();
-        assert!((least..=most).contains(&length), "a {kind:?} body of {length} bytes is never built");
+        let (min, max) = kind.body_limits();
+        assert!((min..=max).contains(&length), "a {kind:?} body of {length} bytes is never built");
         let mut bytes = [0; HEADER];
         bytes[..2].copy_from_slice(&MAGIC);
         bytes[2] = VERSION;
         bytes[3] = kind.number();
         bytes[4..8].copy_from_slice(&(length as u32).to_le_bytes());
         bytes[8..CHECKED].copy_from_slice(&crc32fast::hash(head).to_le_bytes());
-        let own = crc32fast::hash(&bytes[..CHECKED]);
-        bytes[CHECKED..].copy_from_slice(&own.to_le_bytes());
+        let header_crc = crc32fast::hash(&bytes[..CHECKED]);
+        bytes[CHECKED..].copy_from_slice(&header_crc.to_le_bytes());
         bytes
     }
 
@@ -144,7 +145,7 @@ impl Header {
 
     pub fn decode(bytes: &[u8; HEADER]) -> Result<Self, FrameError> {
         let [m0, m1, version, kind, ..] = *bytes;
-        // Before the checksum: another program, or another version, is told from a bad wire.
+        // Check these before the checksum, so that another protocol or version is not reported as damage.
         if [m0, m1] != MAGIC {
             return Err(FrameError::Magic { found: [m0, m1] });
         }
@@ -161,25 +162,25 @@ impl Header {
             found => return Err(FrameError::Kind { found }),
         };
         let length = u32_at(bytes, 4) as usize;
-        let (least, most) = kind.body_limits();
-        if !(least..=most).contains(&length) {
+        let (min, max) = kind.body_limits();
+        if !(min..=max).contains(&length) {
             return Err(FrameError::Length { kind, length });
         }
         Ok(Self { kind, length, head: u32_at(bytes, 8) })
     }
 }
 
-/// What a packet asks for besides storing its data.
+/// The actions that a packet requests in addition to storing its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Flags(u8);
 
 impl Flags {
     pub const NONE: Self = Self(0);
-    /// Everything up to here is to be visible to new readers once acknowledged.
+    /// Once the packet is acknowledged, all bytes up to its end are visible to new readers.
     pub const FLUSH: Self = Self(1);
-    /// Everything up to here is to be on the disk of every hop once acknowledged.
+    /// Once the packet is acknowledged, all bytes up to its end are durable on every hop.
     pub const SYNC: Self = Self(2);
-    /// The block ends here.
+    /// The packet is the last one of the block.
     pub const FINISH: Self = Self(4);
     const ALL: u8 = 7;
 
@@ -192,25 +193,25 @@ impl Flags {
     }
 }
 
-/// A run of chunks of a block on its way to the disks.
+/// Consecutive chunks of a block that a writer sends through a pipeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Packet {
-    /// Counted by the writer from 0 in each chain, without gaps.
+    /// The number of the packet, consecutive from 0 in each pipeline.
     pub sequence: u64,
-    /// Where the data starts: a chunk boundary. Without data, the length of the block.
+    /// The offset of the data, which is a chunk boundary. For an empty packet, the length of the block.
     pub offset: BlockOffset,
     pub flags: Flags,
-    /// One word a chunk.
+    /// The checksums, four bytes per chunk.
     pub words: Bytes,
     pub data: Bytes,
 }
 
-/// A run of chunks of a block on its way to a reader.
+/// Consecutive chunks of a block that a datanode sends to a reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Piece {
-    /// Where the data starts: a chunk boundary.
+    /// The offset of the data, which is a chunk boundary.
     pub offset: BlockOffset,
-    /// One word a chunk.
+    /// The checksums, four bytes per chunk.
     pub words: Bytes,
     pub data: Bytes,
 }
@@ -223,12 +224,12 @@ pub enum Frame {
 }
 
 impl Packet {
-    /// The length of the block with this packet.
+    /// Returns the length of the block including this packet.
     pub fn end(&self) -> u64 {
         self.offset.get() + self.data.len() as u64
     }
 
-    /// What goes on the wire before the words and the data.
+    /// Encodes the frame header and the packet head, which precede the checksums and the data.
     pub fn head(&self) -> [u8; HEADER + PACKET_HEAD] {
         let mut bytes = [0; HEADER + PACKET_HEAD];
         let (header, head) = bytes.split_at_mut(HEADER);
@@ -241,7 +242,7 @@ impl Packet {
         bytes
     }
 
-    /// Checks the data against the words. The packet came from a decoder, or was built with one word a chunk.
+    /// Verifies the data against its checksums. The packet must have one per chunk, as every decoded packet does.
     pub fn verify(&self, block: types::BlockId) -> Result<(), checksum::Mismatch> {
         checksum::verify(block, self.offset.get() / CHUNK as u64, &self.data, &self.words)
     }
@@ -252,7 +253,7 @@ impl Piece {
         self.offset.get() + self.data.len() as u64
     }
 
-    /// What goes on the wire before the words and `data` bytes of data.
+    /// Encodes the frame header and the head for a piece with `data` bytes of data.
     pub fn head(offset: BlockOffset, data: usize) -> [u8; HEADER + PIECE_HEAD] {
         let mut bytes = [0; HEADER + PIECE_HEAD];
         let (header, head) = bytes.split_at_mut(HEADER);
@@ -263,17 +264,17 @@ impl Piece {
         bytes
     }
 
-    /// Checks the data against the words.
+    /// Verifies the data against its checksums.
     pub fn verify(&self, block: types::BlockId) -> Result<(), checksum::Mismatch> {
         checksum::verify(block, self.offset.get() / CHUNK as u64, &self.data, &self.words)
     }
 }
 
 impl Control {
-    /// The whole frame of this message.
+    /// Encodes the message as a complete frame.
     ///
     /// # Panics
-    /// When the message is longer than [`MAX_CONTROL`]: chains and reasons are cut long before.
+    /// If the message exceeds [`MAX_CONTROL`]. The limits on pipelines and failure messages keep it far below that.
     pub fn to_frame(&self) -> Bytes {
         let body = minicbor::to_vec(self).expect("a vector takes every message");
         let mut frame = BytesMut::with_capacity(HEADER + body.len());
@@ -283,10 +284,10 @@ impl Control {
     }
 }
 
-/// The frame whose header was `header` and whose body is `body`; data is shared, not copied.
+/// Decodes the body of a frame without copying its data.
 ///
 /// # Panics
-/// When `body` is not as long as the header says.
+/// If the length of `body` differs from that in the header.
 pub fn decode_body(header: Header, body: Bytes) -> Result<Frame, FrameError> {
     let Header { kind, length, head } = header;
     assert_eq!(length, body.len(), "the caller has read the whole body");
@@ -316,7 +317,7 @@ pub fn decode_body(header: Header, body: Bytes) -> Result<Frame, FrameError> {
     }
 }
 
-/// Takes the first frame off `buffer`. `None`: more bytes are needed, and nothing was taken.
+/// Removes the first frame from `buffer`. Returns `None` and consumes nothing if the frame is incomplete.
 pub fn decode(buffer: &mut BytesMut) -> Result<Option<Frame>, FrameError> {
     let Some(header) = buffer.first_chunk::<HEADER>() else {
         return Ok(None);
@@ -338,7 +339,8 @@ fn decode_control(body: &[u8]) -> Result<Control, FrameError> {
     Ok(control)
 }
 
-/// The offset at `at`, and the words and data behind `head` bytes.
+/// Validates a data frame. Returns the offset that is stored at `at`, and the checksums and the data after `head`
+/// bytes.
 fn split(kind: Kind, body: &Bytes, at: usize, head: usize) -> Result<(BlockOffset, Bytes, Bytes), FrameError> {
     let offset = u64_at(body, at);
     let length = u32_at(body, at + 8) as usize;

@@ -1,16 +1,16 @@
-//! The block transfer protocol: frames, and the state machines of its three roles. No IO and no clock: a shell moves the
-//! bytes between a socket, a disk and a machine, and tells the machine what time it is.
+//! The block transfer protocol: its frames, and the state machines of its three roles. The crate has no IO and no
+//! clock. The caller moves the bytes between socket, disk and state machine, and supplies the time.
 //!
-//! - [`frame`]: how bytes become frames and back; [`message`]: what control frames say.
-//! - [`Writer`]: the client end of a chain; [`Relay`]: one datanode in a chain; [`Reader`]: the client end of a read.
+//! - [`frame`] encodes and decodes frames, and [`message`] defines the control messages.
+//! - [`Writer`] is the client end of a pipeline, [`Relay`] one datanode in it, and [`Reader`] the client end of a read.
 //!
 //! Invariants, cited by tests:
-//! 1. No bytes from a peer panic, and none make a decoder hold more than one frame of the largest size.
-//! 2. A packet is acknowledged upstream only when this hop has stored it and every hop below has acknowledged it;
-//!    acknowledgements never overtake each other.
-//! 3. What a writer was acknowledged is never sent again with other bytes: a resumed chain continues exactly behind it.
-//! 4. A reader delivers only bytes that match their checksums, in order, without gaps, exactly as many as were asked for.
-//! 5. A bit that changes on its way is noticed before anything is done about what it says.
+//! 1. No input from a peer causes a panic, or makes a decoder buffer more than one frame of the maximum size.
+//! 2. A packet is acknowledged upstream only when this hop has stored it and every downstream hop has acknowledged it.
+//!    Acknowledgements stay in order.
+//! 3. Acknowledged bytes never change: a resumed pipeline continues exactly after them.
+//! 4. A reader delivers exactly the requested bytes, in order, and only if they match their checksums.
+//! 5. A bit that is flipped in transit is detected before the frame is acted on.
 
 mod buffer;
 pub mod frame;
@@ -30,17 +30,17 @@ pub use relay::{Extent, Relay};
 pub use salvage::DamagedChunks;
 pub use writer::{Writer, WriterOptions};
 
-/// The inputs and outputs of the machines.
+/// The inputs and outputs of the state machines.
 pub mod machine {
-    pub use crate::relay::{Input as RelayInput, Output as RelayOutput};
-    pub use crate::writer::{Input as WriterInput, Output as WriterOutput};
+    pub use crate::relay::{RelayInput, RelayOutput};
+    pub use crate::writer::{WriterInput, WriterOutput};
 }
 
 use std::time::Duration;
 
-/// A hop that has work outstanding says [`Control::Alive`] upstream this often, whatever else it says.
+/// The interval at which a hop with outstanding work sends [`Control::Alive`] upstream, regardless of other messages.
 pub const ALIVE_EVERY: Duration = Duration::from_secs(1);
-/// After this long without a word from a peer that owes an answer, its machine is asked whether it is there.
+/// The silence after which the host of a peer with an outstanding reply is probed.
 pub const ASKED_AFTER: Duration = Duration::from_millis(500);
-/// A peer that owes an answer and has said nothing for this long is lost, even if its machine answers.
+/// The silence after which a peer with an outstanding reply counts as lost, even if its host responds.
 pub const STALLED_AFTER: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
-//! What control frames say: CBOR arrays by field number. Decoders ignore fields that they do not know, so fields may be
-//! added behind the last one; a new meaning needs a new number.
+//! The control messages, encoded as CBOR arrays by field number. Decoders ignore unknown fields, so fields may be
+//! appended. A new meaning requires a new number.
 
 use std::net::SocketAddr;
 
@@ -10,48 +10,48 @@ use types::{BlockId, BlockOffset, ByteSize, ClusterId, Code, GenStamp, NodeId, S
 
 /// The first bytes of every [`Hello`].
 pub const MAGIC: [u8; 4] = *b"ASHT";
-/// The version of the protocol that this code speaks: since 2, requests carry tokens.
+/// The protocol version of this implementation. Since version 2, requests carry tokens.
 pub const VERSION: u32 = 2;
-/// No chain is longer, the first hop included.
+/// The maximum number of hops in a pipeline, including the first.
 pub const MAX_CHAIN: usize = 16;
-/// No block is longer: this bounds the checksum table in front of a replica (4 MiB).
+/// The maximum length of a block. It limits the checksum table of a replica to 4 MiB.
 pub const MAX_BLOCK: ByteSize = ByteSize::gib(4);
-/// The message of a [`Failed`] is cut to this many bytes.
+/// The maximum length of the message in a [`Failed`], in bytes.
 pub const MAX_REASON: usize = 1024;
 
-/// Everything that is said in control frames.
+/// The message in a control frame.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Control {
     /// The first frame of a connection.
     #[n(0)]
     Hello(#[n(0)] Hello),
-    /// The answer to a hello of a version and a cluster that fit.
+    /// The reply to a hello with a matching version and cluster.
     #[n(1)]
     HelloAck(#[n(0)] HelloAck),
     /// Starts a write; answered by [`Control::Ready`] or [`Control::Failed`].
     #[n(2)]
     Setup(#[n(0)] Setup),
-    /// This hop and every hop below it take packets.
+    /// This hop and all downstream hops are ready for packets.
     #[n(3)]
     Ready,
-    /// What was asked for failed, and where.
+    /// The request has failed at the given storage.
     #[n(4)]
     Failed(#[n(0)] Failed),
-    /// Cumulative: every packet up to this one is stored by this hop and every hop below.
+    /// This hop and all downstream hops have stored every packet up to the given one.
     #[n(5)]
     Ack(#[n(0)] Ack),
-    /// The sender works on what it was asked for, and watches the hop below it.
+    /// The sender is still working on the request, and is monitoring its downstream hop.
     #[n(6)]
     Alive(#[cbor(n(0), default)] Alive),
-    /// Asks for bytes; answered by [`Control::ReadReply`] and pieces, or by [`Control::Failed`].
+    /// Starts a read; answered by [`Control::ReadReply`] and pieces, or by [`Control::Failed`].
     #[n(7)]
     Read(#[n(0)] Read),
     #[n(8)]
     ReadReply(#[n(0)] ReadReply),
-    /// On a local socket: asks for the open file of a replica; answered by [`Control::OpenedLocal`] or [`Control::Failed`].
+    /// Requests the file of a replica on a local socket; answered by [`Control::OpenedLocal`] or [`Control::Failed`].
     #[n(9)]
     OpenLocal(#[n(0)] OpenLocal),
-    /// With the first byte of this frame comes the descriptor.
+    /// The reply that passes the file descriptor, which accompanies the first byte of the frame.
     #[n(10)]
     OpenedLocal(#[n(0)] OpenedLocal),
 }
@@ -71,7 +71,7 @@ impl Hello {
         Self { magic: MAGIC, version: VERSION, cluster }
     }
 
-    /// Checks a peer's hello against our own cluster; the text is for the peer.
+    /// Checks the protocol, the version and the cluster of a peer's hello. The error is a message for the peer.
     pub fn check(&self, cluster: ClusterId) -> Result<(), String> {
         if self.magic != MAGIC {
             Err("this is the block transfer port, but the peer uses another protocol".to_owned())
@@ -91,22 +91,22 @@ pub struct HelloAck {
     pub version: u32,
 }
 
-/// How durable an acknowledged close is, and what a flush means.
+/// The durability level of a write, which defines the guarantees of a close and of a flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Level {
-    /// In the memory of every hop; nothing is synced.
+    /// The data is in the memory of every hop, and is not synced.
     #[n(0)]
     Memory,
-    /// On disk once the block is finished.
+    /// The data is durable once the block is finished.
     #[n(1)]
     Close,
-    /// As [`Level::Close`], and every flush is a sync.
+    /// Like [`Level::Close`], and every flush is durable too.
     #[n(2)]
     Always,
 }
 
-/// One datanode of a chain, as the hop above it needs to know it.
+/// The identity and the address of one datanode in a pipeline.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Hop {
     #[n(0)]
@@ -115,71 +115,73 @@ pub struct Hop {
     pub storage: StorageId,
     #[n(2)]
     pub address: SocketAddr,
-    /// Its Ed25519 public key, if connections to it are encrypted.
+    /// The Ed25519 public key of the datanode, if connections to it are encrypted.
     #[n(3)]
     pub key: Option<ByteArray<32>>,
-    /// Shows other datanodes that it is one of the cluster.
+    /// The token that proves to other datanodes that this one belongs to the cluster.
     #[n(4)]
     pub peer_token: Option<Token>,
 }
 
+/// The request that sets up a pipeline for one block.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Setup {
     #[n(0)]
     pub block: BlockId,
     #[n(1)]
     pub generation: GenStamp,
-    /// The storage of the hop that reads this.
+    /// The storage of the receiving hop.
     #[n(2)]
     pub storage: StorageId,
-    /// The hops below it, next one first.
+    /// The downstream hops, nearest first.
     #[n(3)]
     pub downstream: Vec<Hop>,
     #[n(4)]
     pub level: Level,
-    /// The block never grows past this.
+    /// The maximum length of the block.
     #[n(5)]
     pub max_length: ByteSize,
-    /// Continue a replica rather than start one.
+    /// The position at which to continue an existing replica, or `None` to start a new one.
     #[n(6)]
     pub resume: Option<Resume>,
-    /// Lets the writer write the block in this generation, on this hop and those below it.
+    /// The token that permits writing this generation of the block on this hop and all downstream hops.
     #[n(7)]
     pub token: Token,
 }
 
 impl Setup {
-    /// Returns the next hop, and what it is sent. The tokens in it are for the hops from there on alone.
+    /// Returns the next hop and the request for it, or `None` at the last hop. Its tokens are valid only for the
+    /// remaining hops.
     pub fn for_next(&self) -> Option<(&Hop, Self)> {
         let (next, rest) = self.downstream.split_first()?;
-        let is_below = |node| self.downstream.iter().any(|hop| hop.node == node);
-        let cut = |hop: &Hop| {
-            let peer_token = hop.peer_token.as_ref().map(|token| token.only_for(is_below));
+        let is_downstream = |node| self.downstream.iter().any(|hop| hop.node == node);
+        let restrict = |hop: &Hop| {
+            let peer_token = hop.peer_token.as_ref().map(|token| token.only_for(is_downstream));
             Hop { peer_token, ..hop.clone() }
         };
-        let downstream = rest.iter().map(cut).collect();
-        let token = self.token.only_for(is_below);
+        let downstream = rest.iter().map(restrict).collect();
+        let token = self.token.only_for(is_downstream);
         Some((next, Self { storage: next.storage, downstream, token, ..self.clone() }))
     }
 }
 
-/// Continue a replica whose chain was lost.
+/// The position at which a write continues after its pipeline has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Resume {
     /// The generation under which the last byte was acknowledged. Replicas of this one, or of one that was tried since,
     /// hold every acknowledged byte; older ones do not.
     #[n(0)]
     pub from_generation: GenStamp,
-    /// Every byte below was acknowledged and stays; every byte behind it goes.
+    /// The acknowledged length. The bytes before it are kept, and later ones are discarded.
     #[n(1)]
     pub offset: BlockOffset,
 }
 
-/// Something went wrong, at one hop of the chain.
+/// The failure of a request at one storage.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode, thiserror::Error)]
 #[error("storage {storage}: {code}: {message}")]
 pub struct Failed {
-    /// Whose fault it is, as far as the sender can tell.
+    /// The storage that the sender considers at fault.
     #[n(0)]
     pub storage: StorageId,
     #[n(1)]
@@ -189,7 +191,7 @@ pub struct Failed {
 }
 
 impl Failed {
-    /// `message` is cut to [`MAX_REASON`] bytes.
+    /// Creates a failure. `message` is truncated to [`MAX_REASON`] bytes.
     pub fn new(storage: StorageId, code: Code, message: impl std::fmt::Display) -> Self {
         let mut message = message.to_string();
         if message.len() > MAX_REASON {
@@ -204,21 +206,22 @@ impl Failed {
 pub struct Ack {
     #[n(0)]
     pub sequence: u64,
-    /// The length of the block with this packet.
+    /// The length of the block including this packet.
     #[n(1)]
     pub length: ByteSize,
 }
 
-/// How the hops of a chain are doing, once a second during the setup and while packets are on their way.
+/// A progress report of a pipeline, sent once a second during the setup and while packets are in flight.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Alive {
-    /// In microseconds, the longest time that the own disk took for a packet since this was said last, or has been at one:
-    /// of the sender, then of each hop below it, as far as it has heard of them. At most [`MAX_CHAIN`].
+    /// The longest time that each hop has spent storing a packet since the last report, in microseconds, including a
+    /// store in progress. The sender comes first, followed by the downstream hops that have reported. At most
+    /// [`MAX_CHAIN`] values.
     #[n(0)]
     pub store_times: Vec<u32>,
 }
 
-/// Asks one replica for bytes.
+/// A request for a byte range of one replica.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Read {
     #[n(0)]
@@ -231,29 +234,29 @@ pub struct Read {
     pub offset: BlockOffset,
     #[n(4)]
     pub length: ByteSize,
-    /// Lets the reader read the block in this generation.
+    /// The token that permits reading this generation of the block.
     #[n(5)]
     pub token: Token,
 }
 
-/// What follows: pieces that cover `[offset, offset + length)`.
+/// The reply to a read. It is followed by pieces that cover `[offset, offset + length)`.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReadReply {
-    /// The start of the first chunk that was asked for.
+    /// The start of the first requested chunk.
     #[n(0)]
     pub offset: BlockOffset,
-    /// To the end of the last chunk that was asked for, or the end of what may be read.
+    /// The number of bytes up to the end of the last requested chunk, or of the readable data if that comes first.
     #[n(1)]
     pub length: ByteSize,
-    /// How many bytes of the replica may be read.
+    /// The readable length of the replica.
     #[n(2)]
     pub total: ByteSize,
-    /// Whether the replica will not grow any more.
+    /// Whether the replica is finalized.
     #[n(3)]
     pub complete: bool,
 }
 
-/// Asks for the open file of a complete replica, to read it without the datanode.
+/// A request for the file descriptor of a complete replica, to read it without the datanode.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct OpenLocal {
     #[n(0)]
@@ -262,21 +265,21 @@ pub struct OpenLocal {
     pub generation: GenStamp,
     #[n(2)]
     pub storage: StorageId,
-    /// Lets the reader read the block in this generation.
+    /// The token that permits reading this generation of the block.
     #[n(3)]
     pub token: Token,
 }
 
-/// Where in the file of a replica things are. Nothing in it changes any more; it goes on to exist while it is open.
+/// The layout of a passed replica file. The file is immutable, and stays readable while it is open.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct OpenedLocal {
-    /// How many bytes the block has.
+    /// The length of the block.
     #[n(0)]
     pub length: ByteSize,
-    /// Where its first byte is.
+    /// The file position of the first data byte.
     #[n(1)]
     pub data: u64,
-    /// Where the word of its first chunk is.
+    /// The file position of the first checksum.
     #[n(2)]
     pub words: u64,
 }
@@ -288,9 +291,9 @@ mod tests {
 
     use super::*;
 
-    /// Or a datanode could do to those above it what the writer may.
+    /// Otherwise a datanode could use the writer's rights on its upstream hops.
     #[test]
-    fn a_hop_gets_no_token_for_those_above_it() {
+    fn hop_gets_no_token_for_upstream_hops() {
         let subject = Subject {
             cluster: ClusterId::from_bytes([7; 16]),
             block: BlockId::new(InodeId::new(7), 0),

@@ -1,20 +1,20 @@
-//! The client end of a read: checks what a datanode sends and trims it to what was asked for.
+//! The client end of a read. It verifies the data from a datanode and trims it to the requested range.
 
 use bytes::Bytes;
 use types::checksum::{CHUNK, Mismatch};
 
 use crate::{Control, Failed, Frame, Piece, Read, ReadReply};
 
-/// Why a read ended early. The connection is of use afterwards only for [`ReadError::Failed`].
+/// The reason why a read ended early. The connection remains usable only after [`ReadError::Failed`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
-    /// The datanode says so.
+    /// The datanode has reported a failure.
     #[error(transparent)]
     Failed(Failed),
-    /// The replica is shorter than what was asked for.
+    /// The replica ends before the requested range does.
     #[error("the replica has {total} bytes, but the read ends at {wanted}")]
     Short { wanted: u64, total: u64 },
-    /// Bytes are damaged, on the disk or on the way.
+    /// The data was corrupted on disk or in transit.
     #[error(transparent)]
     Corrupt(Mismatch),
     #[error("the datanode violated the protocol: {problem}")]
@@ -22,10 +22,10 @@ pub enum ReadError {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
-    /// The reply is due.
+enum ReadPhase {
+    /// Waiting for the reply.
     Requested,
-    /// Pieces are due, the next one at this offset.
+    /// Waiting for the piece at the offset `next`.
     Pieces {
         next: u64,
         end: u64,
@@ -33,27 +33,27 @@ enum Phase {
     Done,
 }
 
-/// The machine: feed it the frames that follow a [`Read`], until [`Reader::is_done`].
+/// The state machine of one read. The caller passes it the received frames until [`Reader::is_done`].
 #[derive(Debug)]
 pub struct Reader {
     request: Read,
-    phase: Phase,
+    phase: ReadPhase,
     replica_length: u64,
 }
 
 impl Reader {
     pub fn new(request: Read) -> Self {
-        Self { request, phase: Phase::Requested, replica_length: 0 }
+        Self { request, phase: ReadPhase::Requested, replica_length: 0 }
     }
 
-    /// The frame that asks for the bytes.
+    /// Returns the request to send to the datanode.
     pub fn request(&self) -> Control {
         Control::Read(self.request.clone())
     }
 
-    /// Whether every byte was delivered.
+    /// Returns whether all bytes have been delivered.
     pub fn is_done(&self) -> bool {
-        self.phase == Phase::Done
+        self.phase == ReadPhase::Done
     }
 
     /// Returns the length of the whole replica as the datanode has reported it, or zero before its reply.
@@ -61,29 +61,29 @@ impl Reader {
         self.replica_length
     }
 
-    /// Takes the next frame, and gives the next bytes of the range that was asked for, verified.
+    /// Handles a frame. Returns the next verified bytes of the requested range, or `None` for a control frame.
     pub fn handle(&mut self, frame: Frame) -> Result<Option<Bytes>, ReadError> {
         match (self.phase, frame) {
-            (Phase::Requested, Frame::Control(Control::ReadReply(reply))) => self.reply(&reply).map(|()| None),
-            (Phase::Pieces { next, end }, Frame::Piece(piece)) => self.piece(next, end, piece).map(Some),
-            (Phase::Requested | Phase::Pieces { .. }, Frame::Control(Control::Failed(failed))) => {
+            (ReadPhase::Requested, Frame::Control(Control::ReadReply(reply))) => self.reply(&reply).map(|()| None),
+            (ReadPhase::Pieces { next, end }, Frame::Piece(piece)) => self.piece(next, end, piece).map(Some),
+            (ReadPhase::Requested | ReadPhase::Pieces { .. }, Frame::Control(Control::Failed(failed))) => {
                 Err(ReadError::Failed(failed))
             }
-            (Phase::Requested | Phase::Pieces { .. }, Frame::Control(Control::Alive(_))) => Ok(None),
-            (Phase::Requested | Phase::Pieces { .. } | Phase::Done, _) => {
+            (ReadPhase::Requested | ReadPhase::Pieces { .. }, Frame::Control(Control::Alive(_))) => Ok(None),
+            (ReadPhase::Requested | ReadPhase::Pieces { .. } | ReadPhase::Done, _) => {
                 Err(ReadError::Protocol { problem: "unsolicited frame" })
             }
         }
     }
 
-    /// The range that was asked for.
-    fn wanted(&self) -> (u64, u64) {
+    /// Returns the start and the end of the requested range.
+    fn requested_range(&self) -> (u64, u64) {
         let start = self.request.offset.get();
         (start, start.saturating_add(self.request.length.get()))
     }
 
     fn reply(&mut self, reply: &ReadReply) -> Result<(), ReadError> {
-        let (start, wanted) = self.wanted();
+        let (start, wanted) = self.requested_range();
         let total = reply.total.get();
         if total < wanted {
             return Err(ReadError::Short { wanted, total });
@@ -95,20 +95,20 @@ impl Reader {
             return Err(ReadError::Protocol { problem: "the reply covers another range than the request" });
         }
         self.replica_length = total;
-        self.phase = if first >= end { Phase::Done } else { Phase::Pieces { next: first, end } };
+        self.phase = if first >= end { ReadPhase::Done } else { ReadPhase::Pieces { next: first, end } };
         Ok(())
     }
 
     fn piece(&mut self, next: u64, end: u64, mut piece: Piece) -> Result<Bytes, ReadError> {
         let from = piece.offset.get();
         let to = piece.end();
-        let ends_well = to == end || (to < end && to.is_multiple_of(CHUNK as u64));
-        if from != next || from == to || !ends_well {
+        let has_valid_end = to == end || (to < end && to.is_multiple_of(CHUNK as u64));
+        if from != next || from == to || !has_valid_end {
             return Err(ReadError::Protocol { problem: "a piece is not the next part of the range" });
         }
         piece.verify(self.request.block).map_err(ReadError::Corrupt)?;
-        self.phase = if to == end { Phase::Done } else { Phase::Pieces { next: to, end } };
-        let (start, wanted) = self.wanted();
+        self.phase = if to == end { ReadPhase::Done } else { ReadPhase::Pieces { next: to, end } };
+        let (start, wanted) = self.requested_range();
         let skip = start.saturating_sub(from).min(to - from) as usize;
         let keep = wanted.min(to).saturating_sub(from) as usize;
         Ok(piece.data.split_to(keep).slice(skip.min(keep)..))
@@ -162,23 +162,23 @@ mod tests {
         Frame::Piece(Piece { offset: BlockOffset::new(from as u64), words: words.into(), data })
     }
 
-    /// Invariant 4.
+    /// Checks invariant 4.
     #[test]
-    fn the_asked_bytes_come_out_exactly() {
+    fn reader_returns_exactly_the_requested_range() {
         let content = content(3 * CHUNK + 100);
         let mut reader = read(5000, 7300);
         assert_eq!(reader.handle(reply(4096, 3 * 4096 + 100 - 4096, 3 * 4096 + 100)), Ok(None));
-        let mut got = Vec::new();
+        let mut received = Vec::new();
         for (from, to) in [(4096, 8192), (8192, 3 * 4096 + 100)] {
             assert!(!reader.is_done());
-            got.extend_from_slice(&reader.handle(piece(&content, from, to)).expect("good").expect("bytes"));
+            received.extend_from_slice(&reader.handle(piece(&content, from, to)).expect("good").expect("bytes"));
         }
         assert!(reader.is_done());
-        assert_eq!(got, content[5000..12300]);
+        assert_eq!(received, content[5000..12300]);
     }
 
     #[test]
-    fn a_shorter_replica_is_an_error_and_never_a_short_read() {
+    fn short_replica_is_an_error() {
         let mut reader = read(0, 5000);
         assert_eq!(reader.handle(reply(0, 4999, 4999)), Err(ReadError::Short { wanted: 5000, total: 4999 }));
     }
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_read_ends_with_its_reply_and_a_failure_is_passed_on() {
+    fn empty_read_completes_and_failure_is_returned() {
         let mut reader = read(0, 0);
         assert_eq!(reader.handle(reply(0, 0, 10)), Ok(None));
         assert!(reader.is_done());

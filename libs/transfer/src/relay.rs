@@ -1,5 +1,5 @@
-//! One datanode in a chain: takes packets from the hop above, has them stored, passes them on, and acknowledges what
-//! both this hop and every hop below it have.
+//! One datanode in a pipeline. It stores the packets from upstream, forwards them, and acknowledges them once this hop
+//! and all downstream hops have stored them.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -10,37 +10,38 @@ use types::{BlockId, ByteSize, Code, StorageId};
 use crate::message::{Ack, MAX_CHAIN};
 use crate::{ALIVE_EVERY, Alive, Control, Failed, Flags, Packet, STALLED_AFTER, Setup};
 
-/// An own disk that takes longer than this for a packet has failed the replica.
+/// The time after which a packet that the local disk has not stored fails the write.
 const DISK_STALLED_AFTER: Duration = Duration::from_secs(60);
 
-/// How much of a replica there is: its length, and the word of its last chunk if that is a short one.
+/// The length of a replica in bytes, and the checksum of its last chunk if that is partial.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Extent {
     pub length: u64,
     pub partial: Option<u32>,
 }
 
+/// An event for a [`Relay`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Input {
-    /// From the hop above, as decoded.
+pub enum RelayInput {
+    /// A packet from upstream, not yet verified.
     Packet(Packet),
-    /// The own disk has the packet, and did what its flags ask for.
+    /// The local disk has stored the packet and honored its flags.
     Stored {
         sequence: u64,
     },
-    /// The own disk failed.
+    /// The local disk has failed to store a packet.
     StoreFailed {
         code: Code,
         reason: String,
     },
-    /// From the hop below.
+    /// A message from the downstream hop.
     Below(Control),
-    /// The hop above sent rubbish; [`Code::Corrupt`]: something that was damaged on its way.
+    /// The upstream hop has sent an invalid frame. [`Code::Corrupt`] means that it was damaged in transit.
     AboveLost {
         code: Code,
         reason: String,
     },
-    /// The connection to the hop below is lost, or it sent rubbish.
+    /// The downstream connection has failed or delivered an invalid frame.
     BelowLost {
         code: Code,
         reason: String,
@@ -48,24 +49,25 @@ pub enum Input {
     Tick,
 }
 
+/// An action that the caller of a [`Relay`] must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Output {
-    /// Store this packet; answered by [`Input::Stored`] or [`Input::StoreFailed`]. In the order given.
+pub enum RelayOutput {
+    /// Store this packet after all earlier ones, and report [`RelayInput::Stored`] or [`RelayInput::StoreFailed`].
     Store(Packet),
-    /// Send this packet to the hop below.
+    /// Send this packet downstream.
     Forward(Packet),
-    /// Every hop from here on has this much; new readers may see it.
+    /// This hop and all downstream hops have this extent, so new readers may see it.
     Acked(Extent),
-    /// Send this to the hop above.
+    /// Send this message upstream.
     Reply(Control),
     /// The block is complete and acknowledged; both connections may serve the next operation.
     Finished,
-    /// The write is over and failed; the hop above was told. Close both connections.
+    /// The write has failed, and the failure was reported upstream. Close both connections.
     Stopped,
 }
 
 #[derive(Debug)]
-struct Pending {
+struct RelayedPacket {
     sequence: u64,
     extent: Extent,
     finish: bool,
@@ -73,132 +75,132 @@ struct Pending {
     since: Duration,
 }
 
-/// The machine of one write, from the moment the chain is ready.
+/// The state machine of one hop, from the moment that its pipeline is ready.
 #[derive(Debug)]
 pub struct Relay {
     block: BlockId,
     storage: StorageId,
-    below: Option<StorageId>,
+    next_hop: Option<StorageId>,
     max_length: u64,
-    /// What will be there once every packet taken so far is stored.
-    taken: Extent,
+    /// The extent of the replica once all received packets are stored.
+    received: Extent,
     next_sequence: u64,
     finishing: bool,
-    over: bool,
-    /// Taken and not yet acknowledged upstream, oldest first.
-    pending: VecDeque<Pending>,
-    /// The hop below has acknowledged every packet before this one.
-    below_next: u64,
-    /// When the hop below last said something, or came to owe an answer.
-    below_heard: Duration,
-    /// When the hop above was last told that this one is alive, or came to wait for it.
-    told: Duration,
-    /// The longest that the own disk took for a packet since then,
+    has_ended: bool,
+    /// The received packets that are not acknowledged upstream yet, oldest first.
+    pending: VecDeque<RelayedPacket>,
+    /// The first sequence number that the downstream hop has not acknowledged.
+    downstream_next: u64,
+    /// The time of the last downstream message, or at which a reply became outstanding.
+    last_downstream_contact: Duration,
+    /// The time of the last progress report, or at which the upstream hop began to wait.
+    last_report: Duration,
+    /// The longest local store time since the last report.
     slowest: Duration,
-    /// and what the hop below said of itself and those below it.
-    slowest_below: Vec<u32>,
-    /// The number of hops below this one.
+    /// The longest store times that the downstream hops have reported since then, in microseconds.
+    slowest_downstream: Vec<u32>,
+    /// The number of downstream hops.
     downstream: usize,
     /// The latency of the latest downstream acknowledgement, which bounds that of every downstream disk for those packets.
-    below_latency: Duration,
+    downstream_latency: Duration,
 }
 
 impl Relay {
-    /// A write that `setup` asked for, on a replica of which `start` is there.
+    /// Creates the state machine for `setup`, on a replica that already has the extent `start`.
     pub fn new(setup: &Setup, start: Extent) -> Self {
         Self {
             block: setup.block,
             storage: setup.storage,
-            below: setup.downstream.first().map(|hop| hop.storage),
+            next_hop: setup.downstream.first().map(|hop| hop.storage),
             max_length: setup.max_length.get(),
-            taken: start,
+            received: start,
             next_sequence: 0,
             finishing: false,
-            over: false,
+            has_ended: false,
             pending: VecDeque::new(),
-            below_next: 0,
-            below_heard: Duration::ZERO,
-            told: Duration::ZERO,
+            downstream_next: 0,
+            last_downstream_contact: Duration::ZERO,
+            last_report: Duration::ZERO,
             slowest: Duration::ZERO,
-            slowest_below: Vec::new(),
+            slowest_downstream: Vec::new(),
             downstream: setup.downstream.len(),
-            below_latency: Duration::ZERO,
+            downstream_latency: Duration::ZERO,
         }
     }
 
-    /// How many packets are taken and not yet acknowledged: the shell takes no more than it has room for.
+    /// Returns the number of unacknowledged packets. The caller limits it to bound its memory.
     pub fn outstanding(&self) -> usize {
         self.pending.len()
     }
 
-    /// When [`Input::Tick`] is due, if nothing else happens before.
+    /// Returns the time at which [`RelayInput::Tick`] is due, or `None` if no packet is pending.
     pub fn deadline(&self) -> Option<Duration> {
-        (!self.over && !self.pending.is_empty()).then(|| {
-            let alive = self.told + ALIVE_EVERY;
-            if self.below_owes() { alive.min(self.below_heard + STALLED_AFTER) } else { alive }
+        (!self.has_ended && !self.pending.is_empty()).then(|| {
+            let alive = self.last_report + ALIVE_EVERY;
+            if self.awaits_downstream() { alive.min(self.last_downstream_contact + STALLED_AFTER) } else { alive }
         })
     }
 
-    /// Since when the hop below, which owes an answer, has been silent.
+    /// Returns the time since which the downstream hop has been silent, or `None` if no reply is outstanding.
     pub fn below_silent_since(&self) -> Option<Duration> {
-        (!self.over && self.below_owes()).then_some(self.below_heard)
+        (!self.has_ended && self.awaits_downstream()).then_some(self.last_downstream_contact)
     }
 
-    pub fn handle(&mut self, now: Duration, input: Input) -> Vec<Output> {
-        if self.over {
+    pub fn handle(&mut self, now: Duration, input: RelayInput) -> Vec<RelayOutput> {
+        if self.has_ended {
             return Vec::new();
         }
         let mut out = Vec::new();
         match input {
-            Input::Packet(packet) => self.packet(now, packet, &mut out),
-            Input::Stored { sequence } => {
+            RelayInput::Packet(packet) => self.handle_packet(now, packet, &mut out),
+            RelayInput::Stored { sequence } => {
                 let found = self.pending.iter_mut().find(|pending| pending.sequence == sequence);
                 let found = found.expect("what is stored was given to be stored");
                 found.stored = true;
                 self.slowest = self.slowest.max(now.saturating_sub(found.since));
                 self.acknowledge(&mut out);
             }
-            Input::StoreFailed { code, reason } => self.fail(self.storage, code, &reason, &mut out),
-            Input::Below(control) => self.below(now, control, &mut out),
-            Input::AboveLost { code, reason } => self.fail(self.storage, code, &reason, &mut out),
-            Input::BelowLost { code, reason } => self.fail_below(code, &reason, &mut out),
-            Input::Tick => self.tick(now, &mut out),
+            RelayInput::StoreFailed { code, reason } => self.fail(self.storage, code, &reason, &mut out),
+            RelayInput::Below(control) => self.handle_downstream(now, control, &mut out),
+            RelayInput::AboveLost { code, reason } => self.fail(self.storage, code, &reason, &mut out),
+            RelayInput::BelowLost { code, reason } => self.fail_downstream(code, &reason, &mut out),
+            RelayInput::Tick => self.tick(now, &mut out),
         }
         out
     }
 
-    fn below_owes(&self) -> bool {
-        self.below.is_some() && self.below_next < self.next_sequence
+    fn awaits_downstream(&self) -> bool {
+        self.next_hop.is_some() && self.downstream_next < self.next_sequence
     }
 
-    fn packet(&mut self, now: Duration, packet: Packet, out: &mut Vec<Output>) {
+    fn handle_packet(&mut self, now: Duration, packet: Packet, out: &mut Vec<RelayOutput>) {
         let extent = match self.check(&packet) {
             Ok(extent) => extent,
             Err((code, reason)) => return self.fail(self.storage, code, &reason, out),
         };
-        if self.pending.is_empty() && self.told + ALIVE_EVERY <= now {
-            self.told = now;
+        if self.pending.is_empty() && self.last_report + ALIVE_EVERY <= now {
+            self.last_report = now;
         }
-        if !self.below_owes() {
-            self.below_heard = now;
+        if !self.awaits_downstream() {
+            self.last_downstream_contact = now;
         }
-        self.taken = extent;
+        self.received = extent;
         self.next_sequence += 1;
         self.finishing = packet.flags.has(Flags::FINISH);
-        self.pending.push_back(Pending {
+        self.pending.push_back(RelayedPacket {
             sequence: packet.sequence,
             extent,
             finish: self.finishing,
             stored: false,
             since: now,
         });
-        if self.below.is_some() {
-            out.push(Output::Forward(packet.clone()));
+        if self.next_hop.is_some() {
+            out.push(RelayOutput::Forward(packet.clone()));
         }
-        out.push(Output::Store(packet));
+        out.push(RelayOutput::Store(packet));
     }
 
-    /// Whether the packet is the next one of this block, undamaged, and leaves what is there as it is.
+    /// Checks that a packet is the next one, is intact, and changes no received bytes. Returns the new extent.
     fn check(&self, packet: &Packet) -> Result<Extent, (Code, String)> {
         let invalid = |reason: String| Err((Code::InvalidArgument, reason));
         if self.finishing {
@@ -207,10 +209,10 @@ impl Relay {
         if packet.sequence != self.next_sequence {
             return invalid(format!("received packet {}, expected {}", packet.sequence, self.next_sequence));
         }
-        let Extent { length, partial } = self.taken;
+        let Extent { length, partial } = self.received;
         let offset = packet.offset.get();
         if packet.data.is_empty() {
-            return if offset == length { Ok(self.taken) } else { invalid(format!("an empty packet at {offset}")) };
+            return if offset == length { Ok(self.received) } else { invalid(format!("an empty packet at {offset}")) };
         }
         let short = (length % CHUNK as u64) as usize;
         if offset != length - short as u64 || packet.data.len() < short {
@@ -233,26 +235,26 @@ impl Relay {
         Ok(Extent { length: packet.end(), partial })
     }
 
-    fn below(&mut self, now: Duration, control: Control, out: &mut Vec<Output>) {
+    fn handle_downstream(&mut self, now: Duration, control: Control, out: &mut Vec<RelayOutput>) {
         match control {
             Control::Alive(alive) => {
-                self.below_heard = now;
-                self.hear(&alive);
+                self.last_downstream_contact = now;
+                self.merge_report(&alive);
             }
             Control::Ack(ack) => {
-                if !(self.below_next..self.next_sequence).contains(&ack.sequence) {
-                    return self.fail_below(Code::Incompatible, &format!("{ack:?} matches no packet"), out);
+                if !(self.downstream_next..self.next_sequence).contains(&ack.sequence) {
+                    return self.fail_downstream(Code::Incompatible, &format!("{ack:?} matches no packet"), out);
                 }
-                self.below_heard = now;
+                self.last_downstream_contact = now;
                 if let Some(acked) = self.pending.iter().find(|pending| pending.sequence == ack.sequence) {
-                    self.below_latency = now.saturating_sub(acked.since);
+                    self.downstream_latency = now.saturating_sub(acked.since);
                 }
-                self.below_next = ack.sequence + 1;
+                self.downstream_next = ack.sequence + 1;
                 self.acknowledge(out);
             }
             Control::Failed(failed) => {
-                self.over = true;
-                out.extend([Output::Reply(Control::Failed(failed)), Output::Stopped]);
+                self.has_ended = true;
+                out.extend([RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped]);
             }
             Control::Hello(_)
             | Control::HelloAck(_)
@@ -261,75 +263,76 @@ impl Relay {
             | Control::Read(_)
             | Control::ReadReply(_)
             | Control::OpenLocal(_)
-            | Control::OpenedLocal(_) => self.fail_below(Code::Incompatible, "unsolicited reply", out),
+            | Control::OpenedLocal(_) => self.fail_downstream(Code::Incompatible, "unsolicited reply", out),
         }
     }
 
-    /// Acknowledges what is complete (invariant 2).
-    fn acknowledge(&mut self, out: &mut Vec<Output>) {
-        let below_next = if self.below.is_some() { self.below_next } else { self.next_sequence };
+    /// Acknowledges the packets that are stored here and downstream (invariant 2).
+    fn acknowledge(&mut self, out: &mut Vec<RelayOutput>) {
+        let downstream_next = if self.next_hop.is_some() { self.downstream_next } else { self.next_sequence };
         let mut last = None;
-        while let Some(done) = self.pending.pop_front_if(|first| first.stored && first.sequence < below_next) {
+        while let Some(done) = self.pending.pop_front_if(|first| first.stored && first.sequence < downstream_next) {
             last = Some(done);
         }
         let Some(last) = last else { return };
-        out.push(Output::Acked(last.extent));
+        out.push(RelayOutput::Acked(last.extent));
         let ack = Ack { sequence: last.sequence, length: ByteSize::new(last.extent.length) };
-        out.push(Output::Reply(Control::Ack(ack)));
+        out.push(RelayOutput::Reply(Control::Ack(ack)));
         if last.finish {
-            self.over = true;
-            out.push(Output::Finished);
+            self.has_ended = true;
+            out.push(RelayOutput::Finished);
         }
     }
 
-    fn tick(&mut self, now: Duration, out: &mut Vec<Output>) {
-        if self.below_owes() && self.below_heard + STALLED_AFTER <= now {
-            return self.fail_below(Code::TimedOut, &format!("no reply for {STALLED_AFTER:?}"), out);
+    fn tick(&mut self, now: Duration, out: &mut Vec<RelayOutput>) {
+        if self.awaits_downstream() && self.last_downstream_contact + STALLED_AFTER <= now {
+            return self.fail_downstream(Code::TimedOut, &format!("no reply for {STALLED_AFTER:?}"), out);
         }
         let stuck = self.pending.iter().find(|pending| !pending.stored);
         if stuck.is_some_and(|pending| pending.since + DISK_STALLED_AFTER <= now) {
             let reason = format!("the disk took longer than {DISK_STALLED_AFTER:?}");
             return self.fail(self.storage, Code::TimedOut, &reason, out);
         }
-        if !self.pending.is_empty() && self.told + ALIVE_EVERY <= now {
-            self.told = now;
-            out.push(Output::Reply(Control::Alive(self.alive(now))));
+        if !self.pending.is_empty() && self.last_report + ALIVE_EVERY <= now {
+            self.last_report = now;
+            out.push(RelayOutput::Reply(Control::Alive(self.take_report(now))));
         }
     }
 
-    /// Takes in what the hop below says of itself; it may say so twice before this hop speaks.
-    fn hear(&mut self, alive: &Alive) {
+    /// Merges a downstream report, keeping the maximum per hop. Several may arrive between two reports of this hop.
+    fn merge_report(&mut self, alive: &Alive) {
         for (at, time) in alive.store_times.iter().take(MAX_CHAIN - 1).enumerate() {
-            match self.slowest_below.get_mut(at) {
+            match self.slowest_downstream.get_mut(at) {
                 Some(known) => *known = (*known).max(*time),
-                None => self.slowest_below.push(*time),
+                None => self.slowest_downstream.push(*time),
             }
         }
     }
 
-    fn alive(&mut self, now: Duration) -> Alive {
-        let at_it = self.pending.iter().find(|pending| !pending.stored);
-        let at_it = at_it.map_or(Duration::ZERO, |pending| now.saturating_sub(pending.since));
-        let own = std::mem::take(&mut self.slowest).max(at_it);
+    fn take_report(&mut self, now: Duration) -> Alive {
+        let in_progress = self.pending.iter().find(|pending| !pending.stored);
+        let in_progress = in_progress.map_or(Duration::ZERO, |pending| now.saturating_sub(pending.since));
+        let local = std::mem::take(&mut self.slowest).max(in_progress);
         let micros = |time: Duration| u32::try_from(time.as_micros()).unwrap_or(u32::MAX);
-        // Hops that have stored everything send no reports, and a slow hop above them could not be compared.
-        if self.slowest_below.is_empty() && !self.below_owes() {
-            self.slowest_below = vec![micros(self.below_latency); self.downstream.min(MAX_CHAIN - 1)];
+        // Hops that have stored everything send no reports. Use their latency, so that a slow hop can be compared with
+        // them.
+        if self.slowest_downstream.is_empty() && !self.awaits_downstream() {
+            self.slowest_downstream = vec![micros(self.downstream_latency); self.downstream.min(MAX_CHAIN - 1)];
         }
-        let mut store_times = vec![micros(own)];
-        store_times.append(&mut self.slowest_below);
+        let mut store_times = vec![micros(local)];
+        store_times.append(&mut self.slowest_downstream);
         Alive { store_times }
     }
 
-    fn fail_below(&mut self, code: Code, reason: &str, out: &mut Vec<Output>) {
-        let storage = self.below.expect("only a chain with a hop below hears of it");
+    fn fail_downstream(&mut self, code: Code, reason: &str, out: &mut Vec<RelayOutput>) {
+        let storage = self.next_hop.expect("only a chain with a hop below hears of it");
         self.fail(storage, code, reason, out);
     }
 
-    fn fail(&mut self, storage: StorageId, code: Code, reason: &str, out: &mut Vec<Output>) {
-        self.over = true;
-        out.push(Output::Reply(Control::Failed(Failed::new(storage, code, reason))));
-        out.push(Output::Stopped);
+    fn fail(&mut self, storage: StorageId, code: Code, reason: &str, out: &mut Vec<RelayOutput>) {
+        self.has_ended = true;
+        out.push(RelayOutput::Reply(Control::Failed(Failed::new(storage, code, reason))));
+        out.push(RelayOutput::Stopped);
     }
 }
 

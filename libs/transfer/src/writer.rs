@@ -1,5 +1,5 @@
-//! The client end of a chain: cuts what the application writes into packets, keeps them until every hop has
-//! acknowledged them, and sends them again when a chain is lost and another takes over.
+//! The client end of a pipeline. It splits the written bytes into packets, keeps them until every hop has acknowledged
+//! them, and resends them when a failed pipeline is replaced.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -11,21 +11,21 @@ use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp, StorageId};
 
 use crate::frame::MAX_DATA;
 use crate::message::{Ack, Alive};
-use crate::pace::{Pace, SlowHop};
+use crate::pace::{SlowHop, SlowHopDetector};
 use crate::{Buffer, Buffers, Control, Failed, Flags, Frame, Hop, Level, Packet, Resume, STALLED_AFTER, Setup};
 
-/// What stays the same for a block, whatever happens to its chain.
+/// The parameters of a block write, which are independent of its pipeline.
 #[derive(Debug, Clone)]
 pub struct WriterOptions {
     pub block: BlockId,
     pub level: Level,
-    /// The block never grows past this.
+    /// The maximum length of the block.
     pub max_length: ByteSize,
-    /// The data of a full packet: whole chunks, at most [`MAX_DATA`].
+    /// The number of data bytes in a full packet: whole chunks, at most [`MAX_DATA`].
     pub packet: usize,
-    /// A chain that is no longer than this keeps its slow hops.
+    /// The pipeline length at or below which slow hops are not evicted.
     pub least: usize,
-    /// A hop that takes ten times as long as the others for so long is left out.
+    /// The time after which a hop that is ten times as slow as the others is evicted.
     pub slow_hop_after: Duration,
     /// The result of [`Writer::slow_hop`] for an earlier block of the same file.
     pub slow_before: Option<SlowHop>,
@@ -36,7 +36,7 @@ pub struct WriterOptions {
 }
 
 impl WriterOptions {
-    /// Packets of 1 MiB; a slow hop is left out as long as another one is there.
+    /// Returns the defaults: packets of 1 MiB, and eviction of a slow hop as long as another one remains.
     pub fn new(block: BlockId, level: Level, max_length: ByteSize) -> Self {
         let packet = MAX_DATA;
         let slow_hop_after = Duration::from_secs(10);
@@ -54,42 +54,44 @@ impl WriterOptions {
     }
 }
 
+/// An event for a [`Writer`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Input {
+pub enum WriterInput {
     /// The first input.
     Start,
-    /// The connection asked for with [`Output::Connect`] is there, and hellos are exchanged.
+    /// The connection that [`WriterOutput::Connect`] requested is established, and hellos are exchanged.
     Connected,
     /// A control frame from the first hop.
     Frame(Control),
-    /// The connection could not be made, or is lost, or sent rubbish; [`Code::Corrupt`]: which was damaged on its way.
+    /// The connection has failed or delivered an invalid frame. [`Code::Corrupt`] means damage in transit.
     Disconnected { code: Code, reason: String },
-    /// The connection had served before, and ended without a reply to the setup. It is replaced, and no hop is lost.
+    /// A reused connection has closed without a reply to the setup. It is replaced, and no hop is lost.
     Reconnect,
-    /// Bytes to append. The shell bounds [`Writer::outstanding`].
+    /// Bytes to append. The caller limits [`Writer::outstanding`].
     Write(Bytes),
-    /// Answered by [`Output::Flushed`] with the same ticket.
+    /// Flushes the bytes written so far; answered by [`WriterOutput::Flushed`] with the same ticket.
     Flush { ticket: u64, sync: bool },
-    /// No more bytes follow; answered by [`Output::Finished`].
+    /// No more bytes follow; answered by [`WriterOutput::Finished`].
     Finish,
-    /// Go on with these hops, under this generation, which the token is for: the answer to [`Output::Lost`].
+    /// Continues after [`WriterOutput::Lost`] with these hops, under a new generation and its token.
     Resume { generation: GenStamp, token: Token, chain: Vec<Hop> },
-    /// The time of [`Writer::deadline`] has come.
+    /// The time of [`Writer::deadline`] has passed.
     Tick,
 }
 
+/// An action or a notification for the caller of a [`Writer`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Output {
+pub enum WriterOutput {
     /// Connect to this hop and exchange hellos.
     Connect(Hop),
-    /// Close the connection; what still arrives from it is not for this machine.
+    /// Close the connection, and discard any further frames from it.
     Disconnect,
     Send(Frame),
-    /// Every hop has every byte below this.
+    /// Every hop has stored the first `length` bytes.
     Acked {
         length: ByteSize,
     },
-    /// Every byte written before the flush is acknowledged as it asked for.
+    /// All bytes written before the flush are acknowledged with the requested durability.
     Flushed {
         ticket: u64,
         length: ByteSize,
@@ -99,24 +101,24 @@ pub enum Output {
         length: ByteSize,
         replicas: Vec<StorageId>,
     },
-    /// A hop is lost, or all survive, because data was damaged in transit or the last hop is kept. The machine waits for
-    /// [`Input::Resume`]. Every survivor has at least `acked` bytes.
+    /// The pipeline has failed, and the writer waits for [`WriterInput::Resume`]. Every survivor has at least `acked` bytes.
+    /// All hops survive if data was damaged in transit or the last hop is kept.
     Lost {
         failed: Failed,
         survivors: Vec<StorageId>,
         acked: ByteSize,
     },
-    /// No hop is left, or another writer took over: this machine is done.
+    /// The write has failed permanently, because no hop is left or another writer has taken over.
     Broken {
         failed: Failed,
     },
 }
 
-/// A hop is not blamed for damage on the way to it before so many tries have got no further.
-const DAMAGED_TRIES: u32 = 3;
+/// The number of consecutive attempts with damage in transit after which the receiving hop is evicted.
+const MAX_CORRUPT_ATTEMPTS: u32 = 3;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum PipelinePhase {
     New,
     Connecting,
     SettingUp,
@@ -127,66 +129,68 @@ enum Phase {
 }
 
 #[derive(Debug)]
-struct Pending {
+struct UnackedPacket {
     packet: Packet,
     tickets: Vec<u64>,
 }
 
-impl Pending {
-    fn send(&self) -> Output {
-        Output::Send(Frame::Packet(self.packet.clone()))
+impl UnackedPacket {
+    fn send(&self) -> WriterOutput {
+        WriterOutput::Send(Frame::Packet(self.packet.clone()))
     }
 }
 
-/// The machine. Feed it inputs, do what comes out, call it again when [`Writer::deadline`] has passed.
+/// The state machine of one block write. The caller passes it inputs, performs its outputs, and ticks it at
+/// [`Writer::deadline`].
 #[derive(Debug)]
 pub struct Writer {
     options: WriterOptions,
     generation: GenStamp,
     token: Token,
-    chain: Vec<Hop>,
-    /// The generation under which the last chain was ready, and whether a next one has to resume it.
+    hops: Vec<Hop>,
+    /// The generation of the last pipeline that became ready.
     established: GenStamp,
+    /// Whether the next setup resumes existing replicas.
     resumed: bool,
-    phase: Phase,
-    /// Cut and not yet acknowledged, oldest first.
-    unacked: VecDeque<Pending>,
+    phase: PipelinePhase,
+    /// The unacknowledged packets, oldest first.
+    unacked: VecDeque<UnackedPacket>,
     next_sequence: u64,
     acked: u64,
     buffers: Buffers,
-    /// Not yet cut, from a chunk boundary at `tail_start`; the first `tail_sent` bytes have been in a packet before,
-    /// because a flush cut a chunk short.
+    /// The bytes for the next packet, from the chunk boundary `tail_start` on. The first `tail_sent` of them were
+    /// already sent by a flush that ended within a chunk.
     tail: Buffer,
     tail_start: u64,
     tail_sent: usize,
     finishing: bool,
-    /// When the first hop last said something, or came to owe an answer.
-    heard: Duration,
-    pace: Pace,
-    /// How often something was damaged on its way since the last acknowledgement.
-    damaged: u32,
+    /// The time of the last message from the first hop, or at which a reply became outstanding.
+    last_contact: Duration,
+    slow_hops: SlowHopDetector,
+    /// The number of attempts with damage in transit since the last acknowledgement.
+    corrupt_attempts: u32,
 }
 
 impl Writer {
-    /// A machine for a new block, in a generation that the token is for; `buffers` are at least as large as a packet.
+    /// Creates the writer of a new block. The token must be for `generation`, and `buffers` must hold a full packet.
     pub fn new(
         options: WriterOptions,
         (generation, token): (GenStamp, Token),
-        chain: Vec<Hop>,
+        hops: Vec<Hop>,
         buffers: Buffers,
     ) -> Self {
-        let pace = Pace::new(options.slow_hop_after, options.slow_before);
-        assert!(!chain.is_empty(), "a chain has at least one hop");
+        let slow_hops = SlowHopDetector::new(options.slow_hop_after, options.slow_before);
+        assert!(!hops.is_empty(), "a chain has at least one hop");
         let packet = options.packet;
         assert!(packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet), "whole chunks");
         Self {
             options,
             generation,
             token,
-            chain,
+            hops,
             established: generation,
             resumed: false,
-            phase: Phase::New,
+            phase: PipelinePhase::New,
             unacked: VecDeque::new(),
             next_sequence: 0,
             acked: 0,
@@ -195,40 +199,41 @@ impl Writer {
             tail_start: 0,
             tail_sent: 0,
             finishing: false,
-            heard: Duration::ZERO,
-            pace,
-            damaged: 0,
+            last_contact: Duration::ZERO,
+            slow_hops,
+            corrupt_attempts: 0,
         }
     }
 
-    /// From now on packets have so much data: whole chunks, at most [`MAX_DATA`].
+    /// Sets the data size of future packets in bytes: whole chunks, at most [`MAX_DATA`].
     pub fn set_packet(&mut self, packet: usize) {
         assert!(packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet), "whole chunks");
         self.options.packet = packet;
     }
 
-    /// Returns the hop that is slow, but not yet for long enough to be left out.
+    /// Returns the hop that is slow, but not yet for long enough to be evicted.
     pub fn slow_hop(&self) -> Option<SlowHop> {
-        self.pace.slow_hop()
+        self.slow_hops.slow_hop()
     }
 
-    /// Whether nothing is on its way. What is held then waits for more bytes, or for the end.
+    /// Returns whether no packet is unacknowledged. Buffered bytes then wait for a write, a flush or the end of the
+    /// block.
     pub fn is_idle(&self) -> bool {
         self.unacked.is_empty()
     }
 
-    /// Bytes that are held: not cut into packets yet, or not acknowledged. The shell bounds them.
+    /// Returns the number of buffered and unacknowledged bytes. The caller limits it to bound its memory.
     pub fn outstanding(&self) -> usize {
         let waiting: usize = self.unacked.iter().map(|pending| pending.packet.data.len()).sum();
         waiting + self.tail.len()
     }
 
-    /// The bytes written so far, acknowledged or not.
+    /// Returns the number of bytes written, whether acknowledged or not.
     pub fn length(&self) -> ByteSize {
         ByteSize::new(self.tail_start + self.tail.len() as u64)
     }
 
-    /// The bytes that every hop has.
+    /// Returns the number of bytes that every hop has acknowledged.
     pub fn acked(&self) -> ByteSize {
         ByteSize::new(self.acked)
     }
@@ -237,66 +242,66 @@ impl Writer {
         self.generation
     }
 
-    /// The storages of the current chain.
+    /// Returns the storages of the current pipeline.
     pub fn replicas(&self) -> Vec<StorageId> {
-        self.chain.iter().map(|hop| hop.storage).collect()
+        self.hops.iter().map(|hop| hop.storage).collect()
     }
 
-    /// When [`Input::Tick`] is due, if nothing else happens before.
+    /// Returns the time at which [`WriterInput::Tick`] is due, or `None` if no reply is outstanding.
     pub fn deadline(&self) -> Option<Duration> {
-        self.silent_since().map(|heard| heard + STALLED_AFTER)
+        self.silent_since().map(|last_contact| last_contact + STALLED_AFTER)
     }
 
-    /// Since when the first hop, which owes an answer, has been silent.
+    /// Returns the time since which the first hop has been silent, or `None` if no reply is outstanding.
     pub fn silent_since(&self) -> Option<Duration> {
-        self.is_owed().then_some(self.heard)
+        self.awaits_reply().then_some(self.last_contact)
     }
 
-    pub fn handle(&mut self, now: Duration, input: Input) -> Vec<Output> {
-        if matches!(self.phase, Phase::Finished | Phase::Broken) {
+    pub fn handle(&mut self, now: Duration, input: WriterInput) -> Vec<WriterOutput> {
+        if matches!(self.phase, PipelinePhase::Finished | PipelinePhase::Broken) {
             return Vec::new();
         }
-        let was_owed = self.is_owed();
+        let was_waiting = self.awaits_reply();
         let mut out = Vec::new();
         match input {
-            Input::Start => self.connect(&mut out),
-            Input::Connected => self.connected(now, &mut out),
-            Input::Frame(control) => self.frame(now, control, &mut out),
-            Input::Disconnected { code, reason } => self.lose_first(code, reason, &mut out),
-            Input::Reconnect => self.reconnect(&mut out),
-            Input::Write(bytes) => self.write(bytes, &mut out),
-            Input::Flush { ticket, sync } => self.flush(ticket, sync, &mut out),
-            Input::Finish => self.finish(&mut out),
-            Input::Resume { generation, token, chain } => self.resume(generation, token, chain, &mut out),
-            Input::Tick => {
+            WriterInput::Start => self.connect(&mut out),
+            WriterInput::Connected => self.handle_connected(now, &mut out),
+            WriterInput::Frame(control) => self.handle_frame(now, control, &mut out),
+            WriterInput::Disconnected { code, reason } => self.fail_first_hop(code, reason, &mut out),
+            WriterInput::Reconnect => self.reconnect(&mut out),
+            WriterInput::Write(bytes) => self.write(bytes, &mut out),
+            WriterInput::Flush { ticket, sync } => self.flush(ticket, sync, &mut out),
+            WriterInput::Finish => self.finish(&mut out),
+            WriterInput::Resume { generation, token, chain } => self.resume(generation, token, chain, &mut out),
+            WriterInput::Tick => {
                 if self.deadline().is_some_and(|deadline| deadline <= now) {
-                    self.lose_first(Code::TimedOut, format!("no reply for {STALLED_AFTER:?}"), &mut out);
+                    self.fail_first_hop(Code::TimedOut, format!("no reply for {STALLED_AFTER:?}"), &mut out);
                 }
             }
         }
-        if !was_owed {
-            self.heard = now;
+        if !was_waiting {
+            self.last_contact = now;
         }
         out
     }
 
-    /// Whether the first hop has to say something.
-    fn is_owed(&self) -> bool {
+    /// Returns whether a reply from the first hop is outstanding.
+    fn awaits_reply(&self) -> bool {
         match self.phase {
-            Phase::Connecting | Phase::SettingUp => true,
-            Phase::Streaming => !self.unacked.is_empty(),
-            Phase::New | Phase::Lost | Phase::Finished | Phase::Broken => false,
+            PipelinePhase::Connecting | PipelinePhase::SettingUp => true,
+            PipelinePhase::Streaming => !self.unacked.is_empty(),
+            PipelinePhase::New | PipelinePhase::Lost | PipelinePhase::Finished | PipelinePhase::Broken => false,
         }
     }
 
-    fn connect(&mut self, out: &mut Vec<Output>) {
-        self.phase = Phase::Connecting;
-        out.push(Output::Connect(self.chain[0].clone()));
+    fn connect(&mut self, out: &mut Vec<WriterOutput>) {
+        self.phase = PipelinePhase::Connecting;
+        out.push(WriterOutput::Connect(self.hops[0].clone()));
     }
 
-    fn reconnect(&mut self, out: &mut Vec<Output>) {
-        if self.phase == Phase::SettingUp {
-            out.push(Output::Disconnect);
+    fn reconnect(&mut self, out: &mut Vec<WriterOutput>) {
+        if self.phase == PipelinePhase::SettingUp {
+            out.push(WriterOutput::Disconnect);
             self.connect(out);
         }
     }
@@ -306,41 +311,41 @@ impl Writer {
         self.options.early_packet.into()
     }
 
-    fn connected(&mut self, now: Duration, out: &mut Vec<Output>) {
-        if self.phase != Phase::Connecting {
+    fn handle_connected(&mut self, now: Duration, out: &mut Vec<WriterOutput>) {
+        if self.phase != PipelinePhase::Connecting {
             return;
         }
-        self.heard = now;
-        self.phase = Phase::SettingUp;
+        self.last_contact = now;
+        self.phase = PipelinePhase::SettingUp;
         let resume =
             self.resumed.then_some(Resume { from_generation: self.established, offset: BlockOffset::new(self.acked) });
-        out.push(Output::Send(Frame::Control(Control::Setup(Setup {
+        out.push(WriterOutput::Send(Frame::Control(Control::Setup(Setup {
             block: self.options.block,
             generation: self.generation,
-            storage: self.chain[0].storage,
-            downstream: self.chain[1..].to_vec(),
+            storage: self.hops[0].storage,
+            downstream: self.hops[1..].to_vec(),
             level: self.options.level,
             max_length: self.options.max_length,
             resume,
             token: self.token.clone(),
         }))));
-        out.extend(self.unacked.iter().take(self.early_packets()).map(Pending::send));
+        out.extend(self.unacked.iter().take(self.early_packets()).map(UnackedPacket::send));
     }
 
-    fn frame(&mut self, now: Duration, control: Control, out: &mut Vec<Output>) {
-        if self.phase == Phase::Lost {
+    fn handle_frame(&mut self, now: Duration, control: Control, out: &mut Vec<WriterOutput>) {
+        if self.phase == PipelinePhase::Lost {
             return;
         }
-        self.heard = now;
+        self.last_contact = now;
         match control {
-            Control::Alive(alive) => self.alive(now, &alive, out),
-            Control::Ready if self.phase == Phase::SettingUp => {
-                self.phase = Phase::Streaming;
+            Control::Alive(alive) => self.handle_alive(now, &alive, out),
+            Control::Ready if self.phase == PipelinePhase::SettingUp => {
+                self.phase = PipelinePhase::Streaming;
                 self.established = self.generation;
-                out.extend(self.unacked.iter().skip(self.early_packets()).map(Pending::send));
+                out.extend(self.unacked.iter().skip(self.early_packets()).map(UnackedPacket::send));
             }
-            Control::Ack(ack) if self.phase == Phase::Streaming => self.ack(ack, out),
-            Control::Failed(failed) => self.lose(failed, out),
+            Control::Ack(ack) if self.phase == PipelinePhase::Streaming => self.handle_ack(ack, out),
+            Control::Failed(failed) => self.fail_pipeline(failed, out),
             Control::Ready
             | Control::Ack(_)
             | Control::Hello(_)
@@ -349,94 +354,96 @@ impl Writer {
             | Control::Read(_)
             | Control::ReadReply(_)
             | Control::OpenLocal(_)
-            | Control::OpenedLocal(_) => self.lose_first(Code::Incompatible, "unsolicited reply".to_owned(), out),
+            | Control::OpenedLocal(_) => self.fail_first_hop(Code::Incompatible, "unsolicited reply".to_owned(), out),
         }
     }
 
-    /// A hop whose disk is much slower than the others' holds up all of them: it counts as lost.
-    fn alive(&mut self, now: Duration, alive: &Alive, out: &mut Vec<Output>) {
-        if !matches!(self.phase, Phase::SettingUp | Phase::Streaming) || self.chain.len() <= self.options.least {
+    /// Evicts a hop whose disk is persistently much slower than the others, because it delays the whole pipeline.
+    fn handle_alive(&mut self, now: Duration, alive: &Alive, out: &mut Vec<WriterOutput>) {
+        if !matches!(self.phase, PipelinePhase::SettingUp | PipelinePhase::Streaming)
+            || self.hops.len() <= self.options.least
+        {
             return;
         }
         let times: Vec<_> = alive.store_times.iter().map(|time| Duration::from_micros((*time).into())).collect();
-        let slow = self.pace.report(now, self.chain.iter().map(|hop| hop.storage), &times);
+        let slow = self.slow_hops.report(now, self.hops.iter().map(|hop| hop.storage), &times);
         if let Some((storage, time, others)) = slow {
             let reason = format!("it is slow: {time:?} per packet, against at most {others:?} on the other hops");
-            self.lose(Failed::new(storage, Code::TimedOut, reason), out);
+            self.fail_pipeline(Failed::new(storage, Code::TimedOut, reason), out);
         }
     }
 
-    fn ack(&mut self, ack: Ack, out: &mut Vec<Output>) {
+    fn handle_ack(&mut self, ack: Ack, out: &mut Vec<WriterOutput>) {
         let found = self.unacked.iter().position(|pending| pending.packet.sequence == ack.sequence);
         let Some(at) = found.filter(|at| self.unacked[*at].packet.end() == ack.length.get()) else {
-            return self.lose_first(Code::Incompatible, format!("{ack:?} matches no packet"), out);
+            return self.fail_first_hop(Code::Incompatible, format!("{ack:?} matches no packet"), out);
         };
         self.acked = ack.length.get();
-        self.damaged = 0;
-        out.push(Output::Acked { length: ack.length });
+        self.corrupt_attempts = 0;
+        out.push(WriterOutput::Acked { length: ack.length });
         let mut finished = false;
         for pending in self.unacked.drain(..=at) {
             finished |= pending.packet.flags.has(Flags::FINISH);
             let length = ByteSize::new(pending.packet.end());
-            out.extend(pending.tickets.into_iter().map(|ticket| Output::Flushed { ticket, length }));
+            out.extend(pending.tickets.into_iter().map(|ticket| WriterOutput::Flushed { ticket, length }));
         }
         if finished {
-            self.phase = Phase::Finished;
-            out.push(Output::Finished { length: ack.length, replicas: self.replicas() });
+            self.phase = PipelinePhase::Finished;
+            out.push(WriterOutput::Finished { length: ack.length, replicas: self.replicas() });
         }
     }
 
-    fn write(&mut self, mut bytes: Bytes, out: &mut Vec<Output>) {
+    fn write(&mut self, mut bytes: Bytes, out: &mut Vec<WriterOutput>) {
         assert!(!self.finishing, "nothing is written behind the end");
         let room = self.options.max_length.get() - self.length().get();
         assert!(bytes.len() as u64 <= room, "{} takes {room} more bytes, not {}", self.options.block, bytes.len());
         while !bytes.is_empty() {
             if self.tail.is_empty() && bytes.len() >= self.options.packet {
                 let data = bytes.split_to(self.options.packet);
-                self.cut(data, Flags::NONE, None, out);
+                self.emit_packet(data, Flags::NONE, None, out);
                 continue;
             }
-            // Packets may have become shorter than what is there.
+            // The packet size may have been reduced below the length of the tail.
             let taken = bytes.split_to(bytes.len().min(self.options.packet.saturating_sub(self.tail.len())));
             self.tail.bytes_mut().extend_from_slice(&taken);
             if self.tail.len() >= self.options.packet {
-                self.cut_tail(Flags::NONE, None, out);
+                self.emit_tail(Flags::NONE, None, out);
             }
         }
     }
 
-    fn flush(&mut self, ticket: u64, sync: bool, out: &mut Vec<Output>) {
+    fn flush(&mut self, ticket: u64, sync: bool, out: &mut Vec<WriterOutput>) {
         assert!(!self.finishing, "nothing is flushed behind the end");
         let sync = sync || self.options.level == Level::Always;
         let flags = if sync { Flags::FLUSH.with(Flags::SYNC) } else { Flags::FLUSH };
         if self.tail.len() > self.tail_sent || sync {
-            self.cut_tail(flags, Some(ticket), out);
+            self.emit_tail(flags, Some(ticket), out);
         } else if let Some(last) = self.unacked.back_mut() {
             last.tickets.push(ticket);
         } else {
-            out.push(Output::Flushed { ticket, length: self.length() });
+            out.push(WriterOutput::Flushed { ticket, length: self.length() });
         }
     }
 
-    fn finish(&mut self, out: &mut Vec<Output>) {
+    fn finish(&mut self, out: &mut Vec<WriterOutput>) {
         assert!(!self.finishing, "a block ends once");
         self.finishing = true;
-        self.cut_tail(Flags::FINISH, None, out);
+        self.emit_tail(Flags::FINISH, None, out);
     }
 
-    /// Makes a packet of the tail; without new bytes in it, an empty one that carries the flags.
-    fn cut_tail(&mut self, flags: Flags, ticket: Option<u64>, out: &mut Vec<Output>) {
+    /// Emits the tail as a packet, or an empty packet with the flags if the tail has no new bytes.
+    fn emit_tail(&mut self, flags: Flags, ticket: Option<u64>, out: &mut Vec<WriterOutput>) {
         if self.tail.len() == self.tail_sent {
             let offset = BlockOffset::new(self.length().get());
             return self.push(offset, Bytes::new(), flags, ticket, out);
         }
         let data = std::mem::replace(&mut self.tail, self.buffers.take_for(self.options.packet)).freeze();
-        self.cut(data, flags, ticket, out);
+        self.emit_packet(data, flags, ticket, out);
     }
 
-    /// Makes a packet of `data`, which starts at the tail. A last, short chunk stays in the tail: more bytes of it may
-    /// come, and the packet that brings them starts at the chunk.
-    fn cut(&mut self, data: Bytes, flags: Flags, ticket: Option<u64>, out: &mut Vec<Output>) {
+    /// Emits `data`, which starts at `tail_start`, as a packet. A partial last chunk also stays in the tail, because
+    /// the next packet must start at its boundary.
+    fn emit_packet(&mut self, data: Bytes, flags: Flags, ticket: Option<u64>, out: &mut Vec<WriterOutput>) {
         let offset = BlockOffset::new(self.tail_start);
         self.tail_sent = data.len() % CHUNK;
         self.tail_start += (data.len() - self.tail_sent) as u64;
@@ -444,25 +451,32 @@ impl Writer {
         self.push(offset, data, flags, ticket, out);
     }
 
-    fn push(&mut self, offset: BlockOffset, data: Bytes, flags: Flags, ticket: Option<u64>, out: &mut Vec<Output>) {
+    fn push(
+        &mut self,
+        offset: BlockOffset,
+        data: Bytes,
+        flags: Flags,
+        ticket: Option<u64>,
+        out: &mut Vec<WriterOutput>,
+    ) {
         let mut words = Vec::with_capacity(4 * data.len().div_ceil(CHUNK));
         append_words(self.options.block, offset.get() / CHUNK as u64, &data, &mut words);
         let packet = Packet { sequence: self.next_sequence, offset, flags, words: words.into(), data };
         self.next_sequence += 1;
-        let is_early = self.phase == Phase::SettingUp && self.unacked.len() < self.early_packets();
-        if self.phase == Phase::Streaming || is_early {
-            out.push(Output::Send(Frame::Packet(packet.clone())));
+        let is_early = self.phase == PipelinePhase::SettingUp && self.unacked.len() < self.early_packets();
+        if self.phase == PipelinePhase::Streaming || is_early {
+            out.push(WriterOutput::Send(Frame::Packet(packet.clone())));
         }
-        self.unacked.push_back(Pending { packet, tickets: ticket.into_iter().collect() });
+        self.unacked.push_back(UnackedPacket { packet, tickets: ticket.into_iter().collect() });
     }
 
-    fn resume(&mut self, generation: GenStamp, token: Token, chain: Vec<Hop>, out: &mut Vec<Output>) {
-        assert!(self.phase == Phase::Lost && !chain.is_empty(), "only a lost chain is replaced, by another");
+    fn resume(&mut self, generation: GenStamp, token: Token, hops: Vec<Hop>, out: &mut Vec<WriterOutput>) {
+        assert!(self.phase == PipelinePhase::Lost && !hops.is_empty(), "only a lost chain is replaced, by another");
         assert!(generation > self.generation, "every chain has its own generation");
         self.generation = generation;
         self.token = token;
-        self.chain = chain;
-        self.pace = Pace::new(self.options.slow_hop_after, None);
+        self.hops = hops;
+        self.slow_hops = SlowHopDetector::new(self.options.slow_hop_after, None);
         self.resumed = true;
         self.next_sequence = 0;
         for pending in &mut self.unacked {
@@ -472,40 +486,43 @@ impl Writer {
         self.connect(out);
     }
 
-    fn lose_first(&mut self, code: Code, reason: String, out: &mut Vec<Output>) {
-        let failed = Failed::new(self.chain[0].storage, code, reason);
-        let was_ready = self.resumed || self.phase == Phase::Streaming;
-        let may_return = self.chain.len() == 1 && matches!(code, Code::Io | Code::TimedOut);
-        if self.options.keeps_last_hop && may_return && was_ready && self.phase != Phase::Lost {
-            self.phase = Phase::Lost;
-            out.extend([Output::Disconnect, Output::Lost { failed, survivors: self.replicas(), acked: self.acked() }]);
+    fn fail_first_hop(&mut self, code: Code, reason: String, out: &mut Vec<WriterOutput>) {
+        let failed = Failed::new(self.hops[0].storage, code, reason);
+        let was_ready = self.resumed || self.phase == PipelinePhase::Streaming;
+        let may_return = self.hops.len() == 1 && matches!(code, Code::Io | Code::TimedOut);
+        if self.options.keeps_last_hop && may_return && was_ready && self.phase != PipelinePhase::Lost {
+            self.phase = PipelinePhase::Lost;
+            out.extend([
+                WriterOutput::Disconnect,
+                WriterOutput::Lost { failed, survivors: self.replicas(), acked: self.acked() },
+            ]);
         } else {
-            self.lose(failed, out);
+            self.fail_pipeline(failed, out);
         }
     }
 
-    fn lose(&mut self, mut failed: Failed, out: &mut Vec<Output>) {
-        if matches!(self.phase, Phase::New | Phase::Lost) {
+    fn fail_pipeline(&mut self, mut failed: Failed, out: &mut Vec<WriterOutput>) {
+        if matches!(self.phase, PipelinePhase::New | PipelinePhase::Lost) {
             return;
         }
-        out.push(Output::Disconnect);
-        if !self.chain.iter().any(|hop| hop.storage == failed.storage) {
-            // It names a stranger: whoever sent it cannot be relied on.
-            failed.storage = self.chain[0].storage;
+        out.push(WriterOutput::Disconnect);
+        if !self.hops.iter().any(|hop| hop.storage == failed.storage) {
+            // The failure blames a storage outside the pipeline, so its sender is at fault.
+            failed.storage = self.hops[0].storage;
         }
         let mut survivors = self.replicas();
-        self.damaged += u32::from(failed.code == Code::Corrupt);
-        if failed.code != Code::Corrupt || self.damaged == DAMAGED_TRIES {
+        self.corrupt_attempts += u32::from(failed.code == Code::Corrupt);
+        if failed.code != Code::Corrupt || self.corrupt_attempts == MAX_CORRUPT_ATTEMPTS {
             survivors.retain(|storage| *storage != failed.storage);
-            self.damaged = 0;
+            self.corrupt_attempts = 0;
         }
         let fenced = failed.code.kind() == types::ErrorKind::Fenced;
         if survivors.is_empty() || fenced {
-            self.phase = Phase::Broken;
-            out.push(Output::Broken { failed });
+            self.phase = PipelinePhase::Broken;
+            out.push(WriterOutput::Broken { failed });
         } else {
-            self.phase = Phase::Lost;
-            out.push(Output::Lost { failed, survivors, acked: self.acked() });
+            self.phase = PipelinePhase::Lost;
+            out.push(WriterOutput::Lost { failed, survivors, acked: self.acked() });
         }
     }
 }

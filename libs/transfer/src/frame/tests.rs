@@ -84,7 +84,7 @@ fn controls() -> Vec<Control> {
     ]
 }
 
-/// Golden: what other versions of this software will send.
+/// Other versions of this software send these golden bytes.
 #[test]
 fn control_frames_are_stable() {
     let found: Vec<_> = controls().iter().map(|control| hex(&control.to_frame())).collect();
@@ -94,19 +94,19 @@ fn control_frames_are_stable() {
     }
 }
 
-/// Golden: the key and its token are behind the fields of earlier versions, which ignore them.
+/// The key and the token follow the fields of earlier versions, which ignore them.
 #[test]
-fn a_hop_may_have_a_key() {
+fn hop_encoding_with_key_and_token_is_stable() {
     let address = "127.0.0.1:9866".parse().expect("an address");
     let hop = Hop { node: NodeId::new(2), storage: storage(2), address, key: Some([7; 32].into()), peer_token: None };
     let bytes = minicbor::to_vec(&hop).expect("a vector takes everything");
     let key = "5820".to_owned() + &"07".repeat(32);
     assert_eq!(hex(&bytes), format!("84025002020202020202020202020202020202820082447f00000119268a{key}"));
     assert_eq!(minicbor::decode::<Hop>(&bytes).expect("a hop"), hop);
-    let known = Hop { peer_token: Some(Token::from_bytes(b"token")), ..hop };
-    let bytes = minicbor::to_vec(&known).expect("a vector takes everything");
+    let with_token = Hop { peer_token: Some(Token::from_bytes(b"token")), ..hop };
+    let bytes = minicbor::to_vec(&with_token).expect("a vector takes everything");
     assert_eq!(hex(&bytes), format!("85025002020202020202020202020202020202820082447f00000119268a{key}45746f6b656e"));
-    assert_eq!(minicbor::decode::<Hop>(&bytes).expect("a hop"), known);
+    assert_eq!(minicbor::decode::<Hop>(&bytes).expect("a hop"), with_token);
 }
 
 const GOLDEN_CONTROLS: [&str; 11] = [
@@ -153,7 +153,7 @@ fn pieces_are_stable() {
 const GOLDEN_PIECE: &str = "417302031d000000e06e317b14c9a9f80020000000000000090000000000000069a284e3313233343536373839";
 
 #[test]
-fn a_frame_in_parts_is_incomplete_until_its_last_byte() {
+fn partial_frame_is_not_consumed() {
     let bytes = wire(&packet());
     for end in 0..bytes.len() {
         let mut buffer = BytesMut::from(&bytes[..end]);
@@ -167,7 +167,7 @@ fn a_frame_in_parts_is_incomplete_until_its_last_byte() {
 }
 
 #[test]
-fn damage_is_named() {
+fn damaged_frame_reports_its_cause() {
     let good = wire(&packet());
     let with = |at: usize, byte: u8| {
         let mut bytes = good.clone();
@@ -181,9 +181,9 @@ fn damage_is_named() {
 }
 
 #[test]
-fn what_makes_no_sense_is_named() {
+fn invalid_frame_reports_its_cause() {
     let good = wire(&packet());
-    // Sent like this: the checksums are right.
+    // Recompute the checksums, as if the peer had sent these bytes.
     let with = |at: usize, byte: u8| {
         let mut bytes = good.clone();
         bytes[at] = byte;
@@ -199,15 +199,15 @@ fn what_makes_no_sense_is_named() {
     assert_eq!(with(HEADER + 21, 1), FrameError::Reserved { kind: Kind::Packet });
 }
 
-/// Makes the checksums of a frame right, whose body begins with a head of so many bytes.
+/// Recomputes the checksums of a frame whose body has a head of `head` bytes.
 fn seal(frame: &mut [u8], head: usize) {
     let (header, body) = frame.split_at_mut(HEADER);
     header[8..CHECKED].copy_from_slice(&crc32fast::hash(&body[..head]).to_le_bytes());
-    let own = crc32fast::hash(&header[..CHECKED]);
-    header[CHECKED..].copy_from_slice(&own.to_le_bytes());
+    let header_crc = crc32fast::hash(&header[..CHECKED]);
+    header[CHECKED..].copy_from_slice(&header_crc.to_le_bytes());
 }
 
-/// A frame of any bytes, with checksums that are right if the body is as long as its head.
+/// Wraps arbitrary bytes in a frame. Its checksums are valid if the body is at least as long as its head.
 fn sealed(kind: u8, body: &[u8]) -> Vec<u8> {
     let mut frame = vec![0; HEADER];
     frame[..4].copy_from_slice(&[b'A', b's', VERSION, kind]);
@@ -218,9 +218,9 @@ fn sealed(kind: u8, body: &[u8]) -> Vec<u8> {
     frame
 }
 
-/// Invariant 5.
+/// Checks invariant 5.
 #[test]
-fn every_bit_that_changes_on_the_way_shows() {
+fn every_flipped_bit_is_detected() {
     let packet = packet();
     let piece = [&Piece::head(packet.offset, packet.data.len())[..], &packet.words, &packet.data].concat();
     let frames = controls().into_iter().map(|control| control.to_frame().to_vec()).chain([wire(&packet), piece]);
@@ -228,55 +228,55 @@ fn every_bit_that_changes_on_the_way_shows() {
         for bit in 0..8 * good.len() {
             let mut bad = good.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
-            let shows = match decode_all(&bad) {
+            let is_detected = match decode_all(&bad) {
                 Err(_) => true,
                 Ok(None) => false,
                 Ok(Some(Frame::Control(_))) => false,
                 Ok(Some(Frame::Packet(packet))) => packet.verify(block()).is_err(),
                 Ok(Some(Frame::Piece(piece))) => piece.verify(block()).is_err(),
             };
-            assert!(shows, "bit {bit} of {}", hex(&good));
+            assert!(is_detected, "bit {bit} of {}", hex(&good));
         }
     }
 }
 
 #[test]
-fn a_control_frame_with_rubbish_inside_or_behind_is_refused() {
+fn malformed_or_trailing_control_bytes_are_rejected() {
     for body in [&[0x82, 0x03, 0x80, 0x00], &[0xff, 0x03, 0x80, 0x00]] {
         assert!(matches!(decode_all(&sealed(1, body)), Err(FrameError::Control { .. })));
     }
 }
 
-/// As it was said before it had a field.
+/// Earlier versions send the message without a field.
 #[test]
-fn an_alive_without_times_is_understood() {
+fn alive_without_store_times_decodes() {
     let bytes = sealed(1, &[0x82, 0x06, 0x80]);
     assert_eq!(decode_all(&bytes), Ok(Some(Frame::Control(Control::Alive(Alive::default())))));
 }
 
 #[test]
-fn a_reason_is_cut_between_characters() {
+fn failure_message_is_truncated_at_char_boundary() {
     let failed = Failed::new(storage(1), Code::Io, "\u{e4}".repeat(2000));
     assert_eq!(failed.message.len(), 1024);
     assert!(Control::Failed(failed).to_frame().len() < MAX_CONTROL);
 }
 
 proptest! {
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
-    fn rubbish_never_panics(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
+    fn random_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
         let _ = decode_all(&bytes);
     }
 
-    /// Invariant 1, past the header.
+    /// Checks invariant 1 behind a valid header.
     #[test]
-    fn rubbish_in_a_body_never_panics(kind in 1_u8..4, body in proptest::collection::vec(any::<u8>(), 0..256)) {
+    fn random_body_never_panics(kind in 1_u8..4, body in proptest::collection::vec(any::<u8>(), 0..256)) {
         let _ = decode_all(&sealed(kind, &body));
     }
 
-    /// Invariant 1, one byte away from a good frame.
+    /// Checks invariant 1 for frames that differ from a valid one in one byte.
     #[test]
-    fn a_changed_byte_never_panics(which in 0_usize..9, at in 0_usize..200, byte: u8) {
+    fn changed_byte_never_panics(which in 0_usize..9, at in 0_usize..200, byte: u8) {
         let mut bytes = controls()[which].to_frame().to_vec();
         let at = at % bytes.len();
         bytes[at] = byte;

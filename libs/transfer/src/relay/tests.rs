@@ -16,14 +16,14 @@ fn storage(number: u8) -> StorageId {
     StorageId::from_bytes([number; 16])
 }
 
-fn relay(below: bool, start: Extent) -> Relay {
+fn relay(has_downstream: bool, start: Extent) -> Relay {
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], 9000));
     let hop = Hop { node: NodeId::new(2), storage: storage(2), address, key: None, peer_token: None };
     let setup = Setup {
         block: block(),
         generation: GenStamp::FIRST,
         storage: storage(1),
-        downstream: if below { vec![hop] } else { vec![] },
+        downstream: if has_downstream { vec![hop] } else { vec![] },
         level: Level::Close,
         max_length: ByteSize::new(5 * CHUNK as u64),
         resume: None,
@@ -51,69 +51,69 @@ fn ack(sequence: u64, length: u64) -> Control {
     Control::Ack(Ack { sequence, length: ByteSize::new(length) })
 }
 
-fn alive(store_times: &[u32]) -> Output {
-    Output::Reply(Control::Alive(Alive { store_times: store_times.to_vec() }))
+fn alive(store_times: &[u32]) -> RelayOutput {
+    RelayOutput::Reply(Control::Alive(Alive { store_times: store_times.to_vec() }))
 }
 
 fn refused(relay: &mut Relay, packet: Packet) -> Code {
-    let out = relay.handle(NOW, Input::Packet(packet));
-    let [Output::Reply(Control::Failed(failed)), Output::Stopped] = &out[..] else {
+    let out = relay.handle(NOW, RelayInput::Packet(packet));
+    let [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped] = &out[..] else {
         panic!("refused, not {out:?}");
     };
     assert_eq!(failed.storage, storage(1));
-    assert!(relay.handle(NOW, Input::Tick).is_empty());
+    assert!(relay.handle(NOW, RelayInput::Tick).is_empty());
     failed.code
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
-fn a_packet_is_acknowledged_when_it_is_stored_here_and_below() {
+fn ack_waits_for_local_and_downstream_store() {
     let bytes = content(2 * CHUNK + 7);
     let mut relay = relay(true, Extent::default());
     let first = packet(0, 0, Flags::NONE, &bytes[..CHUNK]);
     let second = packet(1, 4096, Flags::FINISH, &bytes[CHUNK..]);
     for packet in [&first, &second] {
-        let out = relay.handle(NOW, Input::Packet(packet.clone()));
-        assert_eq!(out, [Output::Forward(packet.clone()), Output::Store(packet.clone())]);
+        let out = relay.handle(NOW, RelayInput::Packet(packet.clone()));
+        assert_eq!(out, [RelayOutput::Forward(packet.clone()), RelayOutput::Store(packet.clone())]);
     }
-    assert_eq!(relay.handle(NOW, Input::Below(ack(1, 8199))), []);
-    assert_eq!(relay.handle(NOW, Input::Stored { sequence: 1 }), []);
+    assert_eq!(relay.handle(NOW, RelayInput::Below(ack(1, 8199))), []);
+    assert_eq!(relay.handle(NOW, RelayInput::Stored { sequence: 1 }), []);
     let whole = extent(8199, Some(&bytes[2 * CHUNK..]));
     assert_eq!(
-        relay.handle(NOW, Input::Stored { sequence: 0 }),
-        [Output::Acked(whole), Output::Reply(ack(1, 8199)), Output::Finished]
+        relay.handle(NOW, RelayInput::Stored { sequence: 0 }),
+        [RelayOutput::Acked(whole), RelayOutput::Reply(ack(1, 8199)), RelayOutput::Finished]
     );
 }
 
 #[test]
-fn the_last_hop_waits_for_its_own_disk_only() {
+fn last_hop_waits_only_for_its_disk() {
     let bytes = content(CHUNK);
     let mut relay = relay(false, Extent::default());
     let packet = packet(0, 0, Flags::NONE, &bytes);
-    assert_eq!(relay.handle(NOW, Input::Packet(packet.clone())), [Output::Store(packet)]);
+    assert_eq!(relay.handle(NOW, RelayInput::Packet(packet.clone())), [RelayOutput::Store(packet)]);
     assert_eq!(
-        relay.handle(NOW, Input::Stored { sequence: 0 }),
-        [Output::Acked(extent(4096, None)), Output::Reply(ack(0, 4096))]
+        relay.handle(NOW, RelayInput::Stored { sequence: 0 }),
+        [RelayOutput::Acked(extent(4096, None)), RelayOutput::Reply(ack(0, 4096))]
     );
 }
 
 #[test]
-fn a_short_chunk_is_rewritten_with_the_same_first_bytes_only() {
+fn partial_chunk_can_be_extended_but_not_changed() {
     let bytes = content(CHUNK + 100);
     let start = extent(4196, Some(&bytes[CHUNK..]));
     let longer = [&bytes[CHUNK..], b"more"].concat();
-    let out = relay(false, start).handle(NOW, Input::Packet(packet(0, 4096, Flags::NONE, &longer)));
-    assert!(matches!(&out[..], [Output::Store(_)]));
+    let out = relay(false, start).handle(NOW, RelayInput::Packet(packet(0, 4096, Flags::NONE, &longer)));
+    assert!(matches!(&out[..], [RelayOutput::Store(_)]));
     let mut changed = longer.clone();
     changed[3] ^= 1;
     assert_eq!(refused(&mut relay(false, start), packet(0, 4096, Flags::NONE, &changed)), Code::InvalidArgument);
     assert_eq!(refused(&mut relay(false, start), packet(0, 4096, Flags::NONE, &longer[..99])), Code::InvalidArgument);
-    let out = relay(false, start).handle(NOW, Input::Packet(packet(0, 4196, Flags::FINISH, b"")));
-    assert!(matches!(&out[..], [Output::Store(_)]));
+    let out = relay(false, start).handle(NOW, RelayInput::Packet(packet(0, 4196, Flags::FINISH, b"")));
+    assert!(matches!(&out[..], [RelayOutput::Store(_)]));
 }
 
 #[test]
-fn a_packet_out_of_order_out_of_bounds_or_damaged_ends_the_write() {
+fn invalid_packet_ends_write() {
     let bytes = content(6 * CHUNK);
     let new = || relay(true, Extent::default());
     assert_eq!(refused(&mut new(), packet(1, 0, Flags::NONE, &bytes)), Code::InvalidArgument);
@@ -124,84 +124,85 @@ fn a_packet_out_of_order_out_of_bounds_or_damaged_ends_the_write() {
     damaged.data = Bytes::from(vec![1; CHUNK]);
     assert_eq!(refused(&mut new(), damaged), Code::Corrupt);
     let mut ended = relay(false, Extent::default());
-    ended.handle(NOW, Input::Packet(packet(0, 0, Flags::FINISH, &bytes[..10])));
+    ended.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::FINISH, &bytes[..10])));
     assert_eq!(refused(&mut ended, packet(1, 10, Flags::NONE, b"")), Code::InvalidArgument);
 }
 
 #[test]
-fn failures_name_the_hop_they_belong_to() {
+fn failure_identifies_faulty_hop() {
     let open = || {
         let mut relay = relay(true, Extent::default());
-        relay.handle(NOW, Input::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
+        relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
         relay
     };
-    let said = |storage, code, reason: &str| {
-        [Output::Reply(Control::Failed(Failed::new(storage, code, reason))), Output::Stopped]
+    let failure = |storage, code, reason: &str| {
+        [RelayOutput::Reply(Control::Failed(Failed::new(storage, code, reason))), RelayOutput::Stopped]
     };
     let io = || "disk gone".to_owned();
-    let own = Input::StoreFailed { code: Code::NoSpace, reason: io() };
-    assert_eq!(open().handle(NOW, own), said(storage(1), Code::NoSpace, "disk gone"));
+    let local = RelayInput::StoreFailed { code: Code::NoSpace, reason: io() };
+    assert_eq!(open().handle(NOW, local), failure(storage(1), Code::NoSpace, "disk gone"));
     assert_eq!(
-        open().handle(NOW, Input::BelowLost { code: Code::Io, reason: io() }),
-        said(storage(2), Code::Io, "disk gone")
+        open().handle(NOW, RelayInput::BelowLost { code: Code::Io, reason: io() }),
+        failure(storage(2), Code::Io, "disk gone")
     );
     let third = Failed::new(storage(3), Code::Io, "deep down");
-    let out = open().handle(NOW, Input::Below(Control::Failed(third)));
-    assert_eq!(out, said(storage(3), Code::Io, "deep down"));
-    let out = open().handle(NOW, Input::Below(ack(1, 1)));
+    let out = open().handle(NOW, RelayInput::Below(Control::Failed(third)));
+    assert_eq!(out, failure(storage(3), Code::Io, "deep down"));
+    let out = open().handle(NOW, RelayInput::Below(ack(1, 1)));
     assert!(
-        matches!(&out[..], [Output::Reply(Control::Failed(failed)), Output::Stopped] if failed.storage == storage(2))
+        matches!(&out[..], [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped] if failed.storage == storage(2))
     );
 }
 
 #[test]
-fn a_working_hop_says_so_and_gives_up_on_a_silent_one_below() {
+fn hop_reports_progress_and_times_out_downstream() {
     let mut relay = relay(true, Extent::default());
     assert_eq!(relay.deadline(), None);
-    relay.handle(NOW, Input::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
-    relay.handle(NOW, Input::Stored { sequence: 0 });
+    relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
+    relay.handle(NOW, RelayInput::Stored { sequence: 0 });
     for second in 1..5 {
         let now = NOW + Duration::from_secs(second);
         assert_eq!(relay.deadline(), Some(now));
-        assert_eq!(relay.handle(now, Input::Tick), [alive(&[0])]);
+        assert_eq!(relay.handle(now, RelayInput::Tick), [alive(&[0])]);
     }
-    let out = relay.handle(NOW + STALLED_AFTER, Input::Tick);
+    let out = relay.handle(NOW + STALLED_AFTER, RelayInput::Tick);
     let failed = Failed::new(storage(2), Code::TimedOut, "no reply for 5s");
-    assert_eq!(out, [Output::Reply(Control::Failed(failed)), Output::Stopped]);
+    assert_eq!(out, [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped]);
 }
 
-/// What a disk takes is told once a second, also while packets are acknowledged all the time.
+/// Store times are reported once a second, even while acknowledgements flow.
 #[test]
-fn a_hop_tells_how_long_its_disk_takes_and_those_below() {
+fn report_has_local_and_downstream_store_times() {
     let bytes = content(4 * CHUNK);
     let mut relay = relay(true, Extent::default());
     let at = |millis| NOW + Duration::from_millis(millis);
-    for (sequence, begun) in [(0_u64, 0), (1, 400), (2, 800)] {
+    for (sequence, start) in [(0_u64, 0), (1, 400), (2, 800)] {
         let offset = sequence * CHUNK as u64;
         let data = &bytes[offset as usize..][..CHUNK];
-        relay.handle(at(begun), Input::Packet(packet(sequence, offset, Flags::NONE, data)));
+        relay.handle(at(start), RelayInput::Packet(packet(sequence, offset, Flags::NONE, data)));
         if sequence < 2 {
-            relay.handle(at(begun + 300), Input::Stored { sequence });
-            let out = relay.handle(at(begun + 350), Input::Below(ack(sequence, offset + CHUNK as u64)));
-            assert!(matches!(&out[..], [Output::Acked(_), Output::Reply(Control::Ack(_))]));
+            relay.handle(at(start + 300), RelayInput::Stored { sequence });
+            let out = relay.handle(at(start + 350), RelayInput::Below(ack(sequence, offset + CHUNK as u64)));
+            assert!(matches!(&out[..], [RelayOutput::Acked(_), RelayOutput::Reply(Control::Ack(_))]));
         }
     }
-    for below in [[5000, 70], [4000, 90]] {
-        let said = Control::Alive(Alive { store_times: below.to_vec() });
-        assert_eq!(relay.handle(at(900), Input::Below(said)), []);
+    for downstream in [[5000, 70], [4000, 90]] {
+        let report = Control::Alive(Alive { store_times: downstream.to_vec() });
+        assert_eq!(relay.handle(at(900), RelayInput::Below(report)), []);
     }
     assert_eq!(relay.deadline(), Some(at(1000)));
-    assert_eq!(relay.handle(at(1000), Input::Tick), [alive(&[300_000, 5000, 90])]);
-    // The third packet is still on its way to the disk; nothing was heard from below since.
-    assert_eq!(relay.handle(at(2000), Input::Tick), [alive(&[1_200_000])]);
+    assert_eq!(relay.handle(at(1000), RelayInput::Tick), [alive(&[300_000, 5000, 90])]);
+    // The third packet is still being stored, and no new downstream report has arrived.
+    assert_eq!(relay.handle(at(2000), RelayInput::Tick), [alive(&[1_200_000])]);
 }
 
 #[test]
-fn a_hop_that_names_too_many_is_cut_short() {
+fn oversized_downstream_report_is_truncated() {
     let mut relay = relay(true, Extent::default());
-    relay.handle(NOW, Input::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
-    relay.handle(NOW, Input::Below(Control::Alive(Alive { store_times: vec![1; 9999] })));
-    let Some(Output::Reply(Control::Alive(Alive { store_times }))) = relay.handle(NOW + ALIVE_EVERY, Input::Tick).pop()
+    relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
+    relay.handle(NOW, RelayInput::Below(Control::Alive(Alive { store_times: vec![1; 9999] })));
+    let Some(RelayOutput::Reply(Control::Alive(Alive { store_times }))) =
+        relay.handle(NOW + ALIVE_EVERY, RelayInput::Tick).pop()
     else {
         panic!("it is alive");
     };
@@ -211,8 +212,8 @@ fn a_hop_that_names_too_many_is_cut_short() {
 #[test]
 fn slow_hop_reports_for_idle_hops_below() {
     let mut relay = relay(true, Extent::default());
-    relay.handle(NOW, Input::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
-    relay.handle(NOW + Duration::from_millis(7), Input::Below(ack(0, CHUNK as u64)));
-    assert_eq!(relay.handle(NOW + ALIVE_EVERY, Input::Tick), [alive(&[1_000_000, 7000])]);
-    assert_eq!(relay.handle(NOW + 2 * ALIVE_EVERY, Input::Tick), [alive(&[2_000_000, 7000])]);
+    relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
+    relay.handle(NOW + Duration::from_millis(7), RelayInput::Below(ack(0, CHUNK as u64)));
+    assert_eq!(relay.handle(NOW + ALIVE_EVERY, RelayInput::Tick), [alive(&[1_000_000, 7000])]);
+    assert_eq!(relay.handle(NOW + 2 * ALIVE_EVERY, RelayInput::Tick), [alive(&[2_000_000, 7000])]);
 }

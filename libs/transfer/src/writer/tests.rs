@@ -17,7 +17,7 @@ fn storage(number: u8) -> StorageId {
     StorageId::from_bytes([number; 16])
 }
 
-/// The writer passes it on, whatever it is.
+/// Returns a dummy token. The writer forwards tokens without inspecting them.
 fn token(generation: u64) -> Token {
     Token::from_bytes(&generation.to_le_bytes())
 }
@@ -37,8 +37,8 @@ fn writer() -> Writer {
     Writer::new(options, (GenStamp::new(1), token(1)), vec![hop(1), hop(2), hop(3)], Buffers::new(2 * CHUNK, 4))
 }
 
-fn setup(generation: u64, hops: &[u8], resume: Option<Resume>) -> Output {
-    Output::Send(Frame::Control(Control::Setup(Setup {
+fn setup(generation: u64, hops: &[u8], resume: Option<Resume>) -> WriterOutput {
+    WriterOutput::Send(Frame::Control(Control::Setup(Setup {
         block: block(),
         generation: GenStamp::new(generation),
         storage: storage(hops[0]),
@@ -57,28 +57,28 @@ fn packet(sequence: u64, offset: u64, flags: Flags, data: &[u8]) -> Packet {
     Packet { sequence, offset: BlockOffset::new(offset), flags, words: words.into(), data }
 }
 
-fn send(sequence: u64, offset: u64, flags: Flags, data: &[u8]) -> Output {
-    Output::Send(Frame::Packet(packet(sequence, offset, flags, data)))
+fn send(sequence: u64, offset: u64, flags: Flags, data: &[u8]) -> WriterOutput {
+    WriterOutput::Send(Frame::Packet(packet(sequence, offset, flags, data)))
 }
 
-fn ack(sequence: u64, length: u64) -> Input {
-    Input::Frame(Control::Ack(Ack { sequence, length: ByteSize::new(length) }))
+fn ack(sequence: u64, length: u64) -> WriterInput {
+    WriterInput::Frame(Control::Ack(Ack { sequence, length: ByteSize::new(length) }))
 }
 
-fn acked(length: u64) -> Output {
-    Output::Acked { length: ByteSize::new(length) }
+fn acked(length: u64) -> WriterOutput {
+    WriterOutput::Acked { length: ByteSize::new(length) }
 }
 
-fn write(bytes: &[u8]) -> Input {
-    Input::Write(Bytes::copy_from_slice(bytes))
+fn write(bytes: &[u8]) -> WriterInput {
+    WriterInput::Write(Bytes::copy_from_slice(bytes))
 }
 
-/// A writer whose chain is ready.
+/// Returns a writer whose pipeline is ready.
 fn streaming() -> Writer {
     let mut writer = writer();
-    assert_eq!(writer.handle(NOW, Input::Start), [Output::Connect(hop(1))]);
-    assert_eq!(writer.handle(NOW, Input::Connected), [setup(1, &[1, 2, 3], None)]);
-    assert_eq!(writer.handle(NOW, Input::Frame(Control::Ready)), []);
+    assert_eq!(writer.handle(NOW, WriterInput::Start), [WriterOutput::Connect(hop(1))]);
+    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(1, &[1, 2, 3], None)]);
+    assert_eq!(writer.handle(NOW, WriterInput::Frame(Control::Ready)), []);
     writer
 }
 
@@ -87,16 +87,16 @@ fn content(length: usize) -> Vec<u8> {
 }
 
 #[test]
-fn bytes_become_packets_and_the_end_is_announced() {
+fn writes_are_split_into_packets_and_finished() {
     let mut writer = streaming();
     let bytes = content(3 * CHUNK + 10);
     assert_eq!(writer.handle(NOW, write(&bytes[..100])), []);
     assert_eq!(writer.handle(NOW, write(&bytes[100..])), [send(0, 0, Flags::NONE, &bytes[..2 * CHUNK])]);
-    assert_eq!(writer.handle(NOW, Input::Finish), [send(1, 8192, Flags::FINISH, &bytes[2 * CHUNK..])]);
+    assert_eq!(writer.handle(NOW, WriterInput::Finish), [send(1, 8192, Flags::FINISH, &bytes[2 * CHUNK..])]);
     assert_eq!(writer.handle(NOW, ack(0, 8192)), [acked(8192)]);
     let length = ByteSize::new(12298);
     let replicas = vec![storage(1), storage(2), storage(3)];
-    assert_eq!(writer.handle(NOW, ack(1, 12298)), [acked(12298), Output::Finished { length, replicas }]);
+    assert_eq!(writer.handle(NOW, ack(1, 12298)), [acked(12298), WriterOutput::Finished { length, replicas }]);
     assert_eq!(writer.deadline(), None);
 }
 
@@ -104,8 +104,8 @@ fn bytes_become_packets_and_the_end_is_announced() {
 fn whole_packets_are_not_copied() {
     let mut writer = streaming();
     let bytes = Bytes::from(content(4 * CHUNK));
-    let out = writer.handle(NOW, Input::Write(bytes.clone()));
-    let [Output::Send(Frame::Packet(first)), Output::Send(Frame::Packet(second))] = &out[..] else {
+    let out = writer.handle(NOW, WriterInput::Write(bytes.clone()));
+    let [WriterOutput::Send(Frame::Packet(first)), WriterOutput::Send(Frame::Packet(second))] = &out[..] else {
         panic!("two packets, not {out:?}");
     };
     assert_eq!(first.data.as_ptr(), bytes.as_ptr());
@@ -116,24 +116,24 @@ fn whole_packets_are_not_copied() {
 }
 
 #[test]
-fn a_flush_cuts_a_chunk_short_and_the_next_packet_starts_at_that_chunk() {
+fn packet_after_flush_restarts_at_partial_chunk() {
     let mut writer = streaming();
     let bytes = content(CHUNK + 50);
     assert_eq!(writer.handle(NOW, write(&bytes[..CHUNK + 10])), []);
-    let flush = |ticket, sync| Input::Flush { ticket, sync };
+    let flush = |ticket, sync| WriterInput::Flush { ticket, sync };
     assert_eq!(writer.handle(NOW, flush(1, false)), [send(0, 0, Flags::FLUSH, &bytes[..CHUNK + 10])]);
     assert_eq!(writer.handle(NOW, flush(2, false)), []);
-    let flushed = |ticket, length| Output::Flushed { ticket, length: ByteSize::new(length) };
+    let flushed = |ticket, length| WriterOutput::Flushed { ticket, length: ByteSize::new(length) };
     assert_eq!(writer.handle(NOW, ack(0, 4106)), [acked(4106), flushed(1, 4106), flushed(2, 4106)]);
     assert_eq!(writer.handle(NOW, flush(3, false)), [flushed(3, 4106)]);
     assert_eq!(writer.handle(NOW, flush(4, true)), [send(1, 4106, Flags::FLUSH.with(Flags::SYNC), b"")]);
     assert_eq!(writer.handle(NOW, write(&bytes[CHUNK + 10..])), []);
-    assert_eq!(writer.handle(NOW, Input::Finish), [send(2, 4096, Flags::FINISH, &bytes[CHUNK..])]);
+    assert_eq!(writer.handle(NOW, WriterInput::Finish), [send(2, 4096, Flags::FINISH, &bytes[CHUNK..])]);
     assert_eq!(writer.handle(NOW, ack(1, 4106)), [acked(4106), flushed(4, 4106)]);
 }
 
 #[test]
-fn packets_that_become_shorter_lose_nothing() {
+fn reducing_packet_size_loses_no_bytes() {
     let mut writer = streaming();
     let bytes = content(4 * CHUNK);
     // A full packet has two chunks, and this is a little less.
@@ -142,7 +142,7 @@ fn packets_that_become_shorter_lose_nothing() {
     assert!(writer.is_idle() && writer.outstanding() > CHUNK, "only more bytes make it send these");
     let out = writer.handle(NOW, write(&bytes[2 * CHUNK - 9..]));
     let sent = out.iter().map(|output| match output {
-        Output::Send(Frame::Packet(packet)) => (packet.offset.get() as usize, packet.data.clone()),
+        WriterOutput::Send(Frame::Packet(packet)) => (packet.offset.get() as usize, packet.data.clone()),
         other => panic!("{other:?}"),
     });
     let mut stored = vec![0; 4 * CHUNK];
@@ -153,33 +153,36 @@ fn packets_that_become_shorter_lose_nothing() {
 }
 
 #[test]
-fn an_empty_block_can_be_finished() {
+fn empty_block_can_be_finished() {
     let mut writer = streaming();
-    assert_eq!(writer.handle(NOW, Input::Finish), [send(0, 0, Flags::FINISH, b"")]);
+    assert_eq!(writer.handle(NOW, WriterInput::Finish), [send(0, 0, Flags::FINISH, b"")]);
 }
 
-/// Invariant 3.
+/// Checks invariant 3.
 #[test]
-fn a_lost_hop_is_replaced_and_unacknowledged_packets_are_sent_again() {
+fn unacknowledged_packets_are_resent_after_hop_loss() {
     let mut writer = streaming();
     let bytes = content(6 * CHUNK);
     writer.handle(NOW, write(&bytes[..2 * CHUNK + 5]));
-    writer.handle(NOW, Input::Flush { ticket: 1, sync: false });
+    writer.handle(NOW, WriterInput::Flush { ticket: 1, sync: false });
     writer.handle(NOW, ack(1, 8197));
     assert_eq!(writer.handle(NOW, write(&bytes[2 * CHUNK + 5..])).len(), 2);
     let failed = Failed::new(storage(2), Code::Io, "gone");
-    let lost =
-        Output::Lost { failed: failed.clone(), survivors: vec![storage(1), storage(3)], acked: ByteSize::new(8197) };
-    assert_eq!(writer.handle(NOW, Input::Frame(Control::Failed(failed))), [Output::Disconnect, lost]);
+    let lost = WriterOutput::Lost {
+        failed: failed.clone(),
+        survivors: vec![storage(1), storage(3)],
+        acked: ByteSize::new(8197),
+    };
+    assert_eq!(writer.handle(NOW, WriterInput::Frame(Control::Failed(failed))), [WriterOutput::Disconnect, lost]);
     assert_eq!(writer.deadline(), None);
-    assert_eq!(writer.handle(NOW, Input::Finish), []);
+    assert_eq!(writer.handle(NOW, WriterInput::Finish), []);
     let chain = vec![hop(1), hop(3)];
-    let resume = Input::Resume { generation: GenStamp::new(2), token: token(2), chain };
-    assert_eq!(writer.handle(NOW, resume), [Output::Connect(hop(1))]);
+    let resume = WriterInput::Resume { generation: GenStamp::new(2), token: token(2), chain };
+    assert_eq!(writer.handle(NOW, resume), [WriterOutput::Connect(hop(1))]);
     let from = Resume { from_generation: GenStamp::new(1), offset: BlockOffset::new(8197) };
-    assert_eq!(writer.handle(NOW, Input::Connected), [setup(2, &[1, 3], Some(from))]);
+    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(2, &[1, 3], Some(from))]);
     assert_eq!(
-        writer.handle(NOW, Input::Frame(Control::Ready)),
+        writer.handle(NOW, WriterInput::Frame(Control::Ready)),
         [
             send(0, 8192, Flags::NONE, &bytes[2 * CHUNK..4 * CHUNK]),
             send(1, 16384, Flags::NONE, &bytes[4 * CHUNK..]),
@@ -188,46 +191,55 @@ fn a_lost_hop_is_replaced_and_unacknowledged_packets_are_sent_again() {
     );
 }
 
-/// Invariant 3: what a chain that was never ready holds does not count.
+/// Checks invariant 3: the generation of a pipeline that never became ready has no acknowledged bytes.
 #[test]
-fn a_chain_that_never_got_ready_does_not_become_the_one_to_resume_from() {
+fn resume_refers_to_last_ready_generation() {
     let mut writer = streaming();
-    writer.handle(NOW, Input::Disconnected { code: Code::Io, reason: "reset".to_owned() });
-    let resume =
-        |generation, chain| Input::Resume { generation: GenStamp::new(generation), token: token(generation), chain };
+    writer.handle(NOW, WriterInput::Disconnected { code: Code::Io, reason: "reset".to_owned() });
+    let resume = |generation, chain| WriterInput::Resume {
+        generation: GenStamp::new(generation),
+        token: token(generation),
+        chain,
+    };
     writer.handle(NOW, resume(2, vec![hop(2), hop(3)]));
-    let out = writer.handle(NOW, Input::Disconnected { code: Code::Io, reason: "refused".to_owned() });
+    let out = writer.handle(NOW, WriterInput::Disconnected { code: Code::Io, reason: "refused".to_owned() });
     let failed = Failed::new(storage(2), Code::Io, "refused");
-    assert_eq!(out, [Output::Disconnect, Output::Lost { failed, survivors: vec![storage(3)], acked: ByteSize::ZERO }]);
+    assert_eq!(
+        out,
+        [WriterOutput::Disconnect, WriterOutput::Lost { failed, survivors: vec![storage(3)], acked: ByteSize::ZERO }]
+    );
     writer.handle(NOW, resume(3, vec![hop(3)]));
     let from = Resume { from_generation: GenStamp::new(1), offset: BlockOffset::new(0) };
-    assert_eq!(writer.handle(NOW, Input::Connected), [setup(3, &[3], Some(from))]);
-    let out = writer.handle(NOW, Input::Disconnected { code: Code::Io, reason: "reset".to_owned() });
-    assert_eq!(out, [Output::Disconnect, Output::Broken { failed: Failed::new(storage(3), Code::Io, "reset") }]);
+    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(3, &[3], Some(from))]);
+    let out = writer.handle(NOW, WriterInput::Disconnected { code: Code::Io, reason: "reset".to_owned() });
+    assert_eq!(
+        out,
+        [WriterOutput::Disconnect, WriterOutput::Broken { failed: Failed::new(storage(3), Code::Io, "reset") }]
+    );
 }
 
 #[test]
-fn a_silent_first_hop_is_lost_and_a_lively_one_is_not() {
+fn first_hop_times_out_only_when_silent() {
     let mut writer = streaming();
     assert_eq!(writer.deadline(), None);
     writer.handle(NOW, write(&content(2 * CHUNK)));
     assert_eq!(writer.deadline(), Some(NOW + STALLED_AFTER));
     let later = NOW + STALLED_AFTER - Duration::from_millis(1);
-    assert_eq!(writer.handle(later, Input::Frame(Control::Alive(Alive::default()))), []);
-    assert_eq!(writer.handle(NOW + STALLED_AFTER, Input::Tick), []);
-    let out = writer.handle(later + STALLED_AFTER, Input::Tick);
+    assert_eq!(writer.handle(later, WriterInput::Frame(Control::Alive(Alive::default()))), []);
+    assert_eq!(writer.handle(NOW + STALLED_AFTER, WriterInput::Tick), []);
+    let out = writer.handle(later + STALLED_AFTER, WriterInput::Tick);
     let failed = Failed::new(storage(1), Code::TimedOut, "no reply for 5s");
     let survivors = vec![storage(2), storage(3)];
-    assert_eq!(out, [Output::Disconnect, Output::Lost { failed, survivors, acked: ByteSize::ZERO }]);
+    assert_eq!(out, [WriterOutput::Disconnect, WriterOutput::Lost { failed, survivors, acked: ByteSize::ZERO }]);
 }
 
-/// The chain of three loses its slow hop, and that of two, which is as short as may be, keeps it.
+/// The pipeline of three evicts its slow hop. The pipeline of two is at the minimum length and keeps it.
 #[test]
-fn a_slow_hop_is_left_out_while_enough_others_are_there() {
+fn slow_hop_is_evicted_only_above_minimum_length() {
     let mut writer = streaming();
     let bytes = content(2 * CHUNK);
     writer.handle(NOW, write(&bytes));
-    let alive = |store_times: &[u32]| Input::Frame(Control::Alive(Alive { store_times: store_times.to_vec() }));
+    let alive = |store_times: &[u32]| WriterInput::Frame(Control::Alive(Alive { store_times: store_times.to_vec() }));
     let second = |number| NOW + Duration::from_secs(number);
     for number in 0..10 {
         assert_eq!(writer.handle(second(number), alive(&[20_000, 10_000, 2_000_000])), []);
@@ -236,29 +248,29 @@ fn a_slow_hop_is_left_out_while_enough_others_are_there() {
     let reason = "it is slow: 2s per packet, against at most 20ms on the other hops";
     let failed = Failed::new(storage(3), Code::TimedOut, reason);
     let survivors = vec![storage(1), storage(2)];
-    assert_eq!(out, [Output::Disconnect, Output::Lost { failed, survivors, acked: ByteSize::ZERO }]);
+    assert_eq!(out, [WriterOutput::Disconnect, WriterOutput::Lost { failed, survivors, acked: ByteSize::ZERO }]);
     writer.handle(
         second(10),
-        Input::Resume { generation: GenStamp::new(2), token: token(2), chain: vec![hop(1), hop(2)] },
+        WriterInput::Resume { generation: GenStamp::new(2), token: token(2), chain: vec![hop(1), hop(2)] },
     );
-    writer.handle(second(10), Input::Connected);
-    assert_eq!(writer.handle(second(10), Input::Frame(Control::Ready)), [send(0, 0, Flags::NONE, &bytes)]);
+    writer.handle(second(10), WriterInput::Connected);
+    assert_eq!(writer.handle(second(10), WriterInput::Frame(Control::Ready)), [send(0, 0, Flags::NONE, &bytes)]);
     for number in 11..60 {
         assert_eq!(writer.handle(second(number), alive(&[10, 2_000_000])), []);
     }
 }
 
 #[test]
-fn a_fenced_writer_gives_up() {
+fn fenced_writer_fails_permanently() {
     let mut writer = streaming();
     let failed = Failed::new(storage(3), Code::StaleGeneration, "gen_9 is here");
-    let out = writer.handle(NOW, Input::Frame(Control::Failed(failed.clone())));
-    assert_eq!(out, [Output::Disconnect, Output::Broken { failed }]);
-    assert_eq!(writer.handle(NOW, Input::Frame(Control::Ready)), []);
+    let out = writer.handle(NOW, WriterInput::Frame(Control::Failed(failed.clone())));
+    assert_eq!(out, [WriterOutput::Disconnect, WriterOutput::Broken { failed }]);
+    assert_eq!(writer.handle(NOW, WriterInput::Frame(Control::Ready)), []);
 }
 
 #[test]
-fn an_answer_that_fits_nothing_loses_the_hop_that_gave_it() {
+fn invalid_reply_fails_first_hop() {
     for control in [
         Control::Ready,
         Control::Ack(Ack { sequence: 0, length: ByteSize::new(1) }),
@@ -267,33 +279,40 @@ fn an_answer_that_fits_nothing_loses_the_hop_that_gave_it() {
     ] {
         let mut writer = streaming();
         writer.handle(NOW, write(&content(2 * CHUNK)));
-        let out = writer.handle(NOW, Input::Frame(control));
-        assert!(matches!(&out[..], [Output::Disconnect, Output::Lost { failed, .. }] if failed.storage == storage(1)));
+        let out = writer.handle(NOW, WriterInput::Frame(control));
+        assert!(
+            matches!(&out[..], [WriterOutput::Disconnect, WriterOutput::Lost { failed, .. }] if failed.storage == storage(1))
+        );
     }
 }
 
-/// The hops hold what was acknowledged, whatever happens between them.
+/// Damage in transit does not affect the acknowledged bytes on the hops.
 #[test]
-fn what_was_damaged_on_its_way_is_sent_again_to_the_same_hops() {
+fn corrupted_packet_is_resent_to_same_hops() {
     let mut writer = streaming();
     let damaged = Failed::new(storage(2), Code::Corrupt, "chunk 1 does not match");
     writer.handle(NOW, write(&content(2 * CHUNK)));
-    for generation in 2..2 + u64::from(DAMAGED_TRIES) {
-        let out = writer.handle(NOW, Input::Frame(Control::Failed(damaged.clone())));
-        let [Output::Disconnect, Output::Lost { survivors, .. }] = &out[..] else { panic!("{out:?}") };
-        // Not for ever: its network card may be what damages it.
-        let all = if generation < 1 + u64::from(DAMAGED_TRIES) { vec![1, 2, 3] } else { vec![1, 3] };
+    for generation in 2..2 + u64::from(MAX_CORRUPT_ATTEMPTS) {
+        let out = writer.handle(NOW, WriterInput::Frame(Control::Failed(damaged.clone())));
+        let [WriterOutput::Disconnect, WriterOutput::Lost { survivors, .. }] = &out[..] else { panic!("{out:?}") };
+        // The last attempt evicts the hop, because its network card may be the cause.
+        let all = if generation < 1 + u64::from(MAX_CORRUPT_ATTEMPTS) { vec![1, 2, 3] } else { vec![1, 3] };
         assert_eq!(*survivors, all.iter().copied().map(storage).collect::<Vec<_>>());
         let chain = all.into_iter().map(hop).collect();
-        writer.handle(NOW, Input::Resume { generation: GenStamp::new(generation), token: token(generation), chain });
-        writer.handle(NOW, Input::Connected);
-        writer.handle(NOW, Input::Frame(Control::Ready));
+        writer.handle(
+            NOW,
+            WriterInput::Resume { generation: GenStamp::new(generation), token: token(generation), chain },
+        );
+        writer.handle(NOW, WriterInput::Connected);
+        writer.handle(NOW, WriterInput::Frame(Control::Ready));
     }
-    // What gets further begins to count anew.
+    // An acknowledgement resets the count.
     writer.handle(NOW, ack(0, 2 * CHUNK as u64));
-    let out =
-        writer.handle(NOW, Input::Disconnected { code: Code::Corrupt, reason: "an answer was damaged".to_owned() });
-    assert!(matches!(&out[..], [Output::Disconnect, Output::Lost { survivors, .. }] if survivors.len() == 2));
+    let out = writer
+        .handle(NOW, WriterInput::Disconnected { code: Code::Corrupt, reason: "an answer was damaged".to_owned() });
+    assert!(
+        matches!(&out[..], [WriterOutput::Disconnect, WriterOutput::Lost { survivors, .. }] if survivors.len() == 2)
+    );
 }
 
 #[test]
@@ -302,10 +321,10 @@ fn early_packet_is_sent_once_on_each_connection() {
     let half = &data[..2 * CHUNK];
     let mut writer = writer();
     writer.options.early_packet = true;
-    writer.handle(NOW, Input::Start);
-    assert_eq!(writer.handle(NOW, Input::Connected), [setup(1, &[1, 2, 3], None)]);
+    writer.handle(NOW, WriterInput::Start);
+    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(1, &[1, 2, 3], None)]);
     assert_eq!(writer.handle(NOW, write(&data)), [send(0, 0, Flags::NONE, half)]);
-    assert_eq!(writer.handle(NOW, Input::Reconnect), [Output::Disconnect, Output::Connect(hop(1))]);
-    assert_eq!(writer.handle(NOW, Input::Connected), [setup(1, &[1, 2, 3], None), send(0, 0, Flags::NONE, half)]);
-    assert_eq!(writer.handle(NOW, Input::Frame(Control::Ready)), [send(1, 2 * CHUNK as u64, Flags::NONE, half)]);
+    assert_eq!(writer.handle(NOW, WriterInput::Reconnect), [WriterOutput::Disconnect, WriterOutput::Connect(hop(1))]);
+    assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(1, &[1, 2, 3], None), send(0, 0, Flags::NONE, half)]);
+    assert_eq!(writer.handle(NOW, WriterInput::Frame(Control::Ready)), [send(1, 2 * CHUNK as u64, Flags::NONE, half)]);
 }
