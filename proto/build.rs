@@ -38,7 +38,7 @@ fn main() -> std::io::Result<()> {
         .boxed(".ashlar.v1.Attributes.object")
         .boxed(".ashlar.v1.Attributes.policy")
         .boxed(".ashlar.v1.Attributes.quota")
-        // Secrets: `src/secret.rs` shows them as such.
+        // These hold secrets, so `src/secret.rs` implements a redacting `Debug`.
         .skip_debug([".ashlar.v1.Token", ".ashlar.v1.TokenKey"])
         .compile_protos(&files, &[root.to_path_buf()])
 }

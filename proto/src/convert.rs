@@ -1,13 +1,13 @@
-//! Conversions that every side needs. Those of one side only stand with that side.
+//! The conversions that clients and servers share. Those for only one side are in its crate.
 
 use types::{BlockId, ClusterId, InodeId, StorageId};
 
 use crate::v1;
 
-/// A message that breaks the protocol.
+/// A message field that violates the protocol.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WireError {
-    /// The field, as the `.proto` file names it.
+    /// The name of the field in the `.proto` file.
     pub field: &'static str,
     pub problem: &'static str,
 }
@@ -20,7 +20,7 @@ impl std::fmt::Display for WireError {
 
 impl std::error::Error for WireError {}
 
-/// Reads a block id; absent is an error.
+/// Converts a block id. Fails if it is missing or refers to inode 0.
 pub fn block_id(wire: Option<v1::BlockId>, field: &'static str) -> Result<BlockId, WireError> {
     let v1::BlockId { inode, number } = wire.ok_or(WireError { field, problem: "is missing" })?;
     if inode == 0 {
@@ -47,27 +47,27 @@ pub fn cluster_id(bytes: &[u8], field: &'static str) -> Result<ClusterId, WireEr
     Ok(ClusterId::from_bytes(bytes))
 }
 
-/// The storage that a location names.
+/// Returns the storage id of a location. Fails unless it has 16 bytes.
 pub fn location_storage(wire: &v1::Location) -> Result<StorageId, WireError> {
     storage_id(&wire.storage, "Location.storage")
 }
 
-/// The public key of a datanode, if it has one.
+/// Returns the public key of a location's datanode, or `None` if it has none. Fails if the key does not have 32 bytes.
 pub fn location_key(wire: &v1::Location) -> Result<Option<[u8; 32]>, WireError> {
     if wire.key.is_empty() {
         return Ok(None);
     }
-    let wrong = WireError { field: "Location.key", problem: "is not 32 bytes long" };
-    wire.key.as_slice().try_into().map(Some).map_err(|_| wrong)
+    let invalid = WireError { field: "Location.key", problem: "is not 32 bytes long" };
+    wire.key.as_slice().try_into().map(Some).map_err(|_| invalid)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
-    fn rubbish_is_refused_and_named() {
+    fn invalid_ids_are_rejected() {
         assert_eq!(block_id(None, "f"), Err(WireError { field: "f", problem: "is missing" }));
         assert!(block_id(Some(v1::BlockId { inode: 0, number: 1 }), "f").is_err());
         assert!(storage_id(&[1, 2, 3], "f").is_err());

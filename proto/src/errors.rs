@@ -64,7 +64,7 @@ mod tests {
         assert_eq!(error(Code::NotPermitted, message).rejection(), Rejection::new(Code::NotPermitted, message));
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
     fn unknown_or_misplaced_reason_leaves_code_and_message() {
         let decode = |code: u32, reason: u32| {

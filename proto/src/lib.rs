@@ -1,9 +1,9 @@
-//! The RPC messages of Ashlar ([`v1`], generated from `proto/ashlar/v1/*.proto`), and the conversions between them and
-//! the types of the house.
+//! The RPC messages of Ashlar ([`v1`], generated from `proto/ashlar/v1/*.proto`), and their conversions to and from the
+//! domain types.
 //!
 //! Invariants, cited by tests:
-//! 1. What a peer sends is checked when it is converted: a missing field, an id of the wrong length or an unknown code is
-//!    a typed error, never a panic and never a default that means something else.
+//! 1. Conversions validate their input. A missing field, an id of the wrong length or an unknown code is a typed error,
+//!    never a panic or a default with another meaning.
 
 mod classes;
 mod convert;
@@ -17,7 +17,7 @@ pub use convert::{WireError, block_id, cluster_id, location_key, location_storag
 pub use errors::error;
 pub use secret::{token, token_key};
 
-/// The generated code. Its lints are its generator's business.
+/// The generated messages and services, which are exempt from lints.
 #[allow(missing_debug_implementations, unreachable_pub, unused_qualifications, clippy::all, missing_docs)]
 pub mod v1 {
     tonic::include_proto!("ashlar.v1");
@@ -26,10 +26,10 @@ pub mod v1 {
 /// All messages and services, as an encoded `google.protobuf.FileDescriptorSet`.
 pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("ashlar");
 
-/// The version of the RPC protocol, said in [`v1::Hello`].
+/// The version of the RPC protocol, which is sent in [`v1::Hello`].
 pub const PROTOCOL: u32 = 1;
 /// The message of an operation that is refused in safe mode. Clients of version 0.3.0 recognize the refusal by it, so it must not change.
 pub const SAFE_MODE: &str =
     "the cluster is in safe mode, in which nothing is changed; an operator ends it with ashlar admin safemode leave";
-/// No RPC message is longer.
+/// The maximum size of an RPC message in bytes.
 pub const MAX_MESSAGE: usize = 4 << 20;

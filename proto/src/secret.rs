@@ -1,4 +1,4 @@
-//! Messages that hold secrets: what is shown of them.
+//! Conversions and redacted `Debug` output for the messages that hold secrets.
 
 use std::fmt;
 
@@ -24,15 +24,15 @@ impl From<&token::Token> for v1::Token {
     }
 }
 
-/// A token as it came; none if there is none. Only datanodes can tell whether it is any good.
+/// Converts a token, or returns the empty token if it is missing. Only datanodes can verify it.
 pub fn token(wire: Option<v1::Token>) -> token::Token {
     wire.map_or_else(token::Token::default, |wire| token::Token::from_bytes(&wire.bytes))
 }
 
-/// A key of block tokens.
+/// Converts a key for block tokens. Fails unless its secret has 32 bytes.
 pub fn token_key(wire: &v1::TokenKey) -> Result<token::Key, WireError> {
-    let wrong = WireError { field: "TokenKey.secret", problem: "does not have 32 bytes" };
-    let secret = wire.secret.as_slice().try_into().map_err(|_| wrong)?;
+    let invalid = WireError { field: "TokenKey.secret", problem: "does not have 32 bytes" };
+    let secret = wire.secret.as_slice().try_into().map_err(|_| invalid)?;
     Ok(token::Key::new(wire.id, &token::Secret::from_bytes(secret)))
 }
 
@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn secrets_are_not_shown_and_rubbish_is_no_key() {
+    fn secrets_are_redacted_and_short_key_is_rejected() {
         let key = v1::TokenKey { id: 3, secret: vec![7; 32] };
         let token = v1::Token { bytes: vec![7; 46] };
         assert_eq!(format!("{key:?} {token:?}"), "TokenKey { id: 3, .. } Token(..)");
