@@ -190,9 +190,9 @@ mod tests {
         let by = Some("root".to_owned());
         let mut serve = |service| changed(SetService { node, service, only_if: None, by: by.clone() }.into());
         assert!(serve(Service::Decommissioning));
-        assert!(!serve(Service::Decommissioning), "it was to leave already");
+        assert!(!serve(Service::Decommissioning), "it is decommissioning already");
         let order = namespace::job::JobOrder::Cancel { job: types::JobId::new(1), by: "root".to_owned() };
-        assert!(changed(Job { order }.into()), "a datanode that was to leave is back");
+        assert!(changed(Job { order }.into()), "the datanode returns to service");
         changed(SetService { node, service: Service::Decommissioned, only_if: None, by: None }.into());
         assert!(changed(ForgetDatanode { node }.into()));
         assert!(!changed(ExpireTrash { limit: 1 }.into()));

@@ -222,7 +222,7 @@ mod tests {
         };
         let blocker = disk.run(move || {
             started.send(()).expect("the test listens");
-            wait.recv().expect("the test says");
+            wait.recv().expect("the test resumes the job");
         });
         let idle = disk.run_idle(max_delay, record("idle "));
         let first = disk.run(record("a "));
@@ -252,7 +252,7 @@ mod tests {
         let (resume, wait) = std::sync::mpsc::channel::<()>();
         let blocker = disk.run(move || {
             started.send(()).expect("the test listens");
-            wait.recv().expect("the test says");
+            wait.recv().expect("the test resumes the job");
         });
         let idle = disk.run_idle(Duration::from_secs(3600), || 7);
         let stop = async {

@@ -404,7 +404,7 @@ mod tests {
         for chosen in [0o700, 0o750] {
             fs::set_permissions(&volume, Permissions::from_mode(chosen)).expect("changes");
             restrict(&volume);
-            assert_eq!(modes(), [chosen, 0o700, 0o700], "what an operator has chosen stays");
+            assert_eq!(modes(), [chosen, 0o700, 0o700], "the operator's mode is kept");
         }
     }
 

@@ -131,7 +131,11 @@ mod tests {
         assert_eq!(ports(&members.borrow()), [1, 2, 3]);
         namenodes.learn_from_leader(&texts(&[3, 4]));
         assert_eq!(ports(&members.borrow()), [3, 4]);
-        assert_eq!(ports(&namenodes.contacts(&members.borrow())), [1, 3, 4], "a configured one is always asked");
+        assert_eq!(
+            ports(&namenodes.contacts(&members.borrow())),
+            [1, 3, 4],
+            "a configured namenode is always contacted"
+        );
     }
 
     #[test]

@@ -201,7 +201,8 @@ mod tests {
         let credentials = Some(Credentials { cluster_key, key_pair });
         let with_keys = |text| Config { credentials: credentials.clone(), ..config(text) }.check();
         assert_eq!(with_keys("volumes = [\"/d\"]\nlisten = \"10.0.0.1:9866\""), Ok(()));
-        let refused = with_keys("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").expect_err("nobody reaches it");
+        let refused =
+            with_keys("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").expect_err("the address is unspecified");
         assert!(refused.contains("advertise"), "{refused}");
         let advertised = "volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"\nadvertise = \"10.0.0.1:9866\"";
         assert_eq!(with_keys(advertised), Ok(()));

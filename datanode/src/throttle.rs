@@ -74,7 +74,7 @@ mod tests {
             at += ADJUST_INTERVAL;
             throttle.rate(at, || waited) / MIB
         };
-        assert_eq!(after(THRESHOLD), 64, "that is no wait");
+        assert_eq!(after(THRESHOLD), 64, "the threshold is not exceeded");
         let slower = [THRESHOLD * 2; 5].map(&mut after);
         assert_eq!(slower, [32, 16, 8, 8, 8], "invariant 1");
         let faster = [Duration::ZERO; 12].map(&mut after);

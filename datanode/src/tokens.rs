@@ -135,7 +135,7 @@ mod tests {
         let garbage = v1::TokenKey { id: 2, secret: vec![2; 31] };
         update_keys(&tokens, &[key(1), garbage.clone()], &[]);
         update_keys(&tokens, &[], &[garbage]);
-        assert_eq!(check(&good), Ok(()), "rubbish changes nothing");
+        assert_eq!(check(&good), Ok(()), "invalid keys are ignored");
         update_keys(&tokens, &[key(2)], &[]);
         assert_eq!(check(&good), Err(TokenError::UnknownKey { key: 1 }.into()));
         assert_eq!(check(&token(2, later())), Ok(()));

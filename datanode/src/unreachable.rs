@@ -94,6 +94,6 @@ mod tests {
         timeout(Duration::from_secs(30), until(1)).await.expect("it is silent");
         assert_eq!(unreachable.list()[0].0, address);
         drop(listener);
-        timeout(Duration::from_secs(30), until(0)).await.expect("nobody listens there, which is an answer");
+        timeout(Duration::from_secs(30), until(0)).await.expect("a refused connection counts as a response");
     }
 }

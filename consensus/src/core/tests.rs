@@ -88,7 +88,7 @@ impl CoreFixture {
 
     /// Wins an election with the vote of member 2, and commits the first entry.
     pub(super) fn lead(&mut self) {
-        self.core.node.campaign().expect("it may");
+        self.core.node.campaign().expect("campaigns");
         for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
             self.written();
             self.receive(&message(kind, 1));
@@ -369,7 +369,7 @@ fn transfer_targets_only_recently_active_members() {
     }
     fixture.core.transfer(fixture.now, Some(3));
     fixture.turn();
-    assert_eq!(fixture.sent(3), [], "it was never heard");
+    assert_eq!(fixture.sent(3), [], "member 3 has sent nothing");
     fixture.core.transfer(fixture.now, None);
     fixture.turn();
     assert_eq!(fixture.sent(2), [MessageType::MsgTimeoutNow]);
@@ -498,7 +498,7 @@ fn restarted_member_withholds_its_vote() {
 #[test]
 fn resent_entries_keep_their_indexes() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
-    fixture.core.node.campaign().expect("it may");
+    fixture.core.node.campaign().expect("campaigns");
     for kind in [MessageType::MsgRequestPreVoteResponse, MessageType::MsgRequestVoteResponse] {
         fixture.written();
         fixture.receive(&message(kind, 1));

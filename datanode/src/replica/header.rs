@@ -180,7 +180,7 @@ mod tests {
     proptest! {
         #[test]
         fn random_bytes_are_rejected_without_panic(bytes in proptest::collection::vec(any::<u8>(), ReplicaHeader::READ)) {
-            let bytes: [u8; ReplicaHeader::READ] = bytes.try_into().expect("as long as asked for");
+            let bytes: [u8; ReplicaHeader::READ] = bytes.try_into().expect("the length is fixed");
             prop_assert!(ReplicaHeader::decode(&bytes).is_err());
         }
     }

@@ -434,7 +434,7 @@ impl<'a> PipelineHop<'a> {
         match output {
             Output::Store(packet) => self.to_store.push(packet),
             Output::Forward(packet) => {
-                let downstream = self.downstream.as_ref().expect("only a chain with a hop below forwards");
+                let downstream = self.downstream.as_ref().expect("only a hop with a successor forwards");
                 // The channel holds a whole window, so it is never full. If it is closed, `Downstream::next` reports
                 // the loss.
                 let _ = downstream.packets.try_send(packet);

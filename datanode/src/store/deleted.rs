@@ -27,7 +27,7 @@ impl RecentDeletions {
             }
         }
         if self.order.len() > CAPACITY {
-            let oldest = self.order.pop_front().expect("there are many");
+            let oldest = self.order.pop_front().expect("the queue is not empty");
             self.newest.remove(&oldest);
         }
     }

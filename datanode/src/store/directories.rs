@@ -245,7 +245,7 @@ mod tests {
             assert!(others.into_iter().all(|other| other.join().expect("no panic")));
         });
         assert!(fixture.started.try_recv().is_err(), "two syncs were enough");
-        assert!(fixture.directories.gates.lock().is_empty(), "nothing stays of directories that nobody syncs");
+        assert!(fixture.directories.gates.lock().is_empty(), "unused gates are removed");
     }
 
     /// Checks invariant 3.

@@ -248,7 +248,7 @@ mod tests {
         let started = record.next(at(5001));
         assert_eq!((started.bucket.number(), started.after), (1, None));
         record.advance(started.bucket, block(9));
-        assert_eq!(record.next(at(9000)).after, Some(block(9)), "it is gone on with");
+        assert_eq!(record.next(at(9000)).after, Some(block(9)), "the bucket is resumed");
         record.finish_bucket(started.bucket);
         assert_eq!(record.oldest(|bucket| bucket.number() == 1), Some(at(5001)));
     }
@@ -279,10 +279,10 @@ mod tests {
         let mut record = ScrubRecord::new(STORAGE, at(100));
         (0..10).for_each(|_| assert!(read_next(&mut record, 200) < 10));
         let half_read = record.next(at(300)).bucket;
-        assert!(record.has_passed(half_read), "nobody has asked for anything");
+        assert!(record.has_passed(half_read), "no pass was requested");
         assert!(record.request_pass(7, at(400)) && !record.request_pass(7, at(500)), "it is the same pass");
         record.finish_bucket(half_read);
-        assert!(Bucket::all().all(|bucket| !record.has_passed(bucket)), "what was under way had begun before");
+        assert!(Bucket::all().all(|bucket| !record.has_passed(bucket)), "the bucket was started before the pass");
         let mut read: Vec<u32> = (0..BUCKETS).map(|_| read_next(&mut record, 600)).collect();
         read.sort_unstable();
         assert_eq!(read, (0..BUCKETS as u32).collect::<Vec<_>>());

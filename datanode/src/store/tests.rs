@@ -337,7 +337,7 @@ fn vanished_volume_fails_permanently() {
     assert!(matches!(fixture.begin(2, None), Err(StoreError::Volume { .. })));
     fs::rename(fixture.directory.path().join("elsewhere"), fixture.directory.path().join("volume.toml"))
         .expect("renames");
-    assert!(fixture.volume.probe().failed, "somebody has to look at it first");
+    assert!(fixture.volume.probe().failed, "the failure is permanent");
 }
 
 /// A small file system that is unmounted on drop. The constructors return `None` if mounting is not permitted.
@@ -348,7 +348,7 @@ impl SmallDisk {
         Self::mount_as("tmpfs", size)
     }
 
-    #[expect(clippy::print_stdout, reason = "a skipped test says so")]
+    #[expect(clippy::print_stdout, reason = "reports a skipped test")]
     fn mount_as(kind: &str, size: &str) -> Option<Self> {
         let directory = tempfile::tempdir().expect("a directory");
         let options = format!("size={size}");
@@ -411,7 +411,7 @@ fn full_disk_fails_write_and_keeps_acknowledged_bytes() {
     replica.file.read_exact_at(&mut data, replica.data(0)).expect("reads");
     types::checksum::verify(block(), 0, &data, &words).expect("verifies");
     let report = volume.probe();
-    assert!(report.free + report.work_reserve > 900 << 10, "what was not acknowledged is given back");
+    assert!(report.free + report.work_reserve > 900 << 10, "the space of the failed packet is freed");
     let resume = Some(Resume { from_generation: GenStamp::FIRST, offset: BlockOffset::new(100) });
     volume.begin(&BeginWrite { generation: GenStamp::new(2), resume, ..begin }).expect("resumes");
 }

@@ -109,7 +109,7 @@ impl TestDatanode {
         let deadline = Instant::now() + TIMEOUT;
         while matches!(read(self, block(u32::MAX), 1, 0, 1).await, Err(ReadError::Failed(failed)) if failed.code == Code::Busy)
         {
-            assert!(Instant::now() < deadline, "it hears no keys");
+            assert!(Instant::now() < deadline, "the datanode received no keys");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -351,7 +351,7 @@ pub(crate) async fn read_on(
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let deadline = Instant::now() + TIMEOUT;
     while !condition() {
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

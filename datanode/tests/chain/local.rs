@@ -131,7 +131,7 @@ async fn local_socket_survives_garbage_and_foreign_clients() {
         exchange(garbage).await.expect("no panic");
     }
     let foreign = Control::Hello(Hello::new(ClusterId::from_bytes([1; 16]))).to_frame();
-    assert!(!exchange(foreign.to_vec()).await.expect("no panic").is_empty(), "it is told why");
+    assert!(!exchange(foreign.to_vec()).await.expect("no panic").is_empty(), "the refusal has a reason");
     assert!(content_of(open(&node, 1, node.storage, read_token(1)).await).0 == content(LENGTH));
     // The socket file of a killed process does not prevent a restart.
     node.stop().await;

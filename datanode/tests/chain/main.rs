@@ -474,7 +474,7 @@ async fn loss_of_last_volume_is_fatal_and_reported() {
     let failed = node.running.as_ref().expect("it runs").failed();
     std::fs::remove_file(node.directory.path().join("volume.toml")).expect("removes");
     assert_eq!(failed.await.part, "volumes");
-    until("the namenode hears of it", || {
+    until("the failure is reported", || {
         namenode
             .with_state(|leader| leader.storages.get(&node.storage.as_bytes()[..]).is_some_and(|report| report.failed))
     })

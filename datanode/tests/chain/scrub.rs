@@ -58,7 +58,7 @@ async fn damage_is_detected_within_scrub_interval() {
 async fn requested_pass_verifies_all_and_reports_progress() {
     let namenode = FakeNamenode::start().await;
     let mut node = TestDatanode::start(&namenode).await;
-    assert_eq!(report(&namenode, &node).scrub, None, "nobody has asked");
+    assert_eq!(report(&namenode, &node).scrub, None, "no pass was requested");
     two_of_four_damaged(&node).await;
     let task = v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass: 77, cancel: false })) };
     assert_eq!(result_of(&namenode, &node, task.clone()).await.error, None);

@@ -133,7 +133,7 @@ fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static
     let next = GenStamp::new(subject.generation.get() + 1);
     let mut bad = vec![
         ("none", Token::default(), Code::Denied),
-        ("rubbish", Token::from_bytes(b"rubbish"), Code::Denied),
+        ("malformed", Token::from_bytes(b"rubbish"), Code::Denied),
         ("another block", sign_for(1, Subject { block: block(2), ..subject }, right, later), Code::Denied),
         ("another generation", sign_for(1, Subject { generation: next, ..subject }, right, later), Code::Denied),
         (
@@ -146,7 +146,7 @@ fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static
         ("made by another datanode", foreign.sign_for(&subject, right, later, [(node, &foreign)]), Code::Denied),
         ("for another datanode", sign(1, &subject, right, later, &[other]), Code::TokenExpired),
         ("expired", sign_for(1, subject, right, NOW), Code::TokenExpired),
-        ("a key that nobody has told", sign_for(2, subject, right, later), Code::Busy),
+        ("an unknown key", sign_for(2, subject, right, later), Code::Busy),
     ];
     let weak = Right::ALL.into_iter().filter(|weak| !rights.contains(weak));
     bad.extend(weak.map(|weak| ("another right", sign_for(1, subject, weak, later), Code::Denied)));
@@ -236,7 +236,7 @@ async fn node_is_busy_until_it_receives_keys() {
     namenode.with_state(|leader| leader.keys = vec![key(1)]);
     let deadline = std::time::Instant::now() + Duration::from_secs(20);
     while read(&node, block(1), 1, 0, 1).await.is_err() {
-        assert!(std::time::Instant::now() < deadline, "it hears the keys again");
+        assert!(std::time::Instant::now() < deadline, "the datanode received no keys");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

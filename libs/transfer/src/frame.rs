@@ -276,7 +276,7 @@ impl Control {
     /// # Panics
     /// If the message exceeds [`MAX_CONTROL`]. The limits on pipelines and failure messages keep it far below that.
     pub fn to_frame(&self) -> Bytes {
-        let body = minicbor::to_vec(self).expect("a vector takes every message");
+        let body = minicbor::to_vec(self).expect("writing to memory does not fail");
         let mut frame = BytesMut::with_capacity(HEADER + body.len());
         frame.extend_from_slice(&Header::encode(Kind::Control, body.len(), &body));
         frame.extend_from_slice(&body);

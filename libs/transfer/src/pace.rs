@@ -146,7 +146,7 @@ mod tests {
             assert_eq!(report(&mut detector, second, &[1, 5000, 4000]), None, "two are slow");
         }
         for second in 120..180 {
-            assert_eq!(report(&mut detector, second, &[5000, 1]), None, "it says nothing of the third");
+            assert_eq!(report(&mut detector, second, &[5000, 1]), None, "the report is incomplete");
             assert_eq!(report(&mut detector, second, &[]), None);
         }
         let mut alone = SlowHopDetector::new(Duration::from_secs(10), None);
@@ -163,7 +163,7 @@ mod tests {
             let mut detector = SlowHopDetector::new(Duration::from_secs(10), None);
             for (second, times) in (0..).zip(&rounds) {
                 if let Some(hop) = report(&mut detector, second, times) {
-                    let at = PIPELINE.iter().position(|other| *other == hop).expect("one of the chain");
+                    let at = PIPELINE.iter().position(|other| *other == hop).expect("a hop of the pipeline");
                     prop_assert!((0..3).all(|other| other == at || times[at] >= 10 * times[other]));
                     prop_assert!(times[at] >= 100 && second >= 10);
                 }

@@ -155,7 +155,7 @@ impl Relay {
             RelayInput::Packet(packet) => self.handle_packet(now, packet, &mut out),
             RelayInput::Stored { sequence } => {
                 let found = self.pending.iter_mut().find(|pending| pending.sequence == sequence);
-                let found = found.expect("what is stored was given to be stored");
+                let found = found.expect("a stored packet is pending");
                 found.stored = true;
                 self.slowest = self.slowest.max(now.saturating_sub(found.since));
                 self.acknowledge(&mut out);
@@ -325,7 +325,7 @@ impl Relay {
     }
 
     fn fail_downstream(&mut self, code: Code, reason: &str, out: &mut Vec<RelayOutput>) {
-        let storage = self.next_hop.expect("only a chain with a hop below hears of it");
+        let storage = self.next_hop.expect("a downstream failure implies a downstream hop");
         self.fail(storage, code, reason, out);
     }
 

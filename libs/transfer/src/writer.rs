@@ -180,7 +180,7 @@ impl Writer {
         buffers: Buffers,
     ) -> Self {
         let slow_hops = SlowHopDetector::new(options.slow_hop_after, options.slow_before);
-        assert!(!hops.is_empty(), "a chain has at least one hop");
+        assert!(!hops.is_empty(), "a pipeline has at least one hop");
         let packet = options.packet;
         assert!(packet.is_multiple_of(CHUNK) && (CHUNK..=MAX_DATA).contains(&packet), "whole chunks");
         Self {
@@ -471,8 +471,11 @@ impl Writer {
     }
 
     fn resume(&mut self, generation: GenStamp, token: Token, hops: Vec<Hop>, out: &mut Vec<WriterOutput>) {
-        assert!(self.phase == PipelinePhase::Lost && !hops.is_empty(), "only a lost chain is replaced, by another");
-        assert!(generation > self.generation, "every chain has its own generation");
+        assert!(
+            self.phase == PipelinePhase::Lost && !hops.is_empty(),
+            "only a failed pipeline is resumed, with some hop"
+        );
+        assert!(generation > self.generation, "every pipeline has its own generation");
         self.generation = generation;
         self.token = token;
         self.hops = hops;

@@ -133,7 +133,7 @@ impl TestRaftGroup {
     fn change(&mut self, change: &Change, ticket: u64) -> Result<(), ChangeError> {
         let leader = self.leader().expect("a leader");
         let now = self.now;
-        self.nodes.get_mut(&leader).expect("it is one").core.change(now, change, || ticket)
+        self.nodes.get_mut(&leader).expect("the member exists").core.change(now, change, || ticket)
     }
 
     fn all_vote(&self, voters: &[u64]) -> bool {
@@ -173,7 +173,7 @@ fn probed_learner_with_full_log_is_promoted() {
     let leader = cluster.leader().expect("a leader");
     for _ in 0..100 {
         cluster.tick();
-        let raft = &mut cluster.nodes.get_mut(&leader).expect("it is one").core.node.raft;
+        let raft = &mut cluster.nodes.get_mut(&leader).expect("the member exists").core.node.raft;
         if let Some(progress) = raft.mut_prs().get_mut(4) {
             progress.state = ProgressState::Probe;
         }
@@ -222,7 +222,7 @@ fn concurrent_change_is_refused() {
     assert_eq!(cluster.change(&Change::Add(member(2)), 7), Ok(()));
     assert_eq!(cluster.change(&Change::Add(member(3)), 8), Err(ChangeError::Pending));
     // Bypass the check, like a leader that does not know of the first change.
-    let core = &mut cluster.nodes.get_mut(&1).expect("it is one").core;
+    let core = &mut cluster.nodes.get_mut(&1).expect("the member exists").core;
     let second = Group::of(&[1]).propose(1, &Change::Add(member(3))).expect("legal by itself");
     core.node.propose_conf_change(Vec::new(), second).expect("taken");
     let index = core.node.raft.raft_log.last_index();
@@ -258,7 +258,7 @@ fn stalled_member_gives_up_and_avoids_leadership() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let stalled = cluster.leader().expect("a leader");
     let now = cluster.now;
-    cluster.nodes.get_mut(&stalled).expect("it is one").core.stalled(now, true);
+    cluster.nodes.get_mut(&stalled).expect("the member exists").core.stalled(now, true);
     cluster.until(|cluster| cluster.leader().is_some_and(|leader| leader != stalled));
     // Isolate the leader. Of the two remaining members, only the healthy one campaigns.
     for _ in 0..3 {
@@ -289,7 +289,7 @@ fn with_slow_target() -> (TestRaftGroup, u64, u64) {
 fn transfer_falls_back_to_another_member() {
     let (mut cluster, leader, target) = with_slow_target();
     let now = cluster.now;
-    cluster.nodes.get_mut(&leader).expect("it is one").core.transfer(now, None);
+    cluster.nodes.get_mut(&leader).expect("the member exists").core.transfer(now, None);
     cluster.until(|cluster| cluster.leader().is_some_and(|leads| leads != leader));
     assert_ne!(cluster.leader(), Some(target));
 }
@@ -299,7 +299,7 @@ fn transfer_falls_back_to_another_member() {
 fn transfer_is_retried_until_target_is_ready() {
     let (mut cluster, leader, target) = with_slow_target();
     let now = cluster.now;
-    cluster.nodes.get_mut(&leader).expect("it is one").core.transfer(now, Some(target));
+    cluster.nodes.get_mut(&leader).expect("the member exists").core.transfer(now, Some(target));
     (0..ELECTION_TICKS).for_each(|_| cluster.tick());
     assert_eq!(cluster.leader(), Some(leader));
     cluster.slow.clear();
@@ -311,7 +311,7 @@ fn transfer_is_retried_until_target_is_ready() {
 fn unsuccessful_transfer_times_out() {
     let (mut cluster, leader, target) = with_slow_target();
     let now = cluster.now;
-    cluster.nodes.get_mut(&leader).expect("it is one").core.transfer(now, Some(target));
+    cluster.nodes.get_mut(&leader).expect("the member exists").core.transfer(now, Some(target));
     (0..4 * ELECTION_TICKS).for_each(|_| cluster.tick());
     assert_eq!(cluster.leader(), Some(leader));
     let other = 6 - leader - target;
@@ -325,7 +325,7 @@ fn loss_of_acknowledged_entries_is_detected() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     cluster.nodes.clear();
     cluster.join(1, &founders);
-    let core = &mut cluster.nodes.get_mut(&1).expect("it is one").core;
+    let core = &mut cluster.nodes.get_mut(&1).expect("the member exists").core;
     let heartbeat = |commit| Message {
         msg_type: raft::eraftpb::MessageType::MsgHeartbeat,
         from: 2,

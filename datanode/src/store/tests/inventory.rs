@@ -59,7 +59,7 @@ fn digests_cover_exactly_the_complete_replicas() {
     assert_eq!(count_all(&fixture.volume), [], "a walk finds nothing new");
     let usage = fixture.volume.usage();
     assert_eq!(usage.replicas, 3);
-    fixture.volume.save_usage().expect("notes");
+    fixture.volume.save_usage().expect("saves");
     let fixture = fixture.restart();
     assert_eq!((fixture.volume.usage(), fixture.volume.digests()), (usage, None), "the size is known at once");
     fixture.volume.delete(block_of(300), GenStamp::FIRST).expect("deletes");
@@ -105,7 +105,7 @@ fn recount_detects_missing_and_mismatched_files() {
     assert_eq!(fixture.volume.digests(), Some(digests_of(&[900])));
     let mismatched = [1, 300, 600].map(|inode| ReplicaChange::BucketMismatch(Bucket::of(block_of(inode))));
     assert_eq!(fixture.volume.deltas(9), (4, mismatched.to_vec()));
-    assert!(count_all(&fixture.volume).iter().all(|counted| !counted.mismatched), "told once");
+    assert!(count_all(&fixture.volume).iter().all(|counted| !counted.mismatched), "reported once");
 }
 
 /// An interrupted finalization can leave both generations.
@@ -114,7 +114,7 @@ fn recount_deletes_superseded_generation() {
     let fixture = VolumeFixture::written(&content(10));
     fixture.append(1, packet(10, b"", Flags::FINISH)).expect("finishes");
     let older = fs::read(fixture.complete(1)).expect("reads");
-    fixture.begin(2, Some((1, 10))).expect("goes on");
+    fixture.begin(2, Some((1, 10))).expect("resumes");
     fixture.append(2, packet(10, b"", Flags::FINISH)).expect("finishes");
     fs::write(fixture.complete(1), older).expect("writes");
     fixture.volume.count(Bucket::of(block())).expect("counts");
@@ -136,11 +136,11 @@ fn volume_opens_with_unreadable_usage_file() {
 fn abandoned_replica_is_reported_until_deleted() {
     let fixture = VolumeFixture::written(&content(10));
     let bucket = Bucket::of(block());
-    assert!(!fixture.volume.report_abandoned(bucket), "somebody writes it");
+    assert!(!fixture.volume.report_abandoned(bucket), "it has a writer");
     fixture.volume.detach_writer(block(), GenStamp::FIRST);
     let left = ReplicaChange::Left { block: block(), generation: GenStamp::FIRST };
     assert!(fixture.volume.report_abandoned(bucket) && fixture.volume.report_abandoned(bucket));
-    assert_eq!(fixture.volume.deltas(9), (0, vec![left]), "not twice before it was heard");
+    assert_eq!(fixture.volume.deltas(9), (0, vec![left]), "queued once until acknowledged");
     fixture.volume.acknowledge_deltas(1);
     assert!(fixture.volume.report_abandoned(bucket));
     assert_eq!(fixture.volume.deltas(9), (1, vec![left]));

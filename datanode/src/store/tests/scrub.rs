@@ -36,7 +36,7 @@ fn damage(volume: &Volume) -> Option<u64> {
         },
         Err(_) => {}
     }
-    volume.is_damaged(block(), generation, position).expect("it can be looked at").then_some(position)
+    volume.is_damaged(block(), generation, position).expect("the replica is readable").then_some(position)
 }
 
 #[test]
@@ -64,11 +64,14 @@ fn concurrent_truncation_or_deletion_is_not_damage() {
     fixture.begin(2, Some((1, 5000))).expect("resumes");
     fixture.append(2, packet(4096, &[7; 4096], Flags::NONE)).expect("stores");
     verifier.next_piece().expect_err("it is another replica by now");
-    assert!(!fixture.volume.is_damaged(block(), GenStamp::FIRST, 0).expect("looks"));
-    assert!(fixture.volume.begin_verify(block(), GenStamp::FIRST).expect("looks").is_none());
-    assert!(fixture.volume.begin_verify(block(), GenStamp::new(2)).expect("looks").is_none(), "it is being written");
+    assert!(!fixture.volume.is_damaged(block(), GenStamp::FIRST, 0).expect("no IO error"));
+    assert!(fixture.volume.begin_verify(block(), GenStamp::FIRST).expect("no IO error").is_none());
+    assert!(
+        fixture.volume.begin_verify(block(), GenStamp::new(2)).expect("no IO error").is_none(),
+        "it is being written"
+    );
     fixture.volume.delete(block(), GenStamp::new(2)).expect("deletes");
-    assert!(!fixture.volume.is_damaged(block(), GenStamp::new(2), 0).expect("looks"));
+    assert!(!fixture.volume.is_damaged(block(), GenStamp::new(2), 0).expect("no IO error"));
 }
 
 #[test]
@@ -82,7 +85,7 @@ fn scrub_progress_survives_restart() {
     fixture.volume.scrub_now(5);
     fixture.volume.save_scrub_record().expect("writes");
     let fixture = fixture.restart();
-    let requested = fixture.volume.scrub_progress().requested.expect("it was asked for");
+    let requested = fixture.volume.scrub_progress().requested.expect("a pass was requested");
     assert_eq!((requested.pass, requested.ended), (5, false));
     fs::write(fixture.directory.path().join(SCRUB_FILE), b"rubbish").expect("writes");
     let fixture = fixture.restart();

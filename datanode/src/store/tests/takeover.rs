@@ -25,7 +25,7 @@ fn offer_fences_writers_and_does_not_affect_readers() {
     let stale = |result| matches!(result, Err(StoreError::Stale { have }) if have == RECOVERY);
     let late = packet(CHUNK as u64, &content(CHUNK), Flags::NONE);
     assert!(stale(fixture.append(1, late)), "the zombie's packet");
-    assert!(stale(fixture.begin(2, Some((1, 0))).map(|_| ())), "its new chain");
+    assert!(stale(fixture.begin(2, Some((1, 0))).map(|_| ())), "its new pipeline");
     assert!(stale(fixture.begin(4, None).map(|_| ())));
     assert!(stale(fixture.volume.offer(block(), GenStamp::new(4)).map(|_| ())), "an attempt that was overtaken");
     assert!(stale(fixture.volume.end(block(), GenStamp::new(4), ByteSize::new(1))));

@@ -99,12 +99,12 @@ fn control_frames_are_stable() {
 fn hop_encoding_with_key_and_token_is_stable() {
     let address = "127.0.0.1:9866".parse().expect("an address");
     let hop = Hop { node: NodeId::new(2), storage: storage(2), address, key: Some([7; 32].into()), peer_token: None };
-    let bytes = minicbor::to_vec(&hop).expect("a vector takes everything");
+    let bytes = minicbor::to_vec(&hop).expect("encodes");
     let key = "5820".to_owned() + &"07".repeat(32);
     assert_eq!(hex(&bytes), format!("84025002020202020202020202020202020202820082447f00000119268a{key}"));
     assert_eq!(minicbor::decode::<Hop>(&bytes).expect("a hop"), hop);
     let with_token = Hop { peer_token: Some(Token::from_bytes(b"token")), ..hop };
-    let bytes = minicbor::to_vec(&with_token).expect("a vector takes everything");
+    let bytes = minicbor::to_vec(&with_token).expect("encodes");
     assert_eq!(hex(&bytes), format!("85025002020202020202020202020202020202820082447f00000119268a{key}45746f6b656e"));
     assert_eq!(minicbor::decode::<Hop>(&bytes).expect("a hop"), with_token);
 }
