@@ -3,9 +3,9 @@
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
 
-use crate::making::{BuildStart, ReplicaBuilder};
 use crate::node::NodeContext;
 use crate::pull::{PullOutcome, PullRange, pull};
+use crate::replica_builder::{BuildStart, ReplicaBuilder};
 use crate::source::ReplicaSource;
 
 /// A validated order to copy a replica.

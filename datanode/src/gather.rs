@@ -4,9 +4,9 @@
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, StorageId};
 
-use crate::making::{BuildStart, ReplicaBuilder};
 use crate::node::NodeContext;
 use crate::pull::{PullRange, pull};
+use crate::replica_builder::{BuildStart, ReplicaBuilder};
 use crate::source::ReplicaSource;
 
 /// The maximum number of ranges in one new block.

@@ -9,9 +9,9 @@ use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, Code, ErrorKind, GenStamp, StorageId};
 
 use crate::connection::{ConnectionError, TransferConnection};
-use crate::making::ReplicaBuilder;
 use crate::node::NodeContext;
 use crate::range::reply_to;
+use crate::replica_builder::ReplicaBuilder;
 use crate::source::ReplicaSource;
 use crate::store::{StoreError, Volume};
 

@@ -10,8 +10,8 @@ use types::{BlockId, ByteSize, Code};
 
 use super::error::StripeTaskError;
 use super::remote_writer::RemoteWriter;
-use crate::making::{BuildStart, ReplicaBuilder};
 use crate::node::NodeContext;
+use crate::replica_builder::{BuildStart, ReplicaBuilder};
 use crate::store::{StoreError, Volume};
 use crate::stripe::StripeBlock;
 

@@ -3,7 +3,7 @@
 use datanode::Settings;
 use transfer::Level;
 
-use crate::bench::{TestConnection, TestDatanode, block, content, read_on, write};
+use crate::fixture::{TestConnection, TestDatanode, block, content, read_on, write};
 use crate::namenode::FakeNamenode;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,7 +1,7 @@
 //! Tests of datanode pipelines on real sockets and disks, with a fake namenode.
 
-mod bench;
 mod connections;
+mod fixture;
 mod local;
 mod media;
 mod namenode;
@@ -21,7 +21,7 @@ use transfer::{Control, Failed, Frame, Level, ReadError, Setup, frame};
 use types::token::{Right, Token};
 use types::{ByteSize, ClusterId, Code, GenStamp, StorageId};
 
-use crate::bench::{
+use crate::fixture::{
     CLUSTER, MAX, TestConnection, TestDatanode, TestPipeline, block, content, read, read_on, token, until, write,
 };
 use crate::namenode::FakeNamenode;
@@ -73,7 +73,7 @@ async fn write_and_read_at_every_level(namenode: &FakeNamenode) {
 async fn datanode_registers_with_namenode_that_requires_keys() {
     let namenode = FakeNamenode::start_with_keys().await;
     let node = TestDatanode::start(&namenode).await;
-    assert_eq!(node.id(), Some(bench::FIRST_KEYED));
+    assert_eq!(node.id(), Some(fixture::FIRST_KEYED));
 }
 
 #[tokio::test(flavor = "multi_thread")]

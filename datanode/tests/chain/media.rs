@@ -3,7 +3,7 @@
 use proto::v1;
 use types::storage_class::Medium;
 
-use crate::bench::{TestDatanode, until};
+use crate::fixture::{TestDatanode, until};
 use crate::namenode::FakeNamenode;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 use types::{Code, NodeId};
 
-use crate::bench;
+use crate::fixture;
 
 /// The reports that the fake leader has received, and the contents of its replies.
 #[derive(Debug, Default)]
@@ -68,8 +68,8 @@ impl FakeNamenode {
         {
             let mut leader = state.0.lock();
             leader.term = 5;
-            leader.first = if keys.is_some() { bench::FIRST_KEYED } else { 1 };
-            leader.keys = vec![bench::key(1)];
+            leader.first = if keys.is_some() { fixture::FIRST_KEYED } else { 1 };
+            leader.keys = vec![fixture::key(1)];
         }
         let server = tonic::transport::Server::builder().add_service(DatanodesServer::new(state.clone()));
         let acceptor = keys.as_ref().map(|(cluster, node)| {
@@ -155,11 +155,11 @@ impl Datanodes for FakeLeaderService {
             term: leader.term,
             leader: true,
             tasks,
-            now: bench::NOW.nanos(),
+            now: fixture::NOW.nanos(),
             ..Default::default()
         };
-        Ok(Response::new(if leader.first == bench::FIRST_KEYED {
-            let own = |key| bench::own_key(NodeId::new(request.node), key);
+        Ok(Response::new(if leader.first == fixture::FIRST_KEYED {
+            let own = |key| fixture::own_key(NodeId::new(request.node), key);
             v1::HeartbeatReply { own_keys: leader.keys.iter().map(own).collect(), ..reply }
         } else {
             v1::HeartbeatReply { keys: leader.keys.clone(), ..reply }

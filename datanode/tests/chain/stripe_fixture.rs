@@ -10,7 +10,7 @@ use transfer::{Frame, Level, Read, ReadError, Reader};
 use types::token::Right;
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, NodeId, StorageId, StripeId};
 
-use crate::bench::{TestConnection, TestDatanode, read, token, until, write};
+use crate::fixture::{TestConnection, TestDatanode, read, token, until, write};
 use crate::namenode::FakeNamenode;
 
 pub(crate) const STRIPE: StripeId = StripeId::new(900);

@@ -7,8 +7,8 @@ use transfer::{Control, Frame, Read, ReadError};
 use types::token::{Right, Token};
 use types::{Code, GenStamp};
 
-use crate::bench::{read, until};
 use crate::failed_with;
+use crate::fixture::{read, until};
 use crate::namenode::FakeNamenode;
 use crate::stripe_fixture::{SMALL, Stripe, UNEQUAL, decoder_of, location, receive, wire_token};
 
@@ -114,7 +114,7 @@ async fn decoder_checks_token_generation_and_node() {
     assert_eq!(refusal(Read { storage: decoder_of(&stripe.nodes[4]), ..request.clone() }).await, Code::Io);
     assert_eq!(stripe.namenode.with_state(|leader| leader.locates), 0);
     let generation = GenStamp::new(2);
-    let token = crate::bench::token(request.block, generation, Right::Read);
+    let token = crate::fixture::token(request.block, generation, Right::Read);
     assert_eq!(refusal(Read { generation, token, ..request }).await, Code::StaleGeneration);
 }
 

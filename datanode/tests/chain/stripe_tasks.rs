@@ -7,7 +7,7 @@ use proto::v1;
 use types::Code;
 use types::checksum::append_words;
 
-use crate::bench::TestDatanode;
+use crate::fixture::TestDatanode;
 use crate::namenode::FakeNamenode;
 use crate::stripe_fixture::{SMALL, STRIPE, Stripe, UNEQUAL, location};
 

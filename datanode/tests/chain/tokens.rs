@@ -7,7 +7,7 @@ use types::token::{ParitySubject, Subject};
 use types::{BlockOffset, NodeId, Timestamp};
 
 use super::*;
-use crate::bench::{FIRST_KEYED, NOW, key, sign};
+use crate::fixture::{FIRST_KEYED, NOW, key, sign};
 
 const LENGTH: u64 = 100_000;
 
@@ -129,7 +129,7 @@ fn bad_tokens(node: NodeId, subject: Subject, rights: &[Right]) -> Vec<(&'static
         Token::from_bytes(&bytes)
     };
     // A key that was derived for another datanode.
-    let foreign = proto::token_key(&bench::own_key(other, &key(1))).expect("a key");
+    let foreign = proto::token_key(&fixture::own_key(other, &key(1))).expect("a key");
     let next = GenStamp::new(subject.generation.get() + 1);
     let mut bad = vec![
         ("none", Token::default(), Code::Denied),

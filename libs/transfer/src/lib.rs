@@ -15,19 +15,19 @@
 mod buffer;
 pub mod frame;
 pub mod message;
-mod pace;
 mod reader;
 mod relay;
 mod salvage;
+mod slow_hop;
 mod writer;
 
 pub use buffer::{Buffer, Buffers};
 pub use frame::{Flags, Frame, FrameError, Packet, Piece};
 pub use message::{Alive, Control, Failed, Hop, Level, OpenLocal, OpenedLocal, Read, ReadReply, Resume, Setup};
-pub use pace::SlowHop;
 pub use reader::{ReadError, Reader};
 pub use relay::{Extent, Relay};
 pub use salvage::DamagedChunks;
+pub use slow_hop::SlowHop;
 pub use writer::{Writer, WriterOptions};
 
 /// The inputs and outputs of the state machines.

@@ -11,7 +11,7 @@ use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp, StorageId};
 
 use crate::frame::MAX_DATA;
 use crate::message::{Ack, Alive};
-use crate::pace::{SlowHop, SlowHopDetector};
+use crate::slow_hop::{SlowHop, SlowHopDetector};
 use crate::{Buffer, Buffers, Control, Failed, Flags, Frame, Hop, Level, Packet, Resume, STALLED_AFTER, Setup};
 
 /// The parameters of a block write, which are independent of its pipeline.
