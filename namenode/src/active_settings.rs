@@ -1,4 +1,4 @@
-//! The settings that hold: those of this member's configuration, with the policies of the cluster over them.
+//! The effective settings: this member's configuration, overridden by the cluster policies.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -10,75 +10,78 @@ use tracing::{info, warn};
 use types::ByteSize;
 
 use crate::settings::Settings;
-use crate::state::store::Store;
+use crate::state::store::StateStore;
 
+/// Combines the local configuration with the cluster policies, and caches the result.
 #[derive(Debug)]
 pub(crate) struct ActiveSettings {
-    own: Settings,
-    store: Arc<Store>,
-    last: Mutex<(BTreeMap<Policy, u64>, Arc<Settings>)>,
+    local: Settings,
+    store: Arc<StateStore>,
+    /// The policies at the last call of [`Self::current`], and the settings computed from them.
+    cached: Mutex<(BTreeMap<Policy, u64>, Arc<Settings>)>,
 }
 
 impl ActiveSettings {
-    pub(crate) fn new(own: Settings, store: Arc<Store>) -> Self {
-        let last = Mutex::new((BTreeMap::new(), Arc::new(own.clone())));
-        Self { own, store, last }
+    pub(crate) fn new(local: Settings, store: Arc<StateStore>) -> Self {
+        let cached = Mutex::new((BTreeMap::new(), Arc::new(local.clone())));
+        Self { local, store, cached }
     }
 
-    /// What is configured here.
-    pub(crate) const fn own(&self) -> &Settings {
-        &self.own
+    /// Returns this member's configuration, without the policies.
+    pub(crate) const fn local(&self) -> &Settings {
+        &self.local
     }
 
-    /// Whether nothing is to be changed now.
-    pub(crate) fn is_safe(&self) -> bool {
-        self.now();
-        let last = self.last.lock();
-        last.0.get(&Policy::SafeMode).is_some_and(|on| *on != 0)
+    /// Returns whether the cluster is in safe mode, which forbids changes.
+    pub(crate) fn is_safe_mode(&self) -> bool {
+        // Refreshes the cached policies.
+        self.current();
+        let cached = self.cached.lock();
+        cached.0.get(&Policy::SafeMode).is_some_and(|on| *on != 0)
     }
 
-    /// What holds now: a policy counts from the moment that it is applied.
-    pub(crate) fn now(&self) -> Arc<Settings> {
+    /// Returns the effective settings. A policy takes effect as soon as its command is applied.
+    pub(crate) fn current(&self) -> Arc<Settings> {
         let policies = policy::all(&*self.store);
-        let mut last = self.last.lock();
+        let mut cached = self.cached.lock();
         match policies {
-            Ok(policies) if policies != last.0 => {
+            Ok(policies) if policies != cached.0 => {
                 info!(?policies, "cluster policies changed");
-                let settings = Arc::new(over(&self.own, &policies));
-                *last = (policies, settings);
+                let settings = Arc::new(apply_policies(&self.local, &policies));
+                *cached = (policies, settings);
             }
             Ok(_) => {}
-            // What cannot be read stops the process elsewhere.
+            // An unreadable store is fatal, but other code reports that and stops the process.
             Err(error) => warn!(%error, "cannot read the cluster policies"),
         }
-        last.1.clone()
+        cached.1.clone()
     }
 }
 
-fn over(own: &Settings, policies: &BTreeMap<Policy, u64>) -> Settings {
-    let mut settings = own.clone();
+fn apply_policies(local: &Settings, policies: &BTreeMap<Policy, u64>) -> Settings {
+    let mut settings = local.clone();
     for (policy, value) in policies {
         match policy {
-            // The state machine has looked at it.
+            // The state machine has validated the value.
             Policy::Replication => settings.files.replication = u8::try_from(*value).unwrap_or(u8::MAX),
             Policy::BlockSize => settings.files.block_size = ByteSize::new(*value),
             Policy::TrashExpiry => settings.removal.trash_expiry = Duration::from_nanos(*value),
             Policy::DeleteGrace => settings.removal.delete_grace = Duration::from_nanos(*value),
-            // No setting: see `is_safe`.
+            // Safe mode has no matching setting; see `is_safe_mode`.
             Policy::SafeMode => {}
         }
     }
     settings
 }
 
-/// What a policy would be without being set.
-pub(crate) fn configured(own: &Settings, policy: Policy) -> u64 {
+/// Returns the configured value that applies while `policy` is not set. Durations are in nanoseconds.
+pub(crate) fn configured(local: &Settings, policy: Policy) -> u64 {
     let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     match policy {
-        Policy::Replication => u64::from(own.files.replication),
-        Policy::BlockSize => own.files.block_size.get(),
-        Policy::TrashExpiry => nanos(own.removal.trash_expiry),
-        Policy::DeleteGrace => nanos(own.removal.delete_grace),
+        Policy::Replication => u64::from(local.files.replication),
+        Policy::BlockSize => local.files.block_size.get(),
+        Policy::TrashExpiry => nanos(local.removal.trash_expiry),
+        Policy::DeleteGrace => nanos(local.removal.delete_grace),
         Policy::SafeMode => 0,
     }
 }
@@ -88,18 +91,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn policies_go_over_what_is_configured() {
-        let own = Settings::default();
+    fn policies_override_configuration() {
+        let local = Settings::default();
         let set = [(Policy::Replication, 5), (Policy::TrashExpiry, 0)];
-        let settings = over(&own, &set.into_iter().collect());
+        let settings = apply_policies(&local, &set.into_iter().collect());
         assert_eq!((settings.files.replication, settings.removal.trash_expiry), (5, Duration::ZERO));
         assert_eq!(
             (settings.files.block_size, settings.removal.delete_grace),
-            (own.files.block_size, own.removal.delete_grace)
+            (local.files.block_size, local.removal.delete_grace)
         );
         for policy in Policy::ALL {
-            let same = over(&own, &BTreeMap::from([(policy, configured(&own, policy))]));
-            assert_eq!(format!("{same:?}"), format!("{own:?}"));
+            let same = apply_policies(&local, &BTreeMap::from([(policy, configured(&local, policy))]));
+            assert_eq!(format!("{same:?}"), format!("{local:?}"));
         }
     }
 }

@@ -1,13 +1,13 @@
-//! The audit log: who did what to which path, and with what result; one line of JSON for each.
+//! The audit log: one line of JSON per operation, with the requester, the path and the result.
 //!
-//! Every interface is a client of a namenode, and the leader decides what each may do: so this is where all of it is seen.
+//! Every interface is a client of a namenode, and the leader checks all permissions, so this log covers all interfaces.
 //!
 //! Invariants, cited by tests:
-//! 1. What is refused for want of a right has a line, whatever the setting but `off`, and whether it changes something or not.
-//! 2. Nobody waits for the disk of this log: its thread writes. A stream waits for room, for a while; past that lines are
-//!    counted as lost and never dropped in silence.
-//! 3. A line is one line, whatever names people give their files.
-//! 4. Files and their number are bounded: the oldest goes.
+//! 1. Every permission denial is logged, for reads as well as changes, unless the setting is `off`.
+//! 2. No request waits for the log's disk, because a separate thread writes it. A stream waits a limited time for space
+//!    in the queue; after that its entries are dropped and counted as lost.
+//! 3. An entry is exactly one line, whatever bytes its file names contain.
+//! 4. The size and the number of log files are bounded; the oldest file is deleted.
 
 mod file;
 mod line;
@@ -25,129 +25,136 @@ use tokio::sync::mpsc;
 use tracing::{error, warn};
 use types::{Code, SessionId};
 
-use crate::member::failure::Failures;
+use crate::member::failure::FailureReporter;
 use crate::metrics::AuditCounters;
 use crate::settings::audit::{Audit, AuditTarget};
-use crate::state::store::Store;
-use file::Rotating;
-use recent::Recent;
+use crate::state::store::StateStore;
+use file::RotatingFile;
+use recent::RecentAuditEntries;
 
-/// Groups of lines that wait for the thread.
-const WAITING: usize = 1024;
-/// How long a stream waits for room.
-const PATIENCE: Duration = Duration::from_secs(1);
+/// The maximum number of batches queued for the writer thread.
+const QUEUE_CAPACITY: usize = 1024;
+/// How long a stream waits for space in the queue.
+const ENQUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Where a request comes from.
+/// The origin of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct AuditSource {
     pub(crate) address: Arc<str>,
-    /// The id of the user's key that the sender has proven to have.
+    /// The id of the user key with which the sender authenticated.
     pub(crate) key: Option<Arc<str>>,
 }
 
-/// One thing that somebody did, or was not allowed to.
+/// One operation to log, whether it succeeded or failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Entry {
+pub(crate) struct AuditRecord {
     pub(crate) at: SystemTime,
     pub(crate) operation: AuditedOperation,
-    /// None: an operator.
+    /// The principal of the operation, or `None` for an operator.
     pub(crate) principal: Option<Arc<Principal>>,
-    /// What an operator calls itself.
+    /// The name that an operator supplied.
     pub(crate) by: String,
     pub(crate) from: AuditSource,
     pub(crate) session: Option<SessionId>,
+    /// The error code, or `None` if the operation succeeded.
     pub(crate) refused: Option<Code>,
 }
 
-/// What the thread is told.
+/// A message to the writer thread.
 #[derive(Debug)]
-enum Message {
-    Entries(Vec<Entry>),
+enum AuditMessage {
+    Entries(Vec<AuditRecord>),
     Stop,
 }
 
-/// The way to the thread.
+/// Queues entries for the thread that writes the audit log.
 #[derive(Debug)]
 pub(crate) struct AuditLog {
-    takes: Audit,
-    messages: mpsc::Sender<Message>,
-    recent: Arc<Recent>,
-    counted: AuditCounters,
+    level: Audit,
+    messages: mpsc::Sender<AuditMessage>,
+    recent: Arc<RecentAuditEntries>,
+    counters: AuditCounters,
 }
 
 impl AuditLog {
-    /// Starts the thread.
+    /// Opens the log file, loads its newest entries and starts the writer thread.
     pub(crate) fn start(
-        takes: Audit,
+        level: Audit,
         target: AuditTarget,
-        store: &Arc<Store>,
-        counted: AuditCounters,
-        failures: &Failures,
+        store: &Arc<StateStore>,
+        counters: AuditCounters,
+        failures: &FailureReporter,
     ) -> io::Result<(Self, JoinHandle<()>)> {
-        let file = if takes == Audit::Off { None } else { Some(Rotating::open(target)?) };
-        let (messages, received) = mpsc::channel(WAITING);
-        let recent = Arc::new(Recent::default());
-        match file.as_ref().map(Rotating::newest_lines) {
+        let file = if level == Audit::Off { None } else { Some(RotatingFile::open(target)?) };
+        let (messages, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let recent = Arc::new(RecentAuditEntries::default());
+        match file.as_ref().map(RotatingFile::newest_lines) {
             Some(Ok(lines)) => recent.load(&lines),
             Some(Err(error)) => warn!(%error, "cannot read the existing audit log"),
             None => {}
         }
-        let writer =
-            Writer { received, file, store: Arc::clone(store), recent: Arc::clone(&recent), counted: counted.clone() };
+        let writer = AuditWriter {
+            receiver,
+            file,
+            store: Arc::clone(store),
+            recent: Arc::clone(&recent),
+            counters: counters.clone(),
+        };
         let thread = failures.thread("audit", move || {
             writer.run();
             Ok(())
         })?;
-        Ok((Self { takes, messages, recent, counted }, thread))
+        Ok((Self { level, messages, recent, counters }, thread))
     }
 
-    pub(crate) fn takes(&self, class: AuditClass, refused: Option<Code>) -> bool {
-        self.takes.takes(class, refused)
+    /// Returns whether the configured level covers an operation of this class with this result.
+    pub(crate) fn should_log(&self, class: AuditClass, refused: Option<Code>) -> bool {
+        self.level.should_log(class, refused)
     }
 
-    /// Invariant 2.
-    pub(crate) async fn write(&self, entries: Vec<Entry>) {
+    /// Queues entries. If the queue stays full for [`ENQUEUE_TIMEOUT`], counts them as lost (invariant 2).
+    pub(crate) async fn write(&self, entries: Vec<AuditRecord>) {
         if entries.is_empty() {
             return;
         }
-        let number = entries.len() as u64;
-        let sent = self.messages.send_timeout(Message::Entries(entries), PATIENCE).await;
-        if sent.is_err() && self.counted.lost.inc_by(number) == 0 {
+        let count = entries.len() as u64;
+        let sent = self.messages.send_timeout(AuditMessage::Entries(entries), ENQUEUE_TIMEOUT).await;
+        if sent.is_err() && self.counters.lost.inc_by(count) == 0 {
             warn!("audit log queue is full; lines dropped");
         }
     }
 
-    /// Has the thread end, after what waits.
+    /// Signals the writer thread to stop after the entries that are already queued.
     pub(crate) fn stop(&self) {
-        // It may have ended.
-        let _ = self.messages.blocking_send(Message::Stop);
+        // The thread may have stopped already.
+        let _ = self.messages.blocking_send(AuditMessage::Stop);
     }
 
-    /// The newest entries, newest first.
-    pub(crate) fn recent(&self, most: usize) -> Vec<v1::AuditEntry> {
-        self.recent.newest(most)
+    /// Returns up to `limit` recent entries, newest first.
+    pub(crate) fn recent(&self, limit: usize) -> Vec<v1::AuditEntry> {
+        self.recent.newest(limit)
     }
 }
 
-/// The thread.
-struct Writer {
-    received: mpsc::Receiver<Message>,
-    file: Option<Rotating>,
-    store: Arc<Store>,
-    recent: Arc<Recent>,
-    counted: AuditCounters,
+/// The state of the thread that formats and writes entries.
+struct AuditWriter {
+    receiver: mpsc::Receiver<AuditMessage>,
+    file: Option<RotatingFile>,
+    store: Arc<StateStore>,
+    recent: Arc<RecentAuditEntries>,
+    counters: AuditCounters,
 }
 
-impl Writer {
+impl AuditWriter {
     fn run(mut self) {
         let mut text = Vec::new();
         let mut messages = Vec::new();
         let mut running = true;
-        while running && self.received.blocking_recv_many(&mut messages, WAITING) > 0 {
+        while running && self.receiver.blocking_recv_many(&mut messages, QUEUE_CAPACITY) > 0 {
             let mut written = 0;
-            let mut paths = line::Paths::default();
+            let mut paths = line::PathCache::default();
             for message in messages.drain(..) {
-                let Message::Entries(entries) = message else {
+                let AuditMessage::Entries(entries) = message else {
                     running = false;
                     break;
                 };
@@ -166,9 +173,9 @@ impl Writer {
     fn write(&mut self, text: &[u8], lines: u64) {
         let Some(file) = self.file.as_mut().filter(|_| lines > 0) else { return };
         match file.write(text) {
-            Ok(()) => drop(self.counted.lines.inc_by(lines)),
+            Ok(()) => drop(self.counters.lines.inc_by(lines)),
             Err(error) => {
-                self.counted.lost.inc_by(lines);
+                self.counters.lost.inc_by(lines);
                 error!(path = %file.path().display(), %error, "audit log lines lost");
             }
         }

@@ -8,10 +8,11 @@ use tracing::warn;
 use types::Timestamp;
 
 const TICK_INTERVAL: Duration = Duration::from_millis(500);
-/// The most time that counts between two ticks. The remainder is a pause.
+/// The longest interval between two ticks that counts as running time. The remainder is a pause.
 const MAX_TICK_GAP: Duration = Duration::from_secs(1);
 
-/// The leader's stamp. Never compared with a clock; `apply` keeps it from running backwards.
+/// Returns the wall-clock time with which the leader stamps commands. `apply` keeps these stamps from running
+/// backwards, and never compares them with a clock.
 pub(crate) fn wall_clock() -> Timestamp {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     Timestamp::EPOCH.saturating_add(since)

@@ -1,6 +1,6 @@
-//! What a namenode knows of the datanodes: their rows in the state, and what their heartbeats say.
+//! A namenode's view of the datanodes: their rows in the replicated state, and their latest heartbeats.
 //!
-//! Every member hears every datanode, so that a new leader can choose targets at once.
+//! Every member receives the heartbeats of every datanode, so that a new leader can place blocks immediately.
 
 mod facts;
 mod load;
@@ -33,14 +33,14 @@ use types::{ClusterId, NodeId, StorageId};
 use crate::clock::{RunningClock, wall_clock};
 use crate::diagnostics::HeartbeatDiagnostics;
 use crate::settings::Settings;
-use crate::tokens::Tokens;
-use load::Load;
-use racks::Racks;
+use crate::tokens::TokenSigner;
+use load::LoadSampler;
+use racks::RackResolver;
 pub(crate) use targets::{NotEnoughDatanodes, PlacementRequest};
 pub(crate) use topology::Topology;
 use topology::TopologyCache;
 
-/// A storage as its datanode describes it.
+/// The state of one volume in a heartbeat. Sizes are in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct StorageReport {
     pub(crate) storage: StorageId,
@@ -49,13 +49,13 @@ pub(crate) struct StorageReport {
     pub(crate) free: u64,
     pub(crate) replicas: u64,
     pub(crate) failed: bool,
-    /// Since the byte was checked that has waited longest.
+    /// The time since the least recently verified data was last checked, in milliseconds.
     pub(crate) oldest_unverified_ms: u64,
-    /// The last pass of the scrubber that was asked for.
+    /// The progress of the most recently requested scrub.
     pub(crate) scrub: Option<ScrubPass>,
 }
 
-/// How far a pass of the scrubber over a storage is.
+/// The progress of one scrub pass over a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ScrubPass {
     pub(crate) pass: u64,
@@ -77,43 +77,44 @@ impl From<ScrubPass> for v1::ScrubPass {
     }
 }
 
-/// What a heartbeat says of its node.
+/// The state of a datanode, as reported in one heartbeat.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heartbeat {
     pub(crate) node: NodeId,
-    /// Where it serves blocks; empty when it does not say.
+    /// The address of its transfer server; empty if not reported.
     pub(crate) transfer: String,
-    /// The key that it has proven to have, which its transfer server has as well.
+    /// The key with which the datanode authenticated. Its transfer server uses the same key.
     pub(crate) key: Option<PublicKey>,
     pub(crate) storages: Vec<StorageReport>,
     pub(crate) writers: u32,
-    /// Where readers on its machine get the files of replicas.
+    /// The socket on which readers on the same machine receive the file descriptors of replicas.
     pub(crate) local: Option<v1::LocalSocket>,
-    /// Drawn by its process; 0 when it does not say.
+    /// The random id of the datanode's process; 0 if not reported.
     pub(crate) instance: u64,
-    /// As operators know them.
+    /// The details of the volumes that operators see, such as their paths.
     pub(crate) volumes: Vec<v1::VolumeDetails>,
-    /// What clients read and wrote there, in sums.
+    /// The cumulative counters of client reads and writes.
     pub(crate) reads: v1::Served,
     pub(crate) writes: v1::Served,
-    /// The process stops in order.
+    /// Whether the process is shutting down gracefully.
     pub(crate) stopping: bool,
 }
 
+/// The latest heartbeat of a datanode, and the history derived from earlier ones.
 #[derive(Debug)]
 struct DatanodeEntry {
     at: Instant,
     key: Option<PublicKey>,
     instance: u64,
     stability: Stability,
-    load: Load,
+    load: LoadSampler,
     storages: Vec<StorageReport>,
     writers: u32,
     local: Option<v1::LocalSocket>,
     volumes: Vec<v1::VolumeDetails>,
-    /// The last volumes that it had reported and has stopped reporting.
+    /// The volumes that most recently disappeared from its heartbeats.
     former_volumes: Vec<v1::VolumeDetails>,
-    /// This process has announced its stop.
+    /// Whether the process has announced its shutdown.
     stopped: bool,
 }
 
@@ -139,24 +140,26 @@ impl DatanodeEntry {
 #[derive(Debug, Default)]
 struct DatanodeTable {
     rows: BTreeMap<NodeId, NodeRow>,
-    /// Derived from the rows.
+    /// The datanode of each volume. Like `hosts`, it is an index of `rows`.
     owners: BTreeMap<StorageId, NodeId>,
     hosts: BTreeSet<(String, NodeId)>,
-    /// The keys with which they registered.
+    /// The key with which each datanode registered.
     keys: BTreeMap<NodeId, PublicKey>,
     draining_volumes: BTreeSet<StorageId>,
-    heard: BTreeMap<NodeId, DatanodeEntry>,
+    heartbeats: BTreeMap<NodeId, DatanodeEntry>,
     /// When each row was first loaded.
     listed: BTreeMap<NodeId, Instant>,
-    /// When any datanode was heard last, and when that was last after a long time of hearing none.
-    heard_any: Option<Instant>,
+    /// When the latest heartbeat of any datanode arrived.
+    last_heartbeat: Option<Instant>,
+    /// When heartbeats last resumed after none had arrived for `suspect_after`.
     silence_ended: Option<Instant>,
-    /// Addresses that asked for the id of a datanode that is heard from elsewhere, and when they did last.
+    /// The addresses that tried to register as a datanode that is running elsewhere, with the time of their last
+    /// attempt.
     duplicates: BTreeMap<NodeId, BTreeMap<String, Instant>>,
 }
 
 impl DatanodeTable {
-    /// Returns whether rows were only added.
+    /// Replaces the rows and updates their indexes. Returns whether rows were only added.
     fn replace_rows(&mut self, rows: BTreeMap<NodeId, NodeRow>) -> bool {
         let mut only_adds = true;
         for old in self.rows.values().filter(|old| rows.get(&old.id) != Some(old)) {
@@ -180,62 +183,63 @@ impl DatanodeTable {
     }
 }
 
+/// Tracks the liveness, volumes and racks of all datanodes, and places blocks on them.
 #[derive(Debug)]
-pub(crate) struct Datanodes {
+pub(crate) struct DatanodeRegistry {
     topology: TopologyCache,
-    /// Placements that have ranked all volumes.
+    /// The number of placements that had to rank all volumes.
     pub(crate) searches: Counter,
-    known: Mutex<DatanodeTable>,
+    table: Mutex<DatanodeTable>,
     classes: RwLock<Arc<ClassTable>>,
     /// The source of all instants in this struct.
     clock: Arc<RunningClock>,
-    /// The silence of a node that has not been heard yet counts from then.
+    /// The start of this process. A datanode that has sent no heartbeat yet counts as silent since then.
     started: Instant,
     suspect_after: Duration,
     dead_after: Duration,
     repair_after: Duration,
     rebuild_delay: Duration,
-    pub(crate) tokens: Tokens,
+    pub(crate) tokens: TokenSigner,
     hold_down: Duration,
     policy: Policy,
-    pub(crate) racks: Arc<Racks>,
-    pub(crate) signs: HeartbeatDiagnostics,
-    /// Makes each choice of targets another one.
+    pub(crate) racks: Arc<RackResolver>,
+    pub(crate) diagnostics: HeartbeatDiagnostics,
+    /// The seed of the next placement, so that successive placements differ.
     seed: AtomicU64,
 }
 
-/// How far a pass of the scrubbers is, over the nodes that are asked.
+/// The progress of a scrub pass, summed over the selected datanodes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct ScrubStatus {
-    /// Nodes that live and have not begun it.
+    /// The live datanodes that have not started the pass.
     pub(crate) waiting: Vec<NodeId>,
-    /// Nodes that live.
+    /// The number of live datanodes.
     pub(crate) nodes: usize,
     pub(crate) dead: Vec<NodeId>,
     pub(crate) checked: u64,
     pub(crate) bytes: u64,
     pub(crate) bad: u64,
-    /// All that live have ended it.
+    /// Whether all live datanodes have finished the pass.
     pub(crate) ended: bool,
 }
 
 /// The time that a datanode may need to connect to a namenode that has just started.
-const RECONNECT: Duration = Duration::from_secs(5);
-/// A duplicate that has not asked for so long is gone.
-const DUPLICATE: Duration = Duration::from_secs(10);
-/// Duplicates that are remembered of a datanode.
+const RECONNECT_TIME: Duration = Duration::from_secs(5);
+/// A duplicate is forgotten if it has not tried to register for this long.
+const DUPLICATE_TTL: Duration = Duration::from_secs(10);
+/// The maximum number of duplicates recorded per datanode.
 const MAX_DUPLICATES: usize = 8;
 const MAX_FORMER_VOLUMES: usize = 16;
 /// With up to this many volumes, each heartbeat renews the topology. That is cheap, and few volumes fill up quickly.
 const SMALL_CLUSTER: usize = 64;
 
-impl Datanodes {
-    /// Fails with the reason if there is a rack map that cannot be read.
+impl DatanodeRegistry {
+    /// Creates an empty registry. Fails if the rack map is invalid and no earlier valid copy exists.
     pub(crate) fn open(cluster: ClusterId, settings: &Settings, clock: Arc<RunningClock>) -> Result<Self, String> {
         Ok(Self {
             topology: TopologyCache::default(),
             searches: Counter::default(),
-            known: Mutex::default(),
+            table: Mutex::default(),
             classes: RwLock::default(),
             started: clock.now(),
             clock,
@@ -243,11 +247,11 @@ impl Datanodes {
             dead_after: settings.datanodes.dead_after,
             repair_after: settings.repair.repair_after,
             rebuild_delay: settings.coding.rebuild_delay.max(settings.repair.repair_after),
-            tokens: Tokens::new(cluster, settings),
+            tokens: TokenSigner::new(cluster, settings),
             hold_down: settings.datanodes.hold_down,
             policy: settings.datanodes.placement.policy(),
-            racks: Arc::new(Racks::open(settings)?),
-            signs: HeartbeatDiagnostics::new(settings.datanodes.suspect_after),
+            racks: Arc::new(RackResolver::open(settings)?),
+            diagnostics: HeartbeatDiagnostics::new(settings.datanodes.suspect_after),
             // Two leaders in a row should not make the same choices.
             seed: AtomicU64::new(wall_clock().nanos()),
         })
@@ -257,39 +261,39 @@ impl Datanodes {
         self.seed.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn known(&self) -> MutexGuard<'_, DatanodeTable> {
-        self.known.lock()
+    fn table(&self) -> MutexGuard<'_, DatanodeTable> {
+        self.table.lock()
     }
 
-    /// Takes the rows of the state.
+    /// Replaces the datanode rows with those of the replicated state.
     pub(crate) fn load(&self, rows: Vec<NodeRow>) {
-        let mut known = self.known();
+        let mut table = self.table();
         let now = self.clock.now();
-        known.listed = rows.iter().map(|row| (row.id, known.listed.get(&row.id).copied().unwrap_or(now))).collect();
-        let is_large = known.owners.len() > SMALL_CLUSTER;
-        if known.replace_rows(rows.into_iter().map(|row| (row.id, row)).collect()) && is_large {
+        table.listed = rows.iter().map(|row| (row.id, table.listed.get(&row.id).copied().unwrap_or(now))).collect();
+        let is_large = table.owners.len() > SMALL_CLUSTER;
+        if table.replace_rows(rows.into_iter().map(|row| (row.id, row)).collect()) && is_large {
             self.topology.note_arrival();
         } else {
             self.topology.invalidate();
         }
     }
 
-    /// Takes the public keys of the state.
+    /// Replaces the datanodes' public keys with those of the replicated state.
     pub(crate) fn load_keys(&self, nodes: Vec<KeyedNode>) {
         let key = |node: KeyedNode| Some((node.datanode?, PublicKey::from_bytes(*node.key.as_bytes())));
-        self.known().keys = nodes.into_iter().filter_map(key).collect();
+        self.table().keys = nodes.into_iter().filter_map(key).collect();
     }
 
-    /// Takes the drained volumes of the state.
+    /// Replaces the set of draining volumes with that of the replicated state.
     pub(crate) fn load_drains(&self, volumes: BTreeSet<StorageId>) {
-        let mut known = self.known();
-        if known.draining_volumes != volumes {
-            known.draining_volumes = volumes;
+        let mut table = self.table();
+        if table.draining_volumes != volumes {
+            table.draining_volumes = volumes;
             self.topology.invalidate();
         }
     }
 
-    /// Takes the storage classes of the state.
+    /// Replaces the storage classes with those of the replicated state.
     pub(crate) fn load_classes(&self, classes: ClassTable) {
         *self.classes.write() = Arc::new(classes);
         self.topology.invalidate();
@@ -301,98 +305,102 @@ impl Datanodes {
 
     /// Returns the number and the host of a datanode, for messages.
     pub(crate) fn describe(&self, node: NodeId) -> String {
-        let host = self.known().rows.get(&node).map(|row| format!(" ({})", row.host));
+        let host = self.table().rows.get(&node).map(|row| format!(" ({})", row.host));
         format!("datanode {}{}", node.get(), host.unwrap_or_default())
     }
 
     /// Returns the datanode with this host or number if it has no key and is not in service.
     pub(crate) fn expelled(&self, name: &str) -> Option<NodeId> {
-        let known = self.known();
-        let mut named = known.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
+        let table = self.table();
+        let mut named = table.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
         let is_leaving = |row: &NodeRow| matches!(row.service(), Service::Decommissioning | Service::Decommissioned);
-        named.find(|row| is_leaving(row) && !known.keys.contains_key(&row.id)).map(|row| row.id)
+        named.find(|row| is_leaving(row) && !table.keys.contains_key(&row.id)).map(|row| row.id)
     }
 
     pub(crate) fn has_volume(&self, storage: StorageId) -> bool {
-        self.known().owners.contains_key(&storage)
+        self.table().owners.contains_key(&storage)
     }
 
     /// Returns the key with which a datanode registered, if it has one.
     pub(crate) fn key_of(&self, node: NodeId) -> Option<PublicKey> {
-        self.known().keys.get(&node).copied()
+        self.table().keys.get(&node).copied()
     }
 
-    /// Whether a datanode is registered with this address. A process with a copy of its disk has another one.
+    /// Returns whether a datanode is registered at this address. A process that runs on a copy of its disk has a
+    /// different address.
     pub(crate) fn is_at(&self, node: NodeId, transfer: &str) -> bool {
-        self.known().rows.get(&node).is_some_and(|row| transfer.is_empty() || transfer == row.transfer)
+        self.table().rows.get(&node).is_some_and(|row| transfer.is_empty() || transfer == row.transfer)
     }
 
-    /// Whether it was heard lately.
+    /// Returns whether a datanode has sent a heartbeat within `suspect_after` and has not announced its shutdown.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        self.known().heard.get(&node).is_some_and(|heard| self.is_running(heard))
+        self.table().heartbeats.get(&node).is_some_and(|entry| self.is_running(entry))
     }
 
     /// Returns the transfer address of the next running datanode by ID, cyclically, so that each one is checked by another.
     pub(crate) fn neighbor(&self, node: NodeId) -> Option<String> {
-        let known = self.known();
-        let mut others = known.rows.range(node..).chain(known.rows.range(..node)).filter(|(id, _)| **id != node);
+        let table = self.table();
+        let mut others = table.rows.range(node..).chain(table.rows.range(..node)).filter(|(id, _)| **id != node);
         let (_, row) = others.find(|(id, row)| {
-            row.service() != Service::Decommissioned && known.heard.get(id).is_some_and(|heard| self.is_running(heard))
+            row.service() != Service::Decommissioned
+                && table.heartbeats.get(id).is_some_and(|entry| self.is_running(entry))
         })?;
         Some(row.transfer.clone())
     }
 
-    fn is_running(&self, heard: &DatanodeEntry) -> bool {
-        !heard.stopped && self.clock.since(heard.at) < self.suspect_after
+    fn is_running(&self, entry: &DatanodeEntry) -> bool {
+        !entry.stopped && self.clock.since(entry.at) < self.suspect_after
     }
 
-    /// Takes in a heartbeat. False: the node is not known as it is now, and is to register again. One that came back at
-    /// another address, or with another disk, is not kept, so that nobody is sent to where it was; one that stands in
-    /// another rack than its row says is. A process that was started again may have another name or rack than before.
-    pub(crate) fn hear(&self, heartbeat: Heartbeat) -> bool {
-        let mut known = self.known();
+    /// Records a heartbeat. Returns `false` if the datanode must register again.
+    ///
+    /// A heartbeat from a new address or with a new volume is discarded, so that no client is sent to the old location.
+    /// It is recorded, and `false` is returned, if the rack differs from the row, or if the process has restarted and
+    /// may thus have a new name or rack.
+    pub(crate) fn handle_heartbeat(&self, heartbeat: Heartbeat) -> bool {
+        let mut table = self.table();
         let Heartbeat { node, transfer, key, storages, writers, local, instance, volumes, reads, writes, stopping } =
             heartbeat;
-        let DatanodeTable { rows, owners, heard, heard_any, silence_ended, .. } = &mut *known;
+        let DatanodeTable { rows, owners, heartbeats, last_heartbeat, silence_ended, .. } = &mut *table;
         let Some(row) = rows.get(&node) else { return false };
         let moved = !transfer.is_empty() && transfer != row.transfer;
         if moved || storages.iter().any(|report| !row.storages.contains(&report.storage)) {
             return false;
         }
         let at = self.clock.now();
-        if heard_any.replace(at).is_some_and(|before| at - before > self.suspect_after) {
+        if last_heartbeat.replace(at).is_some_and(|previous| at - previous > self.suspect_after) {
             *silence_ended = Some(at);
         }
-        let before = heard.remove(&node);
-        let is_back = before.as_ref().is_some_and(|before| {
-            // Who was not heard while this namenode heard nobody may have spoken all the time.
+        let previous = heartbeats.remove(&node);
+        let is_back = previous.as_ref().is_some_and(|previous| {
+            // If no heartbeat arrived at all, this namenode was cut off, so the gap is not the datanode's fault.
             let was_silent =
-                at - before.at > self.suspect_after && silence_ended.is_none_or(|ended| ended <= before.at);
-            // An orderly restart is no sign of instability.
-            !before.stopped && (before.instance != instance || was_silent)
+                at - previous.at > self.suspect_after && silence_ended.is_none_or(|ended| ended <= previous.at);
+            // A graceful restart does not count as flapping.
+            !previous.stopped && (previous.instance != instance || was_silent)
         });
-        let same = before.as_ref().is_some_and(|before| before.instance == instance);
-        let was_restarted = before.is_some() && !same;
-        // An earlier heartbeat may arrive after the notice.
-        let stopped = stopping || same && before.as_ref().is_some_and(|before| before.stopped);
-        let has_other_volumes = before.as_ref().is_some_and(|before| !before.has_volumes(&storages, &volumes));
+        let is_same_process = previous.as_ref().is_some_and(|previous| previous.instance == instance);
+        let was_restarted = previous.is_some() && !is_same_process;
+        // An earlier heartbeat may arrive after the shutdown notice.
+        let stopped = stopping || is_same_process && previous.as_ref().is_some_and(|previous| previous.stopped);
+        let has_other_volumes = previous.as_ref().is_some_and(|previous| !previous.has_volumes(&storages, &volumes));
         if stopped || has_other_volumes || owners.len() <= SMALL_CLUSTER {
             self.topology.invalidate();
-        } else if !same || !before.as_ref().is_some_and(|before| self.is_running(before)) {
+        } else if !is_same_process || !previous.as_ref().is_some_and(|previous| self.is_running(previous)) {
             self.topology.note_arrival();
         }
-        let former_volumes = before.as_ref().map(|before| before.former_volumes(&volumes)).unwrap_or_default();
-        let (mut stability, load) = before.map(|before| (before.stability, before.load)).unwrap_or_default();
-        // Another process counts anew.
-        let mut load = if same { load } else { Load::default() };
-        load.hear(at, reads, writes);
+        let former_volumes = previous.as_ref().map(|previous| previous.former_volumes(&volumes)).unwrap_or_default();
+        let (mut stability, load) = previous.map(|previous| (previous.stability, previous.load)).unwrap_or_default();
+        // The counters of a new process start at zero.
+        let mut load = if is_same_process { load } else { LoadSampler::default() };
+        load.record(at, reads, writes);
         if is_back {
             stability.returned(at - self.started, self.hold_down);
             if let Some(Held { left, returns }) = stability.held(at - self.started) {
                 warn!(%node, returns, ?left, "datanode is flapping; temporarily excluded from placement");
             }
         }
-        heard.insert(
+        heartbeats.insert(
             node,
             DatanodeEntry {
                 at,
@@ -408,56 +416,62 @@ impl Datanodes {
                 stopped,
             },
         );
-        !was_restarted && self.racks.agree(&row.host, racks::ip_of(&row.transfer), &row.rack)
+        !was_restarted && self.racks.is_current(&row.host, racks::ip_of(&row.transfer), &row.rack)
     }
 
-    /// Datanodes on which clients suffer, or did lately: what a balance may do there.
-    pub(crate) fn yielding(&self) -> BTreeMap<NodeId, Foreground> {
-        let known = self.known();
-        let heard = known.heard.iter().map(|(node, heard)| (*node, heard.load.foreground.clone()));
-        heard.filter(|(_, foreground)| foreground.share() < foreground::WHOLE).collect()
+    /// Returns the datanodes on which a balance is throttled because client latency is, or recently was, high.
+    pub(crate) fn throttled(&self) -> BTreeMap<NodeId, Foreground> {
+        let table = self.table();
+        let loads = table.heartbeats.iter().map(|(node, entry)| (*node, entry.load.foreground.clone()));
+        loads.filter(|(_, foreground)| foreground.share() < foreground::WHOLE).collect()
     }
 
-    fn held(&self, heard: &DatanodeEntry) -> Option<Held> {
-        heard.stability.held(self.clock.since(self.started))
+    /// Returns the hold-down of a flapping datanode, if one is in effect.
+    fn held(&self, entry: &DatanodeEntry) -> Option<Held> {
+        entry.stability.held(self.clock.since(self.started))
     }
 
-    /// What is to be thought of a node, if it is lost after `dead_after`.
-    fn liveness(&self, heard: Option<&DatanodeEntry>, dead_after: Duration) -> Liveness {
-        match self.silence(heard) {
+    /// Returns the liveness of a datanode, which counts as dead after a silence of `dead_after`.
+    fn liveness(&self, entry: Option<&DatanodeEntry>, dead_after: Duration) -> Liveness {
+        match self.silence(entry) {
             silence if silence > dead_after => Liveness::Dead,
-            _ if !heard.is_some_and(|heard| self.is_running(heard)) => Liveness::Suspect,
-            _ if heard.is_some_and(|heard| self.held(heard).is_some()) => Liveness::Held,
+            _ if !entry.is_some_and(|entry| self.is_running(entry)) => Liveness::Suspect,
+            _ if entry.is_some_and(|entry| self.held(entry).is_some()) => Liveness::Held,
             _ => Liveness::Alive,
         }
     }
 
-    /// Returns the datanodes that were heard just now, and those that are silent. One that stops is neither for a while, so that
-    /// members differ only if a connection is blocked.
-    pub(crate) fn heard_and_silent(&self) -> [Vec<NodeId>; 2] {
-        let known = self.known();
-        let heard = known.heard.iter().filter(|(_, heard)| self.clock.since(heard.at) < self.suspect_after / 2);
-        let last_sign =
-            |(node, listed): (&NodeId, &Instant)| (*node, known.heard.get(node).map_or(*listed, |heard| heard.at));
-        let silent =
-            known.listed.iter().map(last_sign).filter(|(_, at)| self.clock.since(*at) > self.suspect_after + RECONNECT);
-        [heard.map(|(node, _)| *node).collect(), silent.map(|(node, _)| node).collect()]
+    /// Returns the datanodes with a recent heartbeat, and the silent ones. A datanode that stops is in neither list for
+    /// a while, so members disagree only if a connection is blocked.
+    pub(crate) fn reachable_and_silent(&self) -> [Vec<NodeId>; 2] {
+        let table = self.table();
+        let recent = table.heartbeats.iter().filter(|(_, recent)| self.clock.since(recent.at) < self.suspect_after / 2);
+        let last_seen = |(node, listed): (&NodeId, &Instant)| {
+            (*node, table.heartbeats.get(node).map_or(*listed, |recent| recent.at))
+        };
+        let silent = table
+            .listed
+            .iter()
+            .map(last_seen)
+            .filter(|(_, at)| self.clock.since(*at) > self.suspect_after + RECONNECT_TIME);
+        [recent.map(|(node, _)| *node).collect(), silent.map(|(node, _)| node).collect()]
     }
 
-    /// Where the datanode that a registration is for speaks from, if that is elsewhere: two processes would be one node.
-    /// A process that was started again has the address of the old one, or finds it silent.
-    pub(crate) fn speaks_elsewhere(&self, registration: &NodeRow) -> Option<(NodeId, String)> {
-        let mut known = self.known();
-        let owners = registration.storages.iter().filter_map(|storage| known.owners.get(storage));
-        let same = owners.chain([&registration.id]).filter_map(|node| known.rows.get(node));
-        let speaks = |row: &&NodeRow| known.heard.get(&row.id).is_some_and(|heard| self.is_running(heard));
-        let elsewhere = same.filter(speaks).find(|row| row.transfer != registration.transfer);
+    /// Returns the id and address of a running datanode that has the identity of `registration` but another address,
+    /// and records the duplicate. A restarted process does not conflict: it has the old address, or the old process is
+    /// silent.
+    pub(crate) fn detect_duplicate(&self, registration: &NodeRow) -> Option<(NodeId, String)> {
+        let mut table = self.table();
+        let owners = registration.storages.iter().filter_map(|storage| table.owners.get(storage));
+        let same = owners.chain([&registration.id]).filter_map(|node| table.rows.get(node));
+        let is_running = |row: &&NodeRow| table.heartbeats.get(&row.id).is_some_and(|entry| self.is_running(entry));
+        let elsewhere = same.filter(is_running).find(|row| row.transfer != registration.transfer);
         let (node, address) = elsewhere.map(|row| (row.id, row.transfer.clone()))?;
-        let duplicates = known.duplicates.entry(node).or_default();
-        duplicates.retain(|_, asked| self.clock.since(*asked) < DUPLICATE);
+        let duplicates = table.duplicates.entry(node).or_default();
+        duplicates.retain(|_, last_attempt| self.clock.since(*last_attempt) < DUPLICATE_TTL);
         if duplicates.len() < MAX_DUPLICATES {
             let before = duplicates.insert(registration.transfer.clone(), self.clock.now());
-            // It asks several times a second.
+            // A duplicate retries several times a second, so only its first attempt is logged.
             if before.is_none() {
                 warn!(%node, address, transfer = registration.transfer, "duplicate datanode identity");
             }
@@ -465,76 +479,81 @@ impl Datanodes {
         Some((node, address))
     }
 
-    fn silence(&self, heard: Option<&DatanodeEntry>) -> Duration {
-        self.clock.since(heard.map_or(self.started, |heard| heard.at))
+    fn silence(&self, entry: Option<&DatanodeEntry>) -> Duration {
+        self.clock.since(entry.map_or(self.started, |entry| entry.at))
     }
 
-    /// The nodes that are to leave, and those whose maintenance has ended, with what they were set to.
+    /// Returns the datanodes that are being decommissioned, and those whose maintenance has expired, with their service
+    /// state.
     pub(crate) fn services(&self) -> (BTreeSet<NodeId>, Vec<(NodeId, Service)>) {
-        let known = self.known();
+        let table = self.table();
         let now = wall_clock();
-        let services = || known.rows.values().map(|row| (row.id, row.service()));
+        let services = || table.rows.values().map(|row| (row.id, row.service()));
         let leaving = services().filter(|(_, service)| *service == Service::Decommissioning).map(|(node, _)| node);
-        let is_over = |service: &Service| matches!(service, Service::Maintenance { until } if *until <= now);
-        (leaving.collect(), services().filter(|(_, service)| is_over(service)).collect())
+        let has_expired = |service: &Service| matches!(service, Service::Maintenance { until } if *until <= now);
+        (leaving.collect(), services().filter(|(_, service)| has_expired(service)).collect())
     }
 
     /// Returns the rack of each datanode in service, and its silence if that is suspect.
     pub(crate) fn silences(&self) -> Vec<(NodeId, String, Option<Duration>)> {
-        let known = self.known();
-        let silence = |node| Some(self.silence(known.heard.get(node))).filter(|silence| *silence > self.suspect_after);
-        let serving = known.rows.values().filter(|row| row.service() == Service::InService);
+        let table = self.table();
+        let silence =
+            |node| Some(self.silence(table.heartbeats.get(node))).filter(|silence| *silence > self.suspect_after);
+        let serving = table.rows.values().filter(|row| row.service() == Service::InService);
         serving.map(|row| (row.id, row.rack.clone(), silence(&row.id))).collect()
     }
 
-    /// Takes a datanode for dead at once: nothing is read from it any more.
-    pub(crate) fn give_up(&self, node: NodeId) {
-        self.known().heard.remove(&node);
+    /// Discards the last heartbeat of a datanode, so that it counts as silent since this process started and is no
+    /// longer read from.
+    pub(crate) fn mark_dead(&self, node: NodeId) {
+        self.table().heartbeats.remove(&node);
         self.topology.invalidate();
     }
 
-    /// Every datanode that ever registered.
+    /// Returns the ids of all registered datanodes.
     pub(crate) fn registered(&self) -> Vec<NodeId> {
-        self.known().rows.keys().copied().collect()
+        self.table().rows.keys().copied().collect()
     }
 
-    /// The passes of scrubbers that are under way.
-    pub(crate) fn scrubbing(&self) -> Vec<(NodeId, u64)> {
-        let known = self.known();
-        let passes =
-            known.heard.iter().flat_map(|(node, heard)| heard.storages.iter().map(move |storage| (*node, storage)));
-        let under_way = |(node, storage): (NodeId, &StorageReport)| {
+    /// Returns the datanode and the pass number of each volume that is being scrubbed.
+    pub(crate) fn running_scrubs(&self) -> Vec<(NodeId, u64)> {
+        let table = self.table();
+        let passes = table
+            .heartbeats
+            .iter()
+            .flat_map(|(node, entry)| entry.storages.iter().map(move |storage| (*node, storage)));
+        let in_progress = |(node, storage): (NodeId, &StorageReport)| {
             storage.scrub.filter(|scrub| !scrub.ended && !storage.failed).map(|scrub| (node, scrub.pass))
         };
-        passes.filter_map(under_way).collect()
+        passes.filter_map(in_progress).collect()
     }
 
-    /// How far a pass of the scrubber of `node` is, or of all.
-    pub(crate) fn scrubbed(&self, node: Option<NodeId>, pass: u64) -> ScrubStatus {
-        let known = self.known();
-        let mut scrubbed = ScrubStatus { ended: true, ..ScrubStatus::default() };
-        for id in known.rows.keys().filter(|id| node.is_none_or(|node| node == **id)) {
-            let heard = known.heard.get(id);
-            if self.liveness(heard, self.dead_after) == Liveness::Dead {
-                scrubbed.dead.push(*id);
+    /// Returns the progress of a scrub pass on `node`, or on all datanodes if it is `None`.
+    pub(crate) fn scrub_status(&self, node: Option<NodeId>, pass: u64) -> ScrubStatus {
+        let table = self.table();
+        let mut status = ScrubStatus { ended: true, ..ScrubStatus::default() };
+        for id in table.rows.keys().filter(|id| node.is_none_or(|node| node == **id)) {
+            let entry = table.heartbeats.get(id);
+            if self.liveness(entry, self.dead_after) == Liveness::Dead {
+                status.dead.push(*id);
                 continue;
             }
-            scrubbed.nodes += 1;
-            let volumes = || heard.into_iter().flat_map(|heard| &heard.storages).filter(|storage| !storage.failed);
+            status.nodes += 1;
+            let volumes = || entry.into_iter().flat_map(|entry| &entry.storages).filter(|storage| !storage.failed);
             let passes: Vec<ScrubPass> =
                 volumes().filter_map(|storage| storage.scrub.filter(|scrub| scrub.pass == pass)).collect();
-            if heard.is_none() || passes.len() < volumes().count() {
-                scrubbed.waiting.push(*id);
+            if entry.is_none() || passes.len() < volumes().count() {
+                status.waiting.push(*id);
             }
-            scrubbed.ended &= passes.iter().all(|scrub| scrub.ended);
+            status.ended &= passes.iter().all(|scrub| scrub.ended);
             for ScrubPass { checked, bytes, bad, .. } in passes {
-                scrubbed.checked += checked;
-                scrubbed.bytes += bytes;
-                scrubbed.bad += bad;
+                status.checked += checked;
+                status.bytes += bytes;
+                status.bad += bad;
             }
         }
-        scrubbed.ended &= scrubbed.waiting.is_empty();
-        scrubbed
+        status.ended &= status.waiting.is_empty();
+        status
     }
 }
 

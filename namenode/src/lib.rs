@@ -1,17 +1,17 @@
-//! The metadata service of Ashlar: one member of the group that keeps the namespace.
+//! The metadata service of Ashlar: one member of the Raft group that stores the namespace.
 //!
-//! What happens to an update: the stream of a client (`rpc`) reads it (`wire`), chooses targets if it needs any
-//! (`datanodes`) and proposes it; the threads of `raft` replicate it and run it against the state (`store`); the answer
-//! goes back the same way. A query (`queries`) waits for the proof that this member still leads, or for the leader's word how far the
-//! state must be, and is answered by `readers`. Background work is in `leader`.
+//! An update arrives on a client's stream (`rpc`), is decoded (`wire`), gets targets if it needs any (`datanodes`), and
+//! is proposed. The threads of `raft` replicate it and apply it to the state (`store`), and the reply returns the same
+//! way. A query (`queries`) waits until this member has confirmed its leadership or has reached the leader's read
+//! index, and then runs in `readers`. Background work is in `leader`.
 //!
 //! Invariants, cited by tests:
-//! 1. An acknowledged update is on the disks of a majority, and survives any minority of them.
-//! 2. An update sent again with its session and sequence number is applied once and answered the same.
+//! 1. An acknowledged update is on the disks of a majority, and survives the loss of any minority.
+//! 2. An update that is resent with the same session and sequence number is applied once and gets the same reply.
 //! 3. A query sees every update that was acknowledged before it was sent, whichever member answers.
-//! 4. Only the leader gives tasks, and answers clients, but for the queries on a stream that is for reads alone; and only
-//!    with the term that it leads.
-//! 5. A directory without an identity, or with another's, is refused.
+//! 4. Only the leader sends orders and serves clients, and only in its own term. The exception is queries on a
+//!    read-only stream.
+//! 5. A directory that has no identity, or that of another member, is refused.
 
 mod active_settings;
 mod audit;
@@ -54,13 +54,13 @@ use tokio_util::task::TaskTracker;
 use tracing::{info, warn};
 
 use crate::datanodes::racks;
-use crate::member::failure::Failures;
-use crate::metrics::Metrics;
-use crate::rpc::parts::Lifetime;
-use crate::start::Threads;
-use crate::state::raft::Handle;
+use crate::member::failure::FailureReporter;
+use crate::metrics::NamenodeMetrics;
+use crate::rpc::parts::ServiceLifetime;
+use crate::start::NamenodeThreads;
+use crate::state::raft::RaftHandle;
 
-pub use member::failure::Failure;
+pub use member::failure::NamenodeFailure;
 pub use member::identity::{Founder, IdentityError, found, join};
 pub use probe::Probe;
 pub use settings::audit::Audit;
@@ -69,18 +69,18 @@ pub use state::backup::{RestoreError, RestoredBackup, restore};
 pub use state::raft::{InstallError, LogError, RaftError};
 pub use state::store::StoreError;
 
-/// What this program says that it is, so that a cluster of several versions can be told.
+/// The version that this program reports, so that a cluster of mixed versions can be detected.
 pub(crate) const VERSION: &str = concat!("ashlar-", env!("CARGO_PKG_VERSION"));
-/// The longest version of another node that is kept.
+/// The maximum stored length of another node's version, in bytes.
 pub(crate) const MAX_VERSION: usize = 64;
 /// The longest host name, rack or address, in bytes.
 pub(crate) const MAX_LABEL: usize = 255;
 /// How long a stopping leader waits for another to take over.
-const HANDOVER: Duration = Duration::from_secs(1);
-/// How long streams and connections may take to end.
-const PARTING: Duration = Duration::from_secs(5);
+const HANDOVER_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a shutdown waits for streams, and then for connections, to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a namenode did not start.
+/// An error that prevents a namenode from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error("invalid configuration: {0}")]
@@ -99,22 +99,22 @@ pub enum StartError {
     Io(#[from] std::io::Error),
 }
 
-/// A running namenode. Stop it with [`Namenode::shutdown`]; dropped without, it closes its streams and leaves its threads
-/// to the end of the process.
+/// A running namenode. Stop it with [`Namenode::shutdown`]; dropping it closes its streams but leaves its threads
+/// running.
 #[derive(Debug)]
 pub struct Namenode {
     address: SocketAddr,
     probe: Probe,
-    failures: Failures,
+    failures: FailureReporter,
     stop: DropGuard,
     tasks: TaskTracker,
     server: Task<()>,
-    threads: Threads,
+    threads: NamenodeThreads,
 }
 
 impl Namenode {
-    /// Opens the stores in the directory of `config` and serves at this member's address. What happens is counted,
-    /// and shown by `registry`.
+    /// Opens the stores in the configured directory, registers the metrics in `registry`, and serves at this member's
+    /// address.
     #[boxed]
     pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
         config.check().map_err(StartError::Config)?;
@@ -125,20 +125,19 @@ impl Namenode {
         let bound = tls::Listener::bind(&addresses).await;
         let listener = bound.map_err(|(address, source)| StartError::Bind { address, source })?;
         let address = listener.local_addr()?;
-        let metrics = Metrics::new(registry);
-        let failures = Failures::new();
-        let lifetime = Lifetime::new(failures.clone());
+        let metrics = NamenodeMetrics::new(registry);
+        let failures = FailureReporter::new();
+        let lifetime = ServiceLifetime::new(failures.clone());
         let stop = lifetime.stop.clone();
         let tasks = lifetime.tasks.clone();
         let opening = {
             let failures = failures.clone();
             let runtime = Runtime::current();
             let (opened, opening) = oneshot::channel();
-            // Opening the stores may replay and recover, which takes its time. The thread is a new one: the log library
-            // keeps a block that it read for each thread, and takes it for one of another member's log if that has been
-            // opened there before.
+            // Opening the stores can be slow, because it may replay the log. It needs a new thread: the log library
+            // caches a block per thread, and would reuse that of another member's log opened on the same thread.
             std::thread::Builder::new().name("opening".to_owned()).spawn(move || {
-                // The caller may have given up.
+                // The caller may have been cancelled.
                 let _ = opened.send(start::open(config, identity, metrics, lifetime, &failures, &runtime));
             })?;
             opening
@@ -163,18 +162,18 @@ impl Namenode {
         Ok(Self { address, probe, failures, stop: stop.drop_guard(), tasks, server, threads })
     }
 
-    /// Where it listens.
+    /// Returns the address on which the namenode listens.
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Brings its numbers up to date, for as long as it runs.
+    /// Returns a handle that refreshes the metrics while the namenode runs.
     pub fn probe(&self) -> Probe {
         self.probe.clone()
     }
 
-    /// Resolves when the service had to stop, and the other members know why.
-    pub fn failed(&self) -> impl Future<Output = Failure> + Send + 'static {
+    /// Resolves when the namenode has failed and has announced the reason to the other members.
+    pub fn failed(&self) -> impl Future<Output = NamenodeFailure> + Send + 'static {
         let failures = self.failures.clone();
         async move {
             let failure = failures.clone().first().await;
@@ -183,7 +182,7 @@ impl Namenode {
         }
     }
 
-    /// Stops in order: hands over the lead, ends the streams, then the threads; the state is flushed.
+    /// Shuts down gracefully: transfers leadership, closes the streams, stops the threads and flushes the state.
     pub async fn shutdown(self) {
         let Self { address, stop, tasks, server, threads, failures, .. } = self;
         hand_over(&threads.raft.handle()).await;
@@ -191,13 +190,13 @@ impl Namenode {
         failures.announced().await;
         stop.disarm().cancel();
         tasks.close();
-        if tokio::time::timeout(PARTING, tasks.wait()).await.is_err() {
+        if tokio::time::timeout(CLOSE_TIMEOUT, tasks.wait()).await.is_err() {
             warn!("some streams did not close in time");
         }
-        let aborted = server.abort_handle();
-        if tokio::time::timeout(PARTING, server).await.is_err() {
+        let abort_handle = server.abort_handle();
+        if tokio::time::timeout(CLOSE_TIMEOUT, server).await.is_err() {
             warn!("some connections did not close in time");
-            aborted.abort();
+            abort_handle.abort();
         }
         if let Err(error) = tokio::task::spawn_blocking(move || threads.stop()).await {
             warn!(%error, "threads did not stop cleanly");
@@ -206,13 +205,13 @@ impl Namenode {
     }
 }
 
-async fn hand_over(raft: &Handle) {
+async fn hand_over(raft: &RaftHandle) {
     let alone = raft.status().await.is_none_or(|status| status.matched.len() < 2);
     if alone || !raft.leadership().serving {
         return;
     }
-    match raft.hand_over(None, HANDOVER).await {
-        Some(now) => info!(term = now.term, leader = now.leader, "leadership transferred"),
+    match raft.hand_over(None, HANDOVER_TIMEOUT).await {
+        Some(leadership) => info!(term = leadership.term, leader = leadership.leader, "leadership transferred"),
         None => warn!("no other member took over leadership"),
     }
 }

@@ -1,5 +1,5 @@
-//! What a namenode counts. Made where the process starts, and handed down; numbers that nobody counts as they change are
-//! brought up to date by [`Probe::observe`].
+//! The metrics of a namenode. They are created at startup and passed to each component. Gauges that no component
+//! updates are refreshed by [`Probe::observe`].
 
 mod journals;
 mod leader;
@@ -25,7 +25,7 @@ use types::Code;
 
 use self::leader::LeaderMetrics;
 use self::observed::ObservedGauges;
-use crate::member::progress::Counters;
+use crate::member::progress::LogCounters;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct ReplyLabels {
@@ -35,12 +35,12 @@ struct ReplyLabels {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Kind {
+struct KindLabel {
     kind: &'static str,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct State {
+struct StateLabel {
     state: &'static str,
 }
 
@@ -62,10 +62,10 @@ pub(crate) struct AuditCounters {
     pub(crate) lost: Counter,
 }
 
-/// The numbers.
+/// All metrics of one namenode.
 #[derive(Default)]
-pub(crate) struct Metrics {
-    pub(crate) log: Counters,
+pub(crate) struct NamenodeMetrics {
+    pub(crate) log: LogCounters,
     pub(crate) queues: ThreadQueues,
     pub(crate) audit: AuditCounters,
     pub(crate) leader_changes: Counter,
@@ -73,12 +73,12 @@ pub(crate) struct Metrics {
     pub(crate) losses: LossCounters,
     pub(crate) streams: Gauge,
     requests: RequestMetrics,
-    tasks: TaskCounters,
+    tasks: OrderCounters,
     pub(crate) leader: LeaderMetrics,
     pub(crate) observed: ObservedGauges,
 }
 
-/// What was dropped, passed over or refused between the members and their threads.
+/// Counts messages, events and proposals that were dropped, ignored or refused.
 #[derive(Default)]
 pub(crate) struct LossCounters {
     pub(crate) messages: Counter,
@@ -88,8 +88,8 @@ pub(crate) struct LossCounters {
 }
 
 struct RequestMetrics {
-    answered: Family<ReplyLabels, Counter>,
-    refused: Family<Kind, Counter>,
+    replies: Family<ReplyLabels, Counter>,
+    refused: Family<KindLabel, Counter>,
     updates: Histogram,
     queries: Histogram,
 }
@@ -98,79 +98,83 @@ impl Default for RequestMetrics {
     fn default() -> Self {
         let updates = telemetry::latencies();
         let queries = telemetry::latencies();
-        Self { answered: Family::default(), refused: Family::default(), updates, queries }
+        Self { replies: Family::default(), refused: Family::default(), updates, queries }
     }
 }
 
-/// Tasks for datanodes, by their kind.
+/// Counts the orders for datanodes by kind.
 #[derive(Default)]
-struct TaskCounters {
-    handed: Family<Kind, Counter>,
-    failed: Family<Kind, Counter>,
+struct OrderCounters {
+    sent: Family<KindLabel, Counter>,
+    failed: Family<KindLabel, Counter>,
 }
 
-impl fmt::Debug for Metrics {
+impl fmt::Debug for NamenodeMetrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Metrics").finish_non_exhaustive()
     }
 }
 
-impl Metrics {
-    /// New numbers, all zero, that `registry` shows.
+impl NamenodeMetrics {
+    /// Creates the metrics and registers them in `registry`.
     pub(crate) fn new(registry: &mut Registry) -> Arc<Self> {
         let metrics = Self::default();
         metrics.register(registry.sub_registry_with_prefix("ashlar_namenode"));
         Arc::new(metrics)
     }
 
-    fn register(&self, to: &mut Registry) {
-        to.register("operations", "Answered client operations, by result", self.requests.answered.clone());
-        to.register(
+    fn register(&self, registry: &mut Registry) {
+        registry.register("operations", "Answered client operations, by result", self.requests.replies.clone());
+        registry.register(
             "update_duration_seconds",
             "Time from the arrival of an update to its reply",
             self.requests.updates.clone(),
         );
-        to.register(
+        registry.register(
             "query_duration_seconds",
             "Time from the arrival of a query to its reply",
             self.requests.queries.clone(),
         );
-        to.register("streams", "Open client streams", self.streams.clone());
-        to.register("refusals", "Operations that clients must retry, by reason", self.requests.refused.clone());
-        to.register("log_syncs", "Syncs of the Raft log", self.log.syncs.clone());
-        to.register("log_sync_duration_seconds", "Time to write and sync the Raft log", self.log.seconds.clone());
-        to.register("log_entries", "Entries written to the log", self.log.entries.clone());
-        to.register("log_bytes", "Bytes written to the log", self.log.bytes.clone());
-        to.register("commands", "Commands applied to the state", self.log.commands.clone());
-        to.register(
+        registry.register("streams", "Open client streams", self.streams.clone());
+        registry.register("refusals", "Operations that clients must retry, by reason", self.requests.refused.clone());
+        registry.register("log_syncs", "Syncs of the Raft log", self.log.syncs.clone());
+        registry.register("log_sync_duration_seconds", "Time to write and sync the Raft log", self.log.seconds.clone());
+        registry.register("log_entries", "Entries written to the log", self.log.entries.clone());
+        registry.register("log_bytes", "Bytes written to the log", self.log.bytes.clone());
+        registry.register("commands", "Commands applied to the state", self.log.commands.clone());
+        registry.register(
             "leader_changes",
             "Leader changes seen by this member, including losses of the leader",
             self.leader_changes.clone(),
         );
-        to.register(
+        registry.register(
             "lost_messages",
             "Messages to other members dropped because the queue was full",
             self.losses.messages.clone(),
         );
-        to.register(
+        registry.register(
             "lost_events",
             "Reports for background tasks dropped because the queue was full",
             self.losses.events.clone(),
         );
         let help = "Datanode reports ignored because their kind requires a newer version";
-        to.register("unknown_reports", help, self.losses.unknown_reports.clone());
-        to.register(
+        registry.register("unknown_reports", help, self.losses.unknown_reports.clone());
+        registry.register(
             "refused_duties",
             "Proposals of background tasks that were refused or not answered",
             self.losses.refused_duties.clone(),
         );
-        to.register("installed_snapshots", "Raft snapshots installed", self.installed_snapshots.clone());
-        to.register("audit_lines", "Lines written to the audit log", self.audit.lines.clone());
-        to.register("audit_lost_lines", "Lines that could not be written to the audit log", self.audit.lost.clone());
-        to.register("tasks_handed_out", "Tasks sent to datanodes, including retries", self.tasks.handed.clone());
-        to.register("tasks_failed", "Tasks that failed on datanodes", self.tasks.failed.clone());
-        self.leader.register(to);
-        self.observed.register(to);
+        registry.register("installed_snapshots", "Raft snapshots installed", self.installed_snapshots.clone());
+        registry.register("audit_lines", "Lines written to the audit log", self.audit.lines.clone());
+        registry.register(
+            "audit_lost_lines",
+            "Lines that could not be written to the audit log",
+            self.audit.lost.clone(),
+        );
+        registry.register("tasks_handed_out", "Tasks sent to datanodes, including retries", self.tasks.sent.clone());
+        registry.register("tasks_failed", "Tasks that failed on datanodes", self.tasks.failed.clone());
+        self.leader.register(registry);
+        self.observed.register(registry);
         let mut queues = Queues::default();
         let ThreadQueues { raft, log, apply, readers, duties, locks } = &self.queues;
         for (name, queue) in
@@ -178,22 +182,22 @@ impl Metrics {
         {
             queues.add(name, queue);
         }
-        to.register_collector(Box::new(queues));
+        registry.register_collector(Box::new(queues));
     }
 
-    /// An operation has its answer.
-    pub(crate) fn answered(&self, operation: &AuditedOperation, refused: Option<Code>, took: Duration) {
+    /// Records the result and the latency of a client operation.
+    pub(crate) fn record_reply(&self, operation: &AuditedOperation, refused: Option<Code>, latency: Duration) {
         let result = refused.map_or("ok", Code::name);
-        self.requests.answered.get_or_create(&ReplyLabels { operation: operation.name, result }).inc();
+        self.requests.replies.get_or_create(&ReplyLabels { operation: operation.name, result }).inc();
         match operation.class {
-            AuditClass::Read => self.requests.queries.observe(took.as_secs_f64()),
-            AuditClass::Change => self.requests.updates.observe(took.as_secs_f64()),
-            // Locks that are waited for would tell of patience, not of speed.
+            AuditClass::Read => self.requests.queries.observe(latency.as_secs_f64()),
+            AuditClass::Change => self.requests.updates.observe(latency.as_secs_f64()),
+            // Blocking lock requests would distort the latencies.
             AuditClass::Internal => {}
         }
     }
 
-    /// Operations that were not decided, and are to be sent again.
+    /// Counts operations that Raft refused, and that clients must retry.
     pub(crate) fn refuse(&self, refusal: Refusal, operations: usize) {
         let kind = match refusal {
             Refusal::NotLeader => "not_leader",
@@ -205,7 +209,7 @@ impl Metrics {
     }
 
     pub(crate) fn refuse_as(&self, kind: &'static str, operations: usize) {
-        self.requests.refused.get_or_create(&Kind { kind }).inc_by(operations as u64);
+        self.requests.refused.get_or_create(&KindLabel { kind }).inc_by(operations as u64);
     }
 
     pub(crate) fn hand_out(&self, tasks: &[v1::Task]) {
@@ -222,12 +226,12 @@ impl Metrics {
                 Some(v1::task::Kind::DescribeStripe(_) | v1::task::Kind::ListDescriptions(_)) => "describe",
                 None => continue,
             };
-            self.tasks.handed.get_or_create(&Kind { kind }).inc();
+            self.tasks.sent.get_or_create(&KindLabel { kind }).inc();
         }
     }
 
     pub(crate) fn task_failed(&self, kind: &'static str) {
-        self.tasks.failed.get_or_create(&Kind { kind }).inc();
+        self.tasks.failed.get_or_create(&KindLabel { kind }).inc();
     }
 }
 
@@ -242,18 +246,18 @@ mod tests {
         include_str!("../../docs/operations/runbook.md"),
     ];
 
-    /// Metrics that the documents name and that nobody tells.
-    fn unknown<'a>(told: &str, prefix: &str) -> Vec<&'a str> {
-        let known = telemetry::names_in(told, prefix);
+    /// Returns the metrics that the documentation names but `exported` lacks.
+    fn unknown<'a>(exported: &str, prefix: &str) -> Vec<&'a str> {
+        let known = telemetry::names_in(exported, prefix);
         DOCS.iter().flat_map(|text| telemetry::names_in(text, prefix)).filter(|name| !known.contains(name)).collect()
     }
 
     #[test]
     fn every_metric_that_rules_and_dashboards_name_exists() {
         let mut registry = Registry::default();
-        let metrics = Metrics::new(&mut registry);
-        // A family shows itself with its first member.
-        metrics.answered(&AuditedOperation::change("Mkdir"), None, Duration::ZERO);
+        let metrics = NamenodeMetrics::new(&mut registry);
+        // A family is only exported once it has a member.
+        metrics.record_reply(&AuditedOperation::change("Mkdir"), None, Duration::ZERO);
         metrics.refuse(Refusal::Busy, 1);
         metrics.hand_out(&[v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) }]);
         metrics.task_failed("copy");
@@ -267,14 +271,14 @@ mod tests {
     }
 
     #[test]
-    fn what_was_counted_is_told_under_its_name() {
+    fn metrics_are_exported_under_their_names() {
         let mut registry = Registry::default();
-        let metrics = Metrics::new(&mut registry);
+        let metrics = NamenodeMetrics::new(&mut registry);
         let mkdir = AuditedOperation::change("Mkdir");
         let stat = AuditedOperation::read("Stat");
-        metrics.answered(&mkdir, None, Duration::from_millis(2));
-        metrics.answered(&mkdir, Some(Code::Exists), Duration::from_millis(2));
-        metrics.answered(&stat, Some(Code::Denied), Duration::from_millis(2));
+        metrics.record_reply(&mkdir, None, Duration::from_millis(2));
+        metrics.record_reply(&mkdir, Some(Code::Exists), Duration::from_millis(2));
+        metrics.record_reply(&stat, Some(Code::Denied), Duration::from_millis(2));
         metrics.refuse(Refusal::Busy, 3);
         let status = v1::StatusReply { files: 7, term: 2, stalled: true, datanodes_dead: 1, ..Default::default() };
         let status = v1::StatusReply { safe_mode: Some(v1::SafeMode::default()), ..status };

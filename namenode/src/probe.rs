@@ -4,18 +4,18 @@ use std::sync::{Arc, Weak};
 use std::time::Instant;
 
 use crate::clock::wall_clock;
-use crate::rpc::{self, Service};
+use crate::rpc::{self, ServiceContext};
 
-/// Looks into a running namenode, and keeps nothing of it alive.
+/// A weak handle to a running namenode that refreshes its gauges.
 #[derive(Debug, Clone)]
-pub struct Probe(Weak<Service>);
+pub struct Probe(Weak<ServiceContext>);
 
 impl Probe {
-    pub(crate) fn of(service: &Arc<Service>) -> Self {
+    pub(crate) fn of(service: &Arc<ServiceContext>) -> Self {
         Self(Arc::downgrade(service))
     }
 
-    /// Brings the numbers up to date. What cannot be read keeps its last value, and is in the log.
+    /// Refreshes the gauges. If a read fails, logs the error and keeps the previous values.
     pub async fn observe(&self) {
         let Some(service) = self.0.upgrade() else { return };
         let kept_writes = service.clients.kept_writes.problems(Instant::now()).len();
@@ -33,14 +33,14 @@ impl Probe {
         }
         match rpc::status(&service).await {
             Ok(status) => {
-                let leads = service.state.raft.leadership().serving;
-                let yielding = if leads { service.datanodes.yielding().len() } else { 0 };
-                service.metrics.observed.set_yielding(yielding);
+                let is_leader = service.state.raft.leadership().serving;
+                let throttled = if is_leader { service.datanodes.throttled().len() } else { 0 };
+                service.metrics.observed.set_throttled(throttled);
                 service.metrics.observed.set_space(rpc::space(&service.member.config.settings.member.dir));
                 service.metrics.observed.set(
                     &status,
                     service.state.progress.persisted.get(),
-                    leads,
+                    is_leader,
                     &service.leader.orders.counts(),
                 );
             }

@@ -1,4 +1,4 @@
-//! Channels between the threads of a namenode, which tell how many messages wait in them and for how long.
+//! Channels between the threads of a namenode, with metrics for their depth and waiting time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,13 +13,13 @@ pub(crate) struct Sender<T> {
 
 pub(crate) struct Receiver<T>(crossbeam_channel::Receiver<(T, Waiting)>);
 
-/// A channel for `room` messages.
-pub(crate) fn bounded<T>(room: usize, queue: &Arc<Queue>) -> (Sender<T>, Receiver<T>) {
-    let (channel, receiver) = crossbeam_channel::bounded(room);
+/// Creates a channel that holds up to `capacity` messages.
+pub(crate) fn bounded<T>(capacity: usize, queue: &Arc<Queue>) -> (Sender<T>, Receiver<T>) {
+    let (channel, receiver) = crossbeam_channel::bounded(capacity);
     (Sender { channel, queue: Arc::clone(queue) }, Receiver(receiver))
 }
 
-/// A channel without a bound of its own: whoever sends has one.
+/// Creates an unbounded channel. Its senders must limit the number of messages themselves.
 pub(crate) fn unbounded<T>(queue: &Arc<Queue>) -> (Sender<T>, Receiver<T>) {
     let (channel, receiver) = crossbeam_channel::unbounded();
     (Sender { channel, queue: Arc::clone(queue) }, Receiver(receiver))
@@ -47,8 +47,8 @@ impl<T> Receiver<T> {
         self.0.try_recv().map(|(message, _)| message)
     }
 
-    pub(crate) fn recv_timeout(&self, patience: Duration) -> Result<T, RecvTimeoutError> {
-        self.0.recv_timeout(patience).map(|(message, _)| message)
+    pub(crate) fn recv_timeout(&self, timeout: Duration) -> Result<T, RecvTimeoutError> {
+        self.0.recv_timeout(timeout).map(|(message, _)| message)
     }
 }
 
@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_waits_is_counted_and_what_is_refused_is_not() {
+    fn depth_counts_only_queued_messages() {
         let queue = Arc::new(Queue::default());
         let (sender, receiver) = bounded(2, &queue);
         sender.send(1).expect("there is room");

@@ -12,80 +12,80 @@ use proto::v1;
 use types::SessionId;
 
 use crate::clients::watches::Watches;
-use crate::datanodes::Datanodes;
-use crate::member::failure::Failures;
-use crate::member::progress::Progress;
-use crate::queries::{Context, Query};
+use crate::datanodes::DatanodeRegistry;
+use crate::member::failure::FailureReporter;
+use crate::member::progress::RaftProgress;
+use crate::queries::{ClientQuery, QueryInputs};
 use crate::queue::{self, Receiver, Sender};
-use crate::state::store::{Recent, Store};
+use crate::state::store::{RowCache, StateStore};
 use crate::{machine, wire};
 
 const MAX_THREADS: usize = 32;
 
-/// What the threads do.
-pub(crate) enum Job {
-    /// Answer queries from one state.
+/// A job for a reader thread.
+pub(crate) enum ReaderJob {
+    /// Runs a batch of queries against one snapshot.
     Answer {
-        /// With the tags of their replies, and on whose behalf.
-        queries: Vec<(u64, Query, Option<Arc<Principal>>)>,
-        /// The number of the client's stream, and its session if it has one.
+        /// Each query with its reply tag and its principal.
+        queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>,
+        /// The id of the client's stream.
         stream: u64,
         session: Option<SessionId>,
-        answered: Box<dyn FnOnce(QueryResults) + Send>,
+        on_complete: Box<dyn FnOnce(QueryResults) + Send>,
     },
-    /// One thread ends.
+    /// Stops one thread.
     Stop,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct QueryResults {
     pub(crate) replies: Vec<v1::Reply>,
-    /// The tags of queries that have no reply, and the delegations that are in their way.
+    /// The tags of the blocked queries, each with the delegations that block it.
     pub(crate) blocked: Vec<(u64, Vec<Delegation>)>,
 }
 
-/// The threads.
+/// The pool of reader threads.
 #[derive(Debug)]
-pub(crate) struct Readers {
+pub(crate) struct ReaderPool {
     threads: Vec<JoinHandle<()>>,
 }
 
-struct Reader {
-    jobs: Receiver<Job>,
-    store: Arc<Store>,
-    progress: Arc<Progress>,
-    datanodes: Arc<Datanodes>,
+struct ReaderThread {
+    jobs: Receiver<ReaderJob>,
+    store: Arc<StateStore>,
+    progress: Arc<RaftProgress>,
+    datanodes: Arc<DatanodeRegistry>,
     watches: Arc<Watches>,
 }
 
-impl Readers {
-    /// The queue has no bound of its own: each client has one for what it has under way.
+impl ReaderPool {
+    /// Starts the threads. Their queue is unbounded, because each stream limits its own requests in flight.
     pub(crate) fn start(
-        store: &Arc<Store>,
-        progress: &Arc<Progress>,
-        datanodes: &Arc<Datanodes>,
+        store: &Arc<StateStore>,
+        progress: &Arc<RaftProgress>,
+        datanodes: &Arc<DatanodeRegistry>,
         watches: &Arc<Watches>,
-        waiting: &Arc<telemetry::Queue>,
-        failures: &Failures,
-    ) -> std::io::Result<(Self, Sender<Job>)> {
-        let (sender, jobs) = queue::unbounded(waiting);
+        queue_metrics: &Arc<telemetry::Queue>,
+        failures: &FailureReporter,
+    ) -> std::io::Result<(Self, Sender<ReaderJob>)> {
+        let (sender, jobs) = queue::unbounded(queue_metrics);
         let start = || {
             let store = store.clone();
             let progress = progress.clone();
             let datanodes = datanodes.clone();
             let watches = watches.clone();
-            let reader = Reader { jobs: jobs.clone(), store, progress, datanodes, watches };
+            let reader = ReaderThread { jobs: jobs.clone(), store, progress, datanodes, watches };
             failures.thread("reader", move || reader.run())
         };
         let threads = (0..machine::threads(MAX_THREADS)).map(|_| start()).collect::<Result<_, _>>()?;
         Ok((Self { threads }, sender))
     }
 
-    /// Ends the threads, after the jobs that wait.
-    pub(crate) fn stop(self, jobs: &Sender<Job>) {
+    /// Stops the threads after the queued jobs, and joins them.
+    pub(crate) fn stop(self, jobs: &Sender<ReaderJob>) {
         for _ in &self.threads {
-            // They have ended already if nobody receives.
-            let _ = jobs.send(Job::Stop);
+            // The send fails only if all threads have stopped already.
+            let _ = jobs.send(ReaderJob::Stop);
         }
         for thread in self.threads {
             // A panic has been reported as a failure already.
@@ -94,14 +94,14 @@ impl Readers {
     }
 }
 
-impl Reader {
+impl ReaderThread {
     fn run(self) -> Result<(), String> {
-        while let Ok(Job::Answer { queries, stream, session, answered }) = self.jobs.recv() {
-            // Taken before the snapshot, which is therefore at least so far.
+        while let Ok(ReaderJob::Answer { queries, stream, session, on_complete }) = self.jobs.recv() {
+            // Read before the snapshot, so that the snapshot includes at least this index.
             let applied = self.progress.applied.get();
             let state = self.store.state();
             let frozen = state.snapshot();
-            let snapshot = Recent::new(&frozen);
+            let snapshot = RowCache::new(&frozen);
             let classes = &*self.datanodes.classes();
             let mut results = QueryResults::default();
             let ancestry = AncestryCache::default();
@@ -112,7 +112,8 @@ impl Reader {
                 let watches = &*self.watches;
                 let guard = DelegationGuard::new(&snapshot).map_err(|error| error.to_string())?;
                 let state = &CachingView { view: &guard, ancestry: &ancestry };
-                let ctx = Context { state, committed: &snapshot, caller, stream, session, datanodes, classes, watches };
+                let ctx =
+                    QueryInputs { state, committed: &snapshot, caller, stream, session, datanodes, classes, watches };
                 let result = match query.answer(&ctx) {
                     Ok(answer) => answer,
                     Err(QueryError::Refused(error)) => v1::reply::Result::Error(wire::refusal(&error)),
@@ -130,7 +131,7 @@ impl Reader {
             drop(snapshot);
             drop(frozen);
             drop(state);
-            answered(results);
+            on_complete(results);
         }
         Ok(())
     }

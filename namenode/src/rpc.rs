@@ -1,6 +1,7 @@
-//! What listens: the services that clients, datanodes, operators and the other members call.
+//! The RPC server, with the services for clients, datanodes, operators and the other members.
 //!
-//! Only a leader gives tasks, and answers clients, but for their reads. Whoever calls another member is told who leads, if that is known.
+//! Only the leader sends orders and accepts updates. Other members serve reads, and redirect callers to the leader if
+//! they know it.
 
 pub(crate) mod access;
 mod admin;
@@ -47,52 +48,52 @@ use tonic::Status;
 use tonic::transport::Server;
 
 use crate::clock::wall_clock;
-use crate::datanodes::Datanodes;
-use crate::leader::{Event, LeaderStatus};
-use crate::member::failure::Failures;
-use crate::metrics::Metrics;
+use crate::datanodes::DatanodeRegistry;
+use crate::leader::{LeaderEvent, LeaderStatus};
+use crate::member::failure::FailureReporter;
+use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
-use crate::state::raft::{Answers, Fetch, Opened, Refusal};
+use crate::state::raft::{NewPeerQueues, ProposalResults, Refusal, SnapshotFetch};
 
 pub(crate) use access::{AccessControl, trusted_users};
 pub(crate) use admin::{space, status};
-use parts::{Clients, Lifetime, Member, ReplicatedState};
+use parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
 
-/// How much a peer may send before it must wait, for a stream and for a connection.
+/// The HTTP/2 flow control windows of a stream and of a connection, in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Streams that one connection may hold open.
-const STREAMS: u32 = 1024;
+/// The maximum number of concurrent streams per connection.
+const MAX_STREAMS: u32 = 1024;
 
-/// How long a registration may take. A leader without a majority steps down sooner.
+/// How long a proposal of a service may take. A leader without a majority steps down sooner.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the services work with.
+/// The state that all RPC handlers share.
 #[derive(Debug)]
-pub(crate) struct Service {
-    pub(crate) member: Member,
+pub(crate) struct ServiceContext {
+    pub(crate) member: MemberContext,
     pub(crate) state: ReplicatedState,
-    pub(crate) clients: Clients,
-    pub(crate) datanodes: Arc<Datanodes>,
-    /// Of use while this member leads.
+    pub(crate) clients: ConnectedClients,
+    pub(crate) datanodes: Arc<DatanodeRegistry>,
+    /// The status of the background tasks; empty unless this member leads.
     pub(crate) leader: Arc<LeaderStatus>,
-    /// For the leader's tasks.
-    pub(crate) events: Sender<Event>,
-    pub(crate) urgent_events: Sender<Event>,
-    pub(crate) metrics: Arc<Metrics>,
-    pub(crate) lifetime: Lifetime,
+    /// The event queue of the bulk lane of background tasks.
+    pub(crate) events: Sender<LeaderEvent>,
+    pub(crate) urgent_events: Sender<LeaderEvent>,
+    pub(crate) metrics: Arc<NamenodeMetrics>,
+    pub(crate) lifetime: ServiceLifetime,
 }
 
-impl Service {
+impl ServiceContext {
     fn not_leader(&self) -> v1::NotLeader {
         let leadership = self.state.raft.leadership();
-        // A member that leads but does not serve yet is asked again, not pointed to.
+        // A leader that is not serving yet does not redirect to itself, so the client retries.
         let leader = if leadership.leader == self.member.config.settings.member.node { 0 } else { leadership.leader };
         let address = self.member.roster.address(leader).map(|address| address.to_string());
         v1::NotLeader { term: leadership.term, leader: address.unwrap_or_default() }
     }
 
-    fn check_leads(&self) -> Result<(), Status> {
+    fn require_leader(&self) -> Result<(), Status> {
         match self.state.raft.leadership().serving {
             true => Ok(()),
             false => Err(Status::failed_precondition("this member is not the leader")),
@@ -109,24 +110,27 @@ impl Service {
         read.map_err(|error| Status::internal(error.to_string()))?.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Proposes the leader's own commands and waits for their answers.
-    async fn propose(&self, commands: Vec<Command>) -> Result<Answers, Refusal> {
+    /// Proposes commands without a session or a principal, and waits for their results.
+    async fn propose(&self, commands: Vec<Command>) -> Result<ProposalResults, Refusal> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let time = wall_clock();
         let requests = commands
             .into_iter()
             .map(|command| Request { time, origin: None, command, principal: None, relay: None })
             .collect();
-        self.state.raft.propose(requests, Box::new(move |answer| drop(sender.send(answer))));
+        self.state.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await {
-            Ok(answer) => answer.unwrap_or(Err(Refusal::NotLeader)),
+            Ok(result) => result.unwrap_or(Err(Refusal::NotLeader)),
             Err(_) => Err(Refusal::Unknown),
         }
     }
 }
 
-/// Serves until `stop`, and until every stream has ended.
-pub(crate) async fn serve(service: Arc<Service>, listener: tls::Listener) -> Result<(), tonic::transport::Error> {
+/// Serves until the stop token is cancelled and every stream has ended.
+pub(crate) async fn serve(
+    service: Arc<ServiceContext>,
+    listener: tls::Listener,
+) -> Result<(), tonic::transport::Error> {
     let stop = service.lifetime.stop.clone();
     let access = Arc::clone(&service.clients.access);
     let acceptor = service.member.config.credentials.as_ref().map(|credentials| {
@@ -137,21 +141,21 @@ pub(crate) async fn serve(service: Arc<Service>, listener: tls::Listener) -> Res
     let incoming = incoming::accept(listener, acceptor, Arc::clone(&access), Arc::clone(&service.clients.audit));
     let group = service.state.raft.clone();
     let limit = proto::MAX_MESSAGE;
-    let metadata = MetadataServer::new(metadata::Metadata(service.clone()))
+    let metadata = MetadataServer::new(metadata::MetadataService(service.clone()))
         .max_decoding_message_size(limit)
         .max_encoding_message_size(limit);
-    let raft = RaftServer::new(peers::Raft(service.clone())).max_decoding_message_size(limit);
-    let datanodes = DatanodesServer::new(datanodes::Datanodes(service.clone()))
+    let raft = RaftServer::new(peers::RaftService(service.clone())).max_decoding_message_size(limit);
+    let datanodes = DatanodesServer::new(datanodes::DatanodeService(service.clone()))
         .max_decoding_message_size(limit)
         .max_encoding_message_size(limit);
-    let admin = AdminServer::new(admin::Admin(service)).max_encoding_message_size(limit);
+    let admin = AdminServer::new(admin::AdminService(service)).max_encoding_message_size(limit);
     Server::builder()
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(STREAMS)
+        .max_concurrent_streams(MAX_STREAMS)
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
-        .layer(tower::layer::layer_fn(move |inner| access::Guarded {
+        .layer(tower::layer::layer_fn(move |inner| access::AccessGuard {
             access: Arc::clone(&access),
             raft: group.clone(),
             inner,
@@ -165,12 +169,12 @@ pub(crate) async fn serve(service: Arc<Service>, listener: tls::Listener) -> Res
 }
 
 /// Starts the task that connects to other members.
-pub(crate) fn connect(service: &Arc<Service>, opened: Opened) {
+pub(crate) fn connect(service: &Arc<ServiceContext>, opened: NewPeerQueues) {
     service.lifetime.tasks.spawn(peers::connect(service.clone(), opened));
 }
 
-/// A library error with all its causes, in one line.
-fn chain(error: &dyn std::error::Error) -> String {
+/// Formats an error with all its causes on one line.
+fn error_chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(error) = cause {
@@ -180,14 +184,15 @@ fn chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Starts the thread that pulls snapshots, until `stop`. It waits for the network and for the disk, so it is no task.
+/// Starts the thread that pulls Raft snapshots. It blocks on the disk as well as the network, so it cannot be an async
+/// task.
 pub(crate) fn fetch(
-    service: &Arc<Service>,
+    service: &Arc<ServiceContext>,
     runtime: &Runtime,
-    fetches: watch::Receiver<Option<Fetch>>,
-    failures: &Failures,
+    fetches: watch::Receiver<Option<SnapshotFetch>>,
+    failures: &FailureReporter,
 ) -> std::io::Result<JoinHandle<()>> {
-    let fetcher = snapshots::Fetcher { service: service.clone(), fetches };
+    let fetcher = snapshots::SnapshotFetcher { service: service.clone(), fetches };
     let runtime = runtime.clone();
     failures.thread("fetch thread", move || {
         runtime.block_on(fetcher.run());

@@ -19,17 +19,17 @@ use section::section;
 #[derive(Debug, Clone)]
 pub struct Config {
     pub cluster: ClusterId,
-    /// The RPC addresses of all members, in the order that is the same on every member: a member's id is its position
-    /// here, counted from 1.
+    /// The RPC addresses of the members, in the same order on all of them. A member's id is its position, counted from
+    /// 1.
     pub namenodes: Vec<NodeAddress>,
-    /// The key pair of the cluster, which all its namenodes have. Without, connections are not encrypted.
+    /// The cluster's key pair, which all namenodes share. Without it, connections are not encrypted.
     pub credentials: Option<Credentials>,
-    /// The key pair that this one replaces, for peers that do not know the new one yet.
+    /// The previous key pair during a rotation, for peers that do not know the new one yet.
     pub old_key: Option<KeyPair>,
     pub settings: Settings,
 }
 
-/// When a write is acknowledged, unless the client that opens the file says otherwise.
+/// The default durability level of writes. A client may choose another when it opens a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Durability {
@@ -48,19 +48,19 @@ impl Durability {
     }
 }
 
-/// Who a client on this machine is.
+/// How clients on this machine are authenticated if they connect without TLS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LocalAccess {
-    /// Whoever it claims to be.
+    /// A client may act as any user.
     Trusted,
-    /// The user whom the kernel names.
+    /// A client acts as the user that the kernel reports for its socket.
     Checked,
-    /// Refused: a key is needed, as from other machines.
+    /// Such clients are refused; they need a key, as on other machines.
     Keys,
 }
 
-/// See [`namespace::placement::Policy`].
+/// The rack rule for replicas; see [`namespace::placement::Policy`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Placement {
@@ -80,157 +80,164 @@ impl Placement {
 section! {
     /// The section `[namenode]` of a configuration file.
     pub struct Settings {
-        /// Who this member is, and what it uses of its machine.
+        /// The identity, addresses and local resources of this member.
         member: MemberSettings {
             /// This member's position in the list of namenodes, from 1.
             node: u64 = 1,
-            /// Where it listens. A member that the cluster began with listens at its position in the list unless this says
-            /// otherwise; one that was added later needs it.
+            /// The address to listen on. A founder defaults to its entry in the list; a member that was added later
+            /// must set it.
             listen: Option<NodeAddress> = None,
-            /// Where others reach it, if that is neither `listen` nor its position in the list.
+            /// The address at which others reach this member, if it differs from `listen` and from its entry in the
+            /// list.
             advertise: Option<NodeAddress> = None,
-            /// Where the log and the state are kept.
+            /// The directory for the log and the state.
             dir: PathBuf = PathBuf::from("namenode"),
-            /// Memory for blocks of the state store.
+            /// The size of the state store's block cache.
             cache: ByteSize = ByteSize::mib(256),
         }
 
-        /// Who clients and datanodes are.
+        /// The authentication of clients and datanodes.
         access: AccessSettings {
             local_access: LocalAccess = LocalAccess::Trusted,
-            /// Names or numbers of users who may act for others and call every service, as root and the user of this process may.
+            /// The names or uids of users who may act for others and call every service, like root and the user of this
+            /// process.
             trusted_users: Vec<String> = Vec::new(),
-            /// The public keys of the datanodes with which the cluster begins, by their names.
+            /// The public keys of the cluster's initial datanodes, by name.
             node_keys: Option<BTreeMap<String, PublicKey>> = None,
         }
 
-        /// How files are stored, and for how long clients may use what they are told of their blocks.
+        /// The default layout of files, and the lifetime of block tokens.
         files: FileSettings {
-            /// Replicas of a block, unless the file asks for another number.
+            /// The default number of replicas per block.
             replication: u8 = 3,
-            /// A block with fewer finished replicas is not committed (fewer are enough where fewer are wanted).
+            /// The number of finished replicas needed to commit a block, capped at the file's replication.
             min_replicas: u8 = 2,
-            /// The longest block of a file that does not ask for another length.
+            /// The default maximum length of a block.
             block_size: ByteSize = ByteSize::mib(128),
-            /// Files up to this length live in the metadata.
+            /// The maximum length of a file that is stored inline in the metadata.
             inline_max: ByteSize = ByteSize::kib(16),
             durability: Durability = Durability::Close,
-            /// What a client is told of where blocks are is good for so long; then it asks again.
+            /// How long a block token is valid. A client then requests a new block map.
             token_lifetime: Duration = Duration::from_secs(3600),
-            /// Time between two keys that block tokens are made with.
+            /// The interval at which the key that signs block tokens is rotated.
             token_key_interval: Duration = Duration::from_secs(24 * 3600),
         }
 
-        /// When clients that are silent lose what they hold.
+        /// The timeouts of sessions, leases and recoveries.
         sessions: SessionSettings {
-            /// A client not heard for so long loses its session and its leases.
+            /// The inactivity after which a client loses its session and its leases.
             session_timeout: Duration = Duration::from_secs(60),
-            /// The file of a writer not heard for so long may be taken over by another writer.
+            /// The inactivity of a writer after which another one may take over its file.
             lease_soft_limit: Duration = Duration::from_secs(60),
-            /// The leader itself ends the leases of a writer not heard for so long, if its session has not ended before.
+            /// The inactivity of a writer after which the leader recovers its leases, unless its session has already
+            /// expired.
             lease_hard_limit: Duration = Duration::from_secs(600),
-            /// How long the recovery of a file waits for datanodes that do not answer, before it goes on with those that do.
+            /// How long a recovery waits for unresponsive datanodes before it continues with the others.
             recovery_patience: Duration = Duration::from_secs(10),
         }
 
-        /// When datanodes count as lost, and which of them get a block.
+        /// The failure detection of datanodes, and the placement of blocks.
         datanodes: DatanodeSettings {
-            /// A datanode not heard for so long is not chosen any more, and read from last.
+            /// The silence after which a datanode is avoided for new blocks and is read from last.
             suspect_after: Duration = Duration::from_secs(5),
-            /// A datanode not heard for so long is shown as dead, and its replicas are not counted.
+            /// The silence after which a datanode is shown as dead and its replicas are not counted.
             dead_after: Duration = Duration::from_secs(30),
-            /// A datanode that was away twice within an hour gets nothing new for so long after it came back, and twice as long with
-            /// every further time.
+            /// How long a datanode is avoided for new blocks after its second outage within an hour. Doubles with each
+            /// further outage.
             hold_down: Duration = Duration::from_secs(30),
-            /// Over how many racks the replicas of a block are spread.
+            /// How the replicas of a block are spread over racks.
             placement: Placement = Placement::TwoRacks,
-            /// A file with a host name or an IP address and its rack on each line: it goes over what datanodes say.
+            /// A file with a host name or IP address and its rack on each line. It overrides the racks that datanodes
+            /// report.
             rack_map: Option<PathBuf> = None,
-            /// A program that is given host names and prints the rack of each. The map goes over it.
+            /// A program that prints the rack of each host name in its arguments. The map overrides it.
             rack_script: Option<PathBuf> = None,
-            /// Time between two looks at the map, and at what the script says.
+            /// The interval at which the map is reloaded and the script is rerun.
             rack_interval: Duration = Duration::from_secs(60),
         }
 
-        /// How missing replicas are found and made anew.
+        /// The detection and repair of missing replicas.
         repair: RepairSettings {
-            /// The replicas of a datanode not heard for so long are made anew elsewhere.
+            /// The silence after which the replicas of a datanode are recreated elsewhere.
             repair_after: Duration = Duration::from_secs(60),
-            /// Time between two scans of all blocks for missing replicas.
+            /// The interval between scans of all blocks for missing replicas.
             scan_interval: Duration = Duration::from_secs(10),
-            /// Time between two comparisons of what the disks hold with what the state says they hold.
+            /// The interval between comparisons of the disks' inventories with the state.
             digest_interval: Duration = Duration::from_secs(600),
-            /// Copies that one datanode is given at a time for repair,
+            /// The maximum number of concurrent repair copies to one datanode.
             copies_per_node: u32 = 64,
-            /// and how many bytes they may be; what one datanode serves as a source of copies at a time, too.
+            /// The maximum total bytes of concurrent copies to one datanode, and separately from one datanode.
             copy_bytes_per_node: ByteSize = ByteSize::mib(512),
-            /// A copy without a result for so long is given up, and planned again.
+            /// The time after which a copy without a result is abandoned and planned again.
             copy_timeout: Duration = Duration::from_secs(300),
-            /// The percentage of the datanodes whose simultaneous silence can limit repair to last replicas; zero: none does.
+            /// The percentage of simultaneously silent datanodes that can limit repair to last replicas. Zero disables
+            /// the limit.
             mass_failure_share: u8 = MASS_FAILURE_SHARE,
         }
 
-        /// When removed, expired and abandoned data goes.
+        /// The retention of removed, expired and abandoned data.
         removal: RemovalSettings {
             /// How long the replicas of a deleted file stay on the disks.
             delete_grace: Duration = Duration::from_secs(600),
-            /// What users remove can be had back for so long; zero: not at all.
+            /// How long removed files can be restored from the trash. Zero disables the trash.
             trash_expiry: Duration = Duration::from_secs(24 * 3600),
-            /// Time between two looks for what is older than its directory allows.
+            /// The interval between scans for files that are older than their directory's TTL.
             ttl_interval: Duration = Duration::from_secs(60),
-            /// A new leader deletes no replica for so long.
+            /// How long a new leader waits before it deletes any replica.
             delete_holdoff: Duration = Duration::from_secs(60),
-            /// A multipart upload that was begun so long ago and is not complete ends, and its parts go.
+            /// The age at which an incomplete multipart upload is aborted and its parts are deleted.
             upload_expiry: Duration = Duration::from_secs(7 * 24 * 3600),
         }
 
         /// How files in many short extents are rewritten.
         compaction: CompactionSettings {
-            /// Time between two looks for files that are in many short extents, which are joined.
+            /// The interval between scans for files with many short extents.
             compaction_interval: Duration = Duration::from_secs(60),
-            /// The most that each datanode takes in for that in a second; zero: as fast as it goes.
+            /// The limit on the bytes per second that each datanode gathers for compaction. Zero means no limit.
             compaction_rate: ByteSize = ByteSize::mib(32),
         }
 
         /// Erasure coding.
         coding: CodingSettings {
-            /// Time between two scans for blocks that are due to be coded.
+            /// The interval between scans for blocks that are due to be coded.
             coding_interval: Duration = Duration::from_secs(60),
-            /// The most that each datanode reads in a second to code stripes and to change media; zero: no limit.
+            /// The limit on the bytes per second that each datanode reads to code stripes and to change media. Zero
+            /// means no limit.
             coding_rate: ByteSize = ByteSize::mib(64),
             /// A stripe that can lose two more hosts is rebuilt only when a datanode has been silent for this long.
             rebuild_delay: Duration = Duration::from_secs(900),
-            /// A stripe is dissolved when this percentage of its data is deleted,
+            /// The percentage of deleted data at which a stripe is retired.
             stripe_dead_share: u8 = 25,
-            /// or when any of it has been deleted for this long.
+            /// The time after which a stripe with any deleted data is retired.
             stripe_dead_age: Duration = Duration::from_secs(30 * 24 * 3600),
         }
         /// Raft, its log, and how the state is flushed.
         log: LogSettings {
-            /// The unit of Raft's time: heartbeats every 2, elections after 16 to 32 of them.
+            /// The length of a Raft tick. Heartbeats are sent every 2 ticks, and elections start after 16 to 32.
             tick: Duration = Duration::from_millis(50),
-            /// The state is flushed to disk at least so often, and after so much log.
+            /// The maximum time between flushes of the state.
             flush_interval: Duration = Duration::from_secs(30),
+            /// The amount of applied log that triggers an earlier flush.
             flush_log: ByteSize = ByteSize::mib(64),
-            /// So much log is kept for a namenode that is away; one that missed more gets a snapshot.
+            /// The amount of log kept for an absent member. One that has missed more receives a Raft snapshot.
             log_keep: ByteSize = ByteSize::mib(256),
-            /// The most that each other namenode may pull of a snapshot, in a second.
+            /// The limit on the bytes per second at which each other member pulls a Raft snapshot.
             snapshot_rate: ByteSize = ByteSize::mib(64),
-            /// A member with a write on its way to the disk for so long does not lead.
+            /// The duration of a disk write after which this member gives up leadership.
             stall_hand_over: Duration = Duration::from_secs(2),
-            /// With a write of the log on its way for so long the process ends.
+            /// The duration of a log write after which the process aborts.
             stall_abort: Duration = Duration::from_secs(10),
         }
 
         /// The audit log.
         audit: AuditSettings {
-            /// What has a line in the audit log.
+            /// The operations that are logged.
             audit: Audit = Audit::default(),
-            /// The audit log; `audit.log` in `dir` unless it is said.
+            /// The path of the log. Defaults to `audit.log` in `dir`.
             audit_log: Option<PathBuf> = None,
-            /// A file of the audit log that has grown beyond this is set aside ...
+            /// The size at which the log file is rotated.
             audit_size: ByteSize = ByteSize::mib(64),
-            /// ... and so many of these are kept.
+            /// The number of rotated files to keep.
             audit_keep: u32 = 8,
         }
     }
@@ -238,8 +245,8 @@ section! {
 
 const MASS_FAILURE_SHARE: u8 = 10;
 
-/// Settings that differ between members: where they are, and what their machines can do.
-const LOCAL: [&str; 11] = [
+/// The keys that may differ between members, because they describe a member's location or hardware.
+const LOCAL_KEYS: [&str; 11] = [
     "node",
     "listen",
     "advertise",
@@ -250,45 +257,49 @@ const LOCAL: [&str; 11] = [
     "audit_size",
     "audit_keep",
     "rack_script",
-    // Of use once.
+    // Only used when the cluster is first started.
     "node_keys",
 ];
 
 impl Settings {
-    /// These, with a change.
+    /// Returns these settings with `change` applied.
     #[must_use]
     pub fn but(mut self, change: impl FnOnce(&mut Self)) -> Self {
         change(&mut self);
         self
     }
 
-    /// What all members should have alike, because that of the leader holds: TOML values by name.
+    /// Returns the settings that should be equal on all members, because only the leader's apply, as TOML values by
+    /// key.
     pub fn shared(&self) -> BTreeMap<String, String> {
         let absolute = |path: &PathBuf| std::path::absolute(path).unwrap_or_else(|_| path.clone());
         let rack_map = self.datanodes.rack_map.as_ref().map(absolute);
         let settings = self.clone().but(|settings| settings.datanodes.rack_map = rack_map);
         let mut table = toml::Table::try_from(&settings).expect("settings are plain values");
-        // Members before 0.4.0 lack it, which is no difference that an operator should correct.
+        // Members before 0.4.0 lack this key, so its default must not be reported as a difference.
         if self.repair.mass_failure_share == MASS_FAILURE_SHARE {
             table.remove("mass_failure_share");
         }
-        let shared = table.into_iter().filter(|(name, _)| !LOCAL.contains(&name.as_str()));
+        let shared = table.into_iter().filter(|(name, _)| !LOCAL_KEYS.contains(&name.as_str()));
         shared.map(|(name, value)| (name, value.to_string())).collect()
     }
 }
 
-/// More members do not vote faster, nor live longer.
-const MEMBERS: usize = 9;
+/// The maximum number of members. More would make the group neither faster nor usefully more available.
+const MAX_MEMBERS: usize = 9;
 /// The highest `inline_max` that a configuration may have. The state machine stores less, see `effective_inline_max`.
 const INLINE_LIMIT: ByteSize = ByteSize::kib(256);
 
 impl Config {
-    /// Says what is wrong with the configuration, if anything is.
+    /// Validates the configuration. The error describes the first problem.
     pub fn check(&self) -> Result<(), String> {
         let Settings { member, files, sessions, datanodes, log, audit, .. } = &self.settings;
         let MemberSettings { node, ref listen, ref advertise, .. } = *member;
-        if !(1..=MEMBERS).contains(&self.namenodes.len()) {
-            return Err(format!("there are {} namenodes; a cluster must have 1 to {MEMBERS}", self.namenodes.len()));
+        if !(1..=MAX_MEMBERS).contains(&self.namenodes.len()) {
+            return Err(format!(
+                "there are {} namenodes; a cluster must have 1 to {MAX_MEMBERS}",
+                self.namenodes.len()
+            ));
         }
         if node == 0 || (listen.is_none() && node > self.namenodes.len() as u64) {
             let count = self.namenodes.len();
@@ -300,15 +311,15 @@ impl Config {
         for address in self.namenodes.iter().chain(listen).chain(advertise) {
             self.check_address(address)?;
         }
-        let others_reach = self.namenodes.iter().chain([self.advertised()]);
-        if let Some(address) = others_reach.into_iter().find(|address| address.is_unspecified()) {
+        let public_addresses = self.namenodes.iter().chain([self.advertised()]);
+        if let Some(address) = public_addresses.into_iter().find(|address| address.is_unspecified()) {
             return Err(format!(
                 "{address} is not an address that others can connect to; \
                  set advertise in [namenode] to the address of this machine"
             ));
         }
-        for (at, address) in self.namenodes.iter().enumerate() {
-            if self.namenodes[..at].contains(address) {
+        for (index, address) in self.namenodes.iter().enumerate() {
+            if self.namenodes[..index].contains(address) {
                 return Err(format!("{address} is listed twice among the namenodes"));
             }
         }
@@ -377,22 +388,22 @@ impl Config {
         ))
     }
 
-    /// Where this member listens.
+    /// Returns the address on which this member listens.
     pub(crate) fn address(&self) -> &NodeAddress {
         self.settings.member.listen.as_ref().unwrap_or_else(|| &self.namenodes[self.settings.member.node as usize - 1])
     }
 
-    /// Where others reach this member.
+    /// Returns the address at which others reach this member.
     pub(crate) fn advertised(&self) -> &NodeAddress {
         let address = self.address();
-        let at = self.settings.member.node as usize - 1;
-        let listed = || self.namenodes.get(at).filter(|_| address.is_unspecified());
+        let index = self.settings.member.node as usize - 1;
+        let listed = || self.namenodes.get(index).filter(|_| address.is_unspecified());
         self.settings.member.advertise.as_ref().or_else(listed).unwrap_or(address)
     }
 }
 
 impl Settings {
-    /// Where the audit log goes.
+    /// Returns the path and the rotation limits of the audit log.
     pub(crate) fn audit_target(&self) -> AuditTarget {
         let path = self.audit.audit_log.clone().unwrap_or_else(|| self.member.dir.join("audit.log"));
         AuditTarget { path, size: self.audit.audit_size, keep: self.audit.audit_keep }
@@ -403,7 +414,7 @@ impl Settings {
         self.files.inline_max.min(namespace::MAX_INLINE)
     }
 
-    /// The replicas that a block must have to be committed when `replication` are wanted.
+    /// Returns the number of replicas needed to commit a block with this replication.
     pub(crate) fn min_replicas_of(&self, replication: u8) -> u8 {
         self.files.min_replicas.min(replication)
     }
@@ -419,20 +430,20 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_need_keys_and_an_address_that_they_reach() {
+    fn remote_members_need_keys_and_reachable_address() {
         let key_pair = KeyPair::generate();
         let credentials = Credentials { cluster_key: key_pair.public(), key_pair };
         let with_keys = |namenodes: &[&str], settings| Config {
             credentials: Some(credentials.clone()),
             ..config(namenodes, settings)
         };
-        let everywhere = |port| Some(NodeAddress::Ip(([0, 0, 0, 0], port).into()));
+        let wildcard = |port| Some(NodeAddress::Ip(([0, 0, 0, 0], port).into()));
         let three = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"];
         let second = with_keys(
             &three,
             Settings::default().but(|settings| {
                 settings.member.node = 2;
-                settings.member.listen = everywhere(1);
+                settings.member.listen = wildcard(1);
             }),
         );
         assert_eq!(second.check(), Ok(()));
@@ -450,23 +461,22 @@ mod tests {
             &three,
             Settings::default().but(|settings| {
                 settings.member.node = 4;
-                settings.member.listen = everywhere(1);
+                settings.member.listen = wildcard(1);
             }),
         );
         assert!(later.check().expect_err("nobody reaches it").contains("advertise"));
-        let plain =
-            config(&["127.0.0.1:1"], Settings::default().but(|settings| settings.member.listen = everywhere(1)));
+        let plain = config(&["127.0.0.1:1"], Settings::default().but(|settings| settings.member.listen = wildcard(1)));
         assert!(plain.check().expect_err("it has no keys").contains("--add-keys"));
         let keys_only = Settings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);
         assert_eq!(with_keys(&three, keys_only.clone()).check(), Ok(()));
         assert!(config(&["127.0.0.1:1"], keys_only).check().expect_err("it has none").contains("cluster_key"));
         let other = Credentials { cluster_key: credentials.cluster_key, key_pair: KeyPair::generate() };
-        let stranger = Config { credentials: Some(other), ..second };
-        assert!(stranger.check().expect_err("the key of a node").contains("cluster.key"));
+        let wrong_key = Config { credentials: Some(other), ..second };
+        assert!(wrong_key.check().expect_err("the key of a node").contains("cluster.key"));
     }
 
     #[test]
-    fn a_bad_configuration_is_refused_with_its_reason() {
+    fn bad_configuration_is_refused_with_its_reason() {
         let good = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"];
         assert_eq!(config(&good, Settings::default()).check(), Ok(()));
         let refusal = |namenodes: &[&str], settings| config(namenodes, settings).check().expect_err("must be refused");
@@ -481,8 +491,8 @@ mod tests {
         assert!(
             refusal(&good, Settings::default().but(|settings| settings.files.replication = 0)).contains("at least 1")
         );
-        let impatient = Settings::default().but(|settings| settings.log.stall_abort = Duration::from_secs(1));
-        assert!(refusal(&good, impatient).contains("stall_abort"));
+        let short_abort = Settings::default().but(|settings| settings.log.stall_abort = Duration::from_secs(1));
+        assert!(refusal(&good, short_abort).contains("stall_abort"));
         let limits = Settings::default().but(|settings| settings.sessions.lease_hard_limit = Duration::from_secs(1));
         assert!(refusal(&good, limits).contains("lease_soft_limit"));
         assert!(

@@ -1,4 +1,4 @@
-//! The start of a namenode: opens its parts from the disk upwards, and connects them.
+//! Starts a namenode: opens its components from the store upwards, and wires them together.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,48 +13,50 @@ use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
 use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
-use crate::clients::sessions::Sessions;
+use crate::clients::sessions::SessionActivity;
 use crate::clients::watches::Watches;
 use crate::clock::RunningClock;
-use crate::datanodes::Datanodes;
-use crate::leader::{self, ApplyObserver, Event, Lane, Leader, LeaderStatus};
-use crate::member::failure::Failures;
-use crate::member::identity::{self, Identity};
-use crate::member::progress::Progress;
+use crate::datanodes::DatanodeRegistry;
+use crate::leader::{self, ApplyObserver, Lane, Leader, LeaderEvent, LeaderStatus};
+use crate::member::failure::FailureReporter;
+use crate::member::identity::{self, DirectoryIdentity};
+use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::{LocalMember, Roster};
-use crate::metrics::Metrics;
-use crate::readers::Readers;
-use crate::rpc::parts::{Clients, Lifetime, Member, ReplicatedState};
-use crate::rpc::{self, AccessControl, Service};
-use crate::state::raft::{self, Exports, Inbox, MemberDirectory, Membership, Outbox, Raft, StallTimeouts};
-use crate::state::store::Store;
+use crate::metrics::NamenodeMetrics;
+use crate::readers::ReaderPool;
+use crate::rpc::parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
+use crate::rpc::{self, AccessControl, ServiceContext};
+use crate::state::raft::{
+    self, Inbox, MemberDirectory, Outbox, RaftMemberConfig, RaftThreads, SnapshotExports, StallTimeouts,
+};
+use crate::state::store::StateStore;
 use crate::{Config, StartError, StoreError};
 
-/// The log is cut by at least so many entries.
+/// The minimum number of entries that one truncation removes from the log.
 const TRUNCATE_ENTRIES: u64 = 4096;
 
 /// The threads behind the services.
 #[derive(Debug)]
-pub(crate) struct Threads {
-    pub(crate) raft: Raft,
-    service: Arc<Service>,
-    readers: Readers,
+pub(crate) struct NamenodeThreads {
+    pub(crate) raft: RaftThreads,
+    service: Arc<ServiceContext>,
+    readers: ReaderPool,
     leader: [JoinHandle<()>; 2],
     snapshots: JoinHandle<()>,
     locks: JoinHandle<()>,
     audit: JoinHandle<()>,
 }
 
-impl Threads {
-    /// Stops them in order. A panic has been reported as a failure already.
+impl NamenodeThreads {
+    /// Stops and joins all threads. Join errors are ignored, because a panic has already been reported as a failure.
     pub(crate) fn stop(self) {
         let Self { raft, service, readers, leader, snapshots, locks, audit } = self;
-        // No task is left waiting for an answer that cannot come.
+        // Stop Raft first. That fails all pending proposals, so no task is left waiting for a result.
         raft.stop();
-        // The thread has ended already if nobody receives.
-        let _ = service.events.send(Event::Stop);
-        let _ = service.urgent_events.send(Event::Stop);
+        // A send fails only if the thread has stopped already.
+        let _ = service.events.send(LeaderEvent::Stop);
+        let _ = service.urgent_events.send(LeaderEvent::Stop);
         let _ = leader.map(JoinHandle::join);
         let _ = snapshots.join();
         service.clients.locks.stop();
@@ -66,21 +68,21 @@ impl Threads {
 }
 
 /// The services, the threads behind them, and the queues of messages to the other members.
-pub(crate) type Opened = (Arc<Service>, Threads, raft::Opened);
+pub(crate) type StartedNamenode = (Arc<ServiceContext>, NamenodeThreads, raft::NewPeerQueues);
 
 pub(crate) fn open(
     config: Config,
-    identity: Identity,
-    metrics: Arc<Metrics>,
-    lifetime: Lifetime,
-    failures: &Failures,
+    identity: DirectoryIdentity,
+    metrics: Arc<NamenodeMetrics>,
+    lifetime: ServiceLifetime,
+    failures: &FailureReporter,
     runtime: &Runtime,
-) -> Result<Opened, StartError> {
+) -> Result<StartedNamenode, StartError> {
     let settings = config.settings.clone();
     let home = MemberDirectory::new(&settings.member.dir);
     raft::finish_install(&home)?;
 
-    let store = Arc::new(Store::open(&home.state(), settings.member.cache)?);
+    let store = Arc::new(StateStore::open(&home.state(), settings.member.cache)?);
     let access = Arc::new(AccessControl::new(&config, Arc::clone(&store)).map_err(StartError::Config)?);
     let clock = Arc::new(RunningClock::default());
     runtime.spawn(RunningClock::run(Arc::downgrade(&clock)));
@@ -89,25 +91,25 @@ pub(crate) fn open(
     let datanodes = Arc::new(datanodes);
     let member = open_member(config, &identity, &store, failures)?;
 
-    let progress = Arc::new(Progress::counting(metrics.log.clone()));
+    let progress = Arc::new(RaftProgress::with_counters(metrics.log.clone()));
     let watches = Arc::new(Watches::default());
     let (readers, queries) =
-        Readers::start(&store, &progress, &datanodes, &watches, &metrics.queues.readers, failures)?;
+        ReaderPool::start(&store, &progress, &datanodes, &watches, &metrics.queues.readers, failures)?;
     let (locks, lock_thread) = LockQueue::new(&metrics.queues.locks);
     let (events, received) = leader::channel(&metrics.queues.duties);
 
     let inbox = Inbox::new(&metrics.queues.raft);
     let (outbox, messages) = Outbox::new(inbox.sender(), metrics.losses.messages.clone());
-    let exports = Exports::new();
+    let exports = SnapshotExports::new();
     let (fetches, fetched) = watch::channel(None);
-    let parts = raft::Parts {
+    let parts = raft::RaftDependencies {
         store: store.clone(),
         progress: progress.clone(),
         inbox,
         outbox: Arc::new(outbox),
         exports: exports.clone(),
         fetches,
-        patience: StallTimeouts { hand_over: settings.log.stall_hand_over, abort: settings.log.stall_abort },
+        stall_timeouts: StallTimeouts { hand_over: settings.log.stall_hand_over, abort: settings.log.stall_abort },
         roster: member.roster.clone(),
         quarantine: member.quarantine.clone(),
         metrics: metrics.clone(),
@@ -124,8 +126,9 @@ pub(crate) fn open(
         metrics: metrics.clone(),
     };
     let log = raft::open_log(&home)?;
+    // The log and the state must exist before this mark, and the mark before the first vote.
     identity::begin(&settings.member.dir, &identity)?;
-    let raft = Raft::start(&home, log, membership(&member, &identity), parts, observer, failures)?;
+    let raft = RaftThreads::start(&home, log, membership(&member, &identity), parts, observer, failures)?;
 
     locks.connect(raft.handle());
     let lock_thread = {
@@ -135,8 +138,8 @@ pub(crate) fn open(
     };
     let (audit, audit_thread) =
         AuditLog::start(settings.audit.audit, settings.audit_target(), &store, metrics.audit.clone(), failures)?;
-    let sessions = Arc::new(Sessions::new(clock));
-    let context = leader::Context::new(
+    let sessions = Arc::new(SessionActivity::new(clock));
+    let context = leader::LeaderContext::new(
         raft.handle(),
         store.clone(),
         datanodes.clone(),
@@ -154,10 +157,10 @@ pub(crate) fn open(
     runtime.spawn(leader::forward_leadership(raft.handle().watch(), events.clone()));
 
     let audit = Arc::new(audit);
-    let service = Arc::new(Service {
+    let service = Arc::new(ServiceContext {
         member,
         state: ReplicatedState { raft: raft.handle(), store, progress, readers: queries, exports },
-        clients: Clients {
+        clients: ConnectedClients {
             sessions,
             locks,
             watches,
@@ -176,15 +179,26 @@ pub(crate) fn open(
         lifetime,
     });
     let snapshots = rpc::fetch(&service, runtime, fetched, failures)?;
-    let threads =
-        Threads { raft, service: service.clone(), readers, leader, snapshots, locks: lock_thread, audit: audit_thread };
+    let threads = NamenodeThreads {
+        raft,
+        service: service.clone(),
+        readers,
+        leader,
+        snapshots,
+        locks: lock_thread,
+        audit: audit_thread,
+    };
     Ok((service, threads, messages))
 }
 
-/// The datanodes as the state has them.
-fn open_datanodes(config: &Config, store: &Store, clock: Arc<RunningClock>) -> Result<Datanodes, StartError> {
+/// Creates the datanode registry and loads it from the state.
+fn open_datanodes(
+    config: &Config,
+    store: &StateStore,
+    clock: Arc<RunningClock>,
+) -> Result<DatanodeRegistry, StartError> {
     let unreadable = |error: ViewError| StoreError::Rocks { action: "read", reason: error.to_string() };
-    let datanodes = Datanodes::open(config.cluster, &config.settings, clock).map_err(StartError::Config)?;
+    let datanodes = DatanodeRegistry::open(config.cluster, &config.settings, clock).map_err(StartError::Config)?;
     datanodes.load(namespace::query::nodes(store).map_err(unreadable)?);
     datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(unreadable)?);
     datanodes.load_drains(namespace::query::draining_volumes(store).map_err(unreadable)?);
@@ -195,32 +209,35 @@ fn open_datanodes(config: &Config, store: &Store, clock: Arc<RunningClock>) -> R
 
 fn open_member(
     config: Config,
-    identity: &Identity,
-    store: &Arc<Store>,
-    failures: &Failures,
-) -> Result<Member, StartError> {
-    let own = LocalMember {
+    identity: &DirectoryIdentity,
+    store: &Arc<StateStore>,
+    failures: &FailureReporter,
+) -> Result<MemberContext, StartError> {
+    let local = LocalMember {
         cluster: config.cluster,
         node: config.settings.member.node,
         disk: identity.disk,
-        instance: draw_instance()?,
+        instance: random_instance_id()?,
         address: config.advertised().clone(),
     };
     let founders = identity.founders(config.namenodes.len());
-    Ok(Member {
+    Ok(MemberContext {
         settings: Arc::new(ActiveSettings::new(config.settings.clone(), store.clone())),
-        roster: Arc::new(Roster::new(own, config.namenodes.clone(), founders)),
+        roster: Arc::new(Roster::new(local, config.namenodes.clone(), founders)),
         quarantine: Quarantine::new(&config.settings.member.dir, failures),
         founders: identity.founders.clone(),
-        connector: config.credentials.as_ref().map(|own| RpcConnector::new(own).with_old_key(config.old_key.clone())),
+        connector: config
+            .credentials
+            .as_ref()
+            .map(|local| RpcConnector::new(local).with_old_key(config.old_key.clone())),
         config,
     })
 }
 
-fn membership(member: &Member, identity: &Identity) -> Membership {
+fn membership(member: &MemberContext, identity: &DirectoryIdentity) -> RaftMemberConfig {
     let config = &member.config;
     let settings = &member.config.settings;
-    Membership {
+    RaftMemberConfig {
         cluster: config.cluster,
         node: settings.member.node,
         founders: identity.founders(config.namenodes.len()),
@@ -232,7 +249,7 @@ fn membership(member: &Member, identity: &Identity) -> Membership {
     }
 }
 
-/// Tells this process from another one with the same directory.
-fn draw_instance() -> Result<u64, StartError> {
+/// Returns a random id that distinguishes this process from others with the same directory.
+fn random_instance_id() -> Result<u64, StartError> {
     getrandom::u64().map_err(|error| StartError::Io(std::io::Error::other(error.to_string())))
 }

@@ -1,4 +1,4 @@
-//! Whole members over real sockets, in one process.
+//! Tests of complete namenodes that run in one process and communicate over sockets.
 
 mod access;
 mod bad_input;
@@ -26,14 +26,14 @@ use proto::v1::op::Kind;
 use proto::v1::reply::Result as Answer;
 use types::Code;
 
-use client::{Client, NodeClient, code, mkdir, put, stat};
-use cluster::{Cluster, eventually};
+use client::{FakeDatanodeClient, StreamTestClient, code, mkdir, put, stat};
+use cluster::{NamenodeCluster, eventually};
 
-/// Invariants 1 and 3, for a cluster of one.
+/// Checks invariants 1 and 3 for a single member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_member_formats_serves_and_remembers() {
-    let mut cluster = Cluster::start(1).await;
-    let mut client = Client::connect(&cluster, 0).await;
+async fn single_member_keeps_its_state_across_restart() {
+    let mut cluster = NamenodeCluster::start(1).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     let session = client.open_session().await;
     assert!(matches!(client.update(1, mkdir("/a", false)).await, Answer::Attributes(_) | Answer::Done(_)));
     assert!(matches!(client.update(2, put("/a/small", b"content")).await, Answer::Attributes(_) | Answer::Done(_)));
@@ -41,22 +41,22 @@ async fn a_single_member_formats_serves_and_remembers() {
     drop(client);
 
     cluster.stop(1).await;
-    cluster.revive(1).await;
-    let mut client = Client::connect(&cluster, session).await;
+    cluster.start_member(1).await;
+    let mut client = StreamTestClient::connect(&cluster, session).await;
     let Answer::Opened(opened) = client.read(client::open("/a/small")).await else { panic!("must open") };
     assert_eq!(opened.inline.as_deref(), Some(b"content".as_slice()));
     assert_eq!(code(&client.read(stat("/b")).await), Some(Code::NotFound));
-    // The session lives on, and so do its answers (invariant 2).
+    // The session and its stored results survive the restart (invariant 2).
     assert!(matches!(client.read(Kind::KeepAlive(v1::KeepAlive {})).await, Answer::Done(_)));
     assert_eq!(code(&client.update(3, mkdir("/c", false)).await), Some(Code::Exists));
     cluster.stop_all().await;
 }
 
-/// Invariants 1, 2 and 3: the leader goes, another takes over, the first comes back and catches up.
+/// Invariants 1, 2 and 3: the leader stops, another member takes over, and the first one returns and catches up.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn updates_survive_the_leader_and_are_applied_once() {
-    let mut cluster = Cluster::start(3).await;
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut cluster = NamenodeCluster::start(3).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     let session = client.open_session().await;
     let first = client.update(1, mkdir("/once", false)).await;
     assert_eq!(code(&first), None);
@@ -66,32 +66,33 @@ async fn updates_survive_the_leader_and_are_applied_once() {
     let old = cluster.leader().await;
     cluster.stop(old).await;
 
-    let mut client = Client::connect(&cluster, session).await;
+    let mut client = StreamTestClient::connect(&cluster, session).await;
     assert_ne!(cluster.leader().await, old);
-    // Sent again, as if its answer had been lost with the leader.
+    // Resend the update, as if its reply had been lost with the leader.
     assert_eq!(client.update(1, mkdir("/once", false)).await, first);
     let Answer::Attributes(row) = client.read(stat("/once")).await else { panic!("must be there") };
     assert_eq!(row.usage.map(|usage| usage.entries), Some(49));
     assert_eq!(code(&client.update(51, put("/once/51", b"x")).await), None);
 
-    cluster.revive(old).await;
+    cluster.start_member(old).await;
     let applied = cluster.status(cluster.leader().await).await.applied;
-    let again = &cluster;
-    eventually("the returned member catches up", || async move { again.status(old).await.applied >= applied }).await;
+    let cluster_ref = &cluster;
+    eventually("the returned member catches up", || async move { cluster_ref.status(old).await.applied >= applied })
+        .await;
 
-    // With its copy of the log, another may go.
+    // Now that it has caught up, another member may stop.
     let next = cluster.leader().await;
     cluster.stop(next).await;
-    let mut client = Client::connect(&cluster, session).await;
+    let mut client = StreamTestClient::connect(&cluster, session).await;
     let Answer::Attributes(row) = client.read(stat("/once")).await else { panic!("must be there") };
     assert_eq!(row.usage.map(|usage| usage.entries), Some(50));
     cluster.stop_all().await;
 }
 
-/// Invariant 4.
+/// Checks invariant 4.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_names_the_leader_and_answers_nothing() {
-    let cluster = Cluster::start(3).await;
+async fn follower_redirects_to_the_leader() {
+    let cluster = NamenodeCluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = (1..=3).find(|node| *node != leader).expect("two of them");
     let hello = v1::Hello { protocol: proto::PROTOCOL, ..Default::default() };
@@ -108,9 +109,9 @@ async fn a_follower_names_the_leader_and_answers_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nonsense_gets_typed_errors_and_the_stream_goes_on() {
-    let cluster = Cluster::start(1).await;
-    let mut client = Client::connect(&cluster, 0).await;
+async fn invalid_operations_fail_without_closing_the_stream() {
+    let cluster = NamenodeCluster::start(1).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     assert_eq!(code(&client.update(1, mkdir("/early", false)).await), Some(Code::InvalidArgument), "no session");
     client.open_session().await;
     assert_eq!(code(&client.update(0, mkdir("/unnumbered", false)).await), Some(Code::InvalidArgument));
@@ -131,35 +132,35 @@ async fn nonsense_gets_typed_errors_and_the_stream_goes_on() {
     cluster.stop_all().await;
 }
 
-/// Datanodes are known to every member: the next leader has targets at once.
+/// Every member receives heartbeats, so a new leader can place blocks immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_has_targets_at_once() {
-    let mut cluster = Cluster::start(3).await;
+async fn new_leader_has_targets_at_once() {
+    let mut cluster = NamenodeCluster::start(3).await;
     let mut nodes = Vec::new();
     for host in 1..=3 {
-        nodes.push(NodeClient::register(&cluster, host).await);
+        nodes.push(FakeDatanodeClient::register(&cluster, host).await);
     }
-    let stranger = NodeClient { node: 77, ..nodes[0].clone() };
+    let unregistered = FakeDatanodeClient { node: 77, ..nodes[0].clone() };
     let leader = cluster.leader().await;
-    assert!(stranger.heartbeat_to(&cluster, leader, vec![]).await.expect("an answer").unknown);
-    let again = &cluster;
-    let all = &nodes;
+    assert!(unregistered.heartbeat_to(&cluster, leader, vec![]).await.expect("an answer").unknown);
+    let cluster_ref = &cluster;
+    let datanodes = &nodes;
     eventually("every member hears every datanode", || async move {
-        for node in all {
-            node.heartbeat(again, vec![]).await;
+        for node in datanodes {
+            node.heartbeat(cluster_ref, vec![]).await;
         }
-        let mut heard = true;
+        let mut all_alive = true;
         for member in 1..=3 {
-            heard &= again.status(member).await.datanodes_alive == 3;
+            all_alive &= cluster_ref.status(member).await.datanodes_alive == 3;
         }
-        heard
+        all_alive
     })
     .await;
 
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     let session = client.open_session().await;
     cluster.stop(leader).await;
-    let mut client = Client::connect(&cluster, session).await;
+    let mut client = StreamTestClient::connect(&cluster, session).await;
     let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
     let mut hosts: Vec<String> =
         created.block.expect("asked for").targets.into_iter().map(|target| target.host).collect();
@@ -168,11 +169,11 @@ async fn a_new_leader_has_targets_at_once() {
     cluster.stop_all().await;
 }
 
-/// Invariant 4: the lead goes where it is sent, and a leader that stops has handed over when it is gone.
+/// Invariant 4: leadership moves to the requested member, and a stopping leader transfers it first.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_lead_is_handed_over_on_request_and_before_a_stop() {
-    let mut cluster = Cluster::start(3).await;
-    let mut client = Client::connect(&cluster, 0).await;
+async fn leadership_is_transferred_on_request_and_on_shutdown() {
+    let mut cluster = NamenodeCluster::start(3).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     assert_eq!(code(&client.update(1, mkdir("/a", false)).await), None);
     let old = cluster.leader().await;
@@ -181,7 +182,7 @@ async fn the_lead_is_handed_over_on_request_and_before_a_stop() {
     assert!(cluster.transfer(old, 9).await.is_err(), "to a member only");
     let reply = cluster.transfer(old, next).await.expect("all of them are up to date");
     assert_eq!(reply.leader, next);
-    // Whoever leads hands over to nobody when it has the lead already.
+    // A transfer from the leader to itself is a no-op, which succeeds once it serves.
     let deadline = std::time::Instant::now() + cluster::DEADLINE;
     while cluster.transfer(next, next).await.map_or(0, |reply| reply.leader) != next {
         assert!(std::time::Instant::now() < deadline, "it serves");
@@ -196,7 +197,7 @@ async fn the_lead_is_handed_over_on_request_and_before_a_stop() {
     cluster.stop_all().await;
 }
 
-/// Reports that a test is skipped unless it runs as root, who alone can create sockets of other users.
+/// Returns `true` and prints a notice unless the test runs as root, who alone can create sockets of other users.
 #[expect(clippy::print_stdout, reason = "a skipped test must not look like a passed one")]
 pub(crate) fn skipped_without_root(test: &str) -> bool {
     let is_root = rustix::process::geteuid().is_root();

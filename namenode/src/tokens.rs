@@ -1,8 +1,8 @@
-//! Block tokens: makes them, and keeps the keys for it.
+//! Signs block tokens, and holds the keys for that.
 //!
-//! 1. A key signs when every datanode that is well has heard of it, unless there is no other.
-//! 2. A key is kept as long as a token that it signed may be good, by whichever member's clock.
-//! 3. A datanode with a key pair gets no key with which another one checks tokens.
+//! 1. A key is used for signing only once every healthy datanode has received it, unless there is no other key.
+//! 2. A key is kept as long as a token signed with it may be valid by any member's clock.
+//! 3. A datanode with a key pair never receives a key with which another datanode verifies tokens.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -17,72 +17,72 @@ use types::{BlockId, ClusterId, GenStamp, NodeId, Timestamp};
 
 use crate::settings::Settings;
 
-/// A key this old is known to every datanode that is heard: some heartbeats have passed.
-const SETTLED: Duration = Duration::from_secs(10);
-/// How far the clocks of members may be apart.
-const APART: Duration = Duration::from_secs(300);
+/// The age at which a key has reached every healthy datanode through heartbeat replies.
+const PROPAGATION_TIME: Duration = Duration::from_secs(10);
+/// The maximum assumed clock skew between members.
+const MAX_CLOCK_SKEW: Duration = Duration::from_secs(300);
 
 #[derive(Debug)]
-pub(crate) struct Tokens {
+pub(crate) struct TokenSigner {
     cluster: ClusterId,
     lifetime: Duration,
     interval: Duration,
-    known: Mutex<Vec<SigningKey>>,
+    signing_keys: Mutex<Vec<TokenSigningKey>>,
 }
 
 #[derive(Debug)]
-struct SigningKey {
+struct TokenSigningKey {
     row: TokenKey,
     key: Key,
-    /// Those of datanodes, by their public keys, as far as they were needed.
+    /// A cache of the keys derived for individual datanodes, by their public keys.
     derived: BTreeMap<PublicKey, Key>,
 }
 
-impl SigningKey {
+impl TokenSigningKey {
     fn new(row: TokenKey) -> Self {
         Self { key: Key::new(row.id, &row.secret), row, derived: BTreeMap::new() }
     }
 }
 
-/// A datanode that is to accept a token.
+/// A datanode that must be able to verify a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Verifier {
+pub(crate) struct TokenRecipient {
     pub(crate) node: NodeId,
     /// The public key with which it registered, if any.
     pub(crate) key: Option<PublicKey>,
 }
 
-/// What to ask the state for: another key.
+/// The parameters of a key rotation that is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Due {
-    /// The id of the newest that is known.
+pub(crate) struct KeyRotation {
+    /// The id of the newest existing key, or 0.
     pub(crate) after: u32,
-    /// Keys that signed nothing since then are of no use any more.
+    /// Keys that have signed nothing since this time can be removed.
     pub(crate) unused_since: Timestamp,
 }
 
-impl Tokens {
+impl TokenSigner {
     pub(crate) fn new(cluster: ClusterId, settings: &Settings) -> Self {
         let lifetime = settings.files.token_lifetime;
         let interval = settings.files.token_key_interval;
-        Self { cluster, lifetime, interval, known: Mutex::default() }
+        Self { cluster, lifetime, interval, signing_keys: Mutex::default() }
     }
 
-    fn known(&self) -> MutexGuard<'_, Vec<SigningKey>> {
-        self.known.lock()
+    fn signing_keys(&self) -> MutexGuard<'_, Vec<TokenSigningKey>> {
+        self.signing_keys.lock()
     }
 
-    /// Takes the keys of the state, oldest first.
+    /// Replaces the keys with those of the state, which must be ordered oldest first.
     pub(crate) fn load(&self, rows: Vec<TokenKey>) {
-        *self.known() = rows.into_iter().map(SigningKey::new).collect();
+        *self.signing_keys() = rows.into_iter().map(TokenSigningKey::new).collect();
     }
 
-    /// A token for a block, which the audience accepts; none before the first key is made.
+    /// Returns a block token that the audience accepts, or `None` if no key exists yet.
     pub(crate) fn sign(
         &self,
         (block, generation): (BlockId, GenStamp),
         right: Right,
-        audience: &[Verifier],
+        audience: &[TokenRecipient],
         now: Timestamp,
     ) -> Option<v1::Token> {
         self.sign_subject(&Subject { cluster: self.cluster, block, generation }, right, audience, now)
@@ -92,19 +92,19 @@ impl Tokens {
     pub(crate) fn sign_parity(
         &self,
         (block, generation): (BlockId, GenStamp),
-        audience: &[Verifier],
+        audience: &[TokenRecipient],
         now: Timestamp,
     ) -> Option<v1::Token> {
         let subject = ParitySubject(Subject { cluster: self.cluster, block, generation });
         self.sign_subject(&subject, Right::Write, audience, now)
     }
 
-    /// A token with which the audience connects to a datanode.
+    /// Returns a token with which the audience may connect to a datanode.
     pub(crate) fn sign_peer(
         &self,
         address: SocketAddr,
         key: PublicKey,
-        audience: &[Verifier],
+        audience: &[TokenRecipient],
         now: Timestamp,
     ) -> Option<v1::Token> {
         let peer = Peer { cluster: self.cluster, address, key: *key.as_bytes() };
@@ -115,13 +115,13 @@ impl Tokens {
         &self,
         subject: &impl TokenSubject,
         right: Right,
-        audience: &[Verifier],
+        audience: &[TokenRecipient],
         now: Timestamp,
     ) -> Option<v1::Token> {
-        let mut known = self.known();
-        let is_settled = |known: &SigningKey| known.row.created.saturating_add(SETTLED) <= now;
-        let signer = known.iter().rposition(is_settled).unwrap_or(0);
-        let SigningKey { key, derived, .. } = known.get_mut(signer)?;
+        let mut signing_keys = self.signing_keys();
+        let is_settled = |entry: &TokenSigningKey| entry.row.created.saturating_add(PROPAGATION_TIME) <= now;
+        let signer = signing_keys.iter().rposition(is_settled).unwrap_or(0);
+        let TokenSigningKey { key, derived, .. } = signing_keys.get_mut(signer)?;
         let expires = now.saturating_add(self.lifetime);
         let public_keys = || audience.iter().filter_map(|verifier| verifier.key);
         if public_keys().next().is_none() {
@@ -135,32 +135,33 @@ impl Tokens {
         Some((&key.sign_for(subject, right, expires, with_keys)).into())
     }
 
-    /// The keys, for datanodes without key pairs.
+    /// Returns the shared keys, for datanodes without key pairs.
     pub(crate) fn keys(&self) -> Vec<v1::TokenKey> {
-        let wire = |known: &SigningKey| v1::TokenKey { id: known.row.id, secret: known.row.secret.as_bytes().to_vec() };
-        self.known().iter().map(wire).collect()
+        let wire =
+            |entry: &TokenSigningKey| v1::TokenKey { id: entry.row.id, secret: entry.row.secret.as_bytes().to_vec() };
+        self.signing_keys().iter().map(wire).collect()
     }
 
-    /// The keys for the datanode with this public key.
+    /// Returns the keys derived for the datanode with this public key.
     pub(crate) fn keys_of(&self, datanode: PublicKey) -> Vec<v1::TokenKey> {
-        let wire = |known: &SigningKey| {
-            let secret = known.key.secret_of(datanode.as_bytes());
-            v1::TokenKey { id: known.row.id, secret: secret.as_bytes().to_vec() }
+        let wire = |entry: &TokenSigningKey| {
+            let secret = entry.key.secret_of(datanode.as_bytes());
+            v1::TokenKey { id: entry.row.id, secret: secret.as_bytes().to_vec() }
         };
-        self.known().iter().map(wire).collect()
+        self.signing_keys().iter().map(wire).collect()
     }
 
-    /// Whether it is time for another key.
-    pub(crate) fn due(&self, now: Timestamp) -> Option<Due> {
-        let known = self.known();
-        let newest = known.last();
+    /// Returns the rotation to propose if there is no key or the newest one is too old.
+    pub(crate) fn due(&self, now: Timestamp) -> Option<KeyRotation> {
+        let signing_keys = self.signing_keys();
+        let newest = signing_keys.last();
         if newest.is_some_and(|newest| now < newest.row.created.saturating_add(self.interval)) {
             return None;
         }
-        let good_for = self.lifetime + SETTLED + APART;
-        let good_for = u64::try_from(good_for.as_nanos()).unwrap_or(u64::MAX);
-        let unused_since = Timestamp::from_nanos(now.nanos().saturating_sub(good_for));
-        Some(Due { after: newest.map_or(0, |newest| newest.row.id), unused_since })
+        let retention = self.lifetime + PROPAGATION_TIME + MAX_CLOCK_SKEW;
+        let retention = u64::try_from(retention.as_nanos()).unwrap_or(u64::MAX);
+        let unused_since = Timestamp::from_nanos(now.nanos().saturating_sub(retention));
+        Some(KeyRotation { after: newest.map_or(0, |newest| newest.row.id), unused_since })
     }
 }
 
@@ -180,36 +181,36 @@ mod tests {
         Timestamp::from_nanos(seconds * 1_000_000_000)
     }
 
-    fn tokens() -> Tokens {
+    fn tokens() -> TokenSigner {
         let settings = Settings::default().but(|settings| {
             settings.files.token_lifetime = Duration::from_secs(100);
             settings.files.token_key_interval = Duration::from_secs(1000);
         });
-        Tokens::new(CLUSTER, &settings)
+        TokenSigner::new(CLUSTER, &settings)
     }
 
     fn key(id: u32, created: u64) -> TokenKey {
         TokenKey { id, secret: Secret::from_bytes([id as u8; 32]), created: at(created) }
     }
 
-    /// Which of the keys signs at a time.
-    fn signer(tokens: &Tokens, now: u64) -> Option<u32> {
+    /// Returns the id of the key that signs at the time `now`.
+    fn signer(tokens: &TokenSigner, now: u64) -> Option<u32> {
         let token = proto::token(Some(tokens.sign((BLOCK, GENERATION), Right::Read, &[], at(now))?));
         let subject = Subject { cluster: CLUSTER, block: BLOCK, generation: GENERATION };
         let keys = tokens.keys();
         keys.iter().find_map(|wire| {
             let keys: Keys = proto::token_key(wire).into_iter().collect();
-            let good = |now| keys.check(&token, &subject, &[Right::Read], at(now));
-            (good(now) == Ok(())).then(|| {
-                assert_eq!((good(now + 99), good(now + 100)), (Ok(()), Err(TokenError::Expired)));
+            let check = |now| keys.check(&token, &subject, &[Right::Read], at(now));
+            (check(now) == Ok(())).then(|| {
+                assert_eq!((check(now + 99), check(now + 100)), (Ok(()), Err(TokenError::Expired)));
                 wire.id
             })
         })
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
-    fn a_key_signs_once_it_is_known_everywhere() {
+    fn key_signs_once_it_is_known_everywhere() {
         let tokens = tokens();
         assert_eq!(signer(&tokens, 0), None);
         tokens.load(vec![key(1, 50)]);
@@ -218,24 +219,26 @@ mod tests {
         assert_eq!((signer(&tokens, 1009), signer(&tokens, 1010)), (Some(1), Some(2)));
     }
 
-    /// Invariant 2.
+    /// Checks invariant 2.
     #[test]
-    fn a_key_is_asked_for_when_the_newest_is_old_and_old_ones_stay_as_long_as_their_tokens() {
+    fn rotation_keeps_keys_while_their_tokens_are_valid() {
         let tokens = tokens();
-        assert_eq!(tokens.due(at(5000)), Some(Due { after: 0, unused_since: at(5000 - 410) }));
+        assert_eq!(tokens.due(at(5000)), Some(KeyRotation { after: 0, unused_since: at(5000 - 410) }));
         tokens.load(vec![key(3, 5000)]);
         assert_eq!(tokens.due(at(5999)), None);
-        assert_eq!(tokens.due(at(6000)), Some(Due { after: 3, unused_since: at(6000 - 410) }));
+        assert_eq!(tokens.due(at(6000)), Some(KeyRotation { after: 3, unused_since: at(6000 - 410) }));
     }
 
-    /// Invariant 3.
+    /// Checks invariant 3.
     #[test]
     fn datanodes_with_key_pairs_get_tokens_and_keys_of_their_own() {
         let tokens = tokens();
         tokens.load(vec![key(1, 50)]);
-        let keyed =
-            |number: u8| Verifier { node: NodeId::new(number.into()), key: Some(PublicKey::from_bytes([number; 32])) };
-        let keyless = Verifier { node: NodeId::new(3), key: None };
+        let keyed = |number: u8| TokenRecipient {
+            node: NodeId::new(number.into()),
+            key: Some(PublicKey::from_bytes([number; 32])),
+        };
+        let keyless = TokenRecipient { node: NodeId::new(3), key: None };
         let audience = [keyed(1), keyed(2), keyless];
         let token = proto::token(tokens.sign((BLOCK, GENERATION), Right::Read, &audience, at(60)));
         let subject = Subject { cluster: CLUSTER, block: BLOCK, generation: GENERATION };

@@ -1,4 +1,4 @@
-//! Between RPC messages and what the state machine speaks. Every field that arrives is checked here.
+//! Converts between RPC messages and the types of the state machine. Every incoming field is validated here.
 
 mod attributes;
 mod audit;
@@ -43,21 +43,23 @@ use crate::settings::Settings;
 pub(crate) use attributes::spread_of;
 pub(crate) use content::size;
 pub(crate) use datanodes::{
-    Offered, Replica, StripeFailure, TaskOutcome, bad_replica, heartbeat, node_row, service, suspect, task_outcome,
+    RecoveryOffer, ReportedReplica, StripeFailure, TaskOutcome, bad_replica, heartbeat, node_row, service, suspect,
+    task_outcome,
 };
 pub(crate) use delegations::{AuditedChange, commit_deferred};
 pub(crate) use descriptions::{DescriptionPage, describe_order};
 use fields::{
-    FEW, MAX_STORAGES, block_done, destination, few, generation, inline_content, inode, layout, ownership, place,
-    replication, spread_rule, storages, wrong, xattr_name,
+    MAX_SHORT_LIST, MAX_STORAGES, block_done, destination, generation, inline_content, inode, invalid_field, layout,
+    ownership, place, replication, short_list, spread_rule, storages, xattr_name,
 };
-pub(crate) use inherited::{inherit, intended_path, is_nameless, spread};
-pub(crate) use inventory::{Deltas, deltas, digests, page};
+pub(crate) use inherited::{inherit, intended_path, is_unnamed, spread};
+pub(crate) use inventory::{ReplicaChangeBatch, deltas, digests, page};
 pub(crate) use journals::JournalTail;
 pub(crate) use keys::{access_keys, buckets, key_page, opened_object};
 pub(crate) use page_size::fit_page;
 pub(crate) use reply::{
-    done, extents, in_force, listing, opened, refusal, renewed, reply, stated, supergroup, xattr, xattr_names,
+    done, extents, in_force, listing, opened, refusal, reply, stat_reply, supergroup, with_write_token, xattr,
+    xattr_names,
 };
 pub(crate) use sessions::{changes, lock_holder, lock_request};
 pub(crate) use stripes::{check_order, encode_order, margin, sign_encoding, sign_layout, stripe_layout};
@@ -65,9 +67,9 @@ pub(crate) use trash::trash_page;
 pub(crate) use uploads::{parts, uploads};
 pub(crate) use users::users;
 
-/// Of the value of an extended attribute.
+/// The maximum size of the value of an extended attribute, in bytes.
 const MAX_XATTR: usize = 64 << 10;
-/// Groups of a principal: they travel with each of its commands.
+/// The maximum number of groups of a principal. They are stored with each of its commands.
 const MAX_GROUPS: usize = 1024;
 
 type Answer = v1::reply::Result;
@@ -79,10 +81,10 @@ pub(crate) enum ClientRequest {
     OpenSession {
         client: String,
     },
-    /// A lock that is to be granted when it can be.
+    /// A blocking lock request.
     WaitForLock {
         inode: InodeId,
-        wish: LockRequest,
+        lock: LockRequest,
         kind: LockKind,
     },
     CancelLocks {
@@ -91,44 +93,44 @@ pub(crate) enum ClientRequest {
     },
     Unwatch(InodeId),
     CloseSession,
-    /// A replica that the client cannot use. Whether that is the fault of the replica, its datanode finds out.
-    Doubt(Replica),
-    /// A command, and the targets that it still lacks, if any.
-    Command(Command, Option<Targets>),
+    /// A replica that the client failed to read. Its datanode verifies whether it is damaged.
+    ReportSuspect(ReportedReplica),
+    /// A command, with placement constraints if it still needs targets.
+    Command(Command, Option<TargetConstraints>),
 }
 
-/// A wish for the targets of a new block.
+/// A client's constraints on the placement of new blocks.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Targets {
+pub(crate) struct TargetConstraints {
     pub(crate) exclude: Vec<u64>,
     pub(crate) only_node: Option<types::NodeId>,
     pub(crate) client_host: String,
-    /// How the blocks are to be spread, where the command does not say it.
+    /// The rack rule, for commands that do not contain one.
     pub(crate) spread: Option<placement::Policy>,
     /// The class of the blocks, where the command does not name their file.
     pub(crate) class: Option<ClassId>,
 }
 
-/// An operation that makes no sense, with the code for its sender.
+/// The error for an operation that is refused before it reaches the state machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refused {
+pub(crate) struct RequestRefusal {
     pub(crate) class: ErrorClass,
     pub(crate) message: String,
 }
 
-impl From<WireError> for Refused {
+impl From<WireError> for RequestRefusal {
     fn from(error: WireError) -> Self {
         Self { class: Code::InvalidArgument.into(), message: error.to_string() }
     }
 }
 
-/// Reads one operation that is not a query.
-pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result<ClientRequest, Refused> {
+/// Decodes and validates an operation that is not a query.
+pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result<ClientRequest, RequestRefusal> {
     use v1::op::Kind;
-    let command = match kind.ok_or(wrong("Op.kind", "is missing or unknown"))? {
+    let command = match kind.ok_or(invalid_field("Op.kind", "is missing or unknown"))? {
         Kind::OpenSession(open) => {
             if open.client.len() > MAX_LABEL {
-                return Err(wrong("OpenSession.client", "is too long").into());
+                return Err(invalid_field("OpenSession.client", "is too long").into());
             }
             return Ok(ClientRequest::OpenSession { client: open.client });
         }
@@ -163,8 +165,8 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::ChangeUser(wire) => users::change(wire)?,
         Kind::SetSupergroup(v1::SetSupergroup { gid }) => Command::SetSupergroup(SetSupergroup { gid }),
         Kind::Create(create) => {
-            let targets = Targets {
-                exclude: few(create.exclude, "Create.exclude")?,
+            let targets = TargetConstraints {
+                exclude: short_list(create.exclude, "Create.exclude")?,
                 only_node: None,
                 client_host: create.client_host,
                 spread: None,
@@ -179,8 +181,8 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
             return Ok(ClientRequest::Command(command, create.with_block.then_some(targets)));
         }
         Kind::AddBlock(add) => {
-            let targets = Targets {
-                exclude: few(add.exclude, "AddBlock.exclude")?,
+            let targets = TargetConstraints {
+                exclude: short_list(add.exclude, "AddBlock.exclude")?,
                 only_node: None,
                 client_host: add.client_host,
                 spread: None,
@@ -215,8 +217,8 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::TakeLease(take) => TakeLease { inode: inode(take.inode, "TakeLease.inode")? }.into(),
         Kind::RecordCall(wire) => relay::record_call(wire)?,
         Kind::Delegate(wire) => delegations::delegate(wire, settings)?,
-        // That of a stream is read by `commit_deferred`.
-        Kind::CommitDeferred(_) => return Err(wrong("DeferredChange.op", "cannot be deferred").into()),
+        // A top-level one is decoded by `commit_deferred`, so this one is nested.
+        Kind::CommitDeferred(_) => return Err(invalid_field("DeferredChange.op", "cannot be deferred").into()),
         Kind::NoteReads(note) => sessions::note_reads(note)?,
         Kind::Mkdir(mkdir) => Command::Mkdir(Mkdir {
             place: place(mkdir.place, "Mkdir.place")?,
@@ -226,7 +228,10 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
         Kind::PutInline(put) => put_inline(put, settings)?,
         Kind::Extend(extend) => Command::Extend(Extend {
             inode: inode(extend.inode, "Extend.inode")?,
-            written: block_done(extend.written.ok_or(wrong("Extend.written", "is missing"))?, "Extend.written")?,
+            written: block_done(
+                extend.written.ok_or(invalid_field("Extend.written", "is missing"))?,
+                "Extend.written",
+            )?,
         }),
         Kind::NextGeneration(next) => Command::NextGeneration(NextGeneration {
             inode: inode(next.inode, "NextGeneration.inode")?,
@@ -268,7 +273,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
             second: place(exchange.second, "Exchange.second")?,
         }),
         Kind::SetQuota(set) => {
-            let v1::Quota { raw_bytes, inodes } = set.quota.ok_or(wrong("SetQuota.quota", "is missing"))?;
+            let v1::Quota { raw_bytes, inodes } = set.quota.ok_or(invalid_field("SetQuota.quota", "is missing"))?;
             Command::SetQuota(SetQuota {
                 place: place(set.place, "SetQuota.place")?,
                 quota: Quota { raw_bytes, inodes },
@@ -282,7 +287,7 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
             };
             if set.value.len() > MAX_XATTR {
                 let message = format!("an attribute of {} bytes is too large; store it as a file", set.value.len());
-                return Err(Refused { class: Code::TooLarge.into(), message });
+                return Err(RequestRefusal { class: Code::TooLarge.into(), message });
             }
             let place = place(set.place, "SetXattr.place")?;
             let name = xattr_name(set.name)?;
@@ -296,16 +301,16 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
             Command::Link(Link { from: place(link.from, "Link.from")?, to: place(link.to, "Link.to")? })
         }
         Kind::MakeSymlink(link) => {
-            // Its exact length is judged with the rest; this only keeps rubbish out of the log.
+            // The state machine checks the exact limit; this only keeps oversized input out of the log.
             if link.target.len() > 2 * MAX_PATH {
-                return Err(wrong("MakeSymlink.target", "is too long").into());
+                return Err(invalid_field("MakeSymlink.target", "is too long").into());
             }
             let place = place(link.place, "MakeSymlink.place")?;
             let ownership = ownership(link.ownership)?;
             Command::Symlink(Symlink { place, target: link.target, ownership })
         }
         Kind::Mknod(node) => Command::Mknod(Mknod {
-            kind: special(node.kind())?,
+            kind: special_kind(node.kind())?,
             place: place(node.place, "Mknod.place")?,
             ownership: ownership(node.ownership)?,
             device: node.device,
@@ -320,24 +325,24 @@ pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result
                 mtime: set.mtime.map(Timestamp::from_signed_nanos),
                 atime: set.atime.map(Timestamp::from_signed_nanos),
                 touch: set.touch || (set.atime_now && set.mtime_now),
-                present: present(set.atime_now, set.mtime_now),
+                present: time_set_to_now(set.atime_now, set.mtime_now),
                 replication: set.replication.map(|count| replication(count, "SetAttr.replication")).transpose()?,
             },
         }),
         Kind::ReportBadReplica(report) => {
-            return Ok(ClientRequest::Doubt(Replica {
+            return Ok(ClientRequest::ReportSuspect(ReportedReplica {
                 block: proto::block_id(report.block, "ReportBadReplica.block")?,
                 generation: generation(report.generation, "ReportBadReplica.generation")?,
                 storage: proto::storage_id(&report.storage, "ReportBadReplica.storage")?,
             }));
         }
-        _ => return Err(wrong("Op.kind", "is not served").into()),
+        _ => return Err(invalid_field("Op.kind", "is not served").into()),
     };
     Ok(ClientRequest::Command(command, None))
 }
 
-/// Both together are another wish: that of a touch.
-const fn present(atime: bool, mtime: bool) -> Option<TimeKind> {
+/// Returns the single timestamp that is set to the current time. Setting both is a touch, which has its own flag.
+const fn time_set_to_now(atime: bool, mtime: bool) -> Option<TimeKind> {
     match (atime, mtime) {
         (true, false) => Some(TimeKind::Access),
         (false, true) => Some(TimeKind::Modification),
@@ -345,8 +350,8 @@ const fn present(atime: bool, mtime: bool) -> Option<TimeKind> {
     }
 }
 
-fn put_inline(put: v1::PutInline, settings: &Settings) -> Result<Command, Refused> {
-    let wire = put.destination.ok_or(wrong("PutInline.destination", "is missing"))?;
+fn put_inline(put: v1::PutInline, settings: &Settings) -> Result<Command, RequestRefusal> {
+    let wire = put.destination.ok_or(invalid_field("PutInline.destination", "is missing"))?;
     Ok(Command::PutInline(PutInline {
         destination: destination(wire, "PutInline.destination")?,
         ownership: ownership(put.ownership)?,
@@ -356,30 +361,30 @@ fn put_inline(put: v1::PutInline, settings: &Settings) -> Result<Command, Refuse
     }))
 }
 
-/// Reads whom a client speaks for.
+/// Decodes the principal that a client claims.
 pub(crate) fn principal(wire: v1::Principal) -> Result<Principal, WireError> {
     let v1::Principal { uid, gid, groups, .. } = wire;
     if groups.len() > MAX_GROUPS {
-        return Err(wrong("Hello.principal", "is in more than 1024 groups"));
+        return Err(invalid_field("Hello.principal", "is in more than 1024 groups"));
     }
     Ok(Principal { uid, gid, groups, path_check: None })
 }
 
-fn special(kind: v1::Kind) -> Result<row::Kind, WireError> {
+fn special_kind(kind: v1::Kind) -> Result<row::Kind, WireError> {
     match kind {
         v1::Kind::Fifo => Ok(row::Kind::Fifo),
         v1::Kind::Socket => Ok(row::Kind::Socket),
         v1::Kind::CharDevice => Ok(row::Kind::CharDevice),
         v1::Kind::BlockDevice => Ok(row::Kind::BlockDevice),
         v1::Kind::Unspecified | v1::Kind::File | v1::Kind::Directory | v1::Kind::Symlink => {
-            Err(wrong("Mknod.kind", "is neither a fifo, a socket nor a device"))
+            Err(invalid_field("Mknod.kind", "is neither a fifo, a socket nor a device"))
         }
     }
 }
 
 fn set_directory_policy(set: v1::SetDirectoryPolicy) -> Result<Command, WireError> {
     use v1::set_directory_policy::Setting;
-    let setting = match set.setting.ok_or(wrong("SetDirectoryPolicy.setting", "is missing"))? {
+    let setting = match set.setting.ok_or(invalid_field("SetDirectoryPolicy.setting", "is missing"))? {
         Setting::Replication(0) => DirectorySetting::Replication { count: None },
         Setting::Replication(count) => {
             let count = replication(count, "SetDirectoryPolicy.replication")?;
@@ -407,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_is_refused_and_defaults_are_filled_in() {
+    fn invalid_fields_are_refused_and_defaults_applied() {
         let root = || Some(v1::Where { base: 0, path: b"/a".to_vec() });
         assert_eq!(code(None), Code::InvalidArgument);
         assert_eq!(code(Some(Kind::Abandon(v1::Abandon { inode: 0 }))), Code::InvalidArgument);

@@ -1,4 +1,4 @@
-//! An entry with the paths that people know, and as a line.
+//! Resolves the inodes of audit entries to paths, and converts entries to and from lines of JSON.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -13,18 +13,18 @@ use serde::{Deserialize, Serialize};
 use tracing::warn;
 use types::{Code, InodeId};
 
-use super::Entry;
-use crate::state::store::Store;
+use super::AuditRecord;
+use crate::state::store::StateStore;
 
-/// Paths of directories that entries of one group name by their number.
+/// Caches the paths of the inodes that one batch of entries refers to.
 #[derive(Default)]
-pub(super) struct Paths(HashMap<InodeId, Option<Arc<[u8]>>>);
+pub(super) struct PathCache(HashMap<InodeId, Option<Arc<[u8]>>>);
 
-impl Paths {
+impl PathCache {
     /// Returns the current path of an inode, or `None` if it has no name.
-    fn find(&mut self, store: &Store, inode: InodeId) -> Option<Arc<[u8]>> {
-        if let Some(known) = self.0.get(&inode) {
-            return known.clone();
+    fn find(&mut self, store: &StateStore, inode: InodeId) -> Option<Arc<[u8]>> {
+        if let Some(cached) = self.0.get(&inode) {
+            return cached.clone();
         }
         let path = self.read(&store.state().snapshot(), inode).unwrap_or_else(|error| {
             warn!(%inode, %error, "cannot read the path of an audited inode");
@@ -38,17 +38,20 @@ impl Paths {
         if let Some((parent, name)) = query::parent(view, inode)?
             && let Some(Some(base)) = self.0.get(&parent)
         {
-            return Ok(Some(joined(base, &name)));
+            return Ok(Some(join_path(base, &name)));
         }
         query::path(view, inode)
     }
 }
 
-pub(super) fn entry(entry: &Entry, store: &Store, paths: &mut Paths) -> v1::AuditEntry {
-    let Entry { at, operation, principal, by, from, session, refused } = entry;
+/// Converts an entry to its wire form, with inodes resolved to their current paths.
+pub(super) fn entry(entry: &AuditRecord, store: &StateStore, paths: &mut PathCache) -> v1::AuditEntry {
+    let AuditRecord { at, operation, principal, by, from, session, refused } = entry;
     let since = at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let [subject, other] =
-        operation.subjects.each_ref().map(|subject| subject.as_ref().map(|subject| shown(subject, store, paths)));
+    let [subject, other] = operation
+        .subjects
+        .each_ref()
+        .map(|subject| subject.as_ref().map(|subject| format_subject(subject, store, paths)));
     v1::AuditEntry {
         time: u64::try_from(since.as_nanos()).unwrap_or(u64::MAX),
         operation: operation.name.to_owned(),
@@ -68,20 +71,20 @@ pub(super) fn entry(entry: &Entry, store: &Store, paths: &mut Paths) -> v1::Audi
     }
 }
 
-/// What people know a thing by.
-fn shown(subject: &AuditSubject, store: &Store, paths: &mut Paths) -> Vec<u8> {
+/// Returns the readable name of a subject: a path, an S3 URL or plain text.
+fn format_subject(subject: &AuditSubject, store: &StateStore, paths: &mut PathCache) -> Vec<u8> {
     match subject {
-        AuditSubject::Place(place) if place.base == InodeId::ROOT => joined(b"", &place.path),
+        AuditSubject::Place(place) if place.base == InodeId::ROOT => join_path(b"", &place.path),
         AuditSubject::Place(place) => match paths.find(store, place.base) {
-            Some(base) => joined(&base, &place.path),
-            None => joined(place.base.to_string().as_bytes(), &place.path),
+            Some(base) => join_path(&base, &place.path),
+            None => join_path(place.base.to_string().as_bytes(), &place.path),
         },
         AuditSubject::Key { bucket, key } => [b"s3://", bucket.as_bytes(), b"/", key].concat(),
         AuditSubject::Text(text) => text.clone().into_bytes(),
     }
 }
 
-fn joined(base: &[u8], path: &[u8]) -> Vec<u8> {
+fn join_path(base: &[u8], path: &[u8]) -> Vec<u8> {
     let path = path.strip_prefix(b"/").unwrap_or(path);
     match (base, path) {
         (b"" | b"/", path) => [b"/", path].concat(),
@@ -91,7 +94,7 @@ fn joined(base: &[u8], path: &[u8]) -> Vec<u8> {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Line<'a> {
+struct AuditLine<'a> {
     time: Cow<'a, str>,
     operation: Cow<'a, str>,
     result: Cow<'a, str>,
@@ -106,7 +109,7 @@ struct Line<'a> {
     session: Option<u64>,
     #[serde(default, skip_serializing_if = "is_empty")]
     path: Cow<'a, str>,
-    /// The bytes, where they are no text.
+    /// The path in hexadecimal, if it is not valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     path_hex: Option<String>,
     #[serde(default, skip_serializing_if = "is_empty")]
@@ -123,12 +126,12 @@ fn as_hex(bytes: &[u8]) -> Option<String> {
     std::str::from_utf8(bytes).is_err().then(|| hex::encode(bytes))
 }
 
-/// Appends a line (invariant 3: JSON escapes what would end it).
+/// Appends an entry to `text` as one line. JSON escapes any line break in it (invariant 3).
 pub(super) fn write(entry: &v1::AuditEntry, text: &mut Vec<u8>) {
     let time = UNIX_EPOCH + Duration::from_nanos(entry.time);
     let path = String::from_utf8_lossy(&entry.subject);
     let to = String::from_utf8_lossy(&entry.other);
-    let line = Line {
+    let line = AuditLine {
         time: humantime::format_rfc3339_micros(time).to_string().into(),
         operation: entry.operation.as_str().into(),
         result: Code::from_number(entry.code).map_or("ok", Code::name).into(),
@@ -148,9 +151,9 @@ pub(super) fn write(entry: &v1::AuditEntry, text: &mut Vec<u8>) {
     text.push(b'\n');
 }
 
-/// Reads a line back; `None` if it is not whole, or of another program.
+/// Parses a line of the log. Returns `None` if it is truncated or has another format.
 pub(super) fn read(line: &[u8]) -> Option<v1::AuditEntry> {
-    let line: Line<'_> = serde_json::from_slice(line).ok()?;
+    let line: AuditLine<'_> = serde_json::from_slice(line).ok()?;
     let time = humantime::parse_rfc3339(&line.time).ok()?.duration_since(UNIX_EPOCH).ok()?;
     let code = match &*line.result {
         "ok" => 0,
@@ -185,7 +188,7 @@ mod tests {
 
     #[test]
     fn paths_are_joined_with_one_slash() {
-        for (base, path, whole) in [
+        for (base, path, expected) in [
             ("", "/a/b", "/a/b"),
             ("", "a", "/a"),
             ("", "", "/"),
@@ -193,12 +196,12 @@ mod tests {
             ("/d", "", "/d"),
             ("/", "x", "/x"),
         ] {
-            assert_eq!(joined(base.as_bytes(), path.as_bytes()), whole.as_bytes(), "{base:?} and {path:?}");
+            assert_eq!(join_path(base.as_bytes(), path.as_bytes()), expected.as_bytes(), "{base:?} and {path:?}");
         }
     }
 
     #[test]
-    fn a_line_is_one_line_and_tells_bytes_that_are_no_text() {
+    fn line_escapes_newlines_and_preserves_invalid_utf8() {
         let entry = v1::AuditEntry {
             key: "KEY".to_owned(),
             time: 1_500_000_000_000_001_000,
@@ -222,8 +225,8 @@ mod tests {
             "invariant 3"
         );
         assert_eq!(read(&text), Some(entry));
-        for rubbish in [&text[..text.len() / 2], b"", b"{}", b"null", &[0xff; 9]] {
-            assert_eq!(read(rubbish), None);
+        for invalid in [&text[..text.len() / 2], b"", b"{}", b"null", &[0xff; 9]] {
+            assert_eq!(read(invalid), None);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The newest entries, for those who look at a page rather than at a file.
+//! Keeps the newest audit entries in memory for the web page.
 
 use std::collections::VecDeque;
 
@@ -7,14 +7,14 @@ use proto::v1;
 
 use super::line;
 
-/// Entries that are remembered, and told.
-const REMEMBERED: usize = 1000;
+/// The maximum number of entries kept in memory.
+const CAPACITY: usize = 1000;
 
 #[derive(Debug, Default)]
-pub(super) struct Recent(Mutex<VecDeque<v1::AuditEntry>>);
+pub(super) struct RecentAuditEntries(Mutex<VecDeque<v1::AuditEntry>>);
 
-impl Recent {
-    /// What earlier processes of this namenode wrote: the newest lines of its log.
+impl RecentAuditEntries {
+    /// Loads entries from the log lines that were written before the last restart. Skips invalid lines.
     pub(super) fn load(&self, lines: &[u8]) {
         lines.split(|byte| *byte == b'\n').filter_map(line::read).for_each(|entry| self.push(entry));
     }
@@ -25,13 +25,13 @@ impl Recent {
 
     pub(super) fn push(&self, entry: v1::AuditEntry) {
         let mut entries = self.entries();
-        if entries.len() >= REMEMBERED {
+        if entries.len() >= CAPACITY {
             entries.pop_front();
         }
         entries.push_back(entry);
     }
 
-    pub(super) fn newest(&self, most: usize) -> Vec<v1::AuditEntry> {
-        self.entries().iter().rev().take(most).cloned().collect()
+    pub(super) fn newest(&self, limit: usize) -> Vec<v1::AuditEntry> {
+        self.entries().iter().rev().take(limit).cloned().collect()
     }
 }

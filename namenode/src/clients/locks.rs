@@ -1,11 +1,11 @@
-//! Who waits for a lock, as this leader knows. Not replicated: with another leader every client asks again.
+//! The leader's queue of blocked lock requests. It is not replicated: clients resend their requests to a new leader.
 //!
-//! 1. Who waits is asked for again, in the order of coming, as soon as the state lets the lock be; whether it is granted
-//!    is decided where the command is applied.
-//! 2. No release is missed: who waits is known here before the first attempt is proposed.
-//! 3. A wait belongs to one stream, and to the latest of its session. What an older stream asked for is never proposed
-//!    after something of a newer one: a client that gave up gets no lock behind its back.
-//! 4. Owners that wait for each other in a circle are found when the last of them begins to wait.
+//! 1. Waiting requests are proposed again in arrival order, as soon as the state has no conflicting lock. The state
+//!    machine decides whether they are granted.
+//! 2. No release is missed, because a request is queued before its first attempt is proposed.
+//! 3. A wait belongs to the latest stream of its session. A request of an older stream is never proposed after one of a
+//!    newer stream, so a client never gets a lock that it has stopped waiting for.
+//! 4. A deadlock is detected when the last owner in the cycle starts to wait.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -18,93 +18,94 @@ use nonpoison::{Mutex, MutexGuard};
 use types::{Code, InodeId, SessionId};
 
 use crate::queue::{self, Receiver, Sender};
-use crate::state::raft::{Answers, Handle, Refusal};
-use crate::state::store::Store;
+use crate::state::raft::{ProposalResults, RaftHandle, Refusal};
+use crate::state::store::StateStore;
 
-/// Locks that one session waits for.
-const WAITS: usize = 1024;
+/// The maximum number of locks that one session may wait for.
+const MAX_WAITS_PER_SESSION: usize = 1024;
 
-/// How a wait ends.
-pub(crate) enum Ended {
-    /// The state machine's last word, or why there is none.
-    Proposal(Result<Answers, Refusal>),
-    /// Given up here.
+/// The outcome of a wait for a lock.
+pub(crate) enum LockWaitOutcome {
+    /// The final result from the state machine, or the reason why the proposal failed.
+    Proposal(Result<ProposalResults, Refusal>),
+    /// The queue itself ended the wait, with this code and message.
     Refused(Code, String),
 }
 
-type WaitCallback = Box<dyn FnOnce(Ended) + Send>;
+type WaitCallback = Box<dyn FnOnce(LockWaitOutcome) + Send>;
 
-/// A wish to wait for.
-pub(crate) struct Wait {
+/// A blocking lock request.
+pub(crate) struct LockWait {
     pub(crate) stream: u64,
     pub(crate) session: SessionId,
     pub(crate) inode: InodeId,
-    pub(crate) wish: LockRequest,
+    pub(crate) lock: LockRequest,
     pub(crate) kind: LockKind,
     /// The command, proposed until it is granted.
     pub(crate) request: Request,
-    pub(crate) answered: WaitCallback,
+    pub(crate) on_complete: WaitCallback,
 }
 
-impl Wait {
+impl LockWait {
     const fn owner(&self) -> LockOwner {
-        LockOwner { session: self.session, owner: self.wish.owner }
+        LockOwner { session: self.session, owner: self.lock.owner }
     }
 }
 
-/// What proposes for those who wait.
+/// Submits the commands of waiting requests to Raft. Tests substitute an in-memory log.
 pub(crate) trait Propose: Send + 'static {
-    fn propose(&self, request: Request, answered: Box<dyn FnOnce(Result<Answers, Refusal>) + Send>);
+    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>);
 }
 
-impl Propose for Handle {
-    fn propose(&self, request: Request, answered: Box<dyn FnOnce(Result<Answers, Refusal>) + Send>) {
-        Self::propose(self, vec![request], answered);
+impl Propose for RaftHandle {
+    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>) {
+        Self::propose(self, vec![request], on_complete);
     }
 }
 
-enum Message {
-    Outcome(Place, Result<Answers, Refusal>),
+enum LockMessage {
+    Outcome(WaitKey, Result<ProposalResults, Refusal>),
     Released,
     Stop,
 }
 
-/// The inode, and the number in the order of coming.
-type Place = (InodeId, u64);
+/// The key of a wait: its inode and its number in arrival order.
+type WaitKey = (InodeId, u64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
-    /// Proposed; something was released meanwhile; given up by the client meanwhile.
+enum WaitState {
+    /// A proposal is in flight. `retry` is set if a lock was released meanwhile, and `cancelled` if the client
+    /// cancelled the wait.
     Attempting {
-        again: bool,
+        retry: bool,
         cancelled: bool,
     },
     Waiting,
 }
 
 #[derive(Default)]
-struct Queue {
-    waits: BTreeMap<Place, (Wait, State)>,
+struct WaitTable {
+    waits: BTreeMap<WaitKey, (LockWait, WaitState)>,
     next: u64,
     /// The latest stream of each session that has one.
     streams: HashMap<SessionId, u64>,
 }
 
-/// What the apply thread looks at.
+/// The part of the queue that the apply thread uses: the inodes with waiters, and those with unprocessed releases.
 #[derive(Default)]
-struct Interest {
+struct LockInterest {
     waited_for: HashMap<InodeId, usize>,
     released: BTreeSet<InodeId>,
 }
 
-/// Everybody who waits.
+/// All lock requests that are waiting on this leader.
 pub(crate) struct LockQueue {
-    queue: Mutex<Queue>,
-    interest: Mutex<Interest>,
-    /// How many wait: with none, a release costs nothing.
+    queue: Mutex<WaitTable>,
+    interest: Mutex<LockInterest>,
+    /// The number of waits. While it is zero, a release takes no mutex.
     waiting: AtomicUsize,
-    /// Every message but `Stop` is one of those who wait, or the one `Released` under way.
-    messages: Sender<Message>,
+    /// The channel to the lock thread. Apart from `Stop`, it holds at most one message per wait and one `Released`.
+    messages: Sender<LockMessage>,
     proposals: OnceLock<Box<dyn Propose + Sync>>,
 }
 
@@ -114,28 +115,28 @@ impl std::fmt::Debug for LockQueue {
     }
 }
 
-/// The thread's end of a queue.
+/// The receiving end of a [`LockQueue`], which runs on its own thread.
 pub(crate) struct LockThread {
-    messages: Receiver<Message>,
+    messages: Receiver<LockMessage>,
 }
 
 impl LockThread {
-    /// Until the queue is stopped.
-    pub(crate) fn run(self, queue: &Arc<LockQueue>, store: &Store) -> Result<(), String> {
+    /// Handles messages until the queue is stopped. Fails if the state cannot be read.
+    pub(crate) fn run(self, queue: &Arc<LockQueue>, store: &StateStore) -> Result<(), String> {
         while let Ok(message) = self.messages.recv() {
-            let done = match message {
-                Message::Stop => return Ok(()),
-                Message::Outcome(place, outcome) => queue.outcome(&store.state().snapshot(), place, outcome),
-                Message::Released => queue.look(&store.state().snapshot()),
+            let result = match message {
+                LockMessage::Stop => return Ok(()),
+                LockMessage::Outcome(key, outcome) => queue.handle_outcome(&store.state().snapshot(), key, outcome),
+                LockMessage::Released => queue.retry_waiters(&store.state().snapshot()),
             };
-            done.map_err(|error| error.to_string())?;
+            result.map_err(|error| error.to_string())?;
         }
         Ok(())
     }
 }
 
 impl LockQueue {
-    /// To be connected before anybody asks.
+    /// Creates an empty queue. [`Self::connect`] must be called before the first request.
     pub(crate) fn new(waiting: &Arc<telemetry::Queue>) -> (Arc<Self>, LockThread) {
         let (messages, receiver) = queue::unbounded(waiting);
         let queue = Self {
@@ -154,102 +155,103 @@ impl LockQueue {
 
     pub(crate) fn stop(&self) {
         // The thread may have ended.
-        let _ = self.messages.send(Message::Stop);
+        let _ = self.messages.send(LockMessage::Stop);
     }
 
-    fn queue(&self) -> MutexGuard<'_, Queue> {
+    fn queue(&self) -> MutexGuard<'_, WaitTable> {
         self.queue.lock()
     }
 
-    fn interest(&self) -> MutexGuard<'_, Interest> {
+    fn interest(&self) -> MutexGuard<'_, LockInterest> {
         self.interest.lock()
     }
 
-    /// A session is on this stream from now on (invariant 3).
+    /// Moves a session to `stream`, and drops its waits on older streams (invariant 3).
     pub(crate) fn adopt(&self, session: SessionId, stream: u64) {
         let mut queue = self.queue();
         queue.streams.insert(session, stream);
         self.drop_waits(&mut queue, |wait| wait.session == session && wait.stream != stream);
     }
 
-    /// Nobody is there any more to be answered.
+    /// Drops the waits of a closed stream without replying to them.
     pub(crate) fn stream_ended(&self, stream: u64) {
         let mut queue = self.queue();
         queue.streams.retain(|_, latest| *latest != stream);
         self.drop_waits(&mut queue, |wait| wait.stream == stream);
     }
 
-    fn drop_waits(&self, queue: &mut Queue, is_over: impl Fn(&Wait) -> bool) {
-        let over: Vec<Place> =
-            queue.waits.iter().filter(|(_, (wait, _))| is_over(wait)).map(|(place, _)| *place).collect();
-        for place in over {
-            self.take(queue, place);
+    fn drop_waits(&self, queue: &mut WaitTable, should_drop: impl Fn(&LockWait) -> bool) {
+        let keys: Vec<WaitKey> =
+            queue.waits.iter().filter(|(_, (wait, _))| should_drop(wait)).map(|(key, _)| *key).collect();
+        for key in keys {
+            self.take(queue, key);
         }
     }
 
-    fn take(&self, queue: &mut Queue, place: Place) -> Option<Wait> {
-        let (wait, _) = queue.waits.remove(&place)?;
+    fn take(&self, queue: &mut WaitTable, key: WaitKey) -> Option<LockWait> {
+        let (wait, _) = queue.waits.remove(&key)?;
         let mut interest = self.interest();
-        if let Some(count) = interest.waited_for.get_mut(&place.0) {
+        if let Some(count) = interest.waited_for.get_mut(&key.0) {
             *count -= 1;
             if *count == 0 {
-                interest.waited_for.remove(&place.0);
-                interest.released.remove(&place.0);
+                interest.waited_for.remove(&key.0);
+                interest.released.remove(&key.0);
             }
         }
         self.waiting.fetch_sub(1, Ordering::Relaxed);
         Some(wait)
     }
 
-    /// Tries to lock, and waits if that does not succeed.
-    pub(crate) fn ask(self: &Arc<Self>, wait: Wait) {
+    /// Queues a request and proposes its first attempt. It stays queued while a conflicting lock is held.
+    pub(crate) fn acquire(self: &Arc<Self>, wait: LockWait) {
         let mut queue = self.queue();
         if queue.streams.get(&wait.session) != Some(&wait.stream) {
             let message = "the session has moved to another stream";
-            return (wait.answered)(Ended::Refused(Code::Busy, message.to_owned()));
+            return (wait.on_complete)(LockWaitOutcome::Refused(Code::Busy, message.to_owned()));
         }
-        if queue.waits.values().filter(|(other, _)| other.session == wait.session).count() >= WAITS {
-            let message = format!("{} is already waiting for {WAITS} locks", wait.session);
-            return (wait.answered)(Ended::Refused(Code::NoLocks, message));
+        if queue.waits.values().filter(|(other, _)| other.session == wait.session).count() >= MAX_WAITS_PER_SESSION {
+            let message = format!("{} is already waiting for {MAX_WAITS_PER_SESSION} locks", wait.session);
+            return (wait.on_complete)(LockWaitOutcome::Refused(Code::NoLocks, message));
         }
         queue.next += 1;
-        let place = (wait.inode, queue.next);
+        let key = (wait.inode, queue.next);
         *self.interest().waited_for.entry(wait.inode).or_default() += 1;
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let attempting = State::Attempting { again: false, cancelled: false };
+        let attempting = WaitState::Attempting { retry: false, cancelled: false };
         let request = wait.request.clone();
-        queue.waits.insert(place, (wait, attempting));
-        self.attempt(place, request);
+        queue.waits.insert(key, (wait, attempting));
+        self.attempt(key, request);
     }
 
-    /// Proposes under the lock of the queue, so that invariant 3 holds of the log too.
-    fn attempt(self: &Arc<Self>, place: Place, request: Request) {
+    /// Proposes one attempt. The caller holds the queue's mutex, so that invariant 3 also holds for the order of the
+    /// log.
+    fn attempt(self: &Arc<Self>, key: WaitKey, request: Request) {
         let messages = self.messages.clone();
-        // The thread ends after everybody who could be answered.
-        let answered = Box::new(move |outcome| drop(messages.send(Message::Outcome(place, outcome))));
+        // The send fails only when the thread has stopped, and by then all streams are closed.
+        let on_complete = Box::new(move |outcome| drop(messages.send(LockMessage::Outcome(key, outcome))));
         let proposals = self.proposals.get().expect("connected before anybody asks");
-        proposals.propose(request, answered);
+        proposals.propose(request, on_complete);
     }
 
-    /// Ends the waits of an owner on an inode. One that is being granted is granted.
+    /// Cancels the waits of an owner on an inode. An attempt that is in flight may still be granted.
     pub(crate) fn cancel(&self, owner: LockOwner, inode: InodeId) {
         let mut queue = self.queue();
-        let mut given_up = Vec::new();
-        for (place, (wait, state)) in queue.waits.range_mut((inode, 0)..=(inode, u64::MAX)) {
+        let mut cancelled_keys = Vec::new();
+        for (key, (wait, state)) in queue.waits.range_mut((inode, 0)..=(inode, u64::MAX)) {
             match state {
                 _ if wait.owner() != owner => {}
-                State::Attempting { cancelled, .. } => *cancelled = true,
-                State::Waiting => given_up.push(*place),
+                WaitState::Attempting { cancelled, .. } => *cancelled = true,
+                WaitState::Waiting => cancelled_keys.push(*key),
             }
         }
-        for place in given_up {
-            if let Some(wait) = self.take(&mut queue, place) {
-                (wait.answered)(interrupted(inode));
+        for key in cancelled_keys {
+            if let Some(wait) = self.take(&mut queue, key) {
+                (wait.on_complete)(interrupted(inode));
             }
         }
     }
 
-    /// Locks on this inode are gone or weaker. For the apply thread.
+    /// Records that locks on an inode were released or downgraded. Called by the apply thread.
     pub(crate) fn released(&self, inode: InodeId) {
         if self.waiting.load(Ordering::Relaxed) == 0 {
             return;
@@ -261,92 +263,92 @@ impl LockQueue {
         let idle = interest.released.is_empty();
         interest.released.insert(inode);
         if idle {
-            let _ = self.messages.send(Message::Released);
+            let _ = self.messages.send(LockMessage::Released);
         }
     }
 
-    /// An attempt has its answer.
-    fn outcome(
+    /// Handles the result of an attempt: completes the wait, retries it, or leaves it queued.
+    fn handle_outcome(
         self: &Arc<Self>,
         state: &impl View,
-        place: Place,
-        outcome: Result<Answers, Refusal>,
+        key: WaitKey,
+        outcome: Result<ProposalResults, Refusal>,
     ) -> Result<(), ViewError> {
         let mut queue = self.queue();
-        let Some((wait, waiting)) = queue.waits.get_mut(&place) else { return Ok(()) };
-        let refused = matches!(&outcome, Ok(Answers { outcomes, .. })
+        let Some((wait, waiting)) = queue.waits.get_mut(&key) else { return Ok(()) };
+        let has_conflict = matches!(&outcome, Ok(ProposalResults { outcomes, .. })
             if matches!(&outcomes[..], [Err(namespace::Error::LockConflict { .. })]));
         let ended = match *waiting {
-            _ if !refused => Ended::Proposal(outcome),
-            State::Attempting { cancelled: true, .. } => interrupted(place.0),
-            State::Attempting { again: true, .. } => {
-                *waiting = State::Attempting { again: false, cancelled: false };
+            _ if !has_conflict => LockWaitOutcome::Proposal(outcome),
+            WaitState::Attempting { cancelled: true, .. } => interrupted(key.0),
+            WaitState::Attempting { retry: true, .. } => {
+                *waiting = WaitState::Attempting { retry: false, cancelled: false };
                 let request = wait.request.clone();
-                self.attempt(place, request);
+                self.attempt(key, request);
                 return Ok(());
             }
-            State::Attempting { again: false, .. } | State::Waiting => {
-                *waiting = State::Waiting;
-                if !circle(state, &queue, place)? {
+            WaitState::Attempting { retry: false, .. } | WaitState::Waiting => {
+                *waiting = WaitState::Waiting;
+                if !has_deadlock(state, &queue, key)? {
                     return Ok(());
                 }
-                let message = format!("{}: deadlock: the holder is waiting for this owner", place.0);
-                Ended::Refused(Code::Deadlock, message)
+                let message = format!("{}: deadlock: the holder is waiting for this owner", key.0);
+                LockWaitOutcome::Refused(Code::Deadlock, message)
             }
         };
-        if let Some(wait) = self.take(&mut queue, place) {
-            (wait.answered)(ended);
+        if let Some(wait) = self.take(&mut queue, key) {
+            (wait.on_complete)(ended);
         }
         Ok(())
     }
 
-    /// Lets those try again who may succeed (invariant 1).
-    fn look(self: &Arc<Self>, state: &impl View) -> Result<(), ViewError> {
+    /// Proposes the waits that no longer conflict after the recent releases (invariant 1).
+    fn retry_waiters(self: &Arc<Self>, state: &impl View) -> Result<(), ViewError> {
         let released = std::mem::take(&mut self.interest().released);
         let mut queue = self.queue();
         for inode in released {
             let mut tables = BTreeMap::new();
             let mut attempts = Vec::new();
-            for (place, (wait, waiting)) in queue.waits.range_mut((inode, 0)..=(inode, u64::MAX)) {
-                if let State::Attempting { again, .. } = waiting {
-                    *again = true;
+            for (key, (wait, waiting)) in queue.waits.range_mut((inode, 0)..=(inode, u64::MAX)) {
+                if let WaitState::Attempting { retry, .. } = waiting {
+                    *retry = true;
                     continue;
                 }
-                let table = match tables.entry(wait.wish.family) {
+                let table = match tables.entry(wait.lock.family) {
                     std::collections::btree_map::Entry::Occupied(entry) => entry.into_mut(),
                     std::collections::btree_map::Entry::Vacant(entry) => {
-                        entry.insert(LockTable::load(state, inode, wait.wish.family)?)
+                        entry.insert(LockTable::load(state, inode, wait.lock.family)?)
                     }
                 };
-                if table.conflicts(wait.owner(), wait.wish.range, wait.kind).next().is_none() {
-                    // As it will be, for those who came later.
-                    table.set(wait.owner(), &wait.wish);
-                    *waiting = State::Attempting { again: false, cancelled: false };
-                    attempts.push((*place, wait.request.clone()));
+                if table.conflicts(wait.owner(), wait.lock.range, wait.kind).next().is_none() {
+                    // Later waiters are checked as if this lock had been granted.
+                    table.set(wait.owner(), &wait.lock);
+                    *waiting = WaitState::Attempting { retry: false, cancelled: false };
+                    attempts.push((*key, wait.request.clone()));
                 }
             }
-            for (place, request) in attempts {
-                self.attempt(place, request);
+            for (key, request) in attempts {
+                self.attempt(key, request);
             }
         }
         Ok(())
     }
 }
 
-fn interrupted(inode: InodeId) -> Ended {
-    Ended::Refused(Code::Interrupted, format!("the wait for a lock on {inode} was cancelled"))
+fn interrupted(inode: InodeId) -> LockWaitOutcome {
+    LockWaitOutcome::Refused(Code::Interrupted, format!("the wait for a lock on {inode} was cancelled"))
 }
 
-/// Whether one who begins to wait is waited for by those it waits for (invariant 4). As with fcntl(2), only locks on
-/// ranges count: the owner of a lock on a whole file is an open file, and any process that has it may unlock it.
-fn circle(state: &impl View, queue: &Queue, place: Place) -> Result<bool, ViewError> {
-    let (first, _) = &queue.waits[&place];
-    if first.wish.family == LockFamily::Whole {
+/// Returns whether a new wait closes a cycle of owners (invariant 4). As with fcntl(2), only range locks count: a
+/// whole-file lock belongs to an open file, and any process that shares it may unlock it.
+fn has_deadlock(state: &impl View, queue: &WaitTable, key: WaitKey) -> Result<bool, ViewError> {
+    let (first, _) = &queue.waits[&key];
+    if first.lock.family == LockFamily::Whole {
         return Ok(false);
     }
-    let mut by_owner: BTreeMap<LockOwner, Vec<&Wait>> = BTreeMap::new();
+    let mut by_owner: BTreeMap<LockOwner, Vec<&LockWait>> = BTreeMap::new();
     for (wait, waiting) in queue.waits.values() {
-        if *waiting == State::Waiting && wait.wish.family == LockFamily::Ranges {
+        if *waiting == WaitState::Waiting && wait.lock.family == LockFamily::Ranges {
             by_owner.entry(wait.owner()).or_default().push(wait);
         }
     }
@@ -354,7 +356,7 @@ fn circle(state: &impl View, queue: &Queue, place: Place) -> Result<bool, ViewEr
     let mut waits = vec![first];
     while let Some(wait) = waits.pop() {
         let table = LockTable::load(state, wait.inode, LockFamily::Ranges)?;
-        for held in table.conflicts(wait.owner(), wait.wish.range, wait.kind) {
+        for held in table.conflicts(wait.owner(), wait.lock.range, wait.kind) {
             if held.owner == first.owner() {
                 return Ok(true);
             }
@@ -366,9 +368,9 @@ fn circle(state: &impl View, queue: &Queue, place: Place) -> Result<bool, ViewEr
     Ok(false)
 }
 
-/// The command that is proposed for a wait.
-pub(crate) const fn command(inode: InodeId, wish: LockRequest) -> Command {
-    Command::SetLock(SetLock { inode, wish, wait: true })
+/// Returns the command that is proposed for a wait.
+pub(crate) const fn command(inode: InodeId, lock: LockRequest) -> Command {
+    Command::SetLock(SetLock { inode, wish: lock, wait: true })
 }
 
 #[cfg(test)]

@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 
-/// A warning that its server does not repeat within this time is over.
+/// A report expires unless its server repeats it within this time.
 const LIFETIME: Duration = Duration::from_secs(15);
 const MAX_SERVERS: usize = 1024;
-/// Characters of a text.
+/// The maximum length of each text in a report, in characters.
 const MAX_TEXT: usize = 400;
 
-/// By server: the problem, and when it was reported.
+/// The latest report of each server, and when it arrived.
 type Warnings = BTreeMap<String, (v1::ServerReport, Instant)>;
 
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ impl ServerReports {
     }
 
     pub(crate) fn record(&self, warning: &v1::ServerReport, now: Instant) {
-        // It is printed on an operator's terminal.
+        // Control characters are removed because the text is printed on an operator's terminal.
         let printable =
             |text: &str| text.chars().filter(|letter| !letter.is_control()).take(MAX_TEXT).collect::<String>();
         let mut warnings = self.unexpired(now);

@@ -1,5 +1,5 @@
-//! When each client session was last heard of, as this leader knows. Not replicated: a new leader has heard nobody yet,
-//! and gives every session its whole time again.
+//! Tracks when the leader last saw activity of each client session. This is not replicated: a new leader starts with no
+//! records, and gives every session its full timeout.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,47 +11,48 @@ use types::SessionId;
 use crate::clock::RunningClock;
 
 #[derive(Debug, Default)]
-pub(crate) struct Sessions {
+pub(crate) struct SessionActivity {
     /// Measures all timeouts of clients.
     pub(crate) clock: Arc<RunningClock>,
-    heard: Mutex<HashMap<SessionId, Instant>>,
+    last_seen: Mutex<HashMap<SessionId, Instant>>,
 }
 
-impl Sessions {
+impl SessionActivity {
     pub(crate) fn new(clock: Arc<RunningClock>) -> Self {
-        Self { clock, heard: Mutex::default() }
+        Self { clock, last_seen: Mutex::default() }
     }
 
-    fn heard(&self) -> MutexGuard<'_, HashMap<SessionId, Instant>> {
-        self.heard.lock()
+    fn last_seen(&self) -> MutexGuard<'_, HashMap<SessionId, Instant>> {
+        self.last_seen.lock()
     }
 
     pub(crate) fn touch(&self, session: SessionId) {
-        self.heard().insert(session, self.clock.now());
+        self.last_seen().insert(session, self.clock.now());
     }
 
-    /// A new leader begins.
+    /// Restarts the timeouts of all sessions. Called when this member becomes leader.
     pub(crate) fn forget_all(&self) {
-        self.heard().clear();
+        self.last_seen().clear();
     }
 
-    /// Of the sessions that exist, those not heard for `timeout`. One seen for the first time counts as heard now.
+    /// Returns the sessions in `existing` that have been inactive for longer than `timeout`. An unknown session counts
+    /// as active now.
     pub(crate) fn silent(&self, existing: &[SessionId], timeout: Duration) -> Vec<SessionId> {
         let now = self.clock.now();
-        let mut heard = self.heard();
-        let silent = |session: &&SessionId| now.duration_since(*heard.entry(**session).or_insert(now)) > timeout;
+        let mut last_seen = self.last_seen();
+        let silent = |session: &&SessionId| now.duration_since(*last_seen.entry(**session).or_insert(now)) > timeout;
         existing.iter().filter(silent).copied().collect()
     }
 
-    /// How long a session has not been heard. One that this leader has never heard counts as heard now.
+    /// Returns how long a session has been inactive. An unknown session counts as active now.
     pub(crate) fn silence(&self, session: SessionId) -> Duration {
         let now = self.clock.now();
-        now.duration_since(*self.heard().entry(session).or_insert(now))
+        now.duration_since(*self.last_seen().entry(session).or_insert(now))
     }
 
-    /// Forgets the sessions that do not exist any more, so that memory follows the state. `existing` is sorted.
+    /// Drops the records of sessions that no longer exist, to bound memory. `existing` must be sorted.
     pub(crate) fn retain(&self, existing: &[SessionId]) {
-        self.heard().retain(|session, _| existing.binary_search(session).is_ok());
+        self.last_seen().retain(|session, _| existing.binary_search(session).is_ok());
     }
 }
 
@@ -60,18 +61,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_session_is_silent_only_after_its_whole_time_with_this_leader() {
-        let sessions = Sessions::default();
+    fn new_leader_grants_full_session_timeout() {
+        let sessions = SessionActivity::default();
         let existing = [SessionId::new(1), SessionId::new(2)];
         assert!(sessions.silent(&existing, Duration::from_secs(60)).is_empty());
         sessions.touch(SessionId::new(2));
-        let touched = sessions.heard()[&SessionId::new(2)];
+        let touched = sessions.last_seen()[&SessionId::new(2)];
         while touched.elapsed() <= Duration::from_millis(1) {
             std::hint::spin_loop();
         }
         assert_eq!(sessions.silent(&existing, Duration::from_millis(1)), existing);
         sessions.retain(&existing[..1]);
-        assert_eq!(sessions.heard().len(), 1);
+        assert_eq!(sessions.last_seen().len(), 1);
         sessions.forget_all();
         assert!(sessions.silent(&existing, Duration::ZERO).is_empty());
     }

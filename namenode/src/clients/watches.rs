@@ -1,10 +1,10 @@
-//! Who wants to know of which inode, as this leader knows. Not replicated: a client of another leader, or of another
-//! stream, treats everything that it has cached as stale and asks again.
+//! The leader's registry of the inodes that each stream watches. It is not replicated: after a change of leader or
+//! stream, a client treats its whole cache as stale and registers its watches again.
 //!
-//! 1. A change is told only when it can be read, and each one after the answer to `Watch` is told.
-//! 2. A client is not told of what it did itself.
-//! 3. What waits for a slow client is bounded: past that it is told that everything may have changed.
-//! 4. While nobody watches, a command costs one look at a number.
+//! 1. A change is notified only once it is readable, and every change after the reply to `Watch` is notified.
+//! 2. A client is not notified of its own changes.
+//! 3. The backlog of a slow client is bounded. On overflow it is notified that everything may have changed.
+//! 4. While there are no watches, the cost per command is one atomic load.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -15,17 +15,18 @@ use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use types::{InodeId, SessionId};
 
-/// Inodes that one stream watches.
-pub(crate) const WATCHES: usize = 1 << 16;
-/// Changes that wait for one stream.
-const PENDING: usize = 4096;
-/// Changes told at once: names of 255 bytes, all of them, fit a message well.
-const TOLD: usize = 1024;
+/// The maximum number of inodes that one stream may watch.
+pub(crate) const MAX_WATCHES_PER_STREAM: usize = 1 << 16;
+/// The maximum number of changes queued for one stream.
+const MAX_PENDING_CHANGES: usize = 4096;
+/// The maximum number of changes in one event. They fit in a message even if all names have 255 bytes.
+const MAX_CHANGES_PER_EVENT: usize = 1024;
 
-/// What a stream is to tell its client.
+/// A notification that a stream sends to its client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum WatchEvent {
     Changes(Vec<InodeChange>),
+    /// The backlog overflowed, so any watched inode may have changed.
     Everything,
     /// Delegations to return, and watches that keep a directory from being delegated.
     Requests {
@@ -35,36 +36,36 @@ pub(crate) enum WatchEvent {
 }
 
 #[derive(Debug, Default)]
-struct Stream {
+struct StreamWatches {
     session: Option<SessionId>,
     inodes: BTreeSet<InodeId>,
     pending: BTreeSet<InodeChange>,
-    everything: bool,
+    overflowed: bool,
     recalled: BTreeSet<InodeId>,
     wanted: BTreeSet<InodeId>,
     wake: Arc<Notify>,
 }
 
 #[derive(Debug, Default)]
-struct Registry {
-    streams: HashMap<u64, Stream>,
+struct WatchRegistry {
+    streams: HashMap<u64, StreamWatches>,
     by_inode: HashMap<InodeId, BTreeSet<u64>>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct Watches {
-    registry: Mutex<Registry>,
-    watching: AtomicUsize,
+    registry: Mutex<WatchRegistry>,
+    count: AtomicUsize,
 }
 
 impl Watches {
-    fn registry(&self) -> MutexGuard<'_, Registry> {
+    fn registry(&self) -> MutexGuard<'_, WatchRegistry> {
         self.registry.lock()
     }
 
-    /// Whether a change is of interest to anybody.
+    /// Returns whether any inode is watched.
     pub(crate) fn any(&self) -> bool {
-        self.watching.load(Ordering::SeqCst) > 0
+        self.count.load(Ordering::SeqCst) > 0
     }
 
     pub(crate) fn has(&self, inode: InodeId) -> bool {
@@ -72,7 +73,7 @@ impl Watches {
     }
 
     pub(crate) fn stream_began(&self, stream: u64, wake: Arc<Notify>) {
-        self.registry().streams.insert(stream, Stream { wake, ..Stream::default() });
+        self.registry().streams.insert(stream, StreamWatches { wake, ..StreamWatches::default() });
     }
 
     pub(crate) fn adopt(&self, session: SessionId, stream: u64) {
@@ -89,53 +90,53 @@ impl Watches {
         }
     }
 
-    fn forget(&self, registry: &mut Registry, stream: u64, inode: InodeId) {
+    fn forget(&self, registry: &mut WatchRegistry, stream: u64, inode: InodeId) {
         if let Some(streams) = registry.by_inode.get_mut(&inode) {
             streams.remove(&stream);
             if streams.is_empty() {
                 registry.by_inode.remove(&inode);
             }
         }
-        self.watching.fetch_sub(1, Ordering::SeqCst);
+        self.count.fetch_sub(1, Ordering::SeqCst);
     }
 
-    /// False: the stream watches too many already.
+    /// Adds a watch. Returns `false` if the stream has reached its limit.
     pub(crate) fn watch(&self, stream: u64, inode: InodeId) -> bool {
         let mut registry = self.registry();
-        let Some(of) = registry.streams.get_mut(&stream) else { return true };
-        if of.inodes.contains(&inode) {
+        let Some(watches) = registry.streams.get_mut(&stream) else { return true };
+        if watches.inodes.contains(&inode) {
             return true;
         }
-        if of.inodes.len() >= WATCHES {
+        if watches.inodes.len() >= MAX_WATCHES_PER_STREAM {
             return false;
         }
-        of.inodes.insert(inode);
+        watches.inodes.insert(inode);
         registry.by_inode.entry(inode).or_default().insert(stream);
-        self.watching.fetch_add(1, Ordering::SeqCst);
+        self.count.fetch_add(1, Ordering::SeqCst);
         true
     }
 
     pub(crate) fn unwatch(&self, stream: u64, inode: InodeId) {
         let mut registry = self.registry();
-        if registry.streams.get_mut(&stream).is_some_and(|of| of.inodes.remove(&inode)) {
+        if registry.streams.get_mut(&stream).is_some_and(|watches| watches.inodes.remove(&inode)) {
             self.forget(&mut registry, stream, inode);
         }
     }
 
-    /// These changes can be read from now on.
-    pub(crate) fn changed(&self, by: Option<SessionId>, changes: Vec<InodeChange>) {
+    /// Queues changes for their watchers, except the session `origin`. The changes must already be readable.
+    pub(crate) fn changed(&self, origin: Option<SessionId>, changes: Vec<InodeChange>) {
         let mut registry = self.registry();
-        let Registry { streams, by_inode } = &mut *registry;
+        let WatchRegistry { streams, by_inode } = &mut *registry;
         for change in changes {
             for number in by_inode.get(&change.inode).into_iter().flatten() {
                 let stream = streams.get_mut(number).expect("a watch belongs to a stream");
-                if by.is_some() && stream.session == by || stream.everything {
+                if origin.is_some() && stream.session == origin || stream.overflowed {
                     continue;
                 }
                 stream.pending.insert(change.clone());
-                if stream.pending.len() > PENDING {
+                if stream.pending.len() > MAX_PENDING_CHANGES {
                     stream.pending.clear();
-                    stream.everything = true;
+                    stream.overflowed = true;
                 }
                 stream.wake.notify_one();
             }
@@ -153,7 +154,7 @@ impl Watches {
     /// Asks all but one session to end their watches of a directory. Returns whether there are any.
     pub(crate) fn request_unwatch(&self, directory: InodeId, except: SessionId) -> bool {
         let mut registry = self.registry();
-        let Registry { streams, by_inode } = &mut *registry;
+        let WatchRegistry { streams, by_inode } = &mut *registry;
         let mut is_watched = false;
         for number in by_inode.get(&directory).into_iter().flatten() {
             let stream = streams.get_mut(number).expect("a watch belongs to a stream");
@@ -166,7 +167,7 @@ impl Watches {
         is_watched
     }
 
-    /// The next part of what there is to tell.
+    /// Removes and returns the next event for a stream. Recalls come before changes.
     pub(crate) fn take(&self, stream: u64) -> Option<WatchEvent> {
         let mut registry = self.registry();
         let stream = registry.streams.get_mut(&stream)?;
@@ -175,11 +176,11 @@ impl Watches {
             let wanted = std::mem::take(&mut stream.wanted);
             return Some(WatchEvent::Requests { recalled, wanted });
         }
-        if std::mem::take(&mut stream.everything) {
+        if std::mem::take(&mut stream.overflowed) {
             return Some(WatchEvent::Everything);
         }
-        let part: Vec<_> = std::iter::from_fn(|| stream.pending.pop_first()).take(TOLD).collect();
-        (!part.is_empty()).then_some(WatchEvent::Changes(part))
+        let batch: Vec<_> = std::iter::from_fn(|| stream.pending.pop_first()).take(MAX_CHANGES_PER_EVENT).collect();
+        (!batch.is_empty()).then_some(WatchEvent::Changes(batch))
     }
 }
 

@@ -14,20 +14,20 @@ use proto::v1;
 use types::{ByteSize, NodeId, StorageId};
 
 use super::topology::Topology;
-use super::{DatanodeEntry, Datanodes, media};
+use super::{DatanodeEntry, DatanodeRegistry, media};
 use crate::clock::wall_clock;
 
-impl Datanodes {
+impl DatanodeRegistry {
     pub(crate) fn topology(&self) -> Arc<Topology> {
         self.topology.get(|version| self.build_topology(version))
     }
 
-    /// What the repair planner works from: a node is lost when it has been silent for `repair_after`.
+    /// Returns the facts for the repair planner, in which a datanode is dead after a silence of `repair_after`.
     pub(crate) fn repair_facts(&self) -> Arc<Facts> {
         self.topology().repair.clone()
     }
 
-    /// What redundancy is counted from: a node does not count when it has been silent for `dead_after`.
+    /// Returns the facts for measuring redundancy, in which a datanode is dead after a silence of `dead_after`.
     pub(crate) fn health_facts(&self) -> Arc<Facts> {
         self.topology().health.clone()
     }
@@ -38,10 +38,10 @@ impl Datanodes {
         self.topology.require_arrivals();
         let shared = self.repair_facts();
         let reports: BTreeMap<_, _> = self
-            .known()
-            .heard
+            .table()
+            .heartbeats
             .values()
-            .flat_map(|heard| &heard.storages)
+            .flat_map(|entry| &entry.storages)
             .map(|report| (report.storage, *report))
             .collect();
         let unreported = shared.sum_by_disk(|storage| {
@@ -64,17 +64,17 @@ impl Datanodes {
         let mut facts = Facts { policy: self.policy, classes, now: wall_clock(), ..Facts::default() };
         let mut volumes = VolumeLists::default();
         let mut silences = BTreeMap::new();
-        let known = self.known();
-        for row in known.rows.values() {
-            let heard = known.heard.get(&row.id);
-            let standing = row.service().standing(facts.now);
-            facts.standings.extend((standing != Availability::InService).then_some((row.id, standing)));
-            silences.insert(row.id, self.silence(heard));
-            volumes.add_node(row, heard, self.liveness(heard, Duration::MAX), standing);
+        let table = self.table();
+        for row in table.rows.values() {
+            let entry = table.heartbeats.get(&row.id);
+            let availability = row.service().standing(facts.now);
+            facts.standings.extend((availability != Availability::InService).then_some((row.id, availability)));
+            silences.insert(row.id, self.silence(entry));
+            volumes.add_node(row, entry, self.liveness(entry, Duration::MAX), availability);
         }
-        facts.draining_volumes = known.draining_volumes.clone();
-        // Heartbeats do not wait for the sorting.
-        drop(known);
+        facts.draining_volumes = table.draining_volumes.clone();
+        // Release the lock before the sorting, so that heartbeats are not blocked.
+        drop(table);
         facts.members = volumes.members.into_iter().collect();
         facts.disks = volumes.disks.into_iter().collect();
         facts.reserves = volumes.reserves.into_iter().collect();
@@ -93,10 +93,10 @@ impl Datanodes {
 
     /// Returns the location of a volume that has been reported as working, unless its datanode is dead.
     pub(crate) fn live_volume(&self, storage: StorageId) -> Option<BlockLocation> {
-        let known = self.known();
-        let node = *known.owners.get(&storage)?;
-        let heard = known.heard.get(&node).filter(|heard| self.silence(Some(heard)) <= self.dead_after)?;
-        heard
+        let table = self.table();
+        let node = *table.owners.get(&storage)?;
+        let entry = table.heartbeats.get(&node).filter(|entry| self.silence(Some(entry)) <= self.dead_after)?;
+        entry
             .storages
             .iter()
             .any(|report| report.storage == storage && !report.failed)
@@ -106,13 +106,15 @@ impl Datanodes {
     /// Returns the last known path of a volume that its running datanode does not report, or `None` if the volume is not absent in that way.
     /// The path is empty if this member has never received it.
     pub(crate) fn absent_volume(&self, BlockLocation { node, storage }: BlockLocation) -> Option<Vec<u8>> {
-        let known = self.known();
-        let heard =
-            known.heard.get(&node).filter(|heard| self.liveness(Some(heard), self.dead_after) <= Liveness::Held)?;
+        let table = self.table();
+        let entry = table
+            .heartbeats
+            .get(&node)
+            .filter(|entry| self.liveness(Some(entry), self.dead_after) <= Liveness::Held)?;
         // A volume that could not be opened has no id, and is reported as failed.
-        let is_reported = heard.storages.iter().any(|report| report.storage == storage)
-            || heard.volumes.iter().any(|volume| volume.storage.is_empty());
-        let former = heard.former_volumes.iter().find(|volume| volume.storage == storage.as_bytes());
+        let is_reported = entry.storages.iter().any(|report| report.storage == storage)
+            || entry.volumes.iter().any(|volume| volume.storage.is_empty());
+        let former = entry.former_volumes.iter().find(|volume| volume.storage == storage.as_bytes());
         (!is_reported).then(|| former.map(|volume| volume.path.clone()).unwrap_or_default())
     }
 }
@@ -128,14 +130,20 @@ struct VolumeLists {
 }
 
 impl VolumeLists {
-    fn add_node(&mut self, row: &NodeRow, heard: Option<&DatanodeEntry>, liveness: Liveness, standing: Availability) {
+    fn add_node(
+        &mut self,
+        row: &NodeRow,
+        entry: Option<&DatanodeEntry>,
+        liveness: Liveness,
+        availability: Availability,
+    ) {
         let mut unusable = Vec::new();
         for &storage in &row.storages {
-            let report = heard.and_then(|heard| heard.storages.iter().find(|report| report.storage == storage));
-            let details = heard.and_then(|heard| heard.volume(storage));
+            let report = entry.and_then(|entry| entry.storages.iter().find(|report| report.storage == storage));
+            let details = entry.and_then(|entry| entry.volume(storage));
             details.filter(|_| report.is_some()).into_iter().for_each(|details| self.add_details(storage, details));
             // A running datanode that does not report a volume has lost it.
-            if heard.is_some() && report.is_none_or(|report| report.failed) {
+            if entry.is_some() && report.is_none_or(|report| report.failed) {
                 unusable.push(storage);
                 continue;
             }
@@ -148,13 +156,13 @@ impl VolumeLists {
                 medium: media::of_volume(details),
                 capacity: ByteSize::new(report.map_or(0, |report| report.capacity)),
                 free: ByteSize::new(report.map_or(0, |report| report.free)),
-                writers: heard.map_or(0, |heard| heard.writers),
+                writers: entry.map_or(0, |entry| entry.writers),
             };
             // A hung volume is a target only if there is no other.
             let liveness = if is_hung { liveness.max(Liveness::Held) } else { liveness };
             self.members.push((storage, Member { candidate, liveness }));
         }
-        if !is_dependable_node(liveness, standing) || unusable.len() == row.storages.len() {
+        if !is_dependable_node(liveness, availability) || unusable.len() == row.storages.len() {
             self.outages.nodes.insert(row.id);
         } else {
             self.outages.volumes.extend(unusable);
@@ -177,9 +185,7 @@ fn views(facts: Facts, silences: &BTreeMap<NodeId, Duration>, limits: [Duration;
     };
     let count_dead = |limit: Duration| silences.values().filter(|silence| **silence > limit).count();
     let longest = limits.into_iter().max().unwrap_or_default();
-    let most_patient = with_dead(facts, longest);
-    let mut views = BTreeMap::from([(count_dead(longest), most_patient.clone())]);
-    limits.map(|limit| {
-        views.entry(count_dead(limit)).or_insert_with(|| with_dead(Facts::clone(&most_patient), limit)).clone()
-    })
+    let base = with_dead(facts, longest);
+    let mut views = BTreeMap::from([(count_dead(longest), base.clone())]);
+    limits.map(|limit| views.entry(count_dead(limit)).or_insert_with(|| with_dead(Facts::clone(&base), limit)).clone())
 }

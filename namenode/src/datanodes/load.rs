@@ -1,35 +1,35 @@
-//! What the sums of a datanode's heartbeats say of its clients between two looks.
+//! Derives the client load of a datanode from the cumulative counters in its heartbeats.
 
 use std::time::{Duration, Instant};
 
 use namespace::balance::foreground::{ClientLoad, Foreground};
 use proto::v1;
 
-/// Heartbeats may come more often than once a second, when there are results.
-const LOOK: Duration = Duration::from_secs(1);
+/// The minimum time between samples. Heartbeats arrive more often when they carry results of orders.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Of one process of a datanode.
+/// The client load of one datanode process.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Load {
+pub(super) struct LoadSampler {
     pub(super) foreground: Foreground,
-    looked: Option<(Instant, v1::Served, v1::Served)>,
+    last_sample: Option<(Instant, v1::Served, v1::Served)>,
 }
 
-impl Load {
-    /// Takes in the sums, at `now`.
-    pub(super) fn hear(&mut self, now: Instant, reads: v1::Served, writes: v1::Served) {
-        if let Some((before, read, wrote)) = self.looked {
-            if now.saturating_duration_since(before) < LOOK {
+impl LoadSampler {
+    /// Samples the cumulative counters, unless the previous sample is younger than [`SAMPLE_INTERVAL`].
+    pub(super) fn record(&mut self, now: Instant, reads: v1::Served, writes: v1::Served) {
+        if let Some((sampled_at, previous_reads, previous_writes)) = self.last_sample {
+            if now.saturating_duration_since(sampled_at) < SAMPLE_INTERVAL {
                 return;
             }
-            self.foreground.look(between(read, reads), between(wrote, writes));
+            self.foreground.look(delta(previous_reads, reads), delta(previous_writes, writes));
         }
-        self.looked = Some((now, reads, writes));
+        self.last_sample = Some((now, reads, writes));
     }
 }
 
-/// Sums that have become smaller say nothing.
-fn between(before: v1::Served, now: v1::Served) -> ClientLoad {
+/// Returns the load between two samples, or no load if a counter has decreased.
+fn delta(before: v1::Served, now: v1::Served) -> ClientLoad {
     match (now.pieces.checked_sub(before.pieces), now.micros.checked_sub(before.micros)) {
         (Some(requests), Some(micros)) => ClientLoad { requests, took: Duration::from_micros(micros) },
         _ => ClientLoad::default(),
@@ -42,28 +42,28 @@ mod tests {
 
     use super::*;
 
-    const NOTHING: v1::Served = v1::Served { pieces: 0, micros: 0 };
+    const ZERO: v1::Served = v1::Served { pieces: 0, micros: 0 };
 
-    /// Sums of so many pieces of so many milliseconds each.
-    fn sums(pieces: u64, millis: u64) -> v1::Served {
+    /// Returns the counters after `pieces` requests that took `millis` milliseconds each.
+    fn counters(pieces: u64, millis: u64) -> v1::Served {
         v1::Served { pieces, micros: pieces * millis * 1000 }
     }
 
     #[test]
-    fn what_is_between_two_looks_counts_and_what_comes_too_early_waits_for_the_next() {
-        let mut load = Load::default();
+    fn load_is_sampled_at_most_once_per_interval() {
+        let mut load = LoadSampler::default();
         let start = Instant::now();
-        let mut hear = |millis, reads| {
-            load.hear(start + Duration::from_millis(millis), reads, NOTHING);
+        let mut record = |millis, reads| {
+            load.record(start + Duration::from_millis(millis), reads, ZERO);
             load.foreground.share()
         };
-        assert_eq!(hear(0, sums(1000, 90)), WHOLE, "of times that nobody knows");
+        assert_eq!(record(0, counters(1000, 90)), WHOLE, "of times that nobody knows");
         let usual = v1::Served { pieces: 1100, micros: 90_000_000 + 100 * 5000 };
-        assert_eq!(hear(1000, usual), WHOLE);
+        assert_eq!(record(1000, usual), WHOLE);
         let slow = v1::Served { pieces: 1110, micros: usual.micros + 10 * 80_000 };
-        assert_eq!(hear(1900, slow), WHOLE, "too early");
-        assert_eq!(hear(2100, slow), WHOLE / 2);
-        assert!(hear(3100, NOTHING) > WHOLE / 2, "smaller sums say nothing");
-        assert_eq!(hear(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX }), 700, "nobody overflows");
+        assert_eq!(record(1900, slow), WHOLE, "too early");
+        assert_eq!(record(2100, slow), WHOLE / 2);
+        assert!(record(3100, ZERO) > WHOLE / 2, "smaller sums say nothing");
+        assert_eq!(record(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX }), 700, "nobody overflows");
     }
 }

@@ -1,4 +1,4 @@
-//! Where replicas are, for those who read and write them, with the tokens that they need there.
+//! Builds the replica locations and block tokens that readers and writers receive.
 
 use std::net::SocketAddr;
 
@@ -9,11 +9,11 @@ use tls::PublicKey;
 use types::token::Right;
 use types::{BlockId, GenStamp, NodeId, StorageId, Timestamp};
 
-use super::{DatanodeTable, Datanodes};
+use super::{DatanodeRegistry, DatanodeTable};
 use crate::clock::wall_clock;
-use crate::tokens::Verifier;
+use crate::tokens::TokenRecipient;
 
-/// How far a replica is from its reader: on the same host, in the same rack, elsewhere.
+/// The distances between a replica and its reader: the same host, the same rack, or elsewhere.
 pub(super) const ON_HOST: u32 = 0;
 const IN_RACK: u32 = 2;
 pub(super) const ELSEWHERE: u32 = 4;
@@ -21,7 +21,7 @@ pub(super) const ELSEWHERE: u32 = 4;
 impl DatanodeTable {
     /// Returns the key by which a datanode is known, if connections to it are encrypted.
     fn transfer_key(&self, node: NodeId) -> Option<PublicKey> {
-        self.heard.get(&node).map_or_else(|| self.keys.get(&node).copied(), |heard| heard.key)
+        self.heartbeats.get(&node).map_or_else(|| self.keys.get(&node).copied(), |entry| entry.key)
     }
 
     fn wire(&self, location: &BlockLocation) -> Option<v1::Location> {
@@ -40,13 +40,13 @@ impl DatanodeTable {
         })
     }
 
-    fn audience(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<Verifier> {
-        nodes.into_iter().map(|node| Verifier { node, key: self.keys.get(&node).copied() }).collect()
+    fn audience(&self, nodes: impl IntoIterator<Item = NodeId>) -> Vec<TokenRecipient> {
+        nodes.into_iter().map(|node| TokenRecipient { node, key: self.keys.get(&node).copied() }).collect()
     }
 }
 
-impl Datanodes {
-    /// Returns a token for a block that these datanodes accept; none before the first key is made.
+impl DatanodeRegistry {
+    /// Returns a block token that these datanodes accept, or `None` if no signing key exists yet.
     pub(crate) fn sign(
         &self,
         (block, generation): (BlockId, GenStamp),
@@ -54,20 +54,20 @@ impl Datanodes {
         nodes: impl IntoIterator<Item = NodeId>,
         now: Timestamp,
     ) -> Option<v1::Token> {
-        let audience = self.known().audience(nodes);
+        let audience = self.table().audience(nodes);
         self.tokens.sign((block, generation), right, &audience, now)
     }
 
     /// Returns a token with which an encoder writes a parity block to a datanode.
     pub(crate) fn sign_parity(&self, block: (BlockId, GenStamp), node: NodeId, now: Timestamp) -> Option<v1::Token> {
-        let audience = self.known().audience([node]);
+        let audience = self.table().audience([node]);
         self.tokens.sign_parity(block, &audience, now)
     }
 
-    /// Locations for the wire, in the order given; one whose node is not known is left out.
+    /// Converts locations to their wire form, in the given order. Omits those on unknown datanodes.
     pub(crate) fn locations(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
-        let known = self.known();
-        locations.iter().filter_map(|location| known.wire(location)).collect()
+        let table = self.table();
+        locations.iter().filter_map(|location| table.wire(location)).collect()
     }
 
     /// Returns the locations under which the holders of parity decode a block. Dead ones are left out, and blocks begin with different ones.
@@ -75,31 +75,31 @@ impl Datanodes {
         if parity.is_empty() {
             return Vec::new();
         }
-        let known = self.known();
+        let table = self.table();
         let mut nodes: Vec<NodeId> = parity.iter().map(|location| location.node).collect();
         nodes.sort_unstable();
         nodes.dedup();
         let first = block.inode().get().wrapping_add(block.number().into()) % nodes.len() as u64;
         nodes.rotate_left(first as usize);
-        let liveness = |node: &NodeId| self.liveness(known.heard.get(node), self.dead_after);
+        let liveness = |node: &NodeId| self.liveness(table.heartbeats.get(node), self.dead_after);
         nodes.retain(|node| liveness(node) != Liveness::Dead);
         nodes.sort_by_key(liveness);
         let wire =
-            nodes.into_iter().filter_map(|node| known.wire(&BlockLocation { node, storage: StorageId::decoder(node) }));
+            nodes.into_iter().filter_map(|node| table.wire(&BlockLocation { node, storage: StorageId::decoder(node) }));
         // Readers of all versions rank this behind a replica that works, and ahead of one that has failed.
         wire.map(|location| v1::Location { decodes: true, silent: true, distance: ON_HOST, ..location }).collect()
     }
 
     /// Returns the locations for a writer, whose data each of them sends to the next.
     pub(crate) fn for_writer(&self, locations: &[BlockLocation]) -> Vec<v1::Location> {
-        let known = self.known();
+        let table = self.table();
         let now = wall_clock();
         let targets = locations.iter().filter_map(|location| {
-            let target = known.wire(location)?;
-            let peer = known.transfer_key(location.node).zip(target.transfer.parse::<SocketAddr>().ok());
+            let target = table.wire(location)?;
+            let peer = table.transfer_key(location.node).zip(target.transfer.parse::<SocketAddr>().ok());
             let peer_token = peer.and_then(|(key, address)| {
                 let others = locations.iter().map(|other| other.node).filter(|node| *node != location.node);
-                self.tokens.sign_peer(address, key, &known.audience(others), now)
+                self.tokens.sign_peer(address, key, &table.audience(others), now)
             });
             Some(v1::Location { peer_token, ..target })
         });
@@ -108,32 +108,34 @@ impl Datanodes {
 
     /// Returns the datanodes that registered these storages.
     pub(crate) fn located(&self, storages: &[StorageId]) -> Vec<BlockLocation> {
-        let known = self.known();
-        let locate = |storage: &StorageId| Some(BlockLocation { node: *known.owners.get(storage)?, storage: *storage });
+        let table = self.table();
+        let locate = |storage: &StorageId| Some(BlockLocation { node: *table.owners.get(storage)?, storage: *storage });
         storages.iter().filter_map(locate).collect()
     }
 
-    /// The same for a reader, with how far each is from it: live ones first, near ones before others. Its machine is the one
-    /// of the same boot id, whatever the two call it: several datanodes of one machine have names of their own.
+    /// Returns the locations for a reader with their distances, sorted by liveness and then by distance.
+    ///
+    /// A datanode with the reader's boot id is local whatever its host name, because several datanodes on one machine
+    /// have different names.
     pub(crate) fn for_reader(&self, locations: &[BlockLocation], reader: &v1::Reader) -> Vec<v1::Location> {
-        let known = self.known();
+        let table = self.table();
         let v1::Reader { host, boot } = reader;
-        let neighbour = known.row_of_host(host).map(|row| row.rack.clone());
-        let rack = neighbour.or_else(|| self.racks.of(host, None));
+        let host_rack = table.row_of_host(host).map(|row| row.rack.clone());
+        let rack = host_rack.or_else(|| self.racks.lookup(host, None));
         let mut ranked: Vec<(Liveness, v1::Location)> = locations
             .iter()
             .filter_map(|location| {
-                let heard = known.heard.get(&location.node);
-                let liveness = self.liveness(heard, self.dead_after);
-                let row = known.rows.get(&location.node)?;
-                let local = heard.and_then(|heard| heard.local.clone()).filter(|local| local.boot == *boot);
+                let entry = table.heartbeats.get(&location.node);
+                let liveness = self.liveness(entry, self.dead_after);
+                let row = table.rows.get(&location.node)?;
+                let local = entry.and_then(|entry| entry.local.clone()).filter(|local| local.boot == *boot);
                 let distance = match &rack {
                     _ if local.is_some() || row.host == *host => ON_HOST,
                     Some(rack) if row.rack == *rack => IN_RACK,
                     Some(_) | None => ELSEWHERE,
                 };
                 let silent = matches!(liveness, Liveness::Suspect | Liveness::Dead);
-                Some((liveness, v1::Location { distance, silent, local, ..known.wire(location)? }))
+                Some((liveness, v1::Location { distance, silent, local, ..table.wire(location)? }))
             })
             .collect();
         ranked.sort_by_key(|(liveness, wire)| (*liveness, wire.distance));

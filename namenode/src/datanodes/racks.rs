@@ -1,9 +1,9 @@
-//! Where machines stand. The rack of a host is what the map says (`rack_map`), else what the script says (`rack_script`), else
-//! what its datanode says of itself.
+//! Resolves hosts to racks. The sources, by precedence, are the map (`rack_map`), the script (`rack_script`) and the
+//! rack that the datanode reports.
 //!
-//! 1. Looking a rack up waits for nothing: the script runs for a datanode that registers, and in [`refresh`].
-//! 2. A map or a script that fails changes nothing that is known, also not over a restart: the last good map is kept.
-//! 3. Names of hosts have no case.
+//! 1. A lookup never blocks. The script runs only when a datanode registers, and in [`refresh`].
+//! 2. An invalid map or a failing script changes no known rack, even across a restart: the last valid map is stored.
+//! 3. Host names are case-insensitive.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -23,251 +23,255 @@ use crate::member::identity;
 use crate::settings::Settings;
 
 /// A script that runs for longer is killed.
-const SCRIPT_DEADLINE: Duration = Duration::from_secs(10);
-const SCRIPT_LOOK: Duration = Duration::from_millis(10);
-/// Hosts that a script is asked about at once, and those that are remembered.
-const SCRIPT_HOSTS: usize = 100;
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(10);
+const SCRIPT_POLL_INTERVAL: Duration = Duration::from_millis(10);
+/// The maximum number of hosts passed to one run of the script.
+const SCRIPT_BATCH_SIZE: usize = 100;
+/// The maximum number of hosts in the map, and in the cache of script results.
 const MAX_HOSTS: usize = 100_000;
-/// A map, and an answer of a script, is at most so long.
-const MAX_MAP: u64 = 16 << 20;
-const MAX_ANSWER: u64 = 64 << 10;
+/// The size limits of the map file and of the script's output, in bytes.
+const MAX_MAP_BYTES: u64 = 16 << 20;
+const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 
-/// The last valid map, in the directory of the namenode.
-const LAST_GOOD: &str = "rack_map";
+/// The name of the file in the namenode's directory that stores the last valid map.
+const FALLBACK_FILE: &str = "rack_map";
 
-/// Hosts, in lower case, and their racks.
-type Map = BTreeMap<String, String>;
+/// The rack of each host. Keys from the map file are in lower case.
+type RackMap = BTreeMap<String, String>;
 
 #[derive(Debug)]
-pub(crate) struct Racks {
+pub(crate) struct RackResolver {
     map: Option<PathBuf>,
-    /// Of the namenode.
+    /// The namenode's directory.
     dir: PathBuf,
     script: Option<PathBuf>,
-    known: Mutex<RackTable>,
+    table: Mutex<RackTable>,
 }
 
 #[derive(Debug, Default)]
 struct RackTable {
-    map: Map,
+    map: RackMap,
     /// Why the map could not be read at the last attempt.
     problem: Option<String>,
-    /// When the file was changed that the map is from.
+    /// The modification time of the file from which `map` was read.
     modified: Option<SystemTime>,
-    /// What a map before said of hosts that are in none any more, until their datanodes register again.
-    dropped: Map,
-    /// Names of the map that somebody has; none once the others were told.
-    found: Option<BTreeSet<String>>,
-    scripted: Map,
-    /// Hosts that the script has not been asked about.
-    wanted: BTreeSet<String>,
+    /// The former racks of hosts that were removed from the map, kept until their datanodes register again.
+    dropped: RackMap,
+    /// The map entries that have matched a lookup; `None` once the unmatched ones have been logged.
+    matched: Option<BTreeSet<String>>,
+    scripted: RackMap,
+    /// The hosts that the script has yet to resolve.
+    unresolved: BTreeSet<String>,
 }
 
-impl Racks {
-    /// Fails with what is wrong with the map, if there never was a good one.
+impl RackResolver {
+    /// Loads the rack map, or else the last valid copy. Fails with the map's error if there is no such copy.
     pub(crate) fn open(settings: &Settings) -> Result<Self, String> {
         let dir = &settings.member.dir;
         let map = settings.datanodes.rack_map.clone();
         let script = settings.datanodes.rack_script.clone();
-        let racks = Self { map, dir: dir.clone(), script, known: Mutex::default() };
+        let racks = Self { map, dir: dir.clone(), script, table: Mutex::default() };
         if let Err(problem) = racks.read_map() {
-            let kept = read(&dir.join(LAST_GOOD)).map_err(|_| problem.clone())?;
+            let fallback = read(&dir.join(FALLBACK_FILE)).map_err(|_| problem.clone())?;
             error!(problem, "the rack map is invalid; using the last valid one");
-            let mut known = racks.known();
-            (known.map, known.problem) = (kept, Some(problem));
+            let mut table = racks.table();
+            (table.map, table.problem) = (fallback, Some(problem));
         }
         if racks.map.is_none() {
-            // The map was taken out of the configuration: as if all hosts had left it.
-            racks.known().dropped = read(&dir.join(LAST_GOOD)).unwrap_or_default();
+            // A map that was removed from the configuration is treated as if all hosts had left it.
+            racks.table().dropped = read(&dir.join(FALLBACK_FILE)).unwrap_or_default();
         }
         Ok(racks)
     }
 
-    /// Why the present map is not in use, if it is not.
+    /// Returns why the current map file was rejected, if it was.
     pub(crate) fn problem(&self) -> Option<String> {
-        self.known().problem.clone()
+        self.table().problem.clone()
     }
 
-    fn known(&self) -> MutexGuard<'_, RackTable> {
-        self.known.lock()
+    fn table(&self) -> MutexGuard<'_, RackTable> {
+        self.table.lock()
     }
 
-    /// The rack of a machine with this name and, if it is known, this IP address; none if only it itself can say.
-    pub(super) fn of(&self, host: &str, ip: Option<&str>) -> Option<String> {
-        let mut known = self.known();
+    /// Returns the rack of a host by name or IP address, from the map or from cached script results. On a miss, queues
+    /// the host for the script and returns `None`.
+    pub(super) fn lookup(&self, host: &str, ip: Option<&str>) -> Option<String> {
+        let mut table = self.table();
         let names = [Some(host), ip].into_iter().flatten().map(str::to_lowercase);
         let mapped = names
             .into_iter()
-            .find_map(|name| known.map.get_key_value(&name).map(|(name, rack)| (name.clone(), rack.clone())));
+            .find_map(|name| table.map.get_key_value(&name).map(|(name, rack)| (name.clone(), rack.clone())));
         if let Some((name, rack)) = mapped {
-            if let Some(found) = &mut known.found {
-                found.insert(name);
+            if let Some(matched) = &mut table.matched {
+                matched.insert(name);
             }
             return Some(rack);
         }
-        if let Some(rack) = known.scripted.get(host) {
+        if let Some(rack) = table.scripted.get(host) {
             return Some(rack.clone());
         }
-        if self.script.is_some() && !host.is_empty() && known.wanted.len() < MAX_HOSTS {
-            known.wanted.insert(host.to_owned());
+        if self.script.is_some() && !host.is_empty() && table.unresolved.len() < MAX_HOSTS {
+            table.unresolved.insert(host.to_owned());
         }
         None
     }
 
-    /// Whether a datanode that is registered in a rack stands there.
-    pub(super) fn agree(&self, host: &str, ip: Option<&str>, rack: &str) -> bool {
-        match self.of(host, ip) {
-            Some(found) => found == rack,
+    /// Returns whether the rack with which a datanode is registered is still correct.
+    pub(super) fn is_current(&self, host: &str, ip: Option<&str>, rack: &str) -> bool {
+        match self.lookup(host, ip) {
+            Some(matched) => matched == rack,
             None => {
-                let known = self.known();
+                let table = self.table();
                 let mut names = [Some(host), ip].into_iter().flatten().map(str::to_lowercase);
-                !names.any(|name| known.dropped.get(&name).is_some_and(|dropped| dropped == rack))
+                !names.any(|name| table.dropped.get(&name).is_some_and(|dropped| dropped == rack))
             }
         }
     }
 
-    /// As [`Self::of`], and asks the script if it must. Blocks.
-    fn find(&self, host: &str, ip: Option<&str>) -> Option<String> {
-        if let Some(rack) = self.of(host, ip) {
+    /// Like [`Self::lookup`], but runs the script on a miss. Blocks the calling thread.
+    fn resolve(&self, host: &str, ip: Option<&str>) -> Option<String> {
+        if let Some(rack) = self.lookup(host, ip) {
             return Some(rack);
         }
         for name in [Some(host), ip].into_iter().flatten() {
-            self.known().dropped.remove(&name.to_lowercase());
+            self.table().dropped.remove(&name.to_lowercase());
         }
         self.script.as_ref()?;
-        self.ask(&[host.to_owned()]);
-        self.of(host, ip)
+        self.query_script(&[host.to_owned()]);
+        self.lookup(host, ip)
     }
 
-    /// Reads the map if it was changed since.
+    /// Reloads the map if its file has been modified.
     fn read_map(&self) -> Result<(), String> {
         let Some(path) = &self.map else { return Ok(()) };
         let failed = |error: std::io::Error| format!("rack_map {}: {error}", path.display());
         let metadata = fs::metadata(path).map_err(failed)?;
         let modified = metadata.modified().map_err(failed)?;
-        if self.known().modified == Some(modified) {
+        if self.table().modified == Some(modified) {
             return Ok(());
         }
         let map = read(path)?;
         info!(hosts = map.len(), path = %path.display(), "rack map loaded");
-        // A host may have left the map while this process was away.
-        let before = read(&self.dir.join(LAST_GOOD)).unwrap_or_default();
+        // Compare with the stored copy, because a host may have left the map while this process was down.
+        let previous = read(&self.dir.join(FALLBACK_FILE)).unwrap_or_default();
         let lines: String = map.iter().map(|(host, rack)| format!("{host} {rack}\n")).collect();
-        if let Err(error) = identity::replace(&self.dir, LAST_GOOD, &lines) {
+        if let Err(error) = identity::replace(&self.dir, FALLBACK_FILE, &lines) {
             warn!(%error, "cannot store the fallback copy of the rack map");
         }
-        let mut known = self.known();
-        known.map = map;
-        let dropped: Map = before.into_iter().filter(|(host, _)| !known.map.contains_key(host)).collect();
-        known.dropped.extend(dropped);
-        (known.modified, known.found) = (Some(modified), Some(BTreeSet::new()));
+        let mut table = self.table();
+        table.map = map;
+        let dropped: RackMap = previous.into_iter().filter(|(host, _)| !table.map.contains_key(host)).collect();
+        table.dropped.extend(dropped);
+        (table.modified, table.matched) = (Some(modified), Some(BTreeSet::new()));
         Ok(())
     }
 
-    /// Names may be misspelt. Only the namenode that leads hears who is there.
-    fn report_strangers(&self) {
-        let mut known = self.known();
-        if let Some(found) = known.found.take_if(|found| !found.is_empty()) {
-            let strangers: Vec<&String> = known.map.keys().filter(|name| !found.contains(*name)).collect();
+    /// Logs the map entries that match no datanode, which may be misspelled. Does nothing until some entry has matched,
+    /// because only the leader receives registrations.
+    fn log_unmatched_entries(&self) {
+        let mut table = self.table();
+        if let Some(matched) = table.matched.take_if(|matched| !matched.is_empty()) {
+            let strangers: Vec<&String> = table.map.keys().filter(|name| !matched.contains(*name)).collect();
             if !strangers.is_empty() {
                 info!(?strangers, "rack map entries match no datanode");
             }
         }
     }
 
-    /// Asks the script about hosts, and remembers what it says (invariant 2).
-    fn ask(&self, hosts: &[String]) {
+    /// Runs the script for `hosts` and caches the results. A failed run changes nothing (invariant 2).
+    fn query_script(&self, hosts: &[String]) {
         let Some(script) = &self.script else { return };
-        for hosts in hosts.chunks(SCRIPT_HOSTS) {
+        for hosts in hosts.chunks(SCRIPT_BATCH_SIZE) {
             match run(script, hosts) {
                 Ok(racks) => {
-                    let mut known = self.known();
-                    known.wanted.retain(|host| !hosts.contains(host));
-                    let room = MAX_HOSTS.saturating_sub(known.scripted.len());
-                    known.scripted.extend(hosts.iter().cloned().zip(racks).take(room));
+                    let mut table = self.table();
+                    table.unresolved.retain(|host| !hosts.contains(host));
+                    let room = MAX_HOSTS.saturating_sub(table.scripted.len());
+                    table.scripted.extend(hosts.iter().cloned().zip(racks).take(room));
                 }
                 Err(problem) => warn!(script = %script.display(), problem, "rack script failed"),
             }
         }
     }
 
-    fn look_again(&self) {
-        self.report_strangers();
+    fn reload(&self) {
+        self.log_unmatched_entries();
         let problem = self.read_map().err();
         if let Some(problem) = &problem {
             warn!(problem, "the rack map is invalid; using the last valid one");
         }
-        self.known().problem = problem;
+        self.table().problem = problem;
         let hosts = {
-            let known = self.known();
-            known.scripted.keys().chain(&known.wanted).cloned().collect::<Vec<_>>()
+            let table = self.table();
+            table.scripted.keys().chain(&table.unresolved).cloned().collect::<Vec<_>>()
         };
-        self.ask(&hosts);
+        self.query_script(&hosts);
     }
 }
 
-/// The rack of a datanode that registers, which says `own` of itself.
-pub(crate) async fn of_datanode(racks: &Arc<Racks>, host: &str, transfer: &str, own: String) -> String {
+/// Returns the rack of a registering datanode. Falls back to the `reported` one.
+pub(crate) async fn of_datanode(racks: &Arc<RackResolver>, host: &str, transfer: &str, reported: String) -> String {
     let racks = Arc::clone(racks);
     let host = host.to_owned();
     let ip = ip_of(transfer).map(str::to_owned);
-    let found = tokio::task::spawn_blocking(move || racks.find(&host, ip.as_deref())).await;
-    found.ok().flatten().unwrap_or(own)
+    let matched = tokio::task::spawn_blocking(move || racks.resolve(&host, ip.as_deref())).await;
+    matched.ok().flatten().unwrap_or(reported)
 }
 
-/// Looks at the map and asks the script again, every `interval` until `stop`.
-pub(crate) async fn refresh(racks: Arc<Racks>, interval: Duration, stop: CancellationToken) {
+/// Reloads the map and reruns the script every `interval`, until `stop` is cancelled.
+pub(crate) async fn refresh(racks: Arc<RackResolver>, interval: Duration, stop: CancellationToken) {
     if racks.map.is_none() && racks.script.is_none() {
         return;
     }
     while stop.run_until_cancelled(tokio::time::sleep(interval)).await.is_some() {
         let racks = Arc::clone(&racks);
-        if let Err(error) = tokio::task::spawn_blocking(move || racks.look_again()).await {
+        if let Err(error) = tokio::task::spawn_blocking(move || racks.reload()).await {
             warn!(%error, "rack refresh aborted");
         }
     }
 }
 
-/// The IP address of a transfer address.
+/// Returns the IP address in a transfer address.
 pub(super) fn ip_of(transfer: &str) -> Option<&str> {
     transfer.rsplit_once(':').map(|(ip, _)| ip.trim_start_matches('[').trim_end_matches(']'))
 }
 
-/// Reads a map as people save it.
-pub(crate) fn read(path: &Path) -> Result<Map, String> {
+/// Reads and parses a map file, in any of the encodings that text editors commonly use.
+pub(crate) fn read(path: &Path) -> Result<RackMap, String> {
     let failed = |reason: &dyn std::fmt::Display| format!("rack_map {}: {reason}", path.display());
     let mut bytes = Vec::new();
     let file = fs::File::open(path).map_err(|error| failed(&error))?;
-    file.take(MAX_MAP + 1).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
-    if bytes.len() as u64 > MAX_MAP {
-        return Err(failed(&format_args!("it is longer than {MAX_MAP} bytes")));
+    file.take(MAX_MAP_BYTES + 1).read_to_end(&mut bytes).map_err(|error| failed(&error))?;
+    if bytes.len() as u64 > MAX_MAP_BYTES {
+        return Err(failed(&format_args!("it is longer than {MAX_MAP_BYTES} bytes")));
     }
     let text = types::text::decode(&bytes).map_err(|error| failed(&error))?;
     parse(&text).map_err(|(line, problem)| format!("rack_map {}:{line}: {problem}", path.display()))
 }
 
-/// One host or address and its rack on each line; `#` begins a comment. The error is the line and what is wrong with it.
-fn parse(text: &str) -> Result<Map, (usize, String)> {
-    let mut map = Map::new();
+/// Parses a map: a host or address and its rack on each line, with `#` for comments. An error has the line number and
+/// the reason.
+fn parse(text: &str) -> Result<RackMap, (usize, String)> {
+    let mut map = RackMap::new();
     for (at, line) in text.lines().enumerate() {
-        let wrong = |problem: String| (at + 1, problem);
+        let line_error = |problem: String| (at + 1, problem);
         let line = line.split('#').next().unwrap_or_default();
         let words: Vec<&str> = line.split_whitespace().collect();
         let [host, rack] = words[..] else {
             if words.is_empty() {
                 continue;
             }
-            return Err(wrong(format!(
+            return Err(line_error(format!(
                 "expected a host and its rack, such as dn1 /room1/rack7, not {:?}",
                 line.trim()
             )));
         };
-        check(rack).map_err(wrong)?;
-        if map.insert(host.to_lowercase(), rack.to_owned()).is_some_and(|before| before != rack) {
-            return Err(wrong(format!("{host} is already listed with another rack")));
+        check(rack).map_err(line_error)?;
+        if map.insert(host.to_lowercase(), rack.to_owned()).is_some_and(|previous| previous != rack) {
+            return Err(line_error(format!("{host} is already listed with another rack")));
         }
         if map.len() > MAX_HOSTS {
-            return Err(wrong(format!("there are more than {MAX_HOSTS} hosts")));
+            return Err(line_error(format!("there are more than {MAX_HOSTS} hosts")));
         }
     }
     Ok(map)
@@ -280,7 +284,7 @@ fn check(rack: &str) -> Result<(), String> {
     }
 }
 
-/// Why a script cannot be run, if it cannot.
+/// Returns why a script cannot be executed, or `None` if it can.
 pub(crate) fn check_script(path: &Path) -> Option<String> {
     let problem = match fs::metadata(path) {
         Ok(script) if script.is_file() && script.permissions().mode() & 0o111 != 0 => return None,
@@ -290,31 +294,34 @@ pub(crate) fn check_script(path: &Path) -> Option<String> {
     Some(format!("rack_script {}: {problem}", path.display()))
 }
 
-/// One rack for each host, from the lines that the script prints.
+/// Runs the script and returns one rack per host.
 fn run(script: &Path, hosts: &[String]) -> Result<Vec<String>, String> {
     let mut command = Command::new(script);
     command.args(hosts).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let mut child = command.spawn().map_err(|error| format!("it cannot be started: {error}"))?;
-    let due = Instant::now() + SCRIPT_DEADLINE;
+    let deadline = Instant::now() + SCRIPT_TIMEOUT;
     let status = loop {
         match child.try_wait() {
             Ok(Some(status)) => break status,
-            Ok(None) if Instant::now() < due => std::thread::sleep(SCRIPT_LOOK),
+            Ok(None) if Instant::now() < deadline => std::thread::sleep(SCRIPT_POLL_INTERVAL),
             Ok(None) | Err(_) => {
-                // If it has ended meanwhile, so much the better.
+                // Errors are ignored: the script may have exited meanwhile.
                 let _ = child.kill();
                 let _ = child.wait();
-                return Err(format!("it did not finish within {SCRIPT_DEADLINE:?}"));
+                return Err(format!("it did not finish within {SCRIPT_TIMEOUT:?}"));
             }
         }
     };
     if !status.success() {
         return Err(format!("it ended with {status}"));
     }
-    let mut answer = String::new();
+    let mut output = String::new();
     let stdout = child.stdout.take().expect("it was piped");
-    stdout.take(MAX_ANSWER).read_to_string(&mut answer).map_err(|error| format!("cannot read its output: {error}"))?;
-    let racks: Vec<String> = answer.split_whitespace().map(str::to_owned).collect();
+    stdout
+        .take(MAX_OUTPUT_BYTES)
+        .read_to_string(&mut output)
+        .map_err(|error| format!("cannot read its output: {error}"))?;
+    let racks: Vec<String> = output.split_whitespace().map(str::to_owned).collect();
     if racks.len() != hosts.len() {
         return Err(format!("it returned {} racks for {} hosts", racks.len(), hosts.len()));
     }
@@ -334,9 +341,9 @@ mod tests {
     }
 
     #[test]
-    fn a_map_is_read_or_refused_with_its_line() {
+    fn map_errors_name_their_line() {
         let map = parse("# racks\nDN1 /a\n127.0.0.2\t/b/c # the second\n\n").expect("legal");
-        assert_eq!(map, Map::from([("dn1".into(), "/a".into()), ("127.0.0.2".into(), "/b/c".into())]));
+        assert_eq!(map, RackMap::from([("dn1".into(), "/a".into()), ("127.0.0.2".into(), "/b/c".into())]));
         for (text, line) in
             [("dn1", 1), ("\ndn1 a", 2), ("dn1 /", 1), ("dn1 /a /b", 1), ("dn1 /a\n\nDn1 /b", 3), ("x /\u{a0}y", 1)]
         {
@@ -345,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn the_map_goes_over_the_script_and_an_address_will_do() {
+    fn map_overrides_script_and_matches_addresses() {
         let directory = tempfile::tempdir().expect("a directory");
         let map = directory.path().join("map");
         fs::write(&map, "dn1 /mapped\n127.0.0.9 /by-address\n").expect("written");
@@ -356,18 +363,18 @@ mod tests {
             settings.datanodes.rack_script = Some(rack_script);
             settings.member.dir = dir;
         });
-        let racks = Racks::open(&settings).expect("opened");
-        assert_eq!(racks.of("dn1", None).as_deref(), Some("/mapped"));
-        assert_eq!(racks.of("dn2", ip_of("127.0.0.9:9866")).as_deref(), Some("/by-address"));
-        assert_eq!(racks.of("dn3", None), None, "nothing waits for the script");
-        assert_eq!(racks.find("dn2", None).as_deref(), Some("/script/dn2"));
-        racks.look_again();
-        assert_eq!(racks.of("dn3", None).as_deref(), Some("/script/dn3"), "it was wanted");
+        let racks = RackResolver::open(&settings).expect("opened");
+        assert_eq!(racks.lookup("dn1", None).as_deref(), Some("/mapped"));
+        assert_eq!(racks.lookup("dn2", ip_of("127.0.0.9:9866")).as_deref(), Some("/by-address"));
+        assert_eq!(racks.lookup("dn3", None), None, "nothing waits for the script");
+        assert_eq!(racks.resolve("dn2", None).as_deref(), Some("/script/dn2"));
+        racks.reload();
+        assert_eq!(racks.lookup("dn3", None).as_deref(), Some("/script/dn3"), "it was wanted");
     }
 
-    /// Invariant 2.
+    /// Checks invariant 2.
     #[test]
-    fn what_fails_changes_nothing() {
+    fn invalid_map_or_script_keeps_known_racks() {
         let directory = tempfile::tempdir().expect("a directory");
         let map = directory.path().join("map");
         let dir = directory.path().to_owned();
@@ -375,27 +382,27 @@ mod tests {
             settings.datanodes.rack_map = Some(map.clone());
             settings.member.dir = dir;
         });
-        assert!(Racks::open(&settings).expect_err("there is no map").contains("rack_map"));
+        assert!(RackResolver::open(&settings).expect_err("there is no map").contains("rack_map"));
         fs::write(&map, "dn1 /a\n").expect("written");
         let rack_script = Some(script(directory.path(), "exit 1"));
         let settings = settings.but(|settings| settings.datanodes.rack_script = rack_script);
-        let racks = Racks::open(&settings).expect("opened");
+        let racks = RackResolver::open(&settings).expect("opened");
         fs::write(&map, "dn1 rubbish\n").expect("written");
         fs::File::options()
             .append(true)
             .open(&map)
             .and_then(|file| file.set_modified(SystemTime::UNIX_EPOCH))
             .expect("set");
-        racks.look_again();
-        assert_eq!(racks.of("dn1", None).as_deref(), Some("/a"));
+        racks.reload();
+        assert_eq!(racks.lookup("dn1", None).as_deref(), Some("/a"));
         assert!(racks.problem().expect("the map is invalid").contains("map:1: "));
-        assert_eq!(racks.find("dn2", None), None);
-        let racks = Racks::open(&settings).expect("there was a good one");
-        assert_eq!(racks.of("dn1", None).as_deref(), Some("/a"));
+        assert_eq!(racks.resolve("dn2", None), None);
+        let racks = RackResolver::open(&settings).expect("there was a good one");
+        assert_eq!(racks.lookup("dn1", None).as_deref(), Some("/a"));
     }
 
     #[test]
-    fn a_host_that_leaves_the_map_is_asked_where_it_stands() {
+    fn host_removed_from_map_must_register_again() {
         let directory = tempfile::tempdir().expect("a directory");
         let map = directory.path().join("map");
         let write = |text: &str, at: u64| {
@@ -405,25 +412,29 @@ mod tests {
         };
         write("\u{feff}DN1 /a\ndn2 /b\n", 1);
         let dir = directory.path().to_owned();
-        let racks = Racks::open(&Settings::default().but(|settings| {
+        let racks = RackResolver::open(&Settings::default().but(|settings| {
             settings.datanodes.rack_map = Some(map.clone());
             settings.member.dir = dir;
         }))
         .expect("opened");
-        assert!(racks.agree("dn1", None, "/a") && racks.agree("Dn2", None, "/b") && !racks.agree("dn1", None, "/c"));
+        assert!(
+            racks.is_current("dn1", None, "/a")
+                && racks.is_current("Dn2", None, "/b")
+                && !racks.is_current("dn1", None, "/c")
+        );
         write("dn1 /a\n", 2);
-        racks.look_again();
-        assert!(racks.agree("dn1", None, "/a") && !racks.agree("dn2", None, "/b"));
-        assert_eq!(racks.find("dn2", None), None, "it registers again, and says it itself");
-        assert!(racks.agree("dn2", None, "/b"));
+        racks.reload();
+        assert!(racks.is_current("dn1", None, "/a") && !racks.is_current("dn2", None, "/b"));
+        assert_eq!(racks.resolve("dn2", None), None, "it registers again, and says it itself");
+        assert!(racks.is_current("dn2", None, "/b"));
 
         let settings = Settings::default().but(|settings| settings.member.dir = directory.path().to_owned());
-        let racks = Racks::open(&settings).expect("no map is configured");
-        assert!(!racks.agree("dn1", None, "/a"));
+        let racks = RackResolver::open(&settings).expect("no map is configured");
+        assert!(!racks.is_current("dn1", None, "/a"));
     }
 
     #[test]
-    fn a_script_that_tells_nonsense_is_not_believed() {
+    fn invalid_script_output_is_rejected() {
         let directory = tempfile::tempdir().expect("a directory");
         let hosts = ["dn1".to_owned(), "dn2".to_owned()];
         for body in ["echo /a", "echo /a; echo /b; echo /c", "echo a; echo b", "echo /a; echo /b; exit 3"] {

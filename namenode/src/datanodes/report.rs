@@ -9,15 +9,15 @@ use prost::Message as _;
 use proto::v1;
 use types::NodeId;
 
-use super::{DUPLICATE, Datanodes, StorageReport};
+use super::{DUPLICATE_TTL, DatanodeRegistry, StorageReport};
 
-impl Datanodes {
+impl DatanodeRegistry {
     /// Returns the numbers of datanodes that are alive, suspect and dead. A decommissioned one counts only while it runs.
     pub(crate) fn count_by_liveness(&self) -> [u32; 3] {
-        let known = self.known();
+        let table = self.table();
         let mut counts = [0; 3];
-        for row in known.rows.values() {
-            match self.liveness(known.heard.get(&row.id), self.dead_after) {
+        for row in table.rows.values() {
+            match self.liveness(table.heartbeats.get(&row.id), self.dead_after) {
                 Liveness::Alive | Liveness::Held => counts[0] += 1,
                 _ if row.service() == Service::Decommissioned => {}
                 Liveness::Suspect => counts[1] += 1,
@@ -39,16 +39,16 @@ impl Datanodes {
         mut bytes: usize,
         tally: impl Fn(NodeId) -> Option<Tally>,
     ) -> (Vec<v1::DatanodeReport>, bool) {
-        let known = self.known();
+        let table = self.table();
         let volume = |volume: &v1::VolumeDetails| {
             let is_draining = proto::storage_id(&volume.storage, "VolumeDetails.storage")
-                .is_ok_and(|storage| known.draining_volumes.contains(&storage));
+                .is_ok_and(|storage| table.draining_volumes.contains(&storage));
             v1::VolumeDetails { drain: is_draining.then(v1::VolumeDrain::default), ..volume.clone() }
         };
         let report = |row: &NodeRow| {
-            let heard = known.heard.get(&row.id);
-            let silence = self.silence(heard);
-            let held = heard.and_then(|heard| self.held(heard));
+            let entry = table.heartbeats.get(&row.id);
+            let silence = self.silence(entry);
+            let held = entry.and_then(|entry| self.held(entry));
             let (service, until) = match row.service() {
                 Service::InService => (v1::Service::InService, 0),
                 Service::Decommissioning => (v1::Service::Decommissioning, 0),
@@ -60,32 +60,32 @@ impl Datanodes {
                 host: row.host.clone(),
                 rack: row.rack.clone(),
                 transfer: row.transfer.clone(),
-                liveness: match self.liveness(heard, self.dead_after) {
+                liveness: match self.liveness(entry, self.dead_after) {
                     Liveness::Alive | Liveness::Held => v1::Liveness::Alive,
                     Liveness::Suspect => v1::Liveness::Suspect,
                     Liveness::Dead => v1::Liveness::Dead,
                 } as i32,
                 last_heartbeat_ms: u64::try_from(silence.as_millis()).unwrap_or(u64::MAX),
-                storages: heard.map_or_else(Vec::new, |heard| heard.storages.iter().map(storage_state).collect()),
-                writers: heard.map_or(0, |heard| heard.writers),
+                storages: entry.map_or_else(Vec::new, |entry| entry.storages.iter().map(storage_state).collect()),
+                writers: entry.map_or(0, |entry| entry.writers),
                 service: service.into(),
                 maintenance_until: until,
                 tally: tally(row.id).map(wire_tally),
                 held_ms: held.map_or(0, |held| u64::try_from(held.left.as_millis()).unwrap_or(u64::MAX)),
                 returns: held.map_or(0, |held| u32::try_from(held.returns).unwrap_or(u32::MAX)),
-                volumes: heard.map_or_else(Vec::new, |heard| heard.volumes.iter().map(volume).collect()),
-                duplicates: known.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
-                    let lately = duplicates
-                        .iter()
-                        .filter(|(address, asked)| self.clock.since(**asked) < DUPLICATE && **address != row.transfer);
+                volumes: entry.map_or_else(Vec::new, |entry| entry.volumes.iter().map(volume).collect()),
+                duplicates: table.duplicates.get(&row.id).map_or_else(Vec::new, |duplicates| {
+                    let lately = duplicates.iter().filter(|(address, last_attempt)| {
+                        self.clock.since(**last_attempt) < DUPLICATE_TTL && **address != row.transfer
+                    });
                     lately.map(|(address, _)| address.clone()).collect()
                 }),
-                stopped: heard.is_some_and(|heard| heard.stopped),
+                stopped: entry.is_some_and(|entry| entry.stopped),
                 refusal: String::new(),
             }
         };
         let mut page = Vec::new();
-        for (_, row) in known.rows.range((Bound::Excluded(after), Bound::Unbounded)) {
+        for (_, row) in table.rows.range((Bound::Excluded(after), Bound::Unbounded)) {
             if bytes == 0 {
                 return (page, true);
             }

@@ -1,4 +1,4 @@
-//! Where new blocks go, and how much more fits. Writers, `df` and the health checks all get their answers here.
+//! Places new blocks and computes the remaining capacity. Writers, `df` and the health checks all use this code.
 
 use std::time::Duration;
 
@@ -11,19 +11,20 @@ use proto::v1;
 use types::storage_class::Medium;
 use types::{ByteSize, NodeId};
 
-use super::{Datanodes, media};
+use super::{DatanodeRegistry, media};
 
 /// A request for the targets of a block.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct PlacementRequest<'a> {
     pub(crate) replicas: u8,
+    /// The minimum number of targets for the placement to succeed.
     pub(crate) least: u8,
     pub(crate) block_size: ByteSize,
     pub(crate) exclude: &'a [u64],
     /// Excludes all other datanodes.
     pub(crate) only_node: Option<NodeId>,
     pub(crate) writer_host: Option<&'a str>,
-    /// How they are spread over racks; absent: as the configuration says.
+    /// The rack rule, or `None` for the configured one.
     pub(crate) spread: Option<Policy>,
     /// The preferred medium. Others are used where it is full or missing.
     pub(crate) medium: Option<Medium>,
@@ -40,7 +41,7 @@ impl PlacementRequest<'_> {
 /// The longest pipeline that clients and datanodes accept. Repair adds the other replicas of a block that wants more.
 const MAX_PIPELINE: u8 = 16;
 
-/// Too few targets.
+/// The error of a placement that found fewer targets than the minimum.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{} can take a block of {block_size} and {least} are needed ({want} wanted); start more datanodes, or free space",
@@ -53,9 +54,9 @@ pub(crate) struct NotEnoughDatanodes {
     pub(crate) block_size: ByteSize,
 }
 
-impl Datanodes {
-    /// Returns targets for a new block, best first: as many as requested, or fewer down to the least. Unstable and suspect datanodes and stalled
-    /// volumes are chosen only if there would be too few without them.
+impl DatanodeRegistry {
+    /// Returns targets for a new block, best first: as many as requested, or at least the minimum. Unstable and suspect
+    /// datanodes and stalled volumes are chosen only if there would be too few without them.
     pub(crate) fn targets(&self, request: &PlacementRequest<'_>) -> Result<Vec<BlockLocation>, NotEnoughDatanodes> {
         self.targets_for(Purpose::Protection, request)
     }
@@ -126,7 +127,7 @@ impl Datanodes {
         let facts = &topology.health;
         let rule = spread.unwrap_or(self.policy);
         let wanted = (replicas.into(), medium);
-        let only_host = request.only_node.and_then(|node| Some(self.known().rows.get(&node)?.host.clone()));
+        let only_host = request.only_node.and_then(|node| Some(self.table().rows.get(&node)?.host.clone()));
         let writer_host = only_host.as_deref().or(writer_host);
         let fits = |volume: &Candidate| request.allows(volume) && facts.room(volume, purpose) >= block_size;
         if let Some(targets) =

@@ -6,8 +6,8 @@ use super::*;
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 
-fn datanodes(settings: &Settings) -> Datanodes {
-    Datanodes::open(CLUSTER, settings, Arc::default()).expect("there is no map, or a good one")
+fn datanodes(settings: &Settings) -> DatanodeRegistry {
+    DatanodeRegistry::open(CLUSTER, settings, Arc::default()).expect("there is no map, or a good one")
 }
 
 fn storage(node: u64) -> StorageId {
@@ -55,7 +55,7 @@ fn heartbeat(node: u64, free: u64) -> Heartbeat {
     }
 }
 
-fn wish(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
+fn request(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
     PlacementRequest {
         replicas,
         least: 2,
@@ -72,19 +72,19 @@ fn wish(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
 #[test]
 fn targets_are_alive_have_room_and_are_not_excluded() {
     let datanodes = datanodes(&Settings::default());
-    assert!(!datanodes.hear(heartbeat(1, 500)), "an unknown node is not kept");
+    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "an unknown node is not kept");
     datanodes.load((1..=4).map(row).collect());
     for (node, free) in [(1, 500), (2, 500), (3, 50)] {
-        assert!(datanodes.hear(heartbeat(node, free)));
+        assert!(datanodes.handle_heartbeat(heartbeat(node, free)));
     }
-    let chosen = |wish| datanodes.targets(&wish).map(|targets| targets.len());
-    assert_eq!(chosen(wish(3, &[])), Ok(2), "one is full and one has not been heard");
+    let chosen = |request| datanodes.targets(&request).map(|targets| targets.len());
+    assert_eq!(chosen(request(3, &[])), Ok(2), "one is full and one has not been heard");
     let too_few = NotEnoughDatanodes { have: 1, least: 2, want: 3, block_size: ByteSize::new(100) };
-    assert_eq!(chosen(wish(3, &[2])), Err(too_few));
+    assert_eq!(chosen(request(3, &[2])), Err(too_few));
 }
 
 #[test]
-fn nodes_that_leave_or_are_in_maintenance_are_no_targets() {
+fn leaving_and_maintenance_nodes_are_not_targets() {
     let datanodes = datanodes(&Settings::default());
     let set = |node, service| NodeRow { service: Some(service), ..row(node) };
     let past = Timestamp::from_nanos(1);
@@ -97,49 +97,49 @@ fn nodes_that_leave_or_are_in_maintenance_are_no_targets() {
         set(5, Service::Maintenance { until: past }),
     ]);
     for node in 1..=5 {
-        assert!(datanodes.hear(heartbeat(node, 500)));
+        assert!(datanodes.handle_heartbeat(heartbeat(node, 500)));
     }
-    let chosen = datanodes.targets(&wish(5, &[])).expect("two are in service");
+    let chosen = datanodes.targets(&request(5, &[])).expect("two are in service");
     assert_eq!(chosen.iter().map(|target| target.node.get()).collect::<BTreeSet<_>>(), BTreeSet::from([1, 5]));
-    let over = (NodeId::new(5), Service::Maintenance { until: past });
-    assert_eq!(datanodes.services(), (BTreeSet::from([NodeId::new(2)]), vec![over]));
+    let expired = (NodeId::new(5), Service::Maintenance { until: past });
+    assert_eq!(datanodes.services(), (BTreeSet::from([NodeId::new(2)]), vec![expired]));
 }
 
 #[test]
-fn a_node_that_moved_or_got_a_disk_must_register_again() {
+fn new_address_or_volume_requires_registration() {
     let datanodes = datanodes(&Settings::default());
     datanodes.load(vec![row(1)]);
-    assert!(datanodes.hear(heartbeat(1, 500)));
-    assert!(!datanodes.hear(Heartbeat { transfer: "127.0.0.1:9".to_owned(), ..heartbeat(1, 500) }));
-    assert!(!datanodes.hear(Heartbeat { storages: heartbeat(2, 500).storages, ..heartbeat(1, 500) }));
-    assert!(datanodes.hear(Heartbeat { transfer: String::new(), ..heartbeat(1, 500) }), "it does not say");
+    assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
+    assert!(!datanodes.handle_heartbeat(Heartbeat { transfer: "127.0.0.1:9".to_owned(), ..heartbeat(1, 500) }));
+    assert!(!datanodes.handle_heartbeat(Heartbeat { storages: heartbeat(2, 500).storages, ..heartbeat(1, 500) }));
+    assert!(datanodes.handle_heartbeat(Heartbeat { transfer: String::new(), ..heartbeat(1, 500) }), "it does not say");
 }
 
 #[test]
-fn a_clone_is_refused_as_long_as_the_first_one_speaks() {
+fn clone_is_refused_while_original_is_running() {
     let settings = Settings::default().but(|settings| settings.datanodes.suspect_after = Duration::from_secs(3600));
     let mut datanodes = datanodes(&settings);
     datanodes.load(vec![row(1), row(2)]);
-    assert!(datanodes.hear(heartbeat(1, 500)));
+    assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
     let moved = |row: NodeRow| NodeRow { transfer: "127.0.0.1:9".to_owned(), ..row };
     let first = Some((NodeId::new(1), "127.0.0.1:1".to_owned()));
-    assert_eq!(datanodes.speaks_elsewhere(&moved(row(1))), first, "the same node");
-    assert_eq!(datanodes.speaks_elsewhere(&moved(NodeRow { id: NodeId::new(0), ..row(1) })), first, "the same disk");
-    assert_eq!(datanodes.speaks_elsewhere(&row(1)), None, "it was started again");
-    assert_eq!(datanodes.speaks_elsewhere(&moved(row(2))), None, "never heard");
+    assert_eq!(datanodes.detect_duplicate(&moved(row(1))), first, "the same node");
+    assert_eq!(datanodes.detect_duplicate(&moved(NodeRow { id: NodeId::new(0), ..row(1) })), first, "the same disk");
+    assert_eq!(datanodes.detect_duplicate(&row(1)), None, "it was started again");
+    assert_eq!(datanodes.detect_duplicate(&moved(row(2))), None, "never heard");
     datanodes.suspect_after = Duration::ZERO;
-    assert_eq!(datanodes.speaks_elsewhere(&moved(row(1))), None, "the first is silent");
+    assert_eq!(datanodes.detect_duplicate(&moved(row(1))), None, "the first is silent");
 }
 
 #[test]
-fn a_reader_is_sent_to_its_own_host_and_to_suspects_last() {
+fn reader_gets_local_replica_first_and_suspect_last() {
     let settings = Settings::default().but(|settings| settings.datanodes.suspect_after = Duration::from_secs(30));
     let mut datanodes = datanodes(&settings);
     datanodes.load((1..=3).map(row).collect());
-    // Node 3 was never heard, and the start was a minute ago.
+    // Node 3 has sent no heartbeat, and the namenode started a minute ago.
     datanodes.started = Instant::now().checked_sub(Duration::from_secs(60)).expect("a clock that ran before");
-    datanodes.hear(heartbeat(1, 1));
-    datanodes.hear(heartbeat(2, 1));
+    datanodes.handle_heartbeat(heartbeat(1, 1));
+    datanodes.handle_heartbeat(heartbeat(2, 1));
     let all: Vec<BlockLocation> =
         (1..=3).map(|n| BlockLocation { node: NodeId::new(n), storage: storage(n) }).collect();
     let reader = |host: &str, boot: &[u8]| v1::Reader { host: host.to_owned(), boot: boot.to_vec() };
@@ -154,7 +154,7 @@ fn a_reader_is_sent_to_its_own_host_and_to_suspects_last() {
 }
 
 #[test]
-fn a_reader_is_told_how_far_each_replica_is() {
+fn reader_gets_distance_of_each_replica() {
     let directory = tempfile::tempdir().expect("a directory");
     let map = directory.path().join("map");
     std::fs::write(&map, "gateway /b\n").expect("written");
@@ -163,25 +163,25 @@ fn a_reader_is_told_how_far_each_replica_is() {
         settings.datanodes.rack_map = Some(map);
         settings.member.dir = dir;
     }));
-    let standing = |node, rack: &str| NodeRow { rack: rack.to_owned(), ..row(node) };
-    datanodes.load(vec![standing(1, "/a"), standing(2, "/b"), standing(3, "/a")]);
+    let in_rack = |node, rack: &str| NodeRow { rack: rack.to_owned(), ..row(node) };
+    datanodes.load(vec![in_rack(1, "/a"), in_rack(2, "/b"), in_rack(3, "/a")]);
     for node in 1..=3 {
-        assert!(datanodes.hear(heartbeat(node, 1)));
+        assert!(datanodes.handle_heartbeat(heartbeat(node, 1)));
     }
     let all: Vec<BlockLocation> =
         (1..=3).map(|n| BlockLocation { node: NodeId::new(n), storage: storage(n) }).collect();
-    let told = |host: &str| {
+    let distances = |host: &str| {
         let reader = v1::Reader { host: host.to_owned(), boot: vec![1; 16] };
-        let told = datanodes.for_reader(&all, &reader).into_iter().map(|wire| (wire.node, wire.distance));
-        told.collect::<Vec<_>>()
+        let distances = datanodes.for_reader(&all, &reader).into_iter().map(|wire| (wire.node, wire.distance));
+        distances.collect::<Vec<_>>()
     };
-    assert_eq!(told("host3"), [(3, 0), (1, 2), (2, 4)]);
-    assert_eq!(told("gateway"), [(2, 2), (1, 4), (3, 4)], "it is no datanode, and in the map");
-    assert_eq!(told("stranger"), [(1, 4), (2, 4), (3, 4)]);
+    assert_eq!(distances("host3"), [(3, 0), (1, 2), (2, 4)]);
+    assert_eq!(distances("gateway"), [(2, 2), (1, 4), (3, 4)], "it is no datanode, and in the map");
+    assert_eq!(distances("stranger"), [(1, 4), (2, 4), (3, 4)]);
 }
 
 #[test]
-fn a_node_whose_rack_has_changed_registers_again() {
+fn rack_change_requires_registration() {
     let directory = tempfile::tempdir().expect("a directory");
     let map = directory.path().join("map");
     std::fs::write(&map, "host1 /a\n127.0.0.1 /b\n").expect("written");
@@ -191,29 +191,29 @@ fn a_node_whose_rack_has_changed_registers_again() {
         settings.member.dir = dir;
     }));
     datanodes.load(vec![row(1), NodeRow { rack: "/b".to_owned(), ..row(2) }]);
-    assert!(!datanodes.hear(heartbeat(1, 500)), "it says it is elsewhere");
-    assert!(datanodes.hear(heartbeat(2, 500)), "by its address");
+    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "it says it is elsewhere");
+    assert!(datanodes.handle_heartbeat(heartbeat(2, 500)), "by its address");
     datanodes.load(vec![NodeRow { rack: "/a".to_owned(), ..row(1) }]);
-    assert!(datanodes.hear(heartbeat(1, 500)));
+    assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
 }
 
-/// Started anew thrice: each time it speaks as another process.
+/// The datanode reports as three successive processes.
 #[test]
-fn a_node_that_comes_and_goes_gets_nothing_new_while_there_are_others() {
+fn flapping_node_is_target_of_last_resort() {
     let datanodes =
         datanodes(&Settings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)));
     datanodes.load((1..=4).map(row).collect());
-    let hear = |node, instance| datanodes.hear(Heartbeat { instance, ..heartbeat(node, 500) });
-    assert!((1..=4).all(|node| hear(node, 1)));
-    let chosen = |wish| {
-        let targets = datanodes.targets(&wish).expect("there are enough");
+    let handle_heartbeat = |node, instance| datanodes.handle_heartbeat(Heartbeat { instance, ..heartbeat(node, 500) });
+    assert!((1..=4).all(|node| handle_heartbeat(node, 1)));
+    let chosen = |request| {
+        let targets = datanodes.targets(&request).expect("there are enough");
         targets.into_iter().map(|target| target.node.get()).collect::<BTreeSet<_>>()
     };
-    assert!(!hear(1, 2) && hear(1, 2), "another process registers once");
-    assert_eq!(chosen(wish(4, &[])), BTreeSet::from([1, 2, 3, 4]), "once is a restart");
-    assert!(!hear(1, 3));
-    assert_eq!(chosen(wish(4, &[])), BTreeSet::from([2, 3, 4]));
-    assert_eq!(chosen(wish(4, &[2, 3])), BTreeSet::from([1, 4]), "without it there are too few");
+    assert!(!handle_heartbeat(1, 2) && handle_heartbeat(1, 2), "another process registers once");
+    assert_eq!(chosen(request(4, &[])), BTreeSet::from([1, 2, 3, 4]), "once is a restart");
+    assert!(!handle_heartbeat(1, 3));
+    assert_eq!(chosen(request(4, &[])), BTreeSet::from([2, 3, 4]));
+    assert_eq!(chosen(request(4, &[2, 3])), BTreeSet::from([1, 4]), "without it there are too few");
     assert_eq!(datanodes.repair_facts().members[&storage(1)].liveness, Liveness::Held);
     let report = datanodes.report(|_| None);
     assert_eq!((report[0].returns, report[1].returns), (2, 0));
@@ -221,38 +221,39 @@ fn a_node_that_comes_and_goes_gets_nothing_new_while_there_are_others() {
 }
 
 #[test]
-fn a_namenode_that_heard_nobody_blames_nobody() {
+fn isolated_namenode_does_not_hold_down_datanodes() {
     let settings = Settings::default().but(|settings| {
         settings.datanodes.suspect_after = Duration::ZERO;
         settings.datanodes.hold_down = Duration::from_secs(3600);
     });
     let datanodes = datanodes(&settings);
     datanodes.load((1..=2).map(row).collect());
-    // Without any patience each silence is too long, and all that is heard comes after a time without a word.
+    // With a zero timeout, every heartbeat follows a period in which none arrived.
     for _ in 0..5 {
-        assert!((1..=2).all(|node| datanodes.hear(heartbeat(node, 500))));
+        assert!((1..=2).all(|node| datanodes.handle_heartbeat(heartbeat(node, 500))));
         std::thread::yield_now();
     }
     assert!(datanodes.report(|_| None).iter().all(|report| report.held_ms == 0));
 }
 
 #[test]
-fn an_orderly_stop_counts_at_once_and_is_no_instability() {
+fn graceful_stop_is_immediate_and_not_flapping() {
     let datanodes =
         datanodes(&Settings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)));
     datanodes.load((1..=2).map(row).collect());
     let first = || datanodes.report(|_| None).remove(0);
     assert_eq!(first().liveness(), v1::Liveness::Suspect, "no heartbeat has arrived");
-    datanodes.hear(heartbeat(2, 500));
+    datanodes.handle_heartbeat(heartbeat(2, 500));
     for instance in 1..5 {
-        let hear = |stopping| datanodes.hear(Heartbeat { instance, stopping, ..heartbeat(1, 500) });
-        hear(false);
+        let handle_heartbeat =
+            |stopping| datanodes.handle_heartbeat(Heartbeat { instance, stopping, ..heartbeat(1, 500) });
+        handle_heartbeat(false);
         assert_eq!((first().liveness(), first().held_ms), (v1::Liveness::Alive, 0));
-        assert_eq!(datanodes.write_refusal(&wish(2, &[])), None);
-        hear(true);
-        hear(false);
+        assert_eq!(datanodes.write_refusal(&request(2, &[])), None);
+        handle_heartbeat(true);
+        handle_heartbeat(false);
         assert_eq!((first().liveness(), first().stopped), (v1::Liveness::Suspect, true));
-        assert_eq!(datanodes.write_refusal(&wish(2, &[])).map(|refusal| refusal.full), Some(false));
+        assert_eq!(datanodes.write_refusal(&request(2, &[])).map(|refusal| refusal.full), Some(false));
     }
 }
 
@@ -261,24 +262,24 @@ fn only_volumes_in_service_count_as_writable() {
     let datanodes = datanodes(&Settings::default());
     datanodes.load(vec![row(1), row(2), NodeRow { service: Some(Service::Decommissioned), ..row(3) }]);
     for (node, free) in [(1, 500), (2, 300), (3, 900)] {
-        datanodes.hear(heartbeat(node, free));
+        datanodes.handle_heartbeat(heartbeat(node, free));
     }
-    assert_eq!(datanodes.writable(&wish(2, &[])), [1000, 200].map(ByteSize::new));
-    datanodes.hear(heartbeat(2, 99));
-    assert_eq!(datanodes.writable(&wish(2, &[]))[1], ByteSize::ZERO);
-    assert_eq!(datanodes.write_refusal(&wish(2, &[])).map(|refusal| refusal.full), Some(true));
+    assert_eq!(datanodes.writable(&request(2, &[])), [1000, 200].map(ByteSize::new));
+    datanodes.handle_heartbeat(heartbeat(2, 99));
+    assert_eq!(datanodes.writable(&request(2, &[]))[1], ByteSize::ZERO);
+    assert_eq!(datanodes.write_refusal(&request(2, &[])).map(|refusal| refusal.full), Some(true));
 }
 
 #[test]
 fn restarting_datanode_with_space_keeps_the_cluster_from_being_full() {
     let datanodes = datanodes(&Settings::default());
     datanodes.load((1..=2).map(row).collect());
-    datanodes.hear(heartbeat(1, 50));
+    datanodes.handle_heartbeat(heartbeat(1, 50));
     let is_full =
-        || datanodes.write_refusal(&PlacementRequest { least: 1, ..wish(1, &[]) }).map(|refusal| refusal.full);
-    datanodes.hear(Heartbeat { stopping: true, ..heartbeat(2, 500) });
+        || datanodes.write_refusal(&PlacementRequest { least: 1, ..request(1, &[]) }).map(|refusal| refusal.full);
+    datanodes.handle_heartbeat(Heartbeat { stopping: true, ..heartbeat(2, 500) });
     assert_eq!(is_full(), Some(false));
-    datanodes.hear(Heartbeat { stopping: true, ..heartbeat(2, 50) });
+    datanodes.handle_heartbeat(Heartbeat { stopping: true, ..heartbeat(2, 50) });
     assert_eq!(is_full(), Some(true));
 }
 
@@ -287,9 +288,9 @@ fn running_datanodes_form_a_ring_of_neighbors() {
     let datanodes = datanodes(&Settings::default());
     datanodes.load((1..=4).map(row).collect());
     let neighbor = |node| datanodes.neighbor(NodeId::new(node));
-    assert!(datanodes.hear(heartbeat(1, 500)));
+    assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
     assert_eq!(neighbor(1), None);
-    assert!(datanodes.hear(heartbeat(3, 500)) && datanodes.hear(heartbeat(4, 0)));
+    assert!(datanodes.handle_heartbeat(heartbeat(3, 500)) && datanodes.handle_heartbeat(heartbeat(4, 0)));
     assert_eq!([1, 3, 4].map(neighbor), [3, 4, 1].map(|node| Some(row(node).transfer)));
 }
 
@@ -297,8 +298,8 @@ fn running_datanodes_form_a_ring_of_neighbors() {
 fn pipeline_has_at_most_16_targets() {
     let datanodes = datanodes(&Settings::default());
     datanodes.load((1..=40).map(row).collect());
-    assert!((1..=40).all(|node| datanodes.hear(heartbeat(node, 500))));
-    let lengths = [16, 17, 32].map(|replicas| datanodes.targets(&wish(replicas, &[])).map(|targets| targets.len()));
+    assert!((1..=40).all(|node| datanodes.handle_heartbeat(heartbeat(node, 500))));
+    let lengths = [16, 17, 32].map(|replicas| datanodes.targets(&request(replicas, &[])).map(|targets| targets.len()));
     assert_eq!(lengths, [Ok(16), Ok(16), Ok(16)]);
 }
 
@@ -306,9 +307,9 @@ fn pipeline_has_at_most_16_targets() {
 fn large_cluster_sees_a_stop_at_once_and_an_arrival_before_a_balance() {
     let datanodes = datanodes(&Settings::default());
     datanodes.load((1..=100).map(row).collect());
-    assert!((1..=100).all(|node| datanodes.hear(heartbeat(node, 500))));
+    assert!((1..=100).all(|node| datanodes.handle_heartbeat(heartbeat(node, 500))));
     assert_eq!(datanodes.topology().outages.nodes, [].into());
-    assert!(datanodes.hear(Heartbeat { stopping: true, ..heartbeat(7, 500) }));
+    assert!(datanodes.handle_heartbeat(Heartbeat { stopping: true, ..heartbeat(7, 500) }));
     assert_eq!(datanodes.topology().outages.nodes, [NodeId::new(7)].into());
     datanodes.load((1..=101).map(row).collect());
     assert_eq!(datanodes.balance_facts(&BTreeMap::new()).members.len(), 101);
@@ -318,7 +319,7 @@ fn large_cluster_sees_a_stop_at_once_and_an_arrival_before_a_balance() {
 fn nearly_full_cluster_ranks_only_the_volumes_with_room() {
     let datanodes = datanodes(&Settings::default());
     datanodes.load((1..=200).map(row).collect());
-    assert!((1..=200).all(|node| datanodes.hear(heartbeat(node, if node % 100 == 0 { 100 } else { 99 }))));
+    assert!((1..=200).all(|node| datanodes.handle_heartbeat(heartbeat(node, if node % 100 == 0 { 100 } else { 99 }))));
     assert_eq!(datanodes.topology().with_room(namespace::repair::Purpose::Protection, ByteSize::new(100)).count(), 2);
-    assert_eq!(datanodes.targets(&wish(3, &[])).map(|targets| targets.len()), Ok(2));
+    assert_eq!(datanodes.targets(&request(3, &[])).map(|targets| targets.len()), Ok(2));
 }

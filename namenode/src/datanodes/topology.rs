@@ -20,11 +20,11 @@ const MAX_LIFETIME: Duration = Duration::from_secs(3);
 /// The facts about all volumes. The three views differ only in the silence after which a datanode is dead.
 #[derive(Debug)]
 pub(crate) struct Topology {
-    /// `dead_after`, for the counts of redundancy and for new blocks.
+    /// The facts with the timeout `dead_after`, for the counts of redundancy and for new blocks.
     pub(crate) health: Arc<Facts>,
-    /// `repair_after`.
+    /// The facts with the timeout `repair_after`, for repair.
     pub(crate) repair: Arc<Facts>,
-    /// `rebuild_delay`, for stripes with a comfortable margin.
+    /// The facts with the timeout `rebuild_delay`, for stripes with a comfortable margin.
     pub(crate) delayed: Arc<Facts>,
     /// The datanodes and volumes that do not count in any margin.
     pub(crate) outages: Outages,
@@ -53,9 +53,9 @@ impl Topology {
 #[derive(Debug, Default)]
 pub(super) struct TopologyCache {
     version: AtomicU64,
-    /// No older version may be used.
+    /// The oldest version that may still be used.
     required: AtomicU64,
-    /// With the time at which it expires.
+    /// The cached topology, and the time at which it expires.
     current: Mutex<Option<(Arc<Topology>, Instant)>>,
 }
 

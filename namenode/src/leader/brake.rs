@@ -30,7 +30,7 @@ impl RepairBrake {
         *self.0.lock() = BrakeState::default();
     }
 
-    /// Takes in the rack and the silence of each datanode in service, and returns whether the brake is engaged.
+    /// Records the rack and the silence of each datanode in service, and returns whether the brake is engaged.
     pub(super) fn update(&self, nodes: &[(NodeId, String, Option<Duration>)], share_percent: u8) -> bool {
         let mut racks: BTreeMap<&str, usize> = BTreeMap::new();
         let mut silent = BTreeSet::new();

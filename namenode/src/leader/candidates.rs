@@ -9,10 +9,10 @@ use nonpoison::Mutex;
 use types::{BlockId, InodeId, Timestamp};
 
 const MAX_FILES: usize = 100_000;
-/// About 100 MB.
+/// The maximum number of candidate blocks, which take about 100 MB.
 const MAX_BLOCKS: usize = if cfg!(test) { 1000 } else { 2_000_000 };
 
-/// Open only while this member leads.
+/// The queues of candidates for background work. They are open only while this member leads.
 #[derive(Debug, Default)]
 pub(super) struct CandidateQueues(Mutex<Option<QueuedCandidates>>);
 

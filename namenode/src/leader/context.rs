@@ -1,4 +1,4 @@
-//! What the tasks of the leader work with.
+//! The shared context through which background tasks read the state and propose commands.
 
 use std::cell::LazyCell;
 use std::collections::BTreeSet;
@@ -17,30 +17,30 @@ use types::ClusterLevel;
 
 use super::status::LeaderStatus;
 use crate::active_settings::ActiveSettings;
-use crate::clients::sessions::Sessions;
+use crate::clients::sessions::SessionActivity;
 use crate::clock::wall_clock;
-use crate::datanodes::Datanodes;
-use crate::metrics::Metrics;
+use crate::datanodes::DatanodeRegistry;
+use crate::metrics::NamenodeMetrics;
 use crate::settings::Settings;
-use crate::state::raft::Handle;
-use crate::state::store::Store;
+use crate::state::raft::RaftHandle;
+use crate::state::store::StateStore;
 
 /// How long a proposal may take before its task tries again later.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(10);
-/// Commands in one proposal of a long list.
-const BATCH: usize = 512;
+/// The maximum number of commands in one proposal of a long list.
+const BATCH_SIZE: usize = 512;
 
 /// The parts of the namenode that tasks use, and the conditions of the round.
 #[derive(Debug, Clone)]
-pub(crate) struct Context {
-    pub(super) raft: Handle,
-    pub(super) store: Arc<Store>,
-    pub(super) datanodes: Arc<Datanodes>,
-    pub(super) sessions: Arc<Sessions>,
-    pub(super) metrics: Arc<Metrics>,
-    /// Of this member's configuration.
+pub(crate) struct LeaderContext {
+    pub(super) raft: RaftHandle,
+    pub(super) store: Arc<StateStore>,
+    pub(super) datanodes: Arc<DatanodeRegistry>,
+    pub(super) sessions: Arc<SessionActivity>,
+    pub(super) metrics: Arc<NamenodeMetrics>,
+    /// This member's configuration.
     pub(super) settings: Settings,
-    /// The same with the policies of the cluster.
+    /// The configuration with the cluster policies applied.
     pub(super) effective: Arc<ActiveSettings>,
     pub(super) status: Arc<LeaderStatus>,
     pub(super) safe_mode: bool,
@@ -49,17 +49,17 @@ pub(crate) struct Context {
     paused: BTreeSet<BackgroundTask>,
 }
 
-impl Context {
+impl LeaderContext {
     pub(crate) fn new(
-        raft: Handle,
-        store: Arc<Store>,
-        datanodes: Arc<Datanodes>,
-        sessions: Arc<Sessions>,
-        metrics: Arc<Metrics>,
+        raft: RaftHandle,
+        store: Arc<StateStore>,
+        datanodes: Arc<DatanodeRegistry>,
+        sessions: Arc<SessionActivity>,
+        metrics: Arc<NamenodeMetrics>,
         effective: Arc<ActiveSettings>,
         status: Arc<LeaderStatus>,
     ) -> Self {
-        let settings = effective.own().clone();
+        let settings = effective.local().clone();
         Self {
             raft,
             store,
@@ -81,14 +81,14 @@ impl Context {
     }
 
     pub(super) fn begin_round(&mut self) -> Result<(), ViewError> {
-        self.safe_mode = self.effective.is_safe();
+        self.safe_mode = self.effective.is_safe_mode();
         self.level = query::level(&self.store.state().snapshot())?;
         let paused = background_task::paused(&self.store.state().snapshot())?;
         self.paused = paused.into_iter().map(|paused| paused.task).collect();
         Ok(())
     }
 
-    /// Whether a task is to change nothing: in safe mode, and while it is paused.
+    /// Returns whether a task must make no changes, because of safe mode or because it is paused.
     pub(super) fn is_held(&self, task: Option<BackgroundTask>) -> bool {
         self.safe_mode || task.is_some_and(|task| self.is_paused(task))
     }
@@ -98,13 +98,15 @@ impl Context {
         self.paused.contains(&task)
     }
 
-    /// Whether replicas may be deleted or given up: not in safe mode, not at the beginning of a term (invariant 3), and not while a
-    /// restored state lists replicas that may not exist.
+    /// Returns whether replicas may be deleted or unlisted. They may not in safe mode, at the start of a term
+    /// (invariant 3), or while a restored state lists replicas that may not exist.
     pub(super) fn may_delete(&self) -> bool {
-        !self.safe_mode && !self.status.restore.is_reconciling() && self.status.grace.pause(Instant::now()).is_zero()
+        !self.safe_mode
+            && !self.status.restore.is_reconciling()
+            && self.status.grace.remaining_holdoff(Instant::now()).is_zero()
     }
 
-    /// Whether another copy of this urgency may be ordered.
+    /// Returns whether another copy of this urgency may be ordered.
     pub(super) fn may_copy(&self, urgency: Urgency) -> bool {
         !self.safe_mode && self.status.orders.room(urgency) > 0
     }
@@ -113,23 +115,24 @@ impl Context {
         self.status.stripe_facts(&self.datanodes, &self.settings, self.level)
     }
 
-    /// For how long removed data is kept, in nanoseconds.
+    /// Returns the grace period of removed data, in nanoseconds.
     pub(super) fn delete_grace(&self) -> u64 {
-        u64::try_from(self.effective.now().removal.delete_grace.as_nanos()).unwrap_or(u64::MAX)
+        u64::try_from(self.effective.current().removal.delete_grace.as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Proposes commands and waits for their results. None when the proposal was refused or took too long.
+    /// Proposes commands and waits for their results. Returns an empty list if the proposal was refused or timed out.
     pub(super) fn propose(&self, commands: Vec<Command>) -> Vec<Result<Reply, namespace::Error>> {
         self.propose_as(None, commands)
     }
 
-    /// Proposes any number of commands, and returns the results up to the first batch that has none.
+    /// Proposes any number of commands in batches. Stops at the first batch that fails as a whole, and returns the
+    /// results so far.
     pub(super) fn propose_in_batches(&self, commands: &[Command]) -> Vec<Result<Reply, namespace::Error>> {
-        let batches = commands.chunks(BATCH).map(|batch| self.propose(batch.to_vec()));
+        let batches = commands.chunks(BATCH_SIZE).map(|batch| self.propose(batch.to_vec()));
         batches.take_while(|results| !results.is_empty()).flatten().collect()
     }
 
-    /// The same as [`Self::propose`], as an operation of a session.
+    /// Like [`Self::propose`], but as an operation of a session.
     ///
     /// All proposals of tasks pass through here, so none can give up redundancy without the check of the margins (invariant 6).
     pub(super) fn propose_as(
@@ -154,14 +157,14 @@ impl Context {
             .collect();
         self.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match receiver.recv_timeout(PROPOSAL_TIMEOUT) {
-            Ok(Ok(answers)) => {
-                for outcome in &answers.outcomes {
+            Ok(Ok(results)) => {
+                for outcome in &results.outcomes {
                     if let Err(namespace::Error::Stripe(refusal @ StripeError::LowersMargin(_))) = outcome {
                         self.metrics.task_failed("margin");
                         info!(%refusal, "background step refused");
                     }
                 }
-                answers.outcomes
+                results.outcomes
             }
             Ok(Err(refusal)) => {
                 self.metrics.losses.refused_duties.inc();

@@ -1,12 +1,11 @@
-//! What each background task has done since the term began. Nothing is decided by these
-//! numbers, and none is stored.
+//! Counts the work of each background task in the current term. The counts are only reported, and are not persisted.
 
 use std::time::{Duration, Instant};
 
 use namespace::background_task::BackgroundTask;
 use nonpoison::Mutex;
 
-/// What is counted of a task, for people.
+/// Returns the description of the unit in which a task's work is counted.
 pub(crate) const fn unit(task: BackgroundTask) -> &'static str {
     match task {
         BackgroundTask::Repair => "replicas copied or given up",
@@ -26,51 +25,51 @@ pub(crate) const fn unit(task: BackgroundTask) -> &'static str {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct TaskCount {
     pub(crate) done: u64,
-    /// Tried again later.
+    /// The number of failed attempts, which are retried later.
     pub(crate) failed: u64,
-    /// Known to be left now.
+    /// The number of items known to remain.
     pub(crate) left: u64,
 }
 
 #[derive(Debug, Default)]
-struct Counts {
+struct TermCounts {
     since: Option<Instant>,
     counts: [TaskCount; BackgroundTask::ALL.len()],
     blocked: [Vec<String>; BackgroundTask::ALL.len()],
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct TaskCounters(Mutex<Counts>);
+pub(crate) struct TaskCounters(Mutex<TermCounts>);
 
 impl TaskCounters {
-    fn change(&self, task: BackgroundTask, change: impl FnOnce(&mut TaskCount)) {
+    fn update(&self, task: BackgroundTask, update: impl FnOnce(&mut TaskCount)) {
         let mut counts = self.0.lock();
-        change(&mut counts.counts[task as usize]);
+        update(&mut counts.counts[task as usize]);
     }
 
-    /// A term begins.
+    /// Resets the counts at the start of a term.
     pub(super) fn begin(&self) {
-        *self.0.lock() = Counts { since: Some(Instant::now()), ..Counts::default() };
+        *self.0.lock() = TermCounts { since: Some(Instant::now()), ..TermCounts::default() };
     }
 
-    /// This member does not lead.
+    /// Discards the counts when this member stops leading.
     pub(super) fn clear(&self) {
-        *self.0.lock() = Counts::default();
+        *self.0.lock() = TermCounts::default();
     }
 
     pub(super) fn done(&self, task: BackgroundTask, count: usize) {
-        self.change(task, |of| of.done += count as u64);
+        self.update(task, |counts| counts.done += count as u64);
     }
 
     pub(super) fn failed(&self, task: BackgroundTask) {
-        self.change(task, |of| of.failed += 1);
+        self.update(task, |counts| counts.failed += 1);
     }
 
     pub(super) fn left(&self, task: BackgroundTask, count: usize) {
-        self.change(task, |of| of.left = count as u64);
+        self.update(task, |counts| counts.left = count as u64);
     }
 
-    /// Records the names of some things that a task cannot handle.
+    /// Records the names of some items that a task cannot process.
     pub(super) fn set_blocked(&self, task: BackgroundTask, names: Vec<String>) {
         self.0.lock().blocked[task as usize] = names;
     }
@@ -79,7 +78,7 @@ impl TaskCounters {
         self.0.lock().blocked[task as usize].clone()
     }
 
-    /// Each task with its count, and how long the term lasts. None on a member that does not lead.
+    /// Returns the age of the term and the counts of each task, or `None` if this member is not the leader.
     pub(crate) fn read(&self) -> Option<(Duration, Vec<(BackgroundTask, TaskCount)>)> {
         let counts = self.0.lock();
         let since = counts.since?.elapsed();
@@ -92,18 +91,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_term_counts_for_itself() {
+    fn counts_restart_with_each_term() {
         let counters = TaskCounters::default();
         assert_eq!(counters.read(), None);
         counters.begin();
         counters.done(BackgroundTask::Repair, 2);
         counters.failed(BackgroundTask::Repair);
         counters.left(BackgroundTask::Uploads, 5);
-        let of = |task: BackgroundTask| counters.read().expect("it leads").1[task as usize];
-        assert_eq!(of(BackgroundTask::Repair), (BackgroundTask::Repair, TaskCount { done: 2, failed: 1, left: 0 }));
-        assert_eq!(of(BackgroundTask::Uploads), (BackgroundTask::Uploads, TaskCount { done: 0, failed: 0, left: 5 }));
+        let count_of = |task: BackgroundTask| counters.read().expect("it leads").1[task as usize];
+        assert_eq!(
+            count_of(BackgroundTask::Repair),
+            (BackgroundTask::Repair, TaskCount { done: 2, failed: 1, left: 0 })
+        );
+        assert_eq!(
+            count_of(BackgroundTask::Uploads),
+            (BackgroundTask::Uploads, TaskCount { done: 0, failed: 0, left: 5 })
+        );
         counters.begin();
-        assert_eq!(of(BackgroundTask::Repair).1, TaskCount::default());
+        assert_eq!(count_of(BackgroundTask::Repair).1, TaskCount::default());
         counters.clear();
         assert_eq!(counters.read(), None);
     }

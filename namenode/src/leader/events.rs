@@ -1,4 +1,4 @@
-//! What happens elsewhere and concerns a background task.
+//! The events that other threads send to the background tasks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,25 +14,25 @@ use types::{BlockId, ByteSize, GenStamp, NodeId, StorageId, StripeId};
 use super::inventories::InventoryBucket;
 use crate::queue::{self, Receiver, Sender};
 use crate::state::raft::Leadership;
-use crate::wire::{DescriptionPage, JournalTail, Offered, Replica, StripeFailure, TaskOutcome};
+use crate::wire::{DescriptionPage, JournalTail, RecoveryOffer, ReportedReplica, StripeFailure, TaskOutcome};
 
-/// Events that wait; more are lost, and found again by the tasks.
-const EVENTS: usize = 1 << 16;
-/// Events taken in before the tasks have their turn.
-const MAX_TAKEN: usize = 2048;
+/// The capacity of the event queue. Events beyond it are dropped, and the tasks rediscover their work from the state.
+const QUEUE_CAPACITY: usize = 1 << 16;
+/// The maximum number of events received before the tasks run.
+const MAX_EVENTS_PER_ROUND: usize = 2048;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Event {
-    /// A datanode has ended an order.
+pub(crate) enum LeaderEvent {
+    /// A datanode has finished an order.
     Result {
         node: NodeId,
         outcome: TaskOutcome,
     },
     /// A datanode reports that its replica is damaged.
-    Bad(Replica),
-    /// Somebody else could not use a replica.
-    Doubted(Replica),
-    /// Something happened to a replica.
+    Bad(ReportedReplica),
+    /// A client or another datanode failed to read a replica.
+    Suspected(ReportedReplica),
+    /// A datanode reports a change to one of its replicas.
     Changed {
         location: BlockLocation,
         delta: ReplicaChange,
@@ -43,7 +43,7 @@ pub(crate) enum Event {
         bucket: Bucket,
         page: Page,
     },
-    /// Something was removed.
+    /// A removal has left data for garbage collection.
     Garbage,
     /// A block has fewer replicas than it should.
     Short(BlockId),
@@ -52,39 +52,40 @@ pub(crate) enum Event {
     Stop,
 }
 
-impl Event {
-    /// Returns whether it belongs to a task of the urgent lane.
+impl LeaderEvent {
+    /// Returns whether the event is for a task of the urgent lane.
     pub(crate) const fn is_urgent(&self) -> bool {
         matches!(self, Self::Result { outcome: TaskOutcome::Offered { .. } | TaskOutcome::Ended { .. }, .. })
     }
 }
 
-pub(crate) fn channel(waiting: &Arc<telemetry::Queue>) -> (Sender<Event>, Receiver<Event>) {
-    queue::bounded(EVENTS, waiting)
+pub(crate) fn channel(waiting: &Arc<telemetry::Queue>) -> (Sender<LeaderEvent>, Receiver<LeaderEvent>) {
+    queue::bounded(QUEUE_CAPACITY, waiting)
 }
 
 /// Sends an event now and after each change of leadership, until the raft thread has ended.
-pub(crate) async fn forward_leadership(mut leadership: watch::Receiver<Leadership>, events: Sender<Event>) {
+pub(crate) async fn forward_leadership(mut leadership: watch::Receiver<Leadership>, events: Sender<LeaderEvent>) {
     loop {
         // A full queue wakes the thread, too.
-        let _ = events.try_send(Event::LeadershipChanged);
+        let _ = events.try_send(LeaderEvent::LeadershipChanged);
         if leadership.changed().await.is_err() {
             return;
         }
     }
 }
 
-/// The events of one round. Each task takes its own; what none takes is dropped, and found again from the state.
+/// The events of one round, sorted by kind. Each task takes its own; the rest are dropped and later rediscovered from
+/// the state.
 #[derive(Debug, Default)]
-pub(super) struct Events {
+pub(super) struct RoundEvents {
     pub(super) garbage: bool,
     pub(super) short: BTreeSet<BlockId>,
-    pub(super) bad: Vec<Replica>,
-    pub(super) doubted: Vec<Replica>,
+    pub(super) bad: Vec<ReportedReplica>,
+    pub(super) suspected: Vec<ReportedReplica>,
     pub(super) outcomes: Vec<(NodeId, TaskOutcome)>,
     pub(super) changes: Vec<(BlockLocation, ReplicaChange)>,
     pub(super) pages: Vec<(InventoryBucket, Page)>,
-    /// Of the outcomes, what belongs to one task alone.
+    /// The results of recovery steps. Like the next four fields, it is split from `outcomes` for a single task.
     pub(super) recovery: Vec<StepResult>,
     pub(super) gathered: Vec<GatheredReplica>,
     pub(super) moved: Vec<MovedReplica>,
@@ -95,39 +96,40 @@ pub(super) struct Events {
     pub(super) failed_copies: Vec<BlockId>,
 }
 
-impl Events {
-    /// Takes in what has happened, waiting for at most `pause` if there is one. None: the thread is to stop.
-    pub(super) fn gather(waiting: &Receiver<Event>, pause: Option<Duration>) -> Option<Self> {
+impl RoundEvents {
+    /// Collects the queued events. Waits for the first one up to `timeout`, or indefinitely without one. Returns `None`
+    /// if the thread must stop.
+    pub(super) fn gather(receiver: &Receiver<LeaderEvent>, timeout: Option<Duration>) -> Option<Self> {
         let mut events = Self::default();
-        let first = match pause {
-            Some(pause) => waiting.recv_timeout(pause),
-            None => waiting.recv().map_err(RecvTimeoutError::from),
+        let first = match timeout {
+            Some(timeout) => receiver.recv_timeout(timeout),
+            None => receiver.recv().map_err(RecvTimeoutError::from),
         };
         let mut next = match first {
             Ok(event) => Some(event),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => return None,
         };
-        let mut taken = 0;
+        let mut count = 0;
         while let Some(event) = next {
             match event {
-                Event::Stop => return None,
-                Event::LeadershipChanged => {}
-                Event::Garbage => events.garbage = true,
-                Event::Short(block) => drop(events.short.insert(block)),
-                Event::Bad(replica) => events.bad.push(replica),
-                Event::Doubted(replica) => events.doubted.push(replica),
-                Event::Changed { location, delta } => {
+                LeaderEvent::Stop => return None,
+                LeaderEvent::LeadershipChanged => {}
+                LeaderEvent::Garbage => events.garbage = true,
+                LeaderEvent::Short(block) => drop(events.short.insert(block)),
+                LeaderEvent::Bad(replica) => events.bad.push(replica),
+                LeaderEvent::Suspected(replica) => events.suspected.push(replica),
+                LeaderEvent::Changed { location, delta } => {
                     if let ReplicaChange::Bad { block, generation } = delta {
-                        events.bad.push(Replica { storage: location.storage, block, generation });
+                        events.bad.push(ReportedReplica { storage: location.storage, block, generation });
                     }
                     events.changes.push((location, delta));
                 }
-                Event::Listed { storage, bucket, page } => events.pages.push(((storage, bucket), page)),
-                Event::Result { node, outcome } => events.outcomes.push((node, outcome)),
+                LeaderEvent::Listed { storage, bucket, page } => events.pages.push(((storage, bucket), page)),
+                LeaderEvent::Result { node, outcome } => events.outcomes.push((node, outcome)),
             }
-            taken += 1;
-            next = if taken < MAX_TAKEN { waiting.try_recv().ok() } else { None };
+            count += 1;
+            next = if count < MAX_EVENTS_PER_ROUND { receiver.try_recv().ok() } else { None };
         }
         Some(events)
     }
@@ -136,17 +138,17 @@ impl Events {
 /// The outcome of a step on one datanode.
 #[derive(Debug)]
 pub(in crate::leader) struct StepResult {
-    pub(super) replica: Replica,
+    pub(super) replica: ReportedReplica,
     pub(super) outcome: Result<StepOutcome, String>,
 }
 
 #[derive(Debug)]
 pub(crate) enum StepOutcome {
-    Offered(Offered),
+    Offered(RecoveryOffer),
     Ended(ByteSize, Option<JournalTail>),
 }
 
-/// A copy that was made in place of another replica.
+/// A completed copy that replaces another replica.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::leader) struct MovedReplica {
     pub(super) block: BlockId,
@@ -155,12 +157,12 @@ pub(in crate::leader) struct MovedReplica {
     pub(super) target: BlockLocation,
 }
 
-/// What a datanode reports of a replica that it was to gather.
+/// The result of an order to gather a replica for compaction.
 #[derive(Debug)]
 pub(in crate::leader) struct GatheredReplica {
     pub(super) block: BlockId,
     pub(super) storage: StorageId,
-    /// Over the checksums of its chunks, or why there is no replica.
+    /// The checksum over the replica's chunk checksums, or the reason for the failure.
     pub(super) checksum: Result<u32, String>,
 }
 
@@ -168,7 +170,7 @@ pub(in crate::leader) struct GatheredReplica {
 #[derive(Debug)]
 pub(in crate::leader) struct StripeResult {
     /// The parity block and the volume that identify the order.
-    pub(super) replica: Replica,
+    pub(super) replica: ReportedReplica,
     pub(super) is_check: bool,
     pub(super) outcome: Result<Vec<u32>, StripeFailure>,
 }

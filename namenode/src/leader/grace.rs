@@ -1,16 +1,16 @@
-//! When the replicas of removed data leave the disks.
+//! Decides when the replicas of removed data are deleted from disk.
 //!
-//! Each was given its time when it was removed, by the grace period of that moment. It leaves earlier
+//! A replica gets its due time at removal, from the grace period in effect then. It is deleted earlier
 //!
-//! 1. when the grace period was shortened since, and it has waited for the new one, or
-//! 2. when an operator needs the space: then all that was removed until that moment goes, or
-//! 3. when its volume is about to refuse writes: then the oldest go, until there is room.
+//! 1. if the grace period has since been shortened, and the new period has elapsed, or
+//! 2. if an operator reclaims space, which deletes everything removed up to that moment, or
+//! 3. if its volume is about to refuse writes, in which case the oldest are deleted until there is room.
 //!
-//! What is removed later keeps its whole grace period in the first two cases. Nothing of this is stored: after a change of the leader
-//! a replica may stay longer, and never shorter.
+//! In the first two cases, later removals keep their full grace period. None of this is persisted, so a change of
+//! leader can delay a deletion but never advance it.
 //!
-//! Replicas that are [retained for a backup](namespace::backup) have a time in the far future. They leave when a newer backup is
-//! complete, after `MAX_RETENTION`, or in case 2.
+//! Replicas that are [retained for a backup](namespace::backup) have a due time in the far future. They are deleted
+//! when a newer backup is complete, after `MAX_RETENTION`, or in case 2.
 
 use std::time::{Duration, Instant};
 
@@ -23,38 +23,39 @@ use types::{BlockId, ByteSize, GenStamp, InodeId, StorageId, Timestamp};
 
 use crate::clock::wall_clock;
 
-/// Replicas that are counted in one go.
+/// The number of replicas read per query while counting.
 const PAGE: usize = 10_000;
 
 #[derive(Debug, Default)]
-pub(crate) struct Grace(Mutex<State>);
+pub(crate) struct GracePeriod(Mutex<GraceState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct GraceState {
     period: Duration,
-    /// Since when this period is in force, as far as this leader knows.
+    /// When this leader first saw the current period.
     since: Option<Instant>,
-    /// What was removed by then goes at once.
+    /// The time of the latest request to reclaim space. Data removed up to then is deleted immediately.
     reclaimed: Option<Timestamp>,
-    /// The last of those times for which compaction has made a whole pass, and for which a scan of all blocks has followed.
+    /// The latest such request after which compaction has completed a pass.
     compacted: Option<Timestamp>,
+    /// The latest such request after which a scan of all blocks has also completed.
     scanned: Option<Timestamp>,
     /// No backup needs the blocks that compaction has replaced up to this time.
     released: Timestamp,
-    /// When a new leader begins to delete.
-    begins: Option<Instant>,
-    /// What waits, and how long that may be told.
-    waiting: Option<(Waiting, Instant)>,
+    /// The end of the holdoff during which a new leader deletes nothing.
+    holdoff_end: Option<Instant>,
+    /// The cached count of pending deletions, and its expiry.
+    waiting: Option<(PendingDeletions, Instant)>,
 }
 
-/// Replicas that are not deleted yet.
+/// A summary of the replicas that await deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Waiting {
-    /// Of those whose lengths are known.
+pub(crate) struct PendingDeletions {
+    /// The total bytes of the replicas whose length is known.
     pub(crate) bytes: u64,
-    /// The part of them that is retained for a backup.
+    /// The part of `bytes` that is retained for a backup.
     pub(crate) retained: u64,
-    /// When the last of them go.
+    /// When the last of the replicas will be deleted.
     pub(crate) until: Option<Timestamp>,
     /// The bytes of the parts of incomplete uploads, which are counted with them.
     pub(crate) uploads: u64,
@@ -62,47 +63,47 @@ pub(crate) struct Waiting {
     pub(crate) trash_correction: i64,
 }
 
-/// Of replicas to delete, those that go now, by the time that each was given.
+/// The ranges of due times whose replicas may be deleted now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Due {
-    /// All up to this time.
+pub(crate) struct DueRanges {
+    /// The latest due time that has been reached.
     pub(crate) until: Timestamp,
-    /// All after this time: the period that they were given is not in force any more.
+    /// Due times after this one stem from a longer period that no longer applies, and also count as reached.
     pub(crate) beyond: Option<Timestamp>,
     /// Later times are those of retained replicas, to which `beyond` does not apply.
     retained_from: Timestamp,
-    /// Retained replicas go if they were removed by this time.
+    /// The latest removal time of the retained replicas that may be deleted.
     released: Timestamp,
 }
 
-impl State {
-    /// Starts anew with another period.
-    fn hold(&mut self, period: Duration) {
+impl GraceState {
+    /// Resets everything except the holdoff if the period has changed.
+    fn set_period(&mut self, period: Duration) {
         if self.period != period {
-            *self = Self { period, begins: self.begins, ..Self::default() };
+            *self = Self { period, holdoff_end: self.holdoff_end, ..Self::default() };
         }
     }
 }
 
-impl Grace {
-    fn state(&self) -> MutexGuard<'_, State> {
+impl GracePeriod {
+    fn state(&self) -> MutexGuard<'_, GraceState> {
         self.0.lock()
     }
 
-    /// A term begins, in which nothing is deleted before `begins`.
-    pub(super) fn begin(&self, begins: Instant) {
-        *self.state() = State { begins: Some(begins), ..State::default() };
+    /// Starts a term in which nothing is deleted before `holdoff_end`.
+    pub(super) fn begin(&self, holdoff_end: Instant) {
+        *self.state() = GraceState { holdoff_end: Some(holdoff_end), ..GraceState::default() };
     }
 
-    /// How long nothing is deleted yet.
-    pub(crate) fn pause(&self, now: Instant) -> Duration {
-        self.state().begins.map_or(Duration::ZERO, |begins| begins.saturating_duration_since(now))
+    /// Returns the remaining holdoff, or zero if deletions are allowed.
+    pub(crate) fn remaining_holdoff(&self, now: Instant) -> Duration {
+        self.state().holdoff_end.map_or(Duration::ZERO, |holdoff_end| holdoff_end.saturating_duration_since(now))
     }
 
-    /// Lets everything go that was removed by `time`.
+    /// Makes everything that was removed up to `time` due immediately.
     pub(crate) fn reclaim(&self, period: Duration, time: Timestamp) {
         let mut state = self.state();
-        state.hold(period);
+        state.set_period(period);
         state.reclaimed = state.reclaimed.max(Some(time));
         state.waiting = None;
     }
@@ -134,32 +135,32 @@ impl Grace {
         self.state().released
     }
 
-    /// What waited lately.
-    pub(crate) fn waiting(&self, now: Instant) -> Option<Waiting> {
-        self.state().waiting.filter(|(_, fresh)| now < *fresh).map(|(waiting, _)| waiting)
+    /// Returns the cached count of pending deletions, unless it has expired.
+    pub(crate) fn waiting(&self, now: Instant) -> Option<PendingDeletions> {
+        self.state().waiting.filter(|(_, expires)| now < *expires).map(|(waiting, _)| waiting)
     }
 
     /// Returns the last count, whatever its age.
-    pub(crate) fn last_count(&self) -> Option<Waiting> {
+    pub(crate) fn last_count(&self) -> Option<PendingDeletions> {
         self.state().waiting.map(|(waiting, _)| waiting)
     }
 
-    /// Notes what waits, to be told until `fresh`.
-    pub(crate) fn note(&self, waiting: Waiting, fresh: Instant) {
-        self.state().waiting = Some((waiting, fresh));
+    /// Caches the count of pending deletions until `expires`.
+    pub(crate) fn cache_count(&self, waiting: PendingDeletions, expires: Instant) {
+        self.state().waiting = Some((waiting, expires));
     }
 
-    /// What is due at `time`, which is [that of the state](time), with the period that is in force.
-    pub(crate) fn due(&self, period: Duration, time: Timestamp, backups: BackupsRow, now: Instant) -> Due {
+    /// Returns which replicas are due at `time`, the [time of the state](time), under the current `period`.
+    pub(crate) fn due(&self, period: Duration, time: Timestamp, backups: BackupsRow, now: Instant) -> DueRanges {
         let mut state = self.state();
-        state.hold(period);
+        state.set_period(period);
         let since = *state.since.get_or_insert(now);
         let reclaimed = state.reclaimed.map(|removed| removed.saturating_add(period));
-        // Whatever was removed before the period came into force has waited for it by now.
+        // Once the period has been in effect for its own length, it has elapsed for all earlier removals.
         let settled = now.duration_since(since) >= period || reclaimed.is_some();
         let superseded = backups.completed.max(earlier(time, MAX_RETENTION)).min(earlier(time, period));
         state.released = superseded.max(state.reclaimed.unwrap_or_default());
-        Due {
+        DueRanges {
             retained_from: time.saturating_add(RETAINED / 2),
             released: state.released,
             until: reclaimed.map_or(time, |reclaimed| reclaimed.max(time)),
@@ -172,17 +173,18 @@ fn earlier(time: Timestamp, by: Duration) -> Timestamp {
     Timestamp::EPOCH.saturating_add(time.since(Timestamp::EPOCH).saturating_sub(by))
 }
 
-impl Due {
-    /// Returns when a replica with this time goes, at the latest. Those that are due go within seconds.
-    fn deletion_time(self, given: Timestamp) -> Timestamp {
-        if given > self.retained_from {
-            let removed = earlier(given, RETAINED);
+impl DueRanges {
+    /// Returns the latest time at which a replica with this due time is deleted. Replicas that are due are deleted
+    /// within seconds.
+    fn deletion_time(self, due_time: Timestamp) -> Timestamp {
+        if due_time > self.retained_from {
+            let removed = earlier(due_time, RETAINED);
             return if removed <= self.released { self.until } else { removed.saturating_add(MAX_RETENTION) };
         }
-        if self.beyond.is_some_and(|beyond| given > beyond) { self.until } else { given.max(self.until) }
+        if self.beyond.is_some_and(|beyond| due_time > beyond) { self.until } else { due_time.max(self.until) }
     }
 
-    /// At most `limit` replicas of a storage that go now.
+    /// Returns up to `limit` replicas of a storage that may be deleted now.
     pub(crate) fn replicas(
         self,
         state: &impl View,
@@ -223,9 +225,9 @@ impl Due {
     }
 }
 
-impl Waiting {
-    /// Adds what a storage has.
-    pub(crate) fn add(&mut self, state: &impl View, storage: StorageId, due: Due) -> Result<(), ViewError> {
+impl PendingDeletions {
+    /// Adds the pending deletions of one storage.
+    pub(crate) fn add(&mut self, state: &impl View, storage: StorageId, due: DueRanges) -> Result<(), ViewError> {
         let mut last = None;
         loop {
             let page = query::removals_with_lengths(state, storage, last.as_ref(), PAGE)?;
@@ -243,8 +245,8 @@ impl Waiting {
     }
 }
 
-/// The time for what is due in a state: nothing in it was removed later. The clock of this member may be behind that of an
-/// earlier leader.
+/// Returns the current time for deciding what is due. It is not before any removal in the state, even if the local
+/// clock is behind that of an earlier leader.
 pub(crate) fn time(state: &impl View) -> Result<Timestamp, ViewError> {
     Ok(query::time(state)?.max(wall_clock()))
 }
@@ -259,55 +261,55 @@ mod tests {
         Timestamp::EPOCH.saturating_add(SECOND * u32::try_from(seconds).expect("short"))
     }
 
-    /// Whether a replica goes at `now` that was removed at `removed` with a grace period of `period`.
-    fn goes(due: Due, removed: u64, period: u64) -> bool {
-        let given = at(removed + period);
-        given <= due.until || due.beyond.is_some_and(|beyond| given > beyond)
+    /// Returns whether `due` covers a replica that was removed at `removed` with a grace period of `period`.
+    fn is_due(due: DueRanges, removed: u64, period: u64) -> bool {
+        let due_time = at(removed + period);
+        due_time <= due.until || due.beyond.is_some_and(|beyond| due_time > beyond)
     }
 
     #[test]
-    fn a_shorter_period_holds_for_what_was_removed_before() {
-        let grace = Grace::default();
+    fn shorter_period_applies_to_earlier_removals() {
+        let grace = GracePeriod::default();
         let start = Instant::now();
         let due = |period: u32, now: u32| {
             grace.due(SECOND * period, at(now.into()), BackupsRow::default(), start + SECOND * now)
         };
-        assert!(!goes(due(600, 1000), 900, 600) && goes(due(600, 1000), 400, 600));
-        // Shortened at 1000: what was removed just then waits for the new period, as what follows does.
-        assert!(!goes(due(10, 1000), 1000, 600));
-        assert!(!goes(due(10, 1009), 1000, 600));
-        assert!(goes(due(10, 1010), 1000, 600) && !goes(due(10, 1010), 1001, 10));
-        assert!(goes(due(0, 1011), 1011, 600), "without a period there is nothing to wait for");
-        assert!(!goes(due(600, 1012), 1011, 600), "a longer one holds for what is removed from then on");
+        assert!(!is_due(due(600, 1000), 900, 600) && is_due(due(600, 1000), 400, 600));
+        // The period is shortened at 1000. A removal at that moment waits for the new period, like later ones.
+        assert!(!is_due(due(10, 1000), 1000, 600));
+        assert!(!is_due(due(10, 1009), 1000, 600));
+        assert!(is_due(due(10, 1010), 1000, 600) && !is_due(due(10, 1010), 1001, 10));
+        assert!(is_due(due(0, 1011), 1011, 600), "without a period there is nothing to wait for");
+        assert!(!is_due(due(600, 1012), 1011, 600), "a longer one holds for what is removed from then on");
     }
 
     #[test]
     fn retained_replicas_wait_for_a_newer_backup_a_week_or_a_reclaim() {
-        let grace = Grace::default();
+        let grace = GracePeriod::default();
         let start = Instant::now();
         let period = SECOND * 10;
-        let goes = |now: u32, backup| {
+        let is_due = |now: u32, backup| {
             let backups = BackupsRow { attempted: at(backup), completed: at(backup) };
             let due = grace.due(period, at(now.into()), backups, start + SECOND * now);
             due.deletion_time(at(1000).saturating_add(RETAINED)) == due.until
         };
-        assert!(!goes(1001, 900) && !goes(5000, 900), "only the older backup exists");
-        assert!(!goes(1005, 1002) && goes(1010, 1002), "the grace period still applies");
-        assert!(goes(1000 + 7 * 86_400, 900));
+        assert!(!is_due(1001, 900) && !is_due(5000, 900), "only the older backup exists");
+        assert!(!is_due(1005, 1002) && is_due(1010, 1002), "the grace period still applies");
+        assert!(is_due(1000 + 7 * 86_400, 900));
         grace.reclaim(period, at(1003));
-        assert!(goes(1004, 900));
+        assert!(is_due(1004, 900));
     }
 
     #[test]
-    fn reclaiming_lets_all_go_that_was_removed_until_then() {
-        let grace = Grace::default();
+    fn reclaim_makes_only_earlier_removals_due() {
+        let grace = GracePeriod::default();
         let start = Instant::now();
         let due = |now: u32| grace.due(SECOND * 600, at(now.into()), BackupsRow::default(), start + SECOND * now);
         grace.reclaim(SECOND * 600, at(1000));
         for now in 1001..1700 {
-            assert!(goes(due(now), 1000, 600) && goes(due(now), 1000, 86_400), "{now}");
-            assert!(!goes(due(now), now.into(), 600), "{now}");
+            assert!(is_due(due(now), 1000, 600) && is_due(due(now), 1000, 86_400), "{now}");
+            assert!(!is_due(due(now), now.into(), 600), "{now}");
         }
-        assert!(!goes(due(1100), 1001, 600));
+        assert!(!is_due(due(1100), 1001, 600));
     }
 }

@@ -1,8 +1,9 @@
-//! What datanodes report of their disks, between the RPC that takes it in and the task that compares it.
+//! Buffers the inventory reports of datanodes between the RPC handler and the task that compares them with the state.
 //!
-//! 1. A change is acknowledged when the task has it. When some were missed, or the datanode or the leader is a new one,
-//!    the whole storage is due for a comparison.
-//! 2. Nothing here grows with the number of blocks: a storage has its digests, and a few pages are asked for at a time.
+//! 1. A change is acknowledged once it is queued for the task. After a gap, or a new datanode process or leader, the
+//!    whole storage is due for comparison.
+//! 2. Memory does not grow with the number of blocks: a storage has a fixed number of digests, and few pages are
+//!    requested at a time.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
@@ -13,13 +14,13 @@ use proto::v1;
 use types::inventory::{Bucket, Digest, ReplicaChange};
 use types::{BlockId, NodeId, StorageId};
 
-use crate::wire::Deltas;
+use crate::wire::ReplicaChangeBatch;
 
-/// A page that does not come is asked for again after so long.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
-/// Pages that one answer to a heartbeat asks for.
-const PAGES: usize = 16;
-/// The volumes of one comparison. The digests of each take 8 KiB.
+/// How long to wait for a page before requesting it again.
+const PAGE_RETRY: Duration = Duration::from_secs(5);
+/// The maximum number of pages requested in one heartbeat reply.
+const MAX_PAGES_PER_REPLY: usize = 16;
+/// The maximum number of volumes in one comparison. The digests of each take 8 KiB.
 const MAX_READY: usize = if cfg!(test) { 64 } else { 16_384 };
 
 /// One bucket of one storage.
@@ -29,20 +30,20 @@ pub(super) type InventoryBucket = (StorageId, Bucket);
 struct StorageInventory {
     instance: u64,
     node: NodeId,
-    /// The number of the next change, once one instance of the datanode has spoken.
+    /// The sequence number of the next change expected from this datanode process.
     next: u64,
-    /// To be compared as a whole.
+    /// Whether the whole storage needs a comparison.
     due: bool,
 }
 
 #[derive(Debug)]
 struct PendingPage {
     after: Option<BlockId>,
-    asked: Option<Instant>,
+    requested_at: Option<Instant>,
 }
 
 #[derive(Debug, Default)]
-struct InventoryState {
+struct InventoryReports {
     storages: HashMap<StorageId, StorageInventory>,
     volumes_of_nodes: HashMap<NodeId, BTreeSet<StorageId>>,
     /// The digests of volumes that are due.
@@ -53,65 +54,71 @@ struct InventoryState {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Inventories(Mutex<InventoryState>);
+pub(crate) struct Inventories(Mutex<InventoryReports>);
 
 impl Inventories {
-    fn known(&self) -> MutexGuard<'_, InventoryState> {
+    fn state(&self) -> MutexGuard<'_, InventoryReports> {
         self.0.lock()
     }
 
-    /// A new term: nobody has told anything.
+    /// Discards all reports when leadership changes.
     pub(super) fn clear(&self) {
-        *self.known() = InventoryState::default();
+        *self.state() = InventoryReports::default();
     }
 
-    /// Takes in changes of one storage; `take` says whether there was room for one. The answer is the number of the first
-    /// that was not taken (invariant 1).
-    pub(crate) fn changed(&self, node: NodeId, news: &Deltas, mut take: impl FnMut(ReplicaChange) -> bool) -> u64 {
-        let Deltas { storage, instance, first, deltas } = news;
-        let known = &mut *self.known();
+    /// Passes the new changes of one storage to `enqueue`, which returns `false` if it has no room. Returns the
+    /// sequence number of the first change that was not accepted (invariant 1).
+    pub(crate) fn changed(
+        &self,
+        node: NodeId,
+        changes: &ReplicaChangeBatch,
+        mut enqueue: impl FnMut(ReplicaChange) -> bool,
+    ) -> u64 {
+        let ReplicaChangeBatch { storage, instance, first, deltas } = changes;
+        let state = &mut *self.state();
         let mut fresh = || {
-            known.volumes_of_nodes.entry(node).or_default().insert(*storage);
-            known.ready.remove(storage);
+            state.volumes_of_nodes.entry(node).or_default().insert(*storage);
+            state.ready.remove(storage);
             StorageInventory { instance: *instance, node, next: *first, due: true }
         };
-        let told = known.storages.entry(*storage).or_insert_with(&mut fresh);
-        if (told.instance, told.node) != (*instance, node) || told.next < *first {
-            *told = fresh();
+        let volume = state.storages.entry(*storage).or_insert_with(&mut fresh);
+        if (volume.instance, volume.node) != (*instance, node) || volume.next < *first {
+            *volume = fresh();
         }
-        let known_already = usize::try_from(told.next - first).unwrap_or(usize::MAX);
-        for delta in deltas.iter().skip(known_already) {
-            if delta.is_some_and(|delta| !take(delta)) {
+        let duplicates = usize::try_from(volume.next - first).unwrap_or(usize::MAX);
+        for delta in deltas.iter().skip(duplicates) {
+            if delta.is_some_and(|delta| !enqueue(delta)) {
                 break;
             }
-            told.next += 1;
+            volume.next += 1;
         }
-        told.next
+        volume.next
     }
 
-    /// The digests of a storage that were asked for.
-    pub(crate) fn summed(&self, storage: StorageId, digests: Vec<Digest>) {
-        let mut known = self.known();
-        if known.ready.len() < MAX_READY && known.storages.get(&storage).is_some_and(|volume| volume.due) {
-            known.ready.insert(storage, digests);
+    /// Stores the digests of a storage if it is due and the next comparison has room for it.
+    pub(crate) fn record_digests(&self, storage: StorageId, digests: Vec<Digest>) {
+        let mut state = self.state();
+        if state.ready.len() < MAX_READY && state.storages.get(&storage).is_some_and(|volume| volume.due) {
+            state.ready.insert(storage, digests);
         }
     }
 
-    /// What a node is to tell: the digests of storages that are due, and pages.
-    pub(crate) fn wanted(&self, node: NodeId) -> (Vec<Vec<u8>>, Vec<v1::PageRequest>) {
-        let known = &mut *self.known();
+    /// Returns the storages whose digests a datanode must send, and the pages that it must list.
+    pub(crate) fn requests_for(&self, node: NodeId) -> (Vec<Vec<u8>>, Vec<v1::PageRequest>) {
+        let state = &mut *self.state();
         let now = Instant::now();
         let mut digests = Vec::new();
         let mut pages = Vec::new();
-        for storage in known.volumes_of_nodes.get(&node).into_iter().flatten() {
-            let Some(volume) = known.storages.get(storage).filter(|volume| volume.node == node) else { continue };
-            if volume.due && known.ready.len() < MAX_READY && !known.ready.contains_key(storage) {
+        for storage in state.volumes_of_nodes.get(&node).into_iter().flatten() {
+            let Some(volume) = state.storages.get(storage).filter(|volume| volume.node == node) else { continue };
+            if volume.due && state.ready.len() < MAX_READY && !state.ready.contains_key(storage) {
                 digests.push(storage.as_bytes().to_vec());
             }
-            let pending = known.pages.get_mut(storage).into_iter().flatten();
-            let open = pending.filter(|(_, page)| page.asked.is_none_or(|asked| now - asked >= ASK_AGAIN));
-            for (bucket, page) in open.take(PAGES - pages.len()) {
-                page.asked = Some(now);
+            let pending = state.pages.get_mut(storage).into_iter().flatten();
+            let open = pending
+                .filter(|(_, page)| page.requested_at.is_none_or(|requested_at| now - requested_at >= PAGE_RETRY));
+            for (bucket, page) in open.take(MAX_PAGES_PER_REPLY - pages.len()) {
+                page.requested_at = Some(now);
                 pages.push(v1::PageRequest {
                     storage: storage.as_bytes().to_vec(),
                     bucket: bucket.number(),
@@ -122,63 +129,64 @@ impl Inventories {
         (digests, pages)
     }
 
-    /// Every storage that has told something is due.
-    pub(super) fn all_due(&self) {
-        let mut known = self.known();
-        known.storages.values_mut().for_each(|volume| volume.due = true);
-        known.ready.clear();
+    /// Marks every storage that has reported as due for comparison.
+    pub(super) fn mark_all_due(&self) {
+        let mut state = self.state();
+        state.storages.values_mut().for_each(|volume| volume.due = true);
+        state.ready.clear();
     }
 
     /// Records that the task has compared all storages that it has taken, and has ordered everything that follows from that.
     pub(super) fn end_comparison(&self) {
-        self.known().is_comparing = false;
+        self.state().is_comparing = false;
     }
 
     /// Returns whether these storages have reported, and no comparison of them or of others is unfinished.
     pub(super) fn are_compared(&self, storages: &BTreeSet<StorageId>) -> bool {
-        let known = self.known();
-        !known.is_comparing && storages.iter().all(|storage| known.storages.get(storage).is_some_and(|told| !told.due))
+        let state = self.state();
+        !state.is_comparing
+            && storages.iter().all(|storage| state.storages.get(storage).is_some_and(|volume| !volume.due))
     }
 
     /// Returns the number of volumes that are due and have sent their digests.
     pub(super) fn count_ready(&self) -> usize {
-        self.known().ready.len()
+        self.state().ready.len()
     }
 
-    /// The storages that are due and whose digests are there; they are not due any more.
+    /// Starts a comparison: returns the digests that have arrived, and marks their storages as no longer due.
     pub(super) fn take_due(&self) -> BTreeMap<StorageId, Vec<Digest>> {
-        let mut known = self.known();
-        known.is_comparing = true;
-        let ready = std::mem::take(&mut known.ready);
+        let mut state = self.state();
+        state.is_comparing = true;
+        let ready = std::mem::take(&mut state.ready);
         for storage in ready.keys() {
-            known.storages.entry(*storage).and_modify(|volume| volume.due = false);
+            state.storages.entry(*storage).and_modify(|volume| volume.due = false);
         }
         ready
     }
 
-    /// The node that speaks for a storage.
+    /// Returns the datanode that reports a storage.
     pub(super) fn node_of(&self, storage: StorageId) -> Option<NodeId> {
-        self.known().storages.get(&storage).map(|told| told.node)
+        self.state().storages.get(&storage).map(|volume| volume.node)
     }
 
-    /// Asks for the part of a bucket behind a block.
-    pub(super) fn ask(&self, (storage, bucket): InventoryBucket, after: Option<BlockId>) {
-        self.known().pages.entry(storage).or_default().insert(bucket, PendingPage { after, asked: None });
+    /// Requests the page of a bucket that starts after the block `after`.
+    pub(super) fn request_page(&self, (storage, bucket): InventoryBucket, after: Option<BlockId>) {
+        self.state().pages.entry(storage).or_default().insert(bucket, PendingPage { after, requested_at: None });
     }
 
-    pub(super) fn ask_no_more(&self, place: &InventoryBucket) {
-        self.known().pages.entry(place.0).or_default().remove(&place.1);
+    pub(super) fn cancel_page_request(&self, key: &InventoryBucket) {
+        self.state().pages.entry(key.0).or_default().remove(&key.1);
     }
 
-    /// Whether a page is the one that was asked for; it is not asked for any more.
-    pub(super) fn is_answered(&self, place: &InventoryBucket, page: &Page) -> bool {
-        let mut known = self.known();
-        let pages = known.pages.entry(place.0).or_default();
-        let answers = pages.get(&place.1).is_some_and(|ask| ask.after == page.after);
-        if answers {
-            pages.remove(&place.1);
+    /// Returns whether `page` is the requested one, and if so removes the request.
+    pub(super) fn accept_page(&self, key: &InventoryBucket, page: &Page) -> bool {
+        let mut state = self.state();
+        let pages = state.pages.entry(key.0).or_default();
+        let is_requested = pages.get(&key.1).is_some_and(|request| request.after == page.after);
+        if is_requested {
+            pages.remove(&key.1);
         }
-        answers
+        is_requested
     }
 }
 
@@ -192,47 +200,60 @@ mod tests {
     const STORAGE: StorageId = StorageId::from_bytes([1; 16]);
     const NODE: NodeId = NodeId::new(1);
 
-    fn gone(inode: u64) -> ReplicaChange {
+    fn deleted(inode: u64) -> ReplicaChange {
         ReplicaChange::Deleted { block: BlockId::new(InodeId::new(inode), 0), generation: GenStamp::FIRST }
     }
 
-    fn news(instance: u64, first: u64, inodes: &[u64]) -> Deltas {
-        let deltas = inodes.iter().map(|inode| (*inode != 0).then(|| gone(*inode))).collect();
-        Deltas { storage: STORAGE, instance, first, deltas }
+    fn changes(instance: u64, first: u64, inodes: &[u64]) -> ReplicaChangeBatch {
+        let deltas = inodes.iter().map(|inode| (*inode != 0).then(|| deleted(*inode))).collect();
+        ReplicaChangeBatch { storage: STORAGE, instance, first, deltas }
     }
 
-    /// Tells, with room for `room`: what was taken, the number of the next, and whether the storage is due.
-    fn tell(inventories: &Inventories, room: usize, news: &Deltas) -> (Vec<ReplicaChange>, u64, bool) {
-        let mut taken = Vec::new();
-        let next = inventories.changed(NODE, news, |delta| {
-            let fits = taken.len() < room;
+    /// Reports changes to a queue of capacity `room`. Returns the accepted ones, the next sequence number, and whether
+    /// the storage is due.
+    fn report(inventories: &Inventories, room: usize, changes: &ReplicaChangeBatch) -> (Vec<ReplicaChange>, u64, bool) {
+        let mut accepted = Vec::new();
+        let next = inventories.changed(NODE, changes, |delta| {
+            let fits = accepted.len() < room;
             if fits {
-                taken.push(delta);
+                accepted.push(delta);
             }
             fits
         });
-        let due = !inventories.wanted(NODE).0.is_empty();
-        inventories.summed(STORAGE, Vec::new());
+        let due = !inventories.requests_for(NODE).0.is_empty();
+        inventories.record_digests(STORAGE, Vec::new());
         inventories.take_due();
-        (taken, next, due)
+        (accepted, next, due)
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
     fn changes_are_taken_once_and_a_gap_makes_the_storage_due() {
         let inventories = Inventories::default();
-        assert_eq!(tell(&inventories, 9, &news(7, 5, &[1, 2])), (vec![gone(1), gone(2)], 7, true), "new to the leader");
         assert_eq!(
-            tell(&inventories, 9, &news(7, 5, &[1, 2, 3])),
-            (vec![gone(3)], 8, false),
+            report(&inventories, 9, &changes(7, 5, &[1, 2])),
+            (vec![deleted(1), deleted(2)], 7, true),
+            "new to the leader"
+        );
+        assert_eq!(
+            report(&inventories, 9, &changes(7, 5, &[1, 2, 3])),
+            (vec![deleted(3)], 8, false),
             "said again, and one more"
         );
-        assert_eq!(tell(&inventories, 0, &news(7, 8, &[4])), (vec![], 8, false), "no room");
-        assert_eq!(tell(&inventories, 9, &news(7, 8, &[4])), (vec![gone(4)], 9, false));
-        assert_eq!(tell(&inventories, 9, &news(7, 11, &[6])), (vec![gone(6)], 12, true), "9 and 10 are missing");
-        assert_eq!(tell(&inventories, 9, &news(7, 12, &[0, 7])), (vec![gone(7)], 14, false), "one of a later version");
-        assert_eq!(tell(&inventories, 9, &news(8, 0, &[])), (vec![], 0, true), "the datanode was started again");
-        assert_eq!(tell(&inventories, 9, &news(8, 0, &[])), (vec![], 0, false));
+        assert_eq!(report(&inventories, 0, &changes(7, 8, &[4])), (vec![], 8, false), "no room");
+        assert_eq!(report(&inventories, 9, &changes(7, 8, &[4])), (vec![deleted(4)], 9, false));
+        assert_eq!(
+            report(&inventories, 9, &changes(7, 11, &[6])),
+            (vec![deleted(6)], 12, true),
+            "9 and 10 are missing"
+        );
+        assert_eq!(
+            report(&inventories, 9, &changes(7, 12, &[0, 7])),
+            (vec![deleted(7)], 14, false),
+            "one of a later version"
+        );
+        assert_eq!(report(&inventories, 9, &changes(8, 0, &[])), (vec![], 0, true), "the datanode was started again");
+        assert_eq!(report(&inventories, 9, &changes(8, 0, &[])), (vec![], 0, false));
     }
 
     #[test]
@@ -240,27 +261,27 @@ mod tests {
         let inventories = Inventories::default();
         for number in 0..=MAX_READY as u8 {
             let storage = StorageId::from_bytes([number; 16]);
-            inventories.changed(NODE, &Deltas { storage, ..news(7, 0, &[]) }, |_| true);
-            inventories.summed(storage, Vec::new());
+            inventories.changed(NODE, &ReplicaChangeBatch { storage, ..changes(7, 0, &[]) }, |_| true);
+            inventories.record_digests(storage, Vec::new());
         }
-        assert!(inventories.wanted(NODE).0.is_empty());
+        assert!(inventories.requests_for(NODE).0.is_empty());
         assert_eq!(inventories.take_due().len(), MAX_READY);
-        assert_eq!(inventories.wanted(NODE).0, [[MAX_READY as u8; 16]]);
+        assert_eq!(inventories.requests_for(NODE).0, [[MAX_READY as u8; 16]]);
     }
 
     #[test]
-    fn a_page_is_asked_for_until_it_comes_and_only_that_one_counts() {
+    fn only_the_requested_page_is_accepted_once() {
         let inventories = Inventories::default();
-        tell(&inventories, 9, &news(7, 0, &[]));
-        let place = (STORAGE, Bucket::new(3).expect("a bucket"));
+        report(&inventories, 9, &changes(7, 0, &[]));
+        let key = (STORAGE, Bucket::new(3).expect("a bucket"));
         let block = |inode| Some(BlockId::new(InodeId::new(inode), 0));
-        inventories.ask(place, block(1));
+        inventories.request_page(key, block(1));
         let request = v1::PageRequest { storage: vec![1; 16], bucket: 3, after: block(1).map(Into::into) };
-        assert_eq!(inventories.wanted(NODE), (vec![], vec![request]));
-        assert_eq!(inventories.wanted(NODE), (vec![], vec![]), "it has been asked just now");
+        assert_eq!(inventories.requests_for(NODE), (vec![], vec![request]));
+        assert_eq!(inventories.requests_for(NODE), (vec![], vec![]), "it has been asked just now");
         let page = |after| Page { after, stored: vec![], until: None };
-        assert!(!inventories.is_answered(&place, &page(None)));
-        assert!(inventories.is_answered(&place, &page(block(1))));
-        assert!(!inventories.is_answered(&place, &page(block(1))), "it came twice");
+        assert!(!inventories.accept_page(&key, &page(None)));
+        assert!(inventories.accept_page(&key, &page(block(1))));
+        assert!(!inventories.accept_page(&key, &page(block(1))), "it came twice");
     }
 }

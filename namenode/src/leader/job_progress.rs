@@ -21,20 +21,20 @@ pub(crate) struct JobProgress {
 pub(crate) struct RunningJobs(Mutex<BTreeMap<JobId, JobProgress>>);
 
 impl RunningJobs {
-    pub(super) fn known(&self) -> MutexGuard<'_, BTreeMap<JobId, JobProgress>> {
+    pub(super) fn entries(&self) -> MutexGuard<'_, BTreeMap<JobId, JobProgress>> {
         self.0.lock()
     }
 
     pub(in crate::leader) fn clear(&self) {
-        self.known().clear();
+        self.entries().clear();
     }
 
     pub(crate) fn progress(&self, job: JobId) -> Option<JobProgress> {
-        self.known().get(&job).cloned()
+        self.entries().get(&job).cloned()
     }
 }
 
-/// What became of a job at a look.
+/// The state of a job after it was polled.
 pub(crate) enum JobOutcome {
     Runs(JobProgress),
     Ended { failed: bool, result: String, progress: JobProgress },

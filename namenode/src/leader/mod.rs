@@ -1,13 +1,14 @@
-//! The background work of the leader. Each task keeps a part of the cluster in order: it ends silent sessions, recovers files
-//! whose writers are lost, empties the trash, frees what was removed, copies replicas that are missing, and carries out the jobs
-//! that operators started.
+//! The background tasks of the leader. They expire inactive sessions, recover the files of lost writers, empty the
+//! trash, free removed data, restore missing replicas, and run the jobs of operators.
 //!
-//! 1. Tasks run only while this member leads, and start from nothing in each term: whatever is lost with a leader is found
-//!    again from the state.
-//! 2. Every change is a proposal, and a change that is proposed twice does no harm.
-//! 3. No replica is deleted or given up at the beginning of a term (`delete_holdoff`).
-//! 4. A session is silent once it has been silent for its whole time-out *with this leader*, not counting pauses of its process.
-//! 5. A replica is damaged when its own datanode reports it: what others cannot use may have been damaged on its way to them.
+//! 1. Tasks run only while this member leads, and start empty in each term. Work lost with a leader is rediscovered
+//!    from the state.
+//! 2. Every change is a proposal, and proposing it twice is harmless.
+//! 3. No replica is deleted or unlisted at the start of a term (`delete_holdoff`).
+//! 4. A session expires only after it has been inactive for its full timeout *under this leader*, not counting pauses
+//!    of the leader's process.
+//! 5. A replica counts as damaged only when its own datanode reports it, because data that others reject may have been
+//!    corrupted in transit.
 //! 6. Every step that gives up redundancy carries the outages, and `apply` refuses it if it would lower a margin.
 
 mod brake;
@@ -38,21 +39,21 @@ use tracing::{debug, info};
 
 use crate::queue::Receiver;
 
-pub(crate) use context::Context;
+pub(crate) use context::LeaderContext;
 pub(crate) use counters::{TaskCount, unit};
-pub(crate) use events::{Event, channel, forward_leadership};
-pub(crate) use grace::{Waiting, time};
+pub(crate) use events::{LeaderEvent, channel, forward_leadership};
+pub(crate) use grace::{PendingDeletions, time};
 pub(crate) use observer::ApplyObserver;
-pub(crate) use orders::{CopyBudget, Verified};
+pub(crate) use orders::{CopyBudget, VerificationResult};
 pub(crate) use status::LeaderStatus;
 pub(crate) use tasks::Lane;
 pub(crate) use tasks::balance::MovePlanner;
 
-use events::Events;
-use tasks::{NamedTask, Next};
+use events::RoundEvents;
+use tasks::{NamedTask, NextStep};
 
 /// How long the thread waits for an event when no task has work left.
-const PAUSE: Duration = Duration::from_millis(100);
+const IDLE_WAIT: Duration = Duration::from_millis(100);
 /// A step that takes longer is logged. It delays the other tasks of its lane.
 const SLOW_STEP: Duration = Duration::from_millis(100);
 
@@ -60,8 +61,8 @@ const SLOW_STEP: Duration = Duration::from_millis(100);
 #[derive(Debug)]
 pub(crate) struct Leader {
     pub(crate) lane: Lane,
-    pub(crate) events: Receiver<Event>,
-    pub(crate) context: Context,
+    pub(crate) events: Receiver<LeaderEvent>,
+    pub(crate) context: LeaderContext,
     /// Shared by the lanes. Each round holds the read lock, so no task of an old term changes the status of a new one.
     pub(crate) tenure: Arc<RwLock<Tenure>>,
 }
@@ -69,31 +70,32 @@ pub(crate) struct Leader {
 /// The period to which the leader's status belongs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Tenure {
-    /// `None` while this member does not lead.
+    /// The Raft term, or `None` while this member does not lead.
     term: Option<u64>,
-    /// Counts the changes, of which one lane may miss some.
+    /// The number of leadership changes. A lane may miss some of them.
     number: u64,
 }
 
 impl Leader {
-    /// Runs until it is stopped.
+    /// Runs rounds of tasks until the stop event. Fails if the state cannot be read.
     pub(crate) fn run(mut self) -> Result<(), String> {
         let shared = self.tenure.clone();
-        let mut known = Tenure::default();
+        let mut current = Tenure::default();
         let mut tasks = Vec::new();
         // A member that does not lead sleeps until `Event::LeadershipChanged`.
-        let mut pause = None;
-        while let Some(mut events) = Events::gather(&self.events, pause) {
+        let mut timeout = None;
+        while let Some(mut events) = RoundEvents::gather(&self.events, timeout) {
             self.follow_leadership();
             let tenure = shared.read();
-            if *tenure != known {
-                known = *tenure;
-                tasks = known.term.map(|_| self.lane.tasks(Instant::now(), &self.context.settings)).unwrap_or_default();
+            if *tenure != current {
+                current = *tenure;
+                tasks =
+                    current.term.map(|_| self.lane.tasks(Instant::now(), &self.context.settings)).unwrap_or_default();
             }
-            pause = None;
-            if known.term.is_some() {
+            timeout = None;
+            if current.term.is_some() {
                 let is_busy = self.round(&mut tasks, &mut events).map_err(|error| error.to_string())?;
-                pause = Some(if is_busy && !self.context.safe_mode { Duration::ZERO } else { PAUSE });
+                timeout = Some(if is_busy && !self.context.safe_mode { Duration::ZERO } else { IDLE_WAIT });
             }
         }
         Ok(())
@@ -120,8 +122,8 @@ impl Leader {
         }
     }
 
-    /// Returns whether a task has more work at once.
-    fn round(&mut self, tasks: &mut [NamedTask], events: &mut Events) -> Result<bool, ViewError> {
+    /// Runs one step of each task. Returns whether any task has more work ready.
+    fn round(&mut self, tasks: &mut [NamedTask], events: &mut RoundEvents) -> Result<bool, ViewError> {
         let started = Instant::now();
         self.context.begin_round()?;
         let metrics = &self.context.metrics.leader;
@@ -129,7 +131,7 @@ impl Leader {
         for (name, task) in tasks {
             if !self.context.is_held(task.kind()) || task.runs_while_held() {
                 let step_started = Instant::now();
-                is_busy |= task.step(&self.context, events)? == Next::Now;
+                is_busy |= task.step(&self.context, events)? == NextStep::Now;
                 let took = step_started.elapsed();
                 metrics.add_step(name, took);
                 if took > SLOW_STEP {

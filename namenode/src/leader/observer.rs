@@ -1,4 +1,4 @@
-//! Passes on what the thread sees that applies the log.
+//! Forwards the notifications of the apply thread to the other parts of the namenode.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -12,38 +12,38 @@ use namespace::token_key::TokenKey;
 use namespace::view::{ViewError, Write};
 use types::{BlockId, InodeId, SessionId, StorageId};
 
-use super::{Event, LeaderStatus};
+use super::{LeaderEvent, LeaderStatus};
 use crate::clients::locks::LockQueue;
 use crate::clients::watches::Watches;
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
-use crate::metrics::Metrics;
+use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
-use crate::state::raft::{Group, Observer};
+use crate::state::raft::{Group, StateObserver};
 
 #[derive(Debug)]
 pub(crate) struct ApplyObserver {
-    pub(crate) datanodes: Arc<Datanodes>,
-    pub(crate) events: Sender<Event>,
+    pub(crate) datanodes: Arc<DatanodeRegistry>,
+    pub(crate) events: Sender<LeaderEvent>,
     pub(crate) status: Arc<LeaderStatus>,
     pub(crate) locks: Arc<LockQueue>,
     pub(crate) roster: Arc<Roster>,
     pub(crate) quarantine: Quarantine,
     pub(crate) watches: Arc<Watches>,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<NamenodeMetrics>,
 }
 
 impl ApplyObserver {
-    /// A hint: the tasks find what is lost.
-    fn hint(&self, event: Event) {
+    /// Queues an event, or drops it if the queue is full: the tasks also find their work in the state.
+    fn hint(&self, event: LeaderEvent) {
         if self.events.try_send(event).is_err() {
             self.metrics.losses.events.inc();
         }
     }
 }
 
-impl Observer for ApplyObserver {
+impl StateObserver for ApplyObserver {
     fn nodes_changed(&mut self, nodes: Vec<NodeRow>, keyed: Vec<KeyedNode>, draining: BTreeSet<StorageId>) {
         self.datanodes.load(nodes);
         self.datanodes.load_keys(keyed);
@@ -73,8 +73,8 @@ impl Observer for ApplyObserver {
         self.watches.has(inode)
     }
 
-    fn changed(&mut self, by: Option<SessionId>, changes: Vec<InodeChange>) {
-        self.watches.changed(by, changes);
+    fn changed(&mut self, origin: Option<SessionId>, changes: Vec<InodeChange>) {
+        self.watches.changed(origin, changes);
     }
 
     fn locks_released(&mut self, inode: InodeId) {
@@ -82,18 +82,18 @@ impl Observer for ApplyObserver {
     }
 
     fn garbage_added(&mut self) {
-        self.hint(Event::Garbage);
+        self.hint(LeaderEvent::Garbage);
     }
 
-    fn regrouped(&mut self, group: &Group) {
+    fn membership_changed(&mut self, group: &Group) {
         self.roster.changed(group.clone());
-        let own = self.roster.own().node;
+        let own = self.roster.local().node;
         if group.removed.contains(&own) {
             self.quarantine.enter(&format!("node {own} was removed from the cluster"));
         }
     }
 
     fn replication_short(&mut self, block: BlockId) {
-        self.hint(Event::Short(block));
+        self.hint(LeaderEvent::Short(block));
     }
 }

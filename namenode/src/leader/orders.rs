@@ -22,24 +22,26 @@ use copies::CopyQueues;
 pub(super) use copies::PlannedCopy;
 use table::OrderTable;
 
-/// Repair copies that wait or run, and as many verifications: this number for each volume, within the two limits.
+/// The limit on queued and running copies per volume, and separately on verifications. The total is clamped to the next
+/// two constants.
 const ORDERS_PER_VOLUME: usize = 2;
 const MIN_ORDERS: usize = 10_000;
 const MAX_ORDERS: usize = 50_000;
-/// Verifications in one reply.
-const CHECKS_AT_ONCE: usize = 256;
-/// Descriptions are ordered only while fewer steps than this, or than there are volumes, wait or run. The next scan finds the others again.
-const DESCRIPTIONS: usize = 1024;
-/// A step of a recovery without a result for so long is handed out again.
+/// The maximum number of verifications of each kind in one heartbeat reply.
+const MAX_CHECKS_PER_REPLY: usize = 256;
+/// The number of pending steps, or of volumes if that is higher, above which no description is ordered. The next scan
+/// finds those that were skipped.
+const DESCRIPTION_LIMIT: usize = 1024;
+/// How long to wait for the result of a step before sending it again.
 const ORDER_RETRY: Duration = Duration::from_secs(5);
 /// A deletion without a result for this long is forgotten, and then found again in the state.
 const DELETE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A pass of the scrubber that a node is to begin.
+/// An order to start a scrub pass.
 #[derive(Debug)]
-struct Scrub {
+struct ScrubOrder {
     pass: u64,
-    handed: Option<Instant>,
+    sent_at: Option<Instant>,
 }
 
 type ReplicaKey = (StorageId, BlockId, GenStamp);
@@ -48,35 +50,35 @@ type ReplicaKey = (StorageId, BlockId, GenStamp);
 #[derive(Debug)]
 struct AwaitedCheck {
     length: ByteSize,
-    /// Dropped without a message if there is no result.
-    waiters: Vec<Sender<Verified>>,
+    /// The channels that receive the result. They are dropped if the order times out.
+    waiters: Vec<Sender<VerificationResult>>,
 }
 
-/// What became of a replica that was to be read.
+/// The result of verifying a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Verified {
+pub(crate) struct VerificationResult {
     pub(crate) block: BlockId,
     pub(crate) storage: StorageId,
-    /// What is wrong with it, or why it cannot be told.
+    /// The defect, or the reason why the replica could not be verified; `None` if it is intact.
     pub(crate) error: Option<Code>,
 }
 
 #[derive(Debug, Default)]
-struct Tasks {
+struct PendingOrders {
     volumes: usize,
     copies: CopyQueues,
     /// The lengths of replicas that may be damaged or lost.
     checks: OrderTable<ReplicaKey, ByteSize>,
     awaited_checks: OrderTable<ReplicaKey, AwaitedCheck>,
-    /// With the times at which they were due.
+    /// The replicas to delete, with their due times.
     deletions: OrderTable<ReplicaKey, Timestamp>,
     /// The steps of recoveries, compactions and stripes.
     steps: OrderTable<(BlockId, StorageId), v1::task::Kind>,
-    scrubs: BTreeMap<NodeId, Scrub>,
+    scrubs: BTreeMap<NodeId, ScrubOrder>,
     cancelled_scrubs: BTreeMap<NodeId, u64>,
 }
 
-impl Tasks {
+impl PendingOrders {
     fn limit(&self) -> usize {
         (self.volumes * ORDERS_PER_VOLUME).clamp(MIN_ORDERS, MAX_ORDERS)
     }
@@ -84,16 +86,16 @@ impl Tasks {
 
 #[derive(Debug, Default)]
 pub(crate) struct DatanodeOrders {
-    tasks: Mutex<Tasks>,
+    tasks: Mutex<PendingOrders>,
 }
 
 impl DatanodeOrders {
-    fn tasks(&self) -> MutexGuard<'_, Tasks> {
+    fn tasks(&self) -> MutexGuard<'_, PendingOrders> {
         self.tasks.lock()
     }
 
     pub(crate) fn clear(&self) {
-        *self.tasks() = Tasks::default();
+        *self.tasks() = PendingOrders::default();
     }
 
     pub(super) fn set_volumes(&self, volumes: usize) {
@@ -115,7 +117,7 @@ impl DatanodeOrders {
         self.tasks().copies.len()
     }
 
-    /// Tasks that wait or run, by kind.
+    /// Returns the number of queued and running orders of each kind.
     pub(crate) fn counts(&self) -> [(&'static str, usize); 8] {
         let tasks = self.tasks();
         let count = |is: fn(&v1::task::Kind) -> bool| tasks.steps.tasks().filter(|task| is(task)).count();
@@ -148,8 +150,8 @@ impl DatanodeOrders {
         self.tasks().copies.expedite(block, urgency);
     }
 
-    /// A copy has ended, well or not.
-    pub(super) fn copied(&self, block: BlockId) {
+    /// Removes the order of a copy that has succeeded or failed.
+    pub(super) fn finish_copy(&self, block: BlockId) {
         self.tasks().copies.remove(block);
     }
 
@@ -181,12 +183,18 @@ impl DatanodeOrders {
         tasks.checks.remove(&key);
         for waiter in tasks.awaited_checks.remove(&key).into_iter().flat_map(|check| check.waiters) {
             // The receiver may be gone.
-            let _ = waiter.send(Verified { block, storage, error });
+            let _ = waiter.send(VerificationResult { block, storage, error });
         }
     }
 
     /// Orders the verification of a replica. The waiter receives the result, or is dropped.
-    pub(crate) fn verify(&self, location: BlockLocation, block: BlockId, row: &BlockRow, waiter: Sender<Verified>) {
+    pub(crate) fn verify(
+        &self,
+        location: BlockLocation,
+        block: BlockId,
+        row: &BlockRow,
+        waiter: Sender<VerificationResult>,
+    ) {
         let new = || AwaitedCheck { length: row.length, waiters: Vec::new() };
         self.tasks()
             .awaited_checks
@@ -196,12 +204,12 @@ impl DatanodeOrders {
     }
 
     /// Withdraws the copies that no datanode has begun, except for moves.
-    pub(super) fn take_back_copies(&self) {
+    pub(super) fn withdraw_copies(&self) {
         self.tasks().copies.remove_waiting_repairs();
     }
 
     /// Withdraws the deletions that no datanode has been given.
-    pub(super) fn take_back_deletions(&self) {
+    pub(super) fn withdraw_deletions(&self) {
         self.tasks().deletions.retain(|_, deletion| deletion.sent.is_some());
     }
 
@@ -220,7 +228,7 @@ impl DatanodeOrders {
     /// Orders a description beside a parity block, unless it has an order or too many others wait.
     pub(super) fn describe(&self, parity: BlockId, home: BlockLocation, task: impl FnOnce() -> v1::task::Kind) {
         let mut tasks = self.tasks();
-        if tasks.steps.len() < DESCRIPTIONS.max(tasks.volumes) {
+        if tasks.steps.len() < DESCRIPTION_LIMIT.max(tasks.volumes) {
             tasks.steps.entry(home.node, (parity, home.storage), task);
         }
     }
@@ -232,8 +240,8 @@ impl DatanodeOrders {
         tasks.steps.entry(location.node, (block, location.storage), || task);
     }
 
-    /// A step has its result.
-    pub(super) fn ordered(&self, block: BlockId, storage: StorageId) {
+    /// Removes a step whose result has arrived.
+    pub(super) fn finish_step(&self, block: BlockId, storage: StorageId) {
         self.tasks().steps.remove(&(block, storage));
     }
 
@@ -247,23 +255,23 @@ impl DatanodeOrders {
         }
     }
 
-    /// Has nodes check everything that they have, in place of an earlier pass that they have not begun.
+    /// Orders datanodes to scrub all their replicas. Replaces an earlier pass that they have not started.
     pub(super) fn scrub(&self, nodes: &[NodeId], pass: u64) {
         let mut tasks = self.tasks();
         for node in nodes {
-            let scrub = tasks.scrubs.entry(*node).or_insert(Scrub { pass, handed: None });
+            let scrub = tasks.scrubs.entry(*node).or_insert(ScrubOrder { pass, sent_at: None });
             if scrub.pass != pass {
-                *scrub = Scrub { pass, handed: None };
+                *scrub = ScrubOrder { pass, sent_at: None };
             }
         }
     }
 
-    /// Has nodes end passes. Ordered again as long as they report them.
+    /// Orders datanodes to cancel these passes. The caller repeats this as long as they are reported.
     pub(super) fn cancel_scrubs(&self, passes: impl IntoIterator<Item = (NodeId, u64)>) {
         self.tasks().cancelled_scrubs = passes.into_iter().collect();
     }
 
-    /// A node has begun a pass.
+    /// Removes the scrub order of a datanode that has started the pass.
     pub(super) fn scrub_began(&self, node: NodeId, pass: u64) {
         let mut tasks = self.tasks();
         if tasks.scrubs.get(&node).is_some_and(|scrub| scrub.pass == pass) {
@@ -276,9 +284,9 @@ impl DatanodeOrders {
     }
 
     /// Returns how many more deletions a volume may be given.
-    pub(super) fn deletion_room(&self, storage: StorageId, most: usize) -> usize {
+    pub(super) fn deletion_room(&self, storage: StorageId, limit: usize) -> usize {
         let first = (storage, BlockId::new(InodeId::new(0), 0), GenStamp::new(0));
-        most.saturating_sub(self.tasks().deletions.keys(first..).take_while(|key| key.0 == storage).count())
+        limit.saturating_sub(self.tasks().deletions.keys(first..).take_while(|key| key.0 == storage).count())
     }
 
     /// Orders up to `room` of these deletions that are not ordered yet.
@@ -292,7 +300,7 @@ impl DatanodeOrders {
         }
     }
 
-    /// These deletions are recorded in the state.
+    /// Removes the orders of deletions that the state has recorded.
     pub(super) fn deleted(&self, storage: StorageId, replicas: &[DeletedReplica]) {
         let mut tasks = self.tasks();
         for replica in replicas {
@@ -300,29 +308,30 @@ impl DatanodeOrders {
         }
     }
 
-    /// Returns the tasks that a node is to begin now: all its steps and deletions, some verifications, and copies within its budget.
+    /// Returns the orders for a heartbeat reply: all steps and deletions of the datanode, some verifications, and
+    /// copies within its budget.
     pub(crate) fn hand_out(&self, node: NodeId, budget: CopyBudget) -> Vec<v1::Task> {
         let tasks = &mut *self.tasks();
         let now = Instant::now();
-        let mut handed: Vec<_> =
+        let mut orders: Vec<_> =
             tasks.steps.send(node, now, ORDER_RETRY).map(|(_, step)| v1::Task { kind: Some(step.clone()) }).collect();
         if let Some(pass) = tasks.cancelled_scrubs.remove(&node) {
-            handed.push(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass, cancel: true })) });
+            orders.push(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass, cancel: true })) });
         }
         if let Some(scrub) = tasks.scrubs.get_mut(&node)
-            && scrub.handed.is_none_or(|handed| now - handed >= ORDER_RETRY)
+            && scrub.sent_at.is_none_or(|sent_at| now - sent_at >= ORDER_RETRY)
         {
-            scrub.handed = Some(now);
-            handed.push(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass: scrub.pass, cancel: false })) });
+            scrub.sent_at = Some(now);
+            orders.push(v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass: scrub.pass, cancel: false })) });
         }
         tasks.deletions.expire(node, now, DELETE_TIMEOUT);
-        handed.extend(tasks.deletions.send(node, now, Duration::MAX).map(|(key, due)| delete_task(key, *due)));
-        let checks = tasks.checks.send(node, now, Duration::MAX).take(CHECKS_AT_ONCE);
-        handed.extend(checks.map(|(key, length)| check_task(key, *length)));
-        let checks = tasks.awaited_checks.send(node, now, Duration::MAX).take(CHECKS_AT_ONCE);
-        handed.extend(checks.map(|(key, check)| check_task(key, check.length)));
-        handed.extend(tasks.copies.hand_out(node, budget, now));
-        handed
+        orders.extend(tasks.deletions.send(node, now, Duration::MAX).map(|(key, due)| delete_task(key, *due)));
+        let checks = tasks.checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
+        orders.extend(checks.map(|(key, length)| check_task(key, *length)));
+        let checks = tasks.awaited_checks.send(node, now, Duration::MAX).take(MAX_CHECKS_PER_REPLY);
+        orders.extend(checks.map(|(key, check)| check_task(key, check.length)));
+        orders.extend(tasks.copies.hand_out(node, budget, now));
+        orders
     }
 }
 

@@ -1,4 +1,5 @@
-//! Delegations that this leader has asked back. Not replicated: a waiting client repeats its request, and with it the recall.
+//! The delegations that this leader has recalled. They are not replicated: a blocked client retries its request, which
+//! repeats the recall.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -12,7 +13,8 @@ use crate::clients::watches::Watches;
 
 /// How long after a recall its directory is not delegated.
 const DIRECTORY_PAUSE: Duration = Duration::from_secs(10);
-/// How long its holder gets no other directory, which might be in the way again. Longer than the time between two retries of a client.
+/// How long after a recall the holder gets no other delegation, which might block the same request. Longer than a
+/// client's retry interval.
 const SESSION_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
@@ -23,13 +25,13 @@ pub(crate) struct Recalls {
 
 #[derive(Debug)]
 struct Recall {
-    /// When it was first sent. None: the delegation has ended.
+    /// When the recall was first sent, or `None` once the delegation has ended.
     open_since: Option<Instant>,
     last: Instant,
 }
 
 impl Recalls {
-    /// Recalls travel on the streams that `watches` knows.
+    /// Creates an empty table. Recalls are sent on the streams registered in `watches`.
     pub(super) fn new(watches: Arc<Watches>) -> Self {
         Self { watches, recalls: Mutex::default() }
     }
@@ -47,7 +49,8 @@ impl Recalls {
         }
     }
 
-    /// Whether a delegation would be in the way of other clients. Those who watch the directory are asked to stop.
+    /// Returns whether a delegation would conflict with other clients. Watchers of the directory are requested to drop
+    /// their watches.
     pub(crate) fn is_contended(&self, directory: InodeId, session: SessionId, now: Instant) -> bool {
         self.is_paused(directory, session, now) || self.watches.request_unwatch(directory, session)
     }
@@ -59,7 +62,7 @@ impl Recalls {
         })
     }
 
-    /// Returns the recalls that are not known to be followed, with their age. Forgets old ones that are.
+    /// Returns the outstanding recalls with their age, and discards completed ones whose pause is over.
     pub(super) fn open(&self, now: Instant) -> Vec<(Delegation, Duration)> {
         let mut recalls = self.recalls();
         recalls.retain(|_, recall| recall.open_since.is_some() || now < recall.last + DIRECTORY_PAUSE);
@@ -80,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_recall_pauses_its_holder_briefly_and_its_directory_for_longer() {
+    fn recall_pauses_directory_longer_than_holder() {
         let recalls = Recalls::default();
         let start = Instant::now();
         let [directory, other] = [7, 8].map(InodeId::new);

@@ -1,4 +1,4 @@
-//! How redundant the blocks are, as the last scans found them.
+//! The redundancy of all blocks, as measured by the latest scans.
 //!
 //! In a large cluster the counts are the sum of two scans: the survey counts the data of the volumes that are in trouble, and the audit
 //! all other data.
@@ -19,7 +19,7 @@ use types::{BlockId, NodeId, StorageId};
 
 use crate::wire;
 
-/// Volumes that a report names.
+/// The maximum number of absent volumes in a report.
 const MAX_ABSENT: usize = 64;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(super) struct BlockCounts {
     missing: u64,
     crowded: u64,
     exposed: u64,
-    /// The least of all blocks that files or snapshots hold.
+    /// The lowest margin of any block that a file or a snapshot holds.
     margin: Option<Margin>,
     /// The bytes of replicas that no file refers to, in blocks that are in use.
     overwritten: u64,
@@ -132,7 +132,7 @@ impl BlockCounts {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Redundancy(Mutex<ScanResults>);
+pub(crate) struct RedundancyStatus(Mutex<ScanResults>);
 
 #[derive(Debug, Default)]
 struct ScanResults {
@@ -174,7 +174,7 @@ fn count_clear_scans<K: Ord + Copy>(
     drained.iter().map(|key| (*key, count(key))).collect()
 }
 
-impl Redundancy {
+impl RedundancyStatus {
     pub(super) fn clear(&self) {
         *self.0.lock() = ScanResults::default();
     }
@@ -237,13 +237,13 @@ impl Redundancy {
         results.audit.as_ref().map(|_| results.tallies.get(&node).copied().unwrap_or_default())
     }
 
-    /// Returns the counts of a datanode that is to leave, if its blocks were scanned since then.
+    /// Returns the counts of a decommissioning datanode, if a scan has covered it since the drain began.
     pub(crate) fn drain_tally(&self, node: NodeId) -> Option<Tally> {
         let results = self.0.lock();
         results.leaving.get(&node).map(|_| results.drains.tallies.get(&node).copied().unwrap_or_default())
     }
 
-    /// Some of the blocks that held back a node that is to leave, what does not end by itself first.
+    /// Returns a sample of the blocks that delay the drain of a datanode, the stuck ones first.
     pub(crate) fn held(&self, node: NodeId) -> Vec<BlockId> {
         self.0.lock().drains.held.get(&node).into_iter().flatten().map(|held| held.block).collect()
     }
@@ -286,7 +286,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn volumes_of_lost_datanodes_do_not_count_against_the_limit_of_absent_ones() {
+    fn lost_volumes_do_not_count_against_absent_limit() {
         let volumes = (0..=u8::MAX).map(|id| (StorageId::from_bytes([id; 16]), (NodeId::new(id.into()), 1)));
         let mut counts = BlockCounts { unavailable: volumes.collect(), ..BlockCounts::default() };
         counts.finish(|volume| (volume.node.get() >= 100).then(Vec::new), false);
@@ -294,8 +294,8 @@ mod tests {
     }
 
     #[test]
-    fn a_scan_from_before_a_datanode_was_to_leave_does_not_count_for_it() {
-        let scanned = Redundancy::default();
+    fn scan_before_decommission_does_not_count_for_drain() {
+        let scanned = RedundancyStatus::default();
         let node = NodeId::new(7);
         assert_eq!((scanned.tally(node), scanned.drain_tally(node)), (None, None));
         let counts =
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn survey_adds_to_an_audit_until_a_whole_one_replaces_both() {
-        let scanned = Redundancy::default();
+        let scanned = RedundancyStatus::default();
         let counts = |under_replicated, hosts| BlockCounts {
             blocks: 9,
             under_replicated,
@@ -330,7 +330,7 @@ mod tests {
 
     #[test]
     fn drain_of_a_volume_is_complete_after_two_clear_scans_in_a_row() {
-        let scanned = Redundancy::default();
+        let scanned = RedundancyStatus::default();
         let volume = StorageId::from_bytes([1; 16]);
         let complete_after_scan = |waiting| {
             let counts =

@@ -6,10 +6,10 @@ use nonpoison::Mutex;
 use types::StorageId;
 
 #[derive(Debug, Default)]
-pub(crate) struct RestoreStatus(Mutex<State>);
+pub(crate) struct RestoreStatus(Mutex<RestoreState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct RestoreState {
     /// The volumes that the state records as reconciled; absent if it was never restored.
     reconciled: Option<BTreeSet<StorageId>>,
     /// The number of live volumes that are not.
@@ -26,7 +26,7 @@ impl RestoreStatus {
     }
 
     pub(super) fn clear(&self) {
-        *self.0.lock() = State::default();
+        *self.0.lock() = RestoreState::default();
     }
 
     pub(super) fn is_restored(&self) -> bool {

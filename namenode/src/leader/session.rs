@@ -5,7 +5,7 @@ use namespace::row::BlockLocation;
 use tracing::debug;
 use types::{BlockId, Sequence};
 
-use super::context::Context;
+use super::context::LeaderContext;
 
 #[derive(Debug)]
 pub(super) struct LeaderSession {
@@ -23,7 +23,7 @@ impl LeaderSession {
     /// Allocates a block for each list of targets. Opens the session if necessary.
     pub(super) fn allocate(
         &mut self,
-        ctx: &Context,
+        ctx: &LeaderContext,
         wanted: u8,
         targets: Vec<Vec<BlockLocation>>,
     ) -> Option<Vec<NewBlock>> {
@@ -46,14 +46,14 @@ impl LeaderSession {
     }
 
     /// Frees blocks. If that fails, they are freed with the session.
-    pub(super) fn release(&mut self, ctx: &Context, blocks: Vec<BlockId>) {
+    pub(super) fn release(&mut self, ctx: &LeaderContext, blocks: Vec<BlockId>) {
         if let Err(reason) = self.propose(ctx, ReleaseBlocks { blocks }.into()) {
             debug!(reason, client = self.client, "cannot release blocks");
         }
     }
 
     /// Proposes an operation. One without a reply may have been applied, so the session is then abandoned.
-    pub(super) fn propose(&mut self, ctx: &Context, command: Command) -> Result<Reply, String> {
+    pub(super) fn propose(&mut self, ctx: &LeaderContext, command: Command) -> Result<Reply, String> {
         let last = self.last.as_mut().ok_or("the session has ended")?;
         last.sequence = last.sequence.next();
         let reply = ctx.propose_as(Some(*last), vec![command]).pop();
@@ -64,7 +64,7 @@ impl LeaderSession {
     }
 
     /// Keeps the session alive while its task has work, and closes it afterwards.
-    pub(super) fn maintain(&mut self, ctx: &Context, is_idle: bool) {
+    pub(super) fn maintain(&mut self, ctx: &LeaderContext, is_idle: bool) {
         let Some(Origin { session, .. }) = self.last else { return };
         ctx.sessions.touch(session);
         if is_idle {

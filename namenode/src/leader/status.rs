@@ -1,4 +1,4 @@
-//! What the leader's tasks know, for the services that report it. Empty on every other member.
+//! The state that the background tasks share with the RPC services. It is empty except on the leader.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -12,16 +12,16 @@ use types::{ClusterLevel, InodeId};
 use super::brake::RepairBrake;
 use super::candidates::CandidateQueues;
 use super::counters::TaskCounters;
-use super::grace::Grace;
+use super::grace::GracePeriod;
 use super::inventories::Inventories;
 use super::orders::DatanodeOrders;
 use super::recalls::Recalls;
-use super::redundancy::Redundancy;
+use super::redundancy::RedundancyStatus;
 use super::restore_status::RestoreStatus;
 use super::stripe_status::StripeStatus;
 use super::successions::Successions;
 use crate::clients::watches::Watches;
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 use crate::leader::job_progress::RunningJobs;
 use crate::settings::Settings;
 
@@ -31,13 +31,13 @@ pub(crate) struct LeaderStatus {
     pub(crate) brake: RepairBrake,
     pub(super) candidates: CandidateQueues,
     pub(crate) inventories: Inventories,
-    pub(crate) redundancy: Redundancy,
+    pub(crate) redundancy: RedundancyStatus,
     pub(crate) stripes: StripeStatus,
     pub(super) successions: Successions,
     pub(crate) jobs: RunningJobs,
     pub(crate) counters: TaskCounters,
     pub(crate) stalled: StalledRecoveries,
-    pub(crate) grace: Grace,
+    pub(crate) grace: GracePeriod,
     /// Held while the replicas that wait for deletion are counted.
     pub(crate) removal_count: Arc<tokio::sync::Mutex<()>>,
     pub(crate) recalls: Recalls,
@@ -64,7 +64,12 @@ impl LeaderStatus {
     }
 
     /// Returns the facts from which the work for stripes is planned.
-    pub(crate) fn stripe_facts(&self, datanodes: &Datanodes, settings: &Settings, level: ClusterLevel) -> StripeFacts {
+    pub(crate) fn stripe_facts(
+        &self,
+        datanodes: &DatanodeRegistry,
+        settings: &Settings,
+        level: ClusterLevel,
+    ) -> StripeFacts {
         let coding = &settings.coding;
         let topology = datanodes.topology();
         StripeFacts {
@@ -81,15 +86,15 @@ impl LeaderStatus {
         }
     }
 
-    /// A term begins, in which no replica is deleted before `deletions`.
-    pub(super) fn begin(&self, deletions: Instant) {
+    /// Starts a term in which no replica is deleted before `holdoff_end`.
+    pub(super) fn begin(&self, holdoff_end: Instant) {
         self.clear();
-        self.grace.begin(deletions);
+        self.grace.begin(holdoff_end);
         self.counters.begin();
         self.candidates.open();
     }
 
-    /// This member does not lead.
+    /// Discards the state of the previous term.
     pub(super) fn clear(&self) {
         self.orders.clear();
         self.brake.clear();

@@ -125,10 +125,10 @@ impl StripeCounts {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct StripeStatus(Mutex<State>);
+pub(crate) struct StripeStatus(Mutex<StripeStatusState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct StripeStatusState {
     counts: StripeCounts,
     survey: StripeCounts,
     classes: ClassTable,
@@ -139,12 +139,12 @@ struct State {
 }
 
 impl StripeStatus {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, StripeStatusState> {
         self.0.lock()
     }
 
     pub(super) fn clear(&self) {
-        *self.state() = State::default();
+        *self.state() = StripeStatusState::default();
     }
 
     pub(super) fn set_counts(&self, counts: StripeCounts, classes: ClassTable) {
@@ -210,7 +210,7 @@ impl StripeStatus {
     }
 }
 
-impl State {
+impl StripeStatusState {
     /// Divides the due blocks of a class by the reasons that the last pass has found. The rest is queued.
     fn backlog(&self, class: ClassId, mut due: BlockTotal) -> impl Iterator<Item = v1::CodingBacklog> {
         let obstacles = self.obstacles.iter().filter(|((of, _), _)| *of == class);

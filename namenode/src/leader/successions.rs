@@ -22,21 +22,21 @@ pub(super) enum Succession {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Successions(Mutex<State>);
+pub(super) struct Successions(Mutex<SuccessionTable>);
 
 #[derive(Debug, Default)]
-struct State {
+struct SuccessionTable {
     known: BTreeMap<StripeId, Succession>,
     offered: VecDeque<(StripeId, Instant)>,
 }
 
 impl Successions {
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, SuccessionTable> {
         self.0.lock()
     }
 
     pub(super) fn clear(&self) {
-        *self.state() = State::default();
+        *self.state() = SuccessionTable::default();
     }
 
     /// Returns the progress of a replaceable stripe, and offers it to the coding task if it is new.

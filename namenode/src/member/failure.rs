@@ -1,4 +1,4 @@
-//! How a failed thread is noticed, and how the other members learn why this one stops.
+//! Detects failed threads, and announces to the other members why this one stops.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,31 +10,31 @@ use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 use tracing::error;
 
-/// Why a running namenode had to stop.
+/// A fatal failure of a running namenode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{part}: {reason}")]
-pub struct Failure {
+pub struct NamenodeFailure {
     /// The thread or service that failed.
     pub part: &'static str,
     pub reason: String,
 }
 
-/// How long a process that has to end waits until the other members have its reason.
-const ANNOUNCEMENT: Duration = Duration::from_secs(1);
-/// Between two looks at them.
-const LOOK: Duration = Duration::from_millis(5);
+/// How long a stopping process waits for its reason to reach the other members.
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The interval at which an aborting thread checks whether the announcement is complete.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Where the first failure is noted.
+/// Records the first fatal failure, and the reason for stopping.
 #[derive(Debug, Clone)]
-pub(crate) struct Failures {
-    first: watch::Sender<Option<Failure>>,
-    /// Why this member stops, for the others.
+pub(crate) struct FailureReporter {
+    first: watch::Sender<Option<NamenodeFailure>>,
+    /// The reason for stopping that is sent to the other members.
     stop_reason: watch::Sender<Option<String>>,
     /// Connections to other members, which carry the reason.
     announcers: TaskTracker,
 }
 
-impl Failures {
+impl FailureReporter {
     pub(crate) fn new() -> Self {
         let announcers = TaskTracker::new();
         announcers.close();
@@ -47,13 +47,13 @@ impl Failures {
         self.announce(&reason);
         self.first.send_if_modified(|first| {
             let unset = first.is_none();
-            first.get_or_insert(Failure { part, reason });
+            first.get_or_insert(NamenodeFailure { part, reason });
             unset
         });
     }
 
     /// Resolves with the first failure.
-    pub(crate) async fn first(self) -> Failure {
+    pub(crate) async fn first(self) -> NamenodeFailure {
         let mut failures = self.first.subscribe();
         loop {
             if let Some(failure) = failures.borrow_and_update().clone() {
@@ -63,7 +63,7 @@ impl Failures {
         }
     }
 
-    /// Has the other members learn why this one stops. The first reason counts.
+    /// Sends the reason for stopping to the other members. Later calls have no effect.
     pub(crate) fn announce(&self, reason: &str) {
         self.stop_reason.send_if_modified(|first| {
             let unset = first.is_none();
@@ -72,13 +72,13 @@ impl Failures {
         });
     }
 
-    /// Resolves when the connected members have the reason, or are too slow.
+    /// Resolves when the connected members have received the reason, or after [`ANNOUNCE_TIMEOUT`].
     pub(crate) async fn announced(&self) {
-        // It is said anew by the next process.
-        let _ = tokio::time::timeout(ANNOUNCEMENT, self.announcers.wait()).await;
+        // A timeout is harmless, because the next process announces a lasting failure again.
+        let _ = tokio::time::timeout(ANNOUNCE_TIMEOUT, self.announcers.wait()).await;
     }
 
-    /// Of a connection to another member: as long as it lives, [`Self::announced`] waits for it.
+    /// Returns a token for a connection to another member. [`Self::announced`] waits until all tokens are dropped.
     pub(crate) fn announcer(&self) -> TaskTrackerToken {
         self.announcers.token()
     }
@@ -94,15 +94,15 @@ impl Failures {
         self.stop_reason.borrow().is_some()
     }
 
-    /// Ends the process because stable storage failed. A failed write or sync is never tried again: the kernel may have
-    /// dropped the pages, and a second sync would report success over them.
+    /// Aborts the process because stable storage failed. A failed write or sync is never retried: the kernel may have
+    /// dropped the dirty pages, and a second sync would falsely report success.
     pub(crate) fn abort(&self, part: &'static str, reason: impl std::fmt::Display) -> ! {
         error!(part, %reason, "stable storage failed; exiting so that no unsafe write is acknowledged");
         self.announce(&format!("{part}: {reason}"));
         // The thread that failed waits here, and writes nothing more.
-        let begun = Instant::now();
-        while !self.announcers.is_empty() && begun.elapsed() < ANNOUNCEMENT {
-            std::thread::sleep(LOOK);
+        let started = Instant::now();
+        while !self.announcers.is_empty() && started.elapsed() < ANNOUNCE_TIMEOUT {
+            std::thread::sleep(POLL_INTERVAL);
         }
         std::process::abort()
     }
@@ -129,13 +129,13 @@ impl Failures {
         &self,
         name: &'static str,
         body: impl FnOnce() -> Result<(), String> + Send + 'static,
-        panicked: impl FnOnce(&Self, String) + Send + 'static,
+        on_panic: impl FnOnce(&Self, String) + Send + 'static,
     ) -> std::io::Result<JoinHandle<()>> {
         let failures = self.clone();
         std::thread::Builder::new().name(name.to_owned()).spawn(move || match catch_unwind(AssertUnwindSafe(body)) {
             Ok(Ok(())) => {}
             Ok(Err(reason)) => failures.report(name, reason),
-            Err(panic) => panicked(&failures, panic_text(&*panic)),
+            Err(panic) => on_panic(&failures, panic_text(&*panic)),
         })
     }
 }

@@ -6,65 +6,65 @@ use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::histogram::Histogram;
 use types::ClusterLevel;
 
-/// How far each stage has come.
+/// The progress of each stage of the Raft pipeline.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
-    /// Raft's number of the last ready that is durable.
-    pub(crate) written: Mark,
-    /// The last log index in the state.
-    pub(crate) applied: Mark,
+pub(crate) struct RaftProgress {
+    /// The number of the last Raft `Ready` that is durable.
+    pub(crate) written: MonotonicU64,
+    /// The last log index applied to the state.
+    pub(crate) applied: MonotonicU64,
     /// Set by the raft thread to be woken when `applied` grows, and cleared by the apply thread.
     ///
     /// Both sides swap it, which orders them: either the apply thread finds the request, or the raft thread finds the new index.
     pub(crate) wake_on_apply: AtomicBool,
-    /// The last log index in the state on disk.
-    pub(crate) persisted: Mark,
-    /// The most bytes that the state has had on disk.
-    pub(crate) state_bytes: Mark,
-    /// A leader's word that logs may be cut up to here.
-    pub(crate) truncatable: Mark,
+    /// The last log index whose effects on the state are flushed to disk.
+    pub(crate) persisted: MonotonicU64,
+    /// The peak size of the state on disk, in bytes.
+    pub(crate) state_bytes: MonotonicU64,
+    /// The index up to which the leader allows logs to be truncated.
+    pub(crate) truncatable: MonotonicU64,
     /// Whether the namespace has been formatted, as of the applied index.
     pub(crate) formatted: AtomicBool,
     /// The cluster level, as of the applied index.
-    pub(crate) level: Level,
-    pub(crate) counters: Counters,
+    pub(crate) level: AtomicClusterLevel,
+    pub(crate) counters: LogCounters,
 }
 
-/// What is counted of the log.
+/// The metrics of the Raft log.
 #[derive(Debug, Clone)]
-pub(crate) struct Counters {
+pub(crate) struct LogCounters {
     pub(crate) syncs: Counter,
     pub(crate) entries: Counter,
     pub(crate) commands: Counter,
     pub(crate) bytes: Counter,
-    /// Writing and syncing.
+    /// The time to write and sync a batch.
     pub(crate) seconds: Histogram,
 }
 
-impl Default for Counters {
+impl Default for LogCounters {
     fn default() -> Self {
         let [syncs, entries, commands, bytes] = [(); 4].map(|()| Counter::default());
         Self { syncs, entries, commands, bytes, seconds: telemetry::latencies() }
     }
 }
 
-impl Progress {
-    pub(crate) fn counting(counters: Counters) -> Self {
+impl RaftProgress {
+    pub(crate) fn with_counters(counters: LogCounters) -> Self {
         Self { counters, ..Self::default() }
     }
 }
 
-/// A cluster level, which never falls.
+/// An atomic cluster level that never decreases.
 #[derive(Debug)]
-pub(crate) struct Level(AtomicU32);
+pub(crate) struct AtomicClusterLevel(AtomicU32);
 
-impl Default for Level {
+impl Default for AtomicClusterLevel {
     fn default() -> Self {
         Self(AtomicU32::new(ClusterLevel::FIRST.get()))
     }
 }
 
-impl Level {
+impl AtomicClusterLevel {
     pub(crate) fn get(&self) -> ClusterLevel {
         ClusterLevel::new(self.0.load(Ordering::Acquire))
     }
@@ -74,11 +74,11 @@ impl Level {
     }
 }
 
-/// A number that only grows.
+/// An atomic number that never decreases.
 #[derive(Debug, Default)]
-pub(crate) struct Mark(AtomicU64);
+pub(crate) struct MonotonicU64(AtomicU64);
 
-impl Mark {
+impl MonotonicU64 {
     pub(crate) fn get(&self) -> u64 {
         self.0.load(Ordering::Acquire)
     }

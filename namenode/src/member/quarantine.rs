@@ -1,38 +1,38 @@
-//! How a running member leaves the cluster for good, when it learns that it must.
+//! Permanently excludes a running member that learns that it no longer belongs to the cluster.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use nonpoison::Mutex;
 
-use crate::member::failure::Failures;
-use crate::member::identity::{self, WAY_OUT};
+use crate::member::failure::FailureReporter;
+use crate::member::identity::{self, QUARANTINE_REMEDY};
 
-/// What stops this member, and keeps its directory out of the cluster.
+/// A handle that stops this member and quarantines its directory.
 #[derive(Debug, Clone)]
 pub(crate) struct Quarantine {
     dir: PathBuf,
-    failures: Failures,
-    /// Several parts may learn it at once: the first says why.
+    failures: FailureReporter,
+    /// Whether the quarantine was entered. Several threads may try at once, and the first reason wins.
     entered: Arc<Mutex<bool>>,
 }
 
 impl Quarantine {
-    pub(crate) fn new(dir: &Path, failures: &Failures) -> Self {
+    pub(crate) fn new(dir: &Path, failures: &FailureReporter) -> Self {
         Self { dir: dir.to_owned(), failures: failures.clone(), entered: Arc::default() }
     }
 
-    /// The note is on disk before anything stops: the next start finds it.
+    /// Records the quarantine and stops the member. The record is written first, so that the next start finds it.
     pub(crate) fn enter(&self, reason: &str) {
         let mut entered = self.entered.lock();
         if std::mem::replace(&mut *entered, true) {
             return;
         }
-        let noted = identity::quarantine(&self.dir, reason);
-        let told = match noted {
-            Ok(()) => format!("this member is quarantined: {reason}. {WAY_OUT}"),
+        let result = identity::quarantine(&self.dir, reason);
+        let message = match result {
+            Ok(()) => format!("this member is quarantined: {reason}. {QUARANTINE_REMEDY}"),
             Err(error) => format!("this member must be quarantined: {reason}; cannot record the quarantine: {error}"),
         };
-        self.failures.report("membership", told);
+        self.failures.report("membership", message);
     }
 }

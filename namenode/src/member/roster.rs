@@ -1,13 +1,13 @@
-//! Who the other members are: where they listen, and whether the one that calls is the one it says it is.
+//! Tracks the addresses of the other members, and verifies the identity of those that connect.
 //!
 //! Invariants, cited by tests:
-//! 1. A member whose directory is not the one recorded for its number is refused, and so is one that was removed. What
-//!    says so is the replicated state, so it holds for good: the one refused notes it and stays away.
-//! 2. A member that this one does not know may be right where this one is behind: it is heard. The Raft library counts
-//!    nobody's vote but those of its members.
-//! 3. Of two processes with one directory, the one that was heard first is the member, as long as it is heard.
-//! 4. A state on disk never goes back. A member that comes with less than it said before was restored from an old copy,
-//!    and may have forgotten a vote: it is refused for good.
+//! 1. A member is refused if it was removed, or if its disk id differs from the one recorded for its node id. Both
+//!    facts come from the replicated state, so the refusal is permanent and the member quarantines itself.
+//! 2. An unknown member is admitted, because the local state may be behind. The Raft library only counts the votes of
+//!    known members.
+//! 3. Of two processes with the same directory, the first to connect is the member for as long as it keeps sending.
+//! 4. A persisted index never decreases. A member that reports a lower one than before was restored from an old copy
+//!    and may have lost a vote, so it is refused permanently.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -18,23 +18,23 @@ use tls::NodeAddress;
 use tokio::sync::watch;
 use types::{ClusterId, ClusterLevel, DiskId};
 
-/// A process that was not heard for so long makes room for another with the same number.
-const SILENCE: Duration = Duration::from_secs(2);
-/// Bytes that are kept of the reason why a member stops.
+/// The silence after which a process may be replaced by another with the same node id.
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
+/// The maximum stored length of a member's reason for stopping, in bytes.
 const MAX_REASON: usize = 512;
 
-/// Who this member is.
+/// The identity of this member.
 #[derive(Debug, Clone)]
 pub(crate) struct LocalMember {
     pub(crate) cluster: ClusterId,
     pub(crate) node: u64,
     pub(crate) disk: Option<DiskId>,
-    /// Of this process.
+    /// The random id of this process.
     pub(crate) instance: u64,
     pub(crate) address: NodeAddress,
 }
 
-/// What a member says of itself when it calls.
+/// The identity and state that a member reports when it connects.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct PeerHello {
     pub(crate) cluster: Vec<u8>,
@@ -44,28 +44,28 @@ pub(crate) struct PeerHello {
     pub(crate) instance: u64,
     pub(crate) address: Option<NodeAddress>,
     pub(crate) persisted: u64,
-    pub(crate) program: Program,
+    pub(crate) program: ProgramVersion,
 }
 
-/// What a node runs.
+/// The software version of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Program {
-    /// The highest level that it supports.
+pub(crate) struct ProgramVersion {
+    /// The highest cluster level that it supports.
     pub(crate) level: ClusterLevel,
-    /// Empty for one that does not say.
+    /// The version string; empty if not reported.
     pub(crate) version: String,
 }
 
-impl Program {
-    /// This program.
-    pub(crate) fn own() -> Self {
+impl ProgramVersion {
+    /// Returns the version of this program.
+    pub(crate) fn local() -> Self {
         Self { level: ClusterLevel::HIGHEST, version: crate::VERSION.to_owned() }
     }
 }
 
-/// Why a member is not heard.
+/// The reason for refusing the connection of a member.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Refused {
+pub(crate) enum PeerRefusal {
     #[error("this is cluster {0}")]
     Cluster(ClusterId),
     #[error("this is node {0}")]
@@ -76,16 +76,16 @@ pub(crate) enum Refused {
     SecondProcess(u64),
     #[error("node {0} was removed from the cluster")]
     Removed(u64),
-    #[error("node {node} has another directory: its disk id is {known}, and not {told}")]
-    OtherDisk { node: u64, known: DiskId, told: String },
+    #[error("node {node} has another directory: its disk id is {recorded}, and not {reported}")]
+    OtherDisk { node: u64, recorded: DiskId, reported: String },
     #[error(
-        "node {node} had its state on disk up to log index {known} and has it up to {told} now: it was restored from an old copy"
+        "node {node} had its state on disk up to log index {recorded} and has it up to {reported} now: it was restored from an old copy"
     )]
-    WentBack { node: u64, known: u64, told: u64 },
+    WentBack { node: u64, recorded: u64, reported: u64 },
 }
 
-impl Refused {
-    /// Whether the one refused must never take part again (invariants 1 and 4).
+impl PeerRefusal {
+    /// Returns whether the refused member must never rejoin (invariants 1 and 4).
     pub(crate) const fn is_final(&self) -> bool {
         match self {
             Self::Removed(_) | Self::OtherDisk { .. } | Self::WentBack { .. } => true,
@@ -100,161 +100,164 @@ struct MemberContact {
     last: Option<Instant>,
     address: Option<NodeAddress>,
     persisted: u64,
-    program: Program,
-    /// Why it stopped, if it said so or was refused for good.
+    program: ProgramVersion,
+    /// The reason and time of its stop, if it announced one or was refused permanently.
     stop: Option<(String, Instant)>,
 }
 
 #[derive(Debug, Default)]
 struct MemberTable {
     group: Group,
-    heard: BTreeMap<u64, MemberContact>,
+    contacts: BTreeMap<u64, MemberContact>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Roster {
-    own: LocalMember,
-    /// Where members listen by the configuration, in the order of their numbers. It counts for those that the cluster
-    /// began with, until their address is recorded or heard.
+    local: LocalMember,
+    /// The configured addresses, in order of node id. They serve for the founders until an address is recorded or
+    /// reported.
     configured: Vec<NodeAddress>,
-    known: Mutex<MemberTable>,
-    /// No change of the members is half done.
+    table: Mutex<MemberTable>,
+    /// Whether no membership change is in its joint phase.
     settled: watch::Sender<bool>,
 }
 
 impl Roster {
-    pub(crate) fn new(own: LocalMember, configured: Vec<NodeAddress>, group: Group) -> Self {
+    pub(crate) fn new(local: LocalMember, configured: Vec<NodeAddress>, group: Group) -> Self {
         let settled = watch::Sender::new(group.outgoing.is_empty());
-        Self { own, configured, known: Mutex::new(MemberTable { group, heard: BTreeMap::new() }), settled }
+        Self { local, configured, table: Mutex::new(MemberTable { group, contacts: BTreeMap::new() }), settled }
     }
 
-    pub(crate) const fn own(&self) -> &LocalMember {
-        &self.own
+    pub(crate) const fn local(&self) -> &LocalMember {
+        &self.local
     }
 
-    fn known(&self) -> MutexGuard<'_, MemberTable> {
+    fn table(&self) -> MutexGuard<'_, MemberTable> {
         // Each change is one assignment, so a panic leaves nothing half done.
-        self.known.lock()
+        self.table.lock()
     }
 
     pub(crate) fn group(&self) -> Group {
-        self.known().group.clone()
+        self.table().group.clone()
     }
 
-    /// The members are these from now on.
+    /// Replaces the current group after a membership change.
     pub(crate) fn changed(&self, group: Group) {
         let settled = group.outgoing.is_empty();
-        self.known().group = group;
+        self.table().group = group;
         self.settled.send_replace(settled);
     }
 
-    /// Resolves when no change of the members is half done: until then, the members before it are needed too.
+    /// Resolves when no membership change is in its joint phase, during which the outgoing members are still needed.
     pub(crate) async fn settled(&self) {
         let mut settled = self.settled.subscribe();
         settled.wait_for(|settled| *settled).await.expect("the sender is a field of `self`");
     }
 
-    /// Judges who calls, and notes what it says of itself. Again with every batch of messages.
-    pub(crate) fn admit(&self, greeting: &PeerHello, now: Instant) -> Result<(), Refused> {
-        let own = &self.own;
-        let node = greeting.from;
-        if greeting.cluster != own.cluster.as_bytes() {
-            return Err(Refused::Cluster(own.cluster));
+    /// Verifies a member and records its hello. Called on connection and for every batch of messages.
+    pub(crate) fn admit(&self, hello: &PeerHello, now: Instant) -> Result<(), PeerRefusal> {
+        let local = &self.local;
+        let node = hello.from;
+        if hello.cluster != local.cluster.as_bytes() {
+            return Err(PeerRefusal::Cluster(local.cluster));
         }
-        if node == own.node {
-            return Err(Refused::SameNumber(node));
+        if node == local.node {
+            return Err(PeerRefusal::SameNumber(node));
         }
-        if greeting.to != own.node {
-            return Err(Refused::Misdirected(own.node));
+        if hello.to != local.node {
+            return Err(PeerRefusal::Misdirected(local.node));
         }
-        let mut known = self.known();
-        // Invariant 1.
-        if known.group.removed.contains(&node) {
-            return Err(Refused::Removed(node));
+        let mut table = self.table();
+        // Removed members and foreign directories are refused (invariant 1).
+        if table.group.removed.contains(&node) {
+            return Err(PeerRefusal::Removed(node));
         }
-        let disk = known.group.member(node).and_then(|member| member.disk);
-        if let Some(disk) = disk.filter(|disk| Some(*disk) != greeting.disk) {
-            let told = greeting.disk.map_or_else(|| "missing".to_owned(), |disk| disk.to_string());
-            return Err(Refused::OtherDisk { node, known: disk, told });
+        let disk = table.group.member(node).and_then(|member| member.disk);
+        if let Some(disk) = disk.filter(|disk| Some(*disk) != hello.disk) {
+            let reported = hello.disk.map_or_else(|| "missing".to_owned(), |disk| disk.to_string());
+            return Err(PeerRefusal::OtherDisk { node, recorded: disk, reported });
         }
-        let heard = known.heard.entry(node).or_default();
-        if heard.instance != greeting.instance && heard.last.is_some_and(|last| now - last < SILENCE) {
-            return Err(Refused::SecondProcess(node));
+        let contact = table.contacts.entry(node).or_default();
+        if contact.instance != hello.instance && contact.last.is_some_and(|last| now - last < CONTACT_TIMEOUT) {
+            return Err(PeerRefusal::SecondProcess(node));
         }
-        if greeting.persisted < heard.persisted {
-            return Err(Refused::WentBack { node, known: heard.persisted, told: greeting.persisted });
+        if hello.persisted < contact.persisted {
+            return Err(PeerRefusal::WentBack { node, recorded: contact.persisted, reported: hello.persisted });
         }
-        if greeting.address.is_some() && heard.address != greeting.address {
-            heard.address.clone_from(&greeting.address);
+        if hello.address.is_some() && contact.address != hello.address {
+            contact.address.clone_from(&hello.address);
         }
-        let PeerHello { instance, persisted, .. } = *greeting;
-        if heard.program != greeting.program {
-            heard.program.clone_from(&greeting.program);
+        let PeerHello { instance, persisted, .. } = *hello;
+        if contact.program != hello.program {
+            contact.program.clone_from(&hello.program);
         }
-        (heard.instance, heard.last, heard.persisted) = (instance, Some(now), persisted);
-        heard.stop = None;
+        (contact.instance, contact.last, contact.persisted) = (instance, Some(now), persisted);
+        contact.stop = None;
         Ok(())
     }
 
-    /// Notes why a member stops. It holds until the member is heard again.
-    pub(crate) fn stops(&self, node: u64, reason: &str, now: Instant) {
+    /// Records why a member stops. The record is cleared when the member is admitted again.
+    pub(crate) fn record_stop(&self, node: u64, reason: &str, now: Instant) {
         let reason = reason[..reason.floor_char_boundary(MAX_REASON)].to_owned();
-        if let Some(heard) = self.known().heard.get_mut(&node) {
-            heard.stop = Some((reason, now));
+        if let Some(contact) = self.table().contacts.get_mut(&node) {
+            contact.stop = Some((reason, now));
         }
     }
 
-    /// The members that stopped, each with the reason and how long ago.
+    /// Returns the stopped members, each with the reason and the time since its stop.
     pub(crate) fn stopped(&self, now: Instant) -> Vec<(u64, String, Duration)> {
-        let known = self.known();
-        let members = known.heard.iter().filter(|(node, _)| known.group.member(**node).is_some());
-        let stopped = members.filter_map(|(node, heard)| Some((*node, heard.stop.as_ref()?)));
+        let table = self.table();
+        let members = table.contacts.iter().filter(|(node, _)| table.group.member(**node).is_some());
+        let stopped = members.filter_map(|(node, contact)| Some((*node, contact.stop.as_ref()?)));
         stopped.map(|(node, (reason, at))| (node, reason.clone(), now.saturating_duration_since(*at))).collect()
     }
 
-    /// The stream of a process has ended: another may take its place at once.
-    pub(crate) fn left(&self, node: u64, instance: u64) {
-        if let Some(heard) = self.known().heard.get_mut(&node).filter(|heard| heard.instance == instance) {
-            heard.last = None;
+    /// Records that the stream of a process has ended, so that another process may replace it immediately.
+    pub(crate) fn record_disconnect(&self, node: u64, instance: u64) {
+        if let Some(contact) = self.table().contacts.get_mut(&node).filter(|contact| contact.instance == instance) {
+            contact.last = None;
         }
     }
 
-    /// What a member runs, if it was heard lately. Only the leader hears every member all the time.
-    pub(crate) fn program(&self, node: u64, now: Instant) -> Option<Program> {
-        if node == self.own.node {
-            return Some(Program::own());
+    /// Returns the version of a member, or `None` if it has sent nothing recently. Only the leader receives regular
+    /// messages from all members.
+    pub(crate) fn program(&self, node: u64, now: Instant) -> Option<ProgramVersion> {
+        if node == self.local.node {
+            return Some(ProgramVersion::local());
         }
-        let known = self.known();
-        let heard = known.heard.get(&node).filter(|heard| heard.last.is_some_and(|last| now - last < SILENCE));
-        heard.map(|heard| heard.program.clone())
+        let table = self.table();
+        let contact =
+            table.contacts.get(&node).filter(|contact| contact.last.is_some_and(|last| now - last < CONTACT_TIMEOUT));
+        contact.map(|contact| contact.program.clone())
     }
 
-    /// Returns the other members that were not heard lately. Only the leader hears every member all the time.
+    /// Returns the other members that have sent nothing recently. The result is only meaningful on the leader.
     pub(crate) fn silent(&self, now: Instant) -> Vec<u64> {
         let members = self.group().members.into_iter().map(|member| member.node);
         members.filter(|node| self.program(*node, now).is_none()).collect()
     }
 
-    /// How far the state of a member is on its disk, as far as it said; 0 before.
+    /// Returns the persisted index that a member last reported, or 0 if there is none.
     pub(crate) fn persisted(&self, node: u64) -> u64 {
-        self.known().heard.get(&node).map_or(0, |heard| heard.persisted)
+        self.table().contacts.get(&node).map_or(0, |contact| contact.persisted)
     }
 
-    /// Whether messages for a member still make sense. Those that call and are not known here get answers.
+    /// Returns whether messages to a node should be sent: it is a member, or it has connected and was not removed.
     pub(crate) fn knows(&self, node: u64) -> bool {
-        let known = self.known();
-        known.group.member(node).is_some() || (known.heard.contains_key(&node) && !known.group.removed.contains(&node))
+        let table = self.table();
+        table.group.member(node).is_some()
+            || (table.contacts.contains_key(&node) && !table.group.removed.contains(&node))
     }
 
-    /// Where a member may listen, the likeliest first.
+    /// Returns the possible addresses of a member, the most likely first.
     pub(crate) fn addresses(&self, node: u64) -> Vec<NodeAddress> {
-        let known = self.known();
-        let heard = known.heard.get(&node).and_then(|heard| heard.address.clone());
-        let recorded = known.group.member(node).and_then(|member| member.address.parse().ok());
-        let place = usize::try_from(node).ok().and_then(|node| node.checked_sub(1));
-        let configured = place.and_then(|place| self.configured.get(place)).cloned();
+        let table = self.table();
+        let reported = table.contacts.get(&node).and_then(|contact| contact.address.clone());
+        let recorded = table.group.member(node).and_then(|member| member.address.parse().ok());
+        let index = usize::try_from(node).ok().and_then(|node| node.checked_sub(1));
+        let configured = index.and_then(|index| self.configured.get(index)).cloned();
         let mut addresses = Vec::new();
-        for address in [heard, recorded, configured].into_iter().flatten() {
+        for address in [reported, recorded, configured].into_iter().flatten() {
             if !addresses.contains(&address) {
                 addresses.push(address);
             }
@@ -262,27 +265,31 @@ impl Roster {
         addresses
     }
 
-    /// Where all members listen.
+    /// Returns the most likely address of every member.
     pub(crate) fn all(&self) -> Vec<NodeAddress> {
-        let members: Vec<u64> = self.known().group.members.iter().map(|member| member.node).collect();
+        let members: Vec<u64> = self.table().group.members.iter().map(|member| member.node).collect();
         members.into_iter().filter_map(|node| self.address(node)).collect()
     }
 
-    /// Where a member listens, for people and clients.
+    /// Returns the address of a member to show to operators and clients.
     pub(crate) fn address(&self, node: u64) -> Option<NodeAddress> {
-        if node == self.own.node { Some(self.own.address.clone()) } else { self.addresses(node).into_iter().next() }
+        if node == self.local.node { Some(self.local.address.clone()) } else { self.addresses(node).into_iter().next() }
     }
 
-    /// The members whose address, as they tell it, is not the one that is recorded.
+    /// Returns the members whose reported address differs from the recorded one, with the reported address.
     pub(crate) fn unrecorded(&self) -> Vec<(u64, String)> {
-        let known = self.known();
-        let told = |node: u64| {
-            if node == self.own.node { Some(&self.own.address) } else { known.heard.get(&node)?.address.as_ref() }
+        let table = self.table();
+        let reported = |node: u64| {
+            if node == self.local.node {
+                Some(&self.local.address)
+            } else {
+                table.contacts.get(&node)?.address.as_ref()
+            }
         };
-        let members = known.group.members.iter();
+        let members = table.group.members.iter();
         let differing = members.filter_map(|member| {
-            let told = told(member.node)?.to_string();
-            (told != member.address).then_some((member.node, told))
+            let reported = reported(member.node)?.to_string();
+            (reported != member.address).then_some((member.node, reported))
         });
         differing.collect()
     }

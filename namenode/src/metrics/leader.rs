@@ -9,12 +9,12 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
-use super::Kind;
+use super::KindLabel;
 
 pub(crate) struct LeaderMetrics {
-    rounds: Family<Kind, Histogram>,
-    task_seconds: Family<Kind, Counter<f64, AtomicU64>>,
-    scanned: Family<Kind, Counter>,
+    rounds: Family<KindLabel, Histogram>,
+    task_seconds: Family<KindLabel, Counter<f64, AtomicU64>>,
+    scanned: Family<KindLabel, Counter>,
     pub(crate) placement_searches: Counter,
     pub(crate) index_complete: Gauge,
 }
@@ -49,14 +49,14 @@ impl LeaderMetrics {
     }
 
     pub(crate) fn add_round(&self, kind: &'static str, took: Duration) {
-        self.rounds.get_or_create(&Kind { kind }).observe(took.as_secs_f64());
+        self.rounds.get_or_create(&KindLabel { kind }).observe(took.as_secs_f64());
     }
 
     pub(crate) fn add_step(&self, kind: &'static str, took: Duration) {
-        self.task_seconds.get_or_create(&Kind { kind }).inc_by(took.as_secs_f64());
+        self.task_seconds.get_or_create(&KindLabel { kind }).inc_by(took.as_secs_f64());
     }
 
     pub(crate) fn add_scanned(&self, kind: &'static str, items: usize) {
-        self.scanned.get_or_create(&Kind { kind }).inc_by(items as u64);
+        self.scanned.get_or_create(&KindLabel { kind }).inc_by(items as u64);
     }
 }

@@ -1,4 +1,4 @@
-//! Numbers that are read when somebody asks for them.
+//! Gauges that are refreshed when the metrics are scraped.
 
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -8,7 +8,7 @@ use proto::v1;
 use super::journals::JournalGauges;
 use super::snapshots::SnapshotGauges;
 use super::stripes::StripeGauges;
-use super::{Kind, State};
+use super::{KindLabel, StateLabel};
 
 #[derive(Debug, Default)]
 pub(crate) struct ObservedGauges {
@@ -21,11 +21,11 @@ pub(crate) struct ObservedGauges {
     pub(crate) clients_with_kept_writes: Gauge,
 }
 
-/// Of this member: its part in Raft, and its disk.
+/// The Raft state and the disk of this member.
 #[derive(Debug, Default)]
 struct MemberGauges {
     term: Gauge,
-    leads: Gauge,
+    is_leader: Gauge,
     commit: Gauge,
     applied: Gauge,
     persisted: Gauge,
@@ -36,7 +36,7 @@ struct MemberGauges {
     dir_free: Gauge,
 }
 
-/// Of the replicated state, and of who uses it.
+/// The totals of the replicated state, and the numbers of sessions and datanodes.
 #[derive(Debug, Default)]
 struct ContentGauges {
     files: Gauge,
@@ -44,83 +44,97 @@ struct ContentGauges {
     bytes: Gauge,
     blocks: Gauge,
     sessions: Gauge,
-    datanodes: Family<State, Gauge>,
+    datanodes: Family<StateLabel, Gauge>,
 }
 
-/// What only the leader knows.
+/// The gauges that only the leader sets.
 #[derive(Debug, Default)]
 struct LeaderGauges {
     scanned: Gauge,
     under_replicated: Gauge,
     corrupt: Gauge,
     missing: Gauge,
-    margin: Family<Kind, Gauge>,
+    margin: Family<KindLabel, Gauge>,
     unreconciled: Gauge,
     mass_failure: Gauge,
     pending_copies: Gauge,
     scan_age: Gauge<f64, std::sync::atomic::AtomicU64>,
-    tasks: Family<Kind, Gauge>,
-    yielding: Gauge,
+    tasks: Family<KindLabel, Gauge>,
+    throttled: Gauge,
 }
 
 impl ObservedGauges {
-    pub(super) fn register(&self, to: &mut Registry) {
-        self.journals.register(to);
-        self.snapshots.register(to);
-        self.stripes.register(to);
-        to.register("term", "The Raft term", self.member.term.clone());
-        to.register("leads", "1 if this member is the leader and serves requests", self.member.leads.clone());
-        to.register("commit_index", "The last log index known to be committed", self.member.commit.clone());
-        to.register("applied_index", "The last log index applied to the state", self.member.applied.clone());
-        to.register(
+    pub(super) fn register(&self, registry: &mut Registry) {
+        self.journals.register(registry);
+        self.snapshots.register(registry);
+        self.stripes.register(registry);
+        registry.register("term", "The Raft term", self.member.term.clone());
+        registry.register("leads", "1 if this member is the leader and serves requests", self.member.is_leader.clone());
+        registry.register("commit_index", "The last log index known to be committed", self.member.commit.clone());
+        registry.register("applied_index", "The last log index applied to the state", self.member.applied.clone());
+        registry.register(
             "persisted_index",
             "The last log index in the state that is flushed to disk",
             self.member.persisted.clone(),
         );
-        to.register("last_index", "The last log index", self.member.last_index.clone());
-        to.register("stalled", "1 if a write to the disk is stalled", self.member.stalled.clone());
-        to.register("safe_mode", "1 if the cluster is in safe mode", self.member.safe_mode.clone());
+        registry.register("last_index", "The last log index", self.member.last_index.clone());
+        registry.register("stalled", "1 if a write to the disk is stalled", self.member.stalled.clone());
+        registry.register("safe_mode", "1 if the cluster is in safe mode", self.member.safe_mode.clone());
         let help = "Size of the file system that holds the log and the state";
-        to.register("dir_capacity_bytes", help, self.member.dir_capacity.clone());
-        to.register(
+        registry.register("dir_capacity_bytes", help, self.member.dir_capacity.clone());
+        registry.register(
             "dir_free_bytes",
             "Free bytes of the file system that holds the log and the state",
             self.member.dir_free.clone(),
         );
-        to.register("files", "Files in the namespace", self.contents.files.clone());
-        to.register("directories", "Directories in the namespace", self.contents.directories.clone());
-        to.register("file_bytes", "Total size of all files", self.contents.bytes.clone());
-        to.register("blocks", "Blocks of all files", self.contents.blocks.clone());
-        to.register("sessions", "Client sessions", self.contents.sessions.clone());
+        registry.register("files", "Files in the namespace", self.contents.files.clone());
+        registry.register("directories", "Directories in the namespace", self.contents.directories.clone());
+        registry.register("file_bytes", "Total size of all files", self.contents.bytes.clone());
+        registry.register("blocks", "Blocks of all files", self.contents.blocks.clone());
+        registry.register("sessions", "Client sessions", self.contents.sessions.clone());
         let help = "Mounts and NBD disks that report written data which the cluster refuses for now";
-        to.register("clients_with_kept_writes", help, self.clients_with_kept_writes.clone());
-        to.register("datanodes", "Datanodes, as this member sees them", self.contents.datanodes.clone());
-        to.register("scanned_blocks", "Blocks examined by the last full scan (leader)", self.leader.scanned.clone());
+        registry.register("clients_with_kept_writes", help, self.clients_with_kept_writes.clone());
+        registry.register("datanodes", "Datanodes, as this member sees them", self.contents.datanodes.clone());
+        registry.register(
+            "scanned_blocks",
+            "Blocks examined by the last full scan (leader)",
+            self.leader.scanned.clone(),
+        );
         let help = "Under-replicated blocks (leader)";
-        to.register("under_replicated_blocks", help, self.leader.under_replicated.clone());
-        to.register("corrupt_replicas", "Replicas known to be damaged (leader)", self.leader.corrupt.clone());
-        to.register("missing_blocks", "Blocks without any good replica (leader)", self.leader.missing.clone());
+        registry.register("under_replicated_blocks", help, self.leader.under_replicated.clone());
+        registry.register("corrupt_replicas", "Replicas known to be damaged (leader)", self.leader.corrupt.clone());
+        registry.register("missing_blocks", "Blocks without any good replica (leader)", self.leader.missing.clone());
         let help = "The further hosts, or racks, whose loss all data survives (leader)";
-        to.register("margin", help, self.leader.margin.clone());
+        registry.register("margin", help, self.leader.margin.clone());
         let help = "Running volumes that are still being compared with a restored state (leader)";
-        to.register("unreconciled_volumes", help, self.leader.unreconciled.clone());
+        registry.register("unreconciled_volumes", help, self.leader.unreconciled.clone());
         let help = "Silent datanodes because of which repair copies only last replicas (leader)";
-        to.register("mass_failure_datanodes", help, self.leader.mass_failure.clone());
-        to.register("pending_copies", "Planned or running replica copies (leader)", self.leader.pending_copies.clone());
-        to.register(
+        registry.register("mass_failure_datanodes", help, self.leader.mass_failure.clone());
+        registry.register(
+            "pending_copies",
+            "Planned or running replica copies (leader)",
+            self.leader.pending_copies.clone(),
+        );
+        registry.register(
             "scan_age_seconds",
             "Time since the end of the last full scan (leader)",
             self.leader.scan_age.clone(),
         );
-        to.register("tasks", "Queued or running datanode tasks (leader)", self.leader.tasks.clone());
+        registry.register("tasks", "Queued or running datanode tasks (leader)", self.leader.tasks.clone());
         let help = "Datanodes on which a balance is throttled in favor of clients (leader)";
-        to.register("yielding_datanodes", help, self.leader.yielding.clone());
+        registry.register("yielding_datanodes", help, self.leader.throttled.clone());
     }
 
-    pub(crate) fn set(&self, status: &v1::StatusReply, persisted: u64, leads: bool, tasks: &[(&'static str, usize)]) {
+    pub(crate) fn set(
+        &self,
+        status: &v1::StatusReply,
+        persisted: u64,
+        is_leader: bool,
+        tasks: &[(&'static str, usize)],
+    ) {
         let gauge = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
         self.member.term.set(gauge(status.term));
-        self.member.leads.set(i64::from(leads));
+        self.member.is_leader.set(i64::from(is_leader));
         self.member.commit.set(gauge(status.commit));
         self.member.applied.set(gauge(status.applied));
         self.member.persisted.set(gauge(persisted));
@@ -135,9 +149,9 @@ impl ObservedGauges {
         for (state, number) in
             [("alive", status.datanodes_alive), ("suspect", status.datanodes_suspect), ("dead", status.datanodes_dead)]
         {
-            self.contents.datanodes.get_or_create(&State { state }).set(i64::from(number));
+            self.contents.datanodes.get_or_create(&StateLabel { state }).set(i64::from(number));
         }
-        // What only a leader knows is not told by one that has ceased to lead.
+        // A former leader resets these gauges instead of exporting stale values.
         let redundancy = status.redundancy.clone().unwrap_or_default();
         self.stripes.set(&redundancy.stripes.unwrap_or_default());
         self.leader.scanned.set(gauge(redundancy.scanned_blocks));
@@ -148,25 +162,25 @@ impl ObservedGauges {
         for (kind, margin) in
             redundancy.margin.iter().flat_map(|margin| [("hosts", margin.hosts), ("racks", margin.racks)])
         {
-            self.leader.margin.get_or_create(&Kind { kind }).set(margin.into());
+            self.leader.margin.get_or_create(&KindLabel { kind }).set(margin.into());
         }
         self.leader.unreconciled.set(gauge(redundancy.unreconciled_volumes));
         self.leader.mass_failure.set(redundancy.mass_failure.into());
         self.leader.pending_copies.set(gauge(redundancy.pending_copies));
         self.leader.scan_age.set(redundancy.scan_age_ms as f64 / 1000.0);
         for (kind, number) in tasks {
-            self.leader.tasks.get_or_create(&Kind { kind }).set(gauge(*number as u64));
+            self.leader.tasks.get_or_create(&KindLabel { kind }).set(gauge(*number as u64));
         }
     }
 
-    /// The size of the file system of this member's directory, and what is free of it.
+    /// Sets the capacity and the free bytes of the file system that holds this member's directory.
     pub(crate) fn set_space(&self, (capacity, free): (u64, u64)) {
         self.member.dir_capacity.set(i64::try_from(capacity).unwrap_or(i64::MAX));
         self.member.dir_free.set(i64::try_from(free).unwrap_or(i64::MAX));
     }
 
-    /// On how many datanodes a balance yields to clients.
-    pub(crate) fn set_yielding(&self, datanodes: usize) {
-        self.leader.yielding.set(i64::try_from(datanodes).unwrap_or(i64::MAX));
+    /// Sets the number of datanodes on which a balance is throttled.
+    pub(crate) fn set_throttled(&self, datanodes: usize) {
+        self.leader.throttled.set(i64::try_from(datanodes).unwrap_or(i64::MAX));
     }
 }

@@ -8,7 +8,7 @@ use proto::v1;
 use proto::v1::coding_backlog::Reason;
 use types::storage_class::ErasureCode;
 
-use super::Kind;
+use super::KindLabel;
 
 const REASONS: [(Reason, &str); 8] = [
     (Reason::Queued, "queued"),
@@ -39,7 +39,7 @@ pub(super) struct StripeGauges {
     undescribed: Gauge,
     retiring: Gauge,
     stuck: Gauge,
-    bytes: Family<Kind, Gauge>,
+    bytes: Family<KindLabel, Gauge>,
     waiting: Family<BacklogLabel, Gauge>,
     mismatches: Gauge,
     misplaced: Gauge,
@@ -86,7 +86,7 @@ impl StripeGauges {
             ("parity", summary.parity_bytes),
             ("surplus", summary.surplus_bytes),
         ] {
-            self.bytes.get_or_create(&Kind { kind }).set(gauge(bytes));
+            self.bytes.get_or_create(&KindLabel { kind }).set(gauge(bytes));
         }
         for (of, reason) in REASONS {
             let bytes =

@@ -4,11 +4,11 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
-use crate::wire::fields::{place, wrong};
+use crate::wire::fields::{invalid_field, place};
 
-/// Whether the caller may do something with a file or directory: the bits of access(2).
+/// Checks the caller's permissions on a file or directory, with the mask bits of access(2).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Access {
     place: Where,
@@ -20,18 +20,18 @@ impl TryFrom<v1::Access> for Access {
 
     fn try_from(message: v1::Access) -> Result<Self, WireError> {
         if message.mask > 0o7 {
-            return Err(wrong("Access.mask", "has bits other than 4, 2 and 1"));
+            return Err(invalid_field("Access.mask", "has bits other than 4, 2 and 1"));
         }
         Ok(Self { place: place(message.place, "Access.place")?, mask: message.mask })
     }
 }
 
-impl Operation for Access {
+impl QueryHandler for Access {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("Access").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         query::access(ctx.state, ctx.caller, &self.place, self.mask).map(|()| wire::done())
     }
 }

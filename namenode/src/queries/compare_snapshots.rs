@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire::fields::key;
 use crate::wire::snapshots;
 
@@ -33,12 +33,12 @@ impl TryFrom<v1::CompareSnapshots> for CompareSnapshots {
     }
 }
 
-impl Operation for CompareSnapshots {
+impl QueryHandler for CompareSnapshots {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("CompareSnapshots").on(self.directory)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let state: &dyn View = if self.to.is_some() { ctx.committed } else { ctx.state };
         let compare = if self.with_versions { query::difference_with_versions } else { query::difference };
         let page = compare(&state, ctx.caller, self.directory, (self.from, self.to), &self.after)?;

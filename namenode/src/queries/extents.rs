@@ -4,11 +4,11 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::{page_limit, place};
 
-/// Where a file has data and where it has holes.
+/// Returns the ranges of a file that hold data, as opposed to holes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Extents {
     place: Where,
@@ -25,12 +25,12 @@ impl TryFrom<v1::Extents> for Extents {
     }
 }
 
-impl Operation for Extents {
+impl QueryHandler for Extents {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("Extents").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         query::extents(ctx.state, ctx.caller, &self.place, self.offset, self.limit)
             .map(|map| wire::extents(&map, ctx.classes))
     }

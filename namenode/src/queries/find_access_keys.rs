@@ -4,14 +4,14 @@ use namespace::{QueryError, query};
 use proto::v1::find_access_keys::Kind;
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
-use crate::wire::fields::{label, wrong};
+use crate::wire::fields::{invalid_field, label};
 
-/// Access keys in one answer.
+/// The maximum number of access keys in one reply.
 const PAGE: usize = 1000;
 
-/// One access key, or a page of all.
+/// Returns one access key, or a page of all access keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FindAccessKeys {
     Id(String),
@@ -22,14 +22,14 @@ impl TryFrom<v1::FindAccessKeys> for FindAccessKeys {
     type Error = WireError;
 
     fn try_from(message: v1::FindAccessKeys) -> Result<Self, WireError> {
-        Ok(match message.kind.ok_or(wrong("FindAccessKeys.kind", "is missing"))? {
+        Ok(match message.kind.ok_or(invalid_field("FindAccessKeys.kind", "is missing"))? {
             Kind::Id(id) => Self::Id(label(id, "FindAccessKeys.id")?),
             Kind::After(after) => Self::After(label(after, "FindAccessKeys.after")?),
         })
     }
 }
 
-impl Operation for FindAccessKeys {
+impl QueryHandler for FindAccessKeys {
     fn audit(&self) -> AuditedOperation {
         let operation = AuditedOperation::read("FindAccessKeys");
         match self {
@@ -38,7 +38,7 @@ impl Operation for FindAccessKeys {
         }
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let found = match self {
             Self::Id(id) => vec![(id.clone(), query::access_key(ctx.state, ctx.caller, id)?)],
             Self::After(after) => query::access_keys(ctx.state, ctx.caller, after, PAGE)?,

@@ -4,14 +4,14 @@ use namespace::{QueryError, query};
 use proto::v1::find_buckets::Kind;
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
-use crate::wire::fields::{label, wrong};
+use crate::wire::fields::{invalid_field, label};
 
-/// Buckets in one answer.
+/// The maximum number of buckets in one reply.
 const PAGE: usize = 1000;
 
-/// One bucket, or a page of all.
+/// Returns one bucket, or a page of all buckets.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FindBuckets {
     Name(String),
@@ -22,14 +22,14 @@ impl TryFrom<v1::FindBuckets> for FindBuckets {
     type Error = WireError;
 
     fn try_from(message: v1::FindBuckets) -> Result<Self, WireError> {
-        Ok(match message.kind.ok_or(wrong("FindBuckets.kind", "is missing"))? {
+        Ok(match message.kind.ok_or(invalid_field("FindBuckets.kind", "is missing"))? {
             Kind::Name(name) => Self::Name(label(name, "FindBuckets.name")?),
             Kind::After(after) => Self::After(label(after, "FindBuckets.after")?),
         })
     }
 }
 
-impl Operation for FindBuckets {
+impl QueryHandler for FindBuckets {
     fn audit(&self) -> AuditedOperation {
         let operation = AuditedOperation::read("FindBuckets");
         match self {
@@ -38,7 +38,7 @@ impl Operation for FindBuckets {
         }
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let found = match self {
             Self::Name(name) => vec![query::bucket(ctx.state, ctx.caller, name)?],
             Self::After(after) => query::buckets(ctx.state, after, PAGE)?,

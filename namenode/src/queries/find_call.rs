@@ -5,7 +5,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{Code, Timestamp};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 
 /// Checks that a relayed call of the caller has been applied or recorded.
@@ -23,12 +23,12 @@ impl TryFrom<v1::FindCall> for FindCall {
     }
 }
 
-impl Operation for FindCall {
+impl QueryHandler for FindCall {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::internal("FindCall")
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         if query::level(ctx.state)? < Relay::SINCE {
             return Ok(Answer::Error(proto::error(Code::NotSupported, "the cluster is below level 3")));
         }

@@ -4,7 +4,7 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::class_usage;
 use crate::wire::fields::place;
 
@@ -23,12 +23,12 @@ impl TryFrom<v1::FindClassProgress> for FindClassProgress {
     }
 }
 
-impl Operation for FindClassProgress {
+impl QueryHandler for FindClassProgress {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("FindClassProgress").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let page = query::file_blocks(ctx.state, ctx.caller, &self.place, self.offset)?;
         Ok(Answer::ClassProgress(class_usage::of_file(&page, &ctx.datanodes.repair_facts())))
     }

@@ -4,11 +4,11 @@ use namespace::view::View;
 use namespace::{QueryError, directory_policy};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::place;
 
-/// What the directories above a place say about new files there.
+/// Returns the policy that new files at a path inherit from their ancestor directories.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FindDirectoryPolicy {
     place: Where,
@@ -22,12 +22,12 @@ impl TryFrom<v1::FindDirectoryPolicy> for FindDirectoryPolicy {
     }
 }
 
-impl Operation for FindDirectoryPolicy {
+impl QueryHandler for FindDirectoryPolicy {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("FindDirectoryPolicy").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         directory_policy::in_force(ctx.state, ctx.caller, &self.place).map(|found| wire::in_force(found, ctx.classes))
     }
 }

@@ -5,7 +5,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::clock::wall_clock;
 use crate::wire::fields::place;
 use crate::wire::snapshots;
@@ -28,7 +28,7 @@ impl TryFrom<v1::FindSnapshots> for FindSnapshots {
     }
 }
 
-impl Operation for FindSnapshots {
+impl QueryHandler for FindSnapshots {
     fn audit(&self) -> AuditedOperation {
         let operation = AuditedOperation::read("FindSnapshots");
         match self {
@@ -37,7 +37,7 @@ impl Operation for FindSnapshots {
         }
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let (found, resume) = match self {
             Self::Directory { place, name } => {
                 (query::snapshot_directory(ctx.state, ctx.caller, place, name.as_deref())?.into_iter().collect(), None)

@@ -3,10 +3,10 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 
-/// The group whose members may do everything.
+/// Returns the group whose members have the rights of the superuser.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FindSupergroup;
 
@@ -18,12 +18,12 @@ impl TryFrom<v1::FindSupergroup> for FindSupergroup {
     }
 }
 
-impl Operation for FindSupergroup {
+impl QueryHandler for FindSupergroup {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("FindSupergroup")
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         Ok(wire::supergroup(query::supergroup(ctx.state)?))
     }
 }

@@ -7,11 +7,11 @@ use proto::v1::find_uploads::Kind;
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
-use crate::wire::fields::{key, label, part_number, upload_name, wrong};
+use crate::wire::fields::{invalid_field, key, label, part_number, upload_name};
 
-/// The uploads of a bucket that are not complete, or the parts of one.
+/// Lists the incomplete uploads of a bucket, or the parts of one upload.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FindUploads {
     Uploads {
@@ -33,25 +33,25 @@ impl TryFrom<v1::FindUploads> for FindUploads {
     type Error = WireError;
 
     fn try_from(message: v1::FindUploads) -> Result<Self, WireError> {
-        Ok(match message.kind.ok_or(wrong("FindUploads.kind", "is missing"))? {
-            Kind::Uploads(wanted) => Self::Uploads {
-                bucket: label(wanted.bucket, "UploadQuery.bucket")?,
-                prefix: key(wanted.prefix, "UploadQuery.prefix")?,
-                delimiter: key(wanted.delimiter, "UploadQuery.delimiter")?,
-                after: key(wanted.after, "UploadQuery.after")?,
-                after_id: Some(wanted.after_id).filter(|id| *id != 0).map(InodeId::new),
-                max: (wanted.max as usize).min(MAX_UPLOADS),
+        Ok(match message.kind.ok_or(invalid_field("FindUploads.kind", "is missing"))? {
+            Kind::Uploads(request) => Self::Uploads {
+                bucket: label(request.bucket, "UploadQuery.bucket")?,
+                prefix: key(request.prefix, "UploadQuery.prefix")?,
+                delimiter: key(request.delimiter, "UploadQuery.delimiter")?,
+                after: key(request.after, "UploadQuery.after")?,
+                after_id: Some(request.after_id).filter(|id| *id != 0).map(InodeId::new),
+                max: (request.max as usize).min(MAX_UPLOADS),
             },
-            Kind::Parts(wanted) => Self::Parts {
-                upload: upload_name(wanted.upload)?,
-                after: part_number(wanted.after)?,
-                max: (wanted.max as usize).min(MAX_UPLOADS),
+            Kind::Parts(request) => Self::Parts {
+                upload: upload_name(request.upload)?,
+                after: part_number(request.after)?,
+                max: (request.max as usize).min(MAX_UPLOADS),
             },
         })
     }
 }
 
-impl Operation for FindUploads {
+impl QueryHandler for FindUploads {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("FindUploads").on(match self {
             Self::Uploads { bucket, .. } => AuditSubject::bucket(bucket),
@@ -59,11 +59,11 @@ impl Operation for FindUploads {
         })
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         match self {
             Self::Uploads { bucket, prefix, delimiter, after, after_id, max } => {
-                let wanted = UploadQuery { prefix, delimiter, after, after_id: *after_id, max: *max };
-                query::uploads(ctx.state, ctx.caller, bucket, &wanted).map(|page| wire::uploads(page, ctx.classes))
+                let request = UploadQuery { prefix, delimiter, after, after_id: *after_id, max: *max };
+                query::uploads(ctx.state, ctx.caller, bucket, &request).map(|page| wire::uploads(page, ctx.classes))
             }
             Self::Parts { upload, after, max } => {
                 query::parts(ctx.state, ctx.caller, upload, *after, *max).map(|found| wire::parts(found, ctx.classes))

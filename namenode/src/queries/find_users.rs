@@ -4,14 +4,14 @@ use namespace::{QueryError, query};
 use proto::v1::find_users::Kind;
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
-use crate::wire::fields::{label, wrong};
+use crate::wire::fields::{invalid_field, label};
 
-/// Users in one answer.
+/// The maximum number of users in one reply.
 const PAGE: usize = 1000;
 
-/// One user, or a page of all.
+/// Returns one user, or a page of all users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FindUsers {
     Name(String),
@@ -22,14 +22,14 @@ impl TryFrom<v1::FindUsers> for FindUsers {
     type Error = WireError;
 
     fn try_from(message: v1::FindUsers) -> Result<Self, WireError> {
-        Ok(match message.kind.ok_or(wrong("FindUsers.kind", "is missing"))? {
+        Ok(match message.kind.ok_or(invalid_field("FindUsers.kind", "is missing"))? {
             Kind::Name(name) => Self::Name(label(name, "FindUsers.name")?),
             Kind::After(after) => Self::After(label(after, "FindUsers.after")?),
         })
     }
 }
 
-impl Operation for FindUsers {
+impl QueryHandler for FindUsers {
     fn audit(&self) -> AuditedOperation {
         let operation = AuditedOperation::read("FindUsers");
         match self {
@@ -38,7 +38,7 @@ impl Operation for FindUsers {
         }
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let found = match self {
             Self::Name(name) => vec![(name.clone(), query::user(ctx.state, name)?)],
             Self::After(after) => query::users(ctx.state, after, PAGE)?,
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rubbish_is_refused() {
+    fn malformed_request_is_refused() {
         let find = |kind| FindUsers::try_from(v1::FindUsers { kind });
         assert!(find(None).is_err());
         assert!(find(Some(Kind::Name("a".repeat(1 << 20)))).is_err());

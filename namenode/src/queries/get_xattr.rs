@@ -4,11 +4,11 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::{place, xattr_name};
 
-/// The value of an extended attribute.
+/// Returns the value of an extended attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GetXattr {
     place: Where,
@@ -23,12 +23,12 @@ impl TryFrom<v1::GetXattr> for GetXattr {
     }
 }
 
-impl Operation for GetXattr {
+impl QueryHandler for GetXattr {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("GetXattr").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         query::xattr(ctx.state, ctx.caller, &self.place, &self.name).map(wire::xattr)
     }
 }

@@ -4,10 +4,10 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::{Code, SessionId};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 
-/// Whether the session of the stream still exists. That it is asked for keeps it.
+/// Checks that the stream's session still exists. Like any request, it restarts the session's timeout.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct KeepAlive;
 
@@ -19,7 +19,7 @@ impl TryFrom<v1::KeepAlive> for KeepAlive {
     }
 }
 
-impl Operation for KeepAlive {
+impl QueryHandler for KeepAlive {
     fn is_for_leader(&self) -> bool {
         true
     }
@@ -28,7 +28,7 @@ impl Operation for KeepAlive {
         AuditedOperation::internal("KeepAlive")
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let session = ctx.session.unwrap_or_default();
         let before = session.get().checked_sub(1).map(SessionId::new);
         if query::sessions(ctx.state, before, 1)?.first() == Some(&session) {

@@ -5,11 +5,11 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::MAX_PATH;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
-use crate::wire::fields::{page_limit, place, wrong};
+use crate::wire::fields::{invalid_field, page_limit, place};
 
-/// A page of a directory: names with their attributes.
+/// Returns a page of a directory's entries with their attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct List {
     place: Where,
@@ -24,18 +24,18 @@ impl TryFrom<v1::List> for List {
     fn try_from(message: v1::List) -> Result<Self, WireError> {
         let v1::List { place: at, after, limit, searches_itself } = message;
         if after.len() > MAX_PATH {
-            return Err(wrong("List.after", "is too long"));
+            return Err(invalid_field("List.after", "is too long"));
         }
         Ok(Self { place: place(at, "List.place")?, after, limit: page_limit(limit), searches_itself })
     }
 }
 
-impl Operation for List {
+impl QueryHandler for List {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("List").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let Self { place, after, limit, searches_itself } = self;
         query::list_for(ctx.state, ctx.caller, place, after, *limit, *searches_itself)
             .map(|page| wire::listing(page, ctx.classes))

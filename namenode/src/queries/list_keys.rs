@@ -4,11 +4,11 @@ use namespace::key_listing::{self, KeyQuery, MAX_KEYS};
 use namespace::view::View;
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::{key, label};
 
-/// A page of the objects of a bucket.
+/// Returns a page of the objects in a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListKeys {
     pub(super) bucket: String,
@@ -38,12 +38,12 @@ impl ListKeys {
     }
 }
 
-impl Operation for ListKeys {
+impl QueryHandler for ListKeys {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("ListKeys").on(AuditSubject::bucket(&self.bucket))
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         key_listing::list(ctx.state, ctx.caller, &self.bucket, &self.query())
             .map(|page| wire::key_page(page, ctx.classes))
     }

@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire::fit_page;
 
 const PAGE: usize = 500;
@@ -23,12 +23,12 @@ impl TryFrom<v1::ListLeases> for ListLeases {
     }
 }
 
-impl Operation for ListLeases {
+impl QueryHandler for ListLeases {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("ListLeases")
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         // An operator's listing does not recall delegations.
         let files = query::leased_files(&ctx.committed, ctx.caller, self.after, PAGE)?;
         let wire =

@@ -4,14 +4,14 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::TrashId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::trash_item;
 
-/// Items in one answer.
+/// The maximum number of items in one reply.
 const PAGE: usize = 1000;
 
-/// What is in the trash of one user or of all.
+/// Returns a page of the trash of one user, or of all users.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListTrash {
     uid: Option<u32>,
@@ -27,12 +27,12 @@ impl TryFrom<v1::ListTrash> for ListTrash {
     }
 }
 
-impl Operation for ListTrash {
+impl QueryHandler for ListTrash {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("ListTrash")
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         query::trash(ctx.state, ctx.caller, self.uid, self.after, PAGE).map(|page| wire::trash_page(page, ctx.classes))
     }
 }

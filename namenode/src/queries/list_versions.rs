@@ -6,8 +6,8 @@ use proto::{WireError, v1};
 use types::VersionId;
 
 use super::list_keys::ListKeys;
-use super::operation::{Answer, Context, Operation};
-use crate::wire::fields::wrong;
+use super::operation::{Answer, QueryHandler, QueryInputs};
+use crate::wire::fields::invalid_field;
 use crate::wire::versions;
 
 /// A page of the versions and delete markers of a bucket.
@@ -21,17 +21,17 @@ impl TryFrom<v1::ListVersions> for ListVersions {
     type Error = WireError;
 
     fn try_from(message: v1::ListVersions) -> Result<Self, WireError> {
-        let keys = message.keys.ok_or(wrong("ListVersions.keys", "is missing"))?.try_into()?;
+        let keys = message.keys.ok_or(invalid_field("ListVersions.keys", "is missing"))?.try_into()?;
         Ok(Self { keys, after_version: message.after_version.map(VersionId::new) })
     }
 }
 
-impl Operation for ListVersions {
+impl QueryHandler for ListVersions {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation { name: "ListVersions", ..self.keys.audit() }
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let page = version::list(ctx.state, ctx.caller, &self.keys.bucket, &self.keys.query(), self.after_version)?;
         Ok(Answer::VersionPage(versions::page(page, ctx.classes)))
     }

@@ -4,11 +4,11 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::place;
 
-/// The names of the extended attributes of a file.
+/// Returns the names of the extended attributes of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListXattrs {
     place: Where,
@@ -22,12 +22,12 @@ impl TryFrom<v1::ListXattrs> for ListXattrs {
     }
 }
 
-impl Operation for ListXattrs {
+impl QueryHandler for ListXattrs {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("ListXattrs").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         query::xattr_names(ctx.state, ctx.caller, &self.place).map(wire::xattr_names)
     }
 }

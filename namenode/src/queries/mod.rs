@@ -1,11 +1,11 @@
-//! The queries of clients: a file and a line of the list for each.
+//! The queries of clients. Each has its own file and one line in the list below.
 //!
 //! A line names the message of `v1::op::Kind` and the struct of the same name. `cargo fmt` does not find modules that a macro
 //! declares: run `rustfmt namenode/src/queries/*.rs`.
 
 mod operation;
 
-pub(crate) use operation::Context;
+pub(crate) use operation::QueryInputs;
 use operation::{Answer, queries};
 
 queries! {

@@ -4,11 +4,11 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::{place, reader};
 
-/// The content of a file, or where its blocks are.
+/// Returns the inline content or the block map of a range of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Open {
     place: Where,
@@ -34,12 +34,12 @@ impl TryFrom<v1::Open> for Open {
     }
 }
 
-impl Operation for Open {
+impl QueryHandler for Open {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("Open").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let open = if self.even_if_removed { query::open_even_if_removed } else { query::open };
         let opened = open(ctx.state, ctx.caller, &self.place, self.offset, self.length)?;
         Ok(wire::opened(opened, &self.reader, ctx.datanodes))

@@ -4,11 +4,11 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::VersionId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::{key, label, reader};
 
-/// The object at a key: what is kept with it, and its content or where its blocks are.
+/// Returns the metadata of an object, and its inline content or block map.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OpenKey {
     bucket: String,
@@ -42,12 +42,12 @@ impl TryFrom<v1::OpenKey> for OpenKey {
     }
 }
 
-impl Operation for OpenKey {
+impl QueryHandler for OpenKey {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("OpenKey").on(AuditSubject::key(&self.bucket, &self.key))
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let Self { bucket, key, offset, length, with_parts, reader, with_version, version } = self;
         let found = if *with_version {
             query::open_version(ctx.state, ctx.caller, (bucket, key), *version, (*offset, *length), *with_parts)?

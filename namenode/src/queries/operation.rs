@@ -1,4 +1,4 @@
-//! The interface of a query, and the macro that generates the enum `Query` from the list of queries.
+//! The interface of a query, and the macro that generates the enum `ClientQuery` from the list of queries.
 
 use namespace::audit::AuditedOperation;
 use namespace::class::ClassTable;
@@ -8,84 +8,84 @@ use proto::v1;
 use types::SessionId;
 
 use crate::clients::watches::Watches;
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 
 pub(crate) type Answer = v1::reply::Result;
 
-/// What a query is answered from.
-pub(crate) struct Context<'a, V> {
-    /// One state, for all queries that a client sent together.
+/// The state and the caller against which a query runs.
+pub(crate) struct QueryInputs<'a, V> {
+    /// A snapshot that all queries of one batch share.
     pub(crate) state: &'a V,
     /// The same state, for reads that need not wait for delegations.
     pub(crate) committed: &'a dyn View,
     pub(crate) caller: Caller<'a>,
-    /// The number of the client's stream, and its session if it has one.
+    /// The id of the client's stream.
     pub(crate) stream: u64,
     pub(crate) session: Option<SessionId>,
-    pub(crate) datanodes: &'a Datanodes,
-    /// At least as new as the state.
+    pub(crate) datanodes: &'a DatanodeRegistry,
+    /// The storage classes, which are at least as new as `state`.
     pub(crate) classes: &'a ClassTable,
     pub(crate) watches: &'a Watches,
 }
 
-/// A query of a client, made from its message by `TryFrom`, which checks every field.
-pub(crate) trait Operation {
-    /// Whether only the leader answers it.
+/// A client query. It is decoded from its message by `TryFrom`, which validates every field.
+pub(crate) trait QueryHandler {
+    /// Returns whether only the leader may serve the query.
     fn is_for_leader(&self) -> bool {
         false
     }
 
-    /// What the audit log and the metrics record of it.
+    /// Describes the query for the audit log and the metrics.
     fn audit(&self) -> AuditedOperation;
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError>;
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError>;
 }
 
-/// Generates the enum `Query` from lines `Name in module`. A line also declares the module.
+/// Generates the enum `ClientQuery` from lines `Name in module`. A line also declares the module.
 macro_rules! queries {
     ($($name:ident in $module:ident,)+) => {
         $(mod $module;)+
 
         /// Any query of a client.
         #[derive(Debug, Clone, PartialEq, Eq)]
-        pub(crate) enum Query {
+        pub(crate) enum ClientQuery {
             $($name($module::$name),)+
         }
 
-        impl Query {
+        impl ClientQuery {
             /// Returns whether a message is that of a query.
             pub(crate) fn accepts(kind: &proto::v1::op::Kind) -> bool {
                 matches!(kind, $(proto::v1::op::Kind::$name(_))|+)
             }
 
-            /// Reads the message of a query.
+            /// Decodes and validates the message of a query.
             pub(crate) fn read(kind: proto::v1::op::Kind) -> Result<Self, proto::WireError> {
                 match kind {
                     $(proto::v1::op::Kind::$name(message) => $module::$name::try_from(message).map(Self::$name),)+
-                    _ => Err($crate::wire::fields::wrong("Op.kind", "is not served")),
+                    _ => Err($crate::wire::fields::invalid_field("Op.kind", "is not served")),
                 }
             }
 
-            /// Whether only the leader answers it.
+            /// Returns whether only the leader may serve the query.
             pub(crate) fn is_for_leader(&self) -> bool {
                 match self {
-                    $(Self::$name(query) => operation::Operation::is_for_leader(query),)+
+                    $(Self::$name(query) => operation::QueryHandler::is_for_leader(query),)+
                 }
             }
 
-            /// What the audit log and the metrics record of it.
+            /// Describes the query for the audit log and the metrics.
             pub(crate) fn audit(&self) -> namespace::audit::AuditedOperation {
                 match self {
-                    $(Self::$name(query) => operation::Operation::audit(query),)+
+                    $(Self::$name(query) => operation::QueryHandler::audit(query),)+
                 }
             }
 
             pub(crate) fn answer<V: namespace::view::View>(
                 &self,
-                ctx: &Context<'_, V>,
+                ctx: &QueryInputs<'_, V>,
             ) -> Result<Answer, namespace::QueryError> {
                 match self {
-                    $(Self::$name(query) => operation::Operation::answer(query, ctx),)+
+                    $(Self::$name(query) => operation::QueryHandler::answer(query, ctx),)+
                 }
             }
         }

@@ -6,7 +6,7 @@ use proto::v1::read_history::Selection;
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId, VersionId};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire::fields::{inode, key};
 use crate::wire::{snapshots, transfers};
 
@@ -39,13 +39,13 @@ impl TryFrom<v1::ReadHistory> for ReadHistory {
     }
 }
 
-impl Operation for ReadHistory {
+impl QueryHandler for ReadHistory {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("ReadHistory").on(self.bucket).and(self.snapshot.1.to_string())
     }
 
     /// Directories in a bucket with versioning are not delegated, so this recalls nothing.
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let page =
             query::history(&ctx.committed, ctx.caller, self.snapshot, self.bucket, &self.selection, &self.after)?;
         Ok(Answer::HistoryPage(transfers::history(page, ctx.classes)))

@@ -7,9 +7,9 @@ use proto::v1::read_snapshot::Query as Message;
 use proto::{WireError, v1};
 use types::{InodeId, SnapshotId};
 
-use super::Query;
-use super::operation::{Answer, Context, Operation};
-use crate::wire::fields::{inode, key, wrong};
+use super::ClientQuery;
+use super::operation::{Answer, QueryHandler, QueryInputs};
+use crate::wire::fields::{inode, invalid_field, key};
 use crate::wire::snapshots;
 
 /// A query that is answered from a snapshot.
@@ -22,7 +22,7 @@ pub(crate) struct ReadSnapshot {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum SnapshotQuery {
-    Ordinary(Box<Query>),
+    Ordinary(Box<ClientQuery>),
     PathOf(InodeId),
     NamesOf(InodeId, u32),
     SpaceAfter(Vec<u8>),
@@ -33,8 +33,8 @@ impl TryFrom<v1::ReadSnapshot> for ReadSnapshot {
 
     fn try_from(message: v1::ReadSnapshot) -> Result<Self, WireError> {
         let (directory, snapshot) = snapshots::reference(message.snapshot)?;
-        let ordinary = |kind| Query::read(kind).map(|query| SnapshotQuery::Ordinary(Box::new(query)));
-        let query = match message.query.ok_or(wrong("ReadSnapshot.query", "is missing"))? {
+        let ordinary = |kind| ClientQuery::read(kind).map(|query| SnapshotQuery::Ordinary(Box::new(query)));
+        let query = match message.query.ok_or(invalid_field("ReadSnapshot.query", "is missing"))? {
             Message::Access(message) => ordinary(Kind::Access(message))?,
             Message::Extents(message) => ordinary(Kind::Extents(message))?,
             Message::GetXattr(message) => ordinary(Kind::GetXattr(message))?,
@@ -52,7 +52,7 @@ impl TryFrom<v1::ReadSnapshot> for ReadSnapshot {
     }
 }
 
-impl Operation for ReadSnapshot {
+impl QueryHandler for ReadSnapshot {
     fn audit(&self) -> AuditedOperation {
         let operation = match &self.query {
             SnapshotQuery::Ordinary(query) => query.audit(),
@@ -65,11 +65,11 @@ impl Operation for ReadSnapshot {
     }
 
     /// No deferred change can affect a snapshot, so this recalls no delegation.
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
-        let Context { committed, caller, stream, session, datanodes, classes, watches, .. } = *ctx;
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
+        let QueryInputs { committed, caller, stream, session, datanodes, classes, watches, .. } = *ctx;
         let view = SnapshotView::open(&committed, caller, self.directory, self.snapshot)?;
         match &self.query {
-            SnapshotQuery::Ordinary(query) => query.answer(&Context {
+            SnapshotQuery::Ordinary(query) => query.answer(&QueryInputs {
                 state: &view,
                 committed: &view,
                 caller,

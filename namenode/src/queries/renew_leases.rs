@@ -4,7 +4,7 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 
 /// Renews the leases of a named writer, and checks its lease on one file if that is given.
@@ -24,7 +24,7 @@ impl TryFrom<v1::RenewLeases> for RenewLeases {
     }
 }
 
-impl Operation for RenewLeases {
+impl QueryHandler for RenewLeases {
     fn is_for_leader(&self) -> bool {
         true
     }
@@ -33,12 +33,12 @@ impl Operation for RenewLeases {
         AuditedOperation::internal("RenewLeases")
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let Some(inode) = self.inode else { return Ok(wire::done()) };
         let file = query::written_file(ctx.state, ctx.caller, (&self.writer, inode), self.for_block)?;
         Ok(match file.grant.filter(|_| self.with_grant) {
             Some(grant) => wire::relay::granted_file(&file, grant, ctx.classes),
-            None => wire::stated(&file.attributes, ctx.classes),
+            None => wire::stat_reply(&file.attributes, ctx.classes),
         })
     }
 }

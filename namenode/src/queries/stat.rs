@@ -4,11 +4,11 @@ use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::place;
 
-/// The attributes of a file or directory.
+/// Returns the attributes of a file or directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Stat {
     place: Where,
@@ -23,13 +23,13 @@ impl TryFrom<v1::Stat> for Stat {
     }
 }
 
-impl Operation for Stat {
+impl QueryHandler for Stat {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::read("Stat").on(&self.place)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let stat = if self.with_writers { query::stat_with_writers } else { query::stat };
-        stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stated(&row, ctx.classes))
+        stat(ctx.state, ctx.caller, &self.place).map(|row| wire::stat_reply(&row, ctx.classes))
     }
 }

@@ -5,26 +5,26 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::inode;
 
-/// Who holds a lock that stands in the way of another.
+/// Returns the holder of a lock that conflicts with the requested one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TestLock {
     inode: InodeId,
-    wish: LockRequest,
+    lock: LockRequest,
 }
 
 impl TryFrom<v1::TestLock> for TestLock {
     type Error = WireError;
 
     fn try_from(message: v1::TestLock) -> Result<Self, WireError> {
-        Ok(Self { inode: inode(message.inode, "TestLock.inode")?, wish: wire::lock_request(message.wish)? })
+        Ok(Self { inode: inode(message.inode, "TestLock.inode")?, lock: wire::lock_request(message.wish)? })
     }
 }
 
-impl Operation for TestLock {
+impl QueryHandler for TestLock {
     fn is_for_leader(&self) -> bool {
         true
     }
@@ -33,8 +33,8 @@ impl Operation for TestLock {
         AuditedOperation::internal("TestLock").on(self.inode)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let session = ctx.session.unwrap_or_default();
-        query::lock_holder(ctx.state, ctx.caller, session, self.inode, &self.wish).map(wire::lock_holder)
+        query::lock_holder(ctx.state, ctx.caller, session, self.inode, &self.lock).map(wire::lock_holder)
     }
 }

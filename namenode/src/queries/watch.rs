@@ -4,11 +4,12 @@ use namespace::{QueryError, query};
 use proto::{WireError, v1};
 use types::InodeId;
 
-use super::operation::{Answer, Context, Operation};
+use super::operation::{Answer, QueryHandler, QueryInputs};
 use crate::wire;
 use crate::wire::fields::inode;
 
-/// Whether the client may watch an inode. Its stream does so from before the query on, so that no change is missed.
+/// Checks that the client may watch an inode. The stream registers the watch before this query runs, so that no change
+/// is missed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Watch {
     pub(crate) inode: InodeId,
@@ -22,7 +23,7 @@ impl TryFrom<v1::Watch> for Watch {
     }
 }
 
-impl Operation for Watch {
+impl QueryHandler for Watch {
     fn is_for_leader(&self) -> bool {
         true
     }
@@ -31,7 +32,7 @@ impl Operation for Watch {
         AuditedOperation::internal("Watch").on(self.inode)
     }
 
-    fn answer<V: View>(&self, ctx: &Context<'_, V>) -> Result<Answer, QueryError> {
+    fn answer<V: View>(&self, ctx: &QueryInputs<'_, V>) -> Result<Answer, QueryError> {
         let allowed = query::may_watch(ctx.state, ctx.caller, self.inode);
         if allowed.is_err() {
             ctx.watches.unwatch(ctx.stream, self.inode);

@@ -1,14 +1,14 @@
-//! Who calls, and what that one may do.
+//! Authenticates and authorizes the callers of RPC methods.
 //!
-//! Every request passes [`Guarded`] before its handler. It compares the caller with the [table of methods](methods), and
-//! hands the [`Requester`] on to it.
+//! Every request passes [`AccessGuard`], which checks the caller against the [table of methods](methods) and attaches
+//! the [`Requester`] for the handler.
 //!
 //! Invariants, cited by tests:
-//! 1. With `checked`, nobody acts for a user other than the one whom the kernel names, unless trusted.
-//! 2. Nobody gets a group that the system does not list for that user.
-//! 3. A method that the table does not have is refused.
-//! 4. With `keys`, who has no key does nothing.
-//! 5. A key does what it is for, and nothing from the moment on when it is revoked.
+//! 1. With `checked`, an untrusted caller acts only as the user that the kernel reports for its socket.
+//! 2. A caller gets only the groups that the system lists for its user.
+//! 3. A method that is not in the table is refused.
+//! 4. With `keys`, a caller without a key can do nothing.
+//! 5. A key grants only the rights of its kind, and none once it is revoked.
 
 mod keys;
 mod methods;
@@ -43,10 +43,10 @@ use self::old_key::OldKey;
 use self::refused_hosts::RefusedHosts;
 pub(super) use self::requester::Requester;
 use self::users::{AuthenticatedUser, LocalUsers};
-use crate::rpc::peer::{Peer, PeerIdentity};
+use crate::rpc::peer::{PeerIdentity, RpcPeer};
 use crate::settings::{Config, LocalAccess, Settings};
-use crate::state::raft::Handle;
-use crate::state::store::Store;
+use crate::state::raft::RaftHandle;
+use crate::state::store::StateStore;
 
 fn unidentified(error: &OwnerError) -> Arc<str> {
     let text = format!(
@@ -56,31 +56,31 @@ fn unidentified(error: &OwnerError) -> Arc<str> {
     text.into()
 }
 
-/// For a client on this machine that does not use TLS.
+/// The error for a local client that connects without TLS when keys are required.
 const KEY_NEEDED: &str = "the namenodes require a key, and this client has none; use a configuration file with cluster_key \
                           and [credentials], such as the client.toml that ashlar init wrote";
 
 const NO_LEADER: &str = "this namenode has no leader and cannot check whether the key is still valid; \
      try again, or use a configuration file with cluster.key";
 
-/// Decides who callers are, by the configuration.
+/// Identifies callers and checks their permissions.
 #[derive(Debug)]
 pub(crate) struct AccessControl {
     mode: LocalAccess,
-    /// Who has it may do everything.
+    /// The cluster key, whose holders may call every method.
     cluster_key: Option<PublicKey>,
-    /// The same, while it is being replaced.
+    /// The previous cluster key, which keeps its rights during a rotation.
     old_key: Option<OldKey>,
-    /// Uid 0, the user of this process, and those of the configuration.
+    /// The trusted uids: 0, the user of this process, and the configured ones.
     trusted: BTreeSet<u32>,
     users: LocalUsers,
-    /// Has the supergroup.
-    store: Arc<Store>,
+    /// The state, from which keys and the supergroup are read.
+    store: Arc<StateStore>,
     pub(super) refused: RefusedHosts,
 }
 
 impl AccessControl {
-    pub(crate) fn new(config: &Config, store: Arc<Store>) -> Result<Self, String> {
+    pub(crate) fn new(config: &Config, store: Arc<StateStore>) -> Result<Self, String> {
         let mut trusted = trusted_users(&config.settings)?;
         trusted.extend([0, rustix::process::geteuid().as_raw()]);
         let cluster_key = config.credentials.as_ref().map(|credentials| credentials.cluster_key);
@@ -97,12 +97,12 @@ impl AccessControl {
         })
     }
 
-    /// Whether it matters which process has the other end of a connection without TLS.
+    /// Returns whether the user of a connection without TLS must be looked up.
     pub(super) fn is_checked(&self) -> bool {
         self.mode == LocalAccess::Checked
     }
 
-    /// Returns whose process made a connection on this machine. Blocks for a moment. An error may be over at the next attempt.
+    /// Returns the user whose process owns a local connection. Blocks briefly. Errors may be transient.
     pub(super) fn identify(&self, stream: &TcpStream) -> io::Result<PeerIdentity> {
         match socket_owner::find(stream) {
             Ok(uid) => Ok(PeerIdentity::Process(uid)),
@@ -111,7 +111,7 @@ impl AccessControl {
         }
     }
 
-    /// Returns what a connection proves by itself.
+    /// Returns the identity that follows from the connection alone, without looking up the owner of its socket.
     pub(super) fn identity_without_lookup(&self, stream: &Accepted) -> PeerIdentity {
         match stream.client_key() {
             Some(key) => PeerIdentity::Key(key),
@@ -120,7 +120,7 @@ impl AccessControl {
         }
     }
 
-    async fn requester(&self, peer: Option<&Peer>) -> Result<Requester, Status> {
+    async fn requester(&self, peer: Option<&RpcPeer>) -> Result<Requester, Status> {
         let uid = match peer.map(|peer| &peer.identity) {
             Some(PeerIdentity::Unchecked) => return Ok(Requester::Trusted(None)),
             Some(PeerIdentity::Process(uid)) => *uid,
@@ -133,15 +133,15 @@ impl AccessControl {
         }
         self.users.find(uid).await.map(Requester::User).map_err(|error| {
             warn!(uid, %error, "cannot look up the groups of a user");
-            // Clients try again.
+            // Clients retry on this status.
             Status::unavailable(format!("cannot look up the groups of uid {uid}: {error}"))
         })
     }
 
-    /// Returns who sends a request, if that one may call the method.
-    async fn admit(&self, method: &str, peer: Option<&Peer>, has_leader: bool) -> Result<Requester, Status> {
+    /// Returns the requester, or an error if it may not call the method.
+    async fn admit(&self, method: &str, peer: Option<&RpcPeer>, has_leader: bool) -> Result<Requester, Status> {
         let requester = self.requester(peer).await?;
-        // Invariant 3.
+        // Unknown methods are refused (invariant 3).
         let Some(needed) = permission(method) else {
             return Err(Status::unimplemented(format!("unknown method {method}")));
         };
@@ -150,7 +150,7 @@ impl AccessControl {
             debug!(method, reason, "request refused");
             Status::permission_denied(reason)
         })?;
-        // Invariant 5: a member that is cut off has not heard of a revocation.
+        // A member without a leader may have missed a revocation (invariant 5).
         if needed == Permission::Superuser && requester.has_key() && !has_leader {
             return Err(Status::unavailable(NO_LEADER));
         }
@@ -161,7 +161,7 @@ impl AccessControl {
         Ok(user.is_superuser(self.supergroup()?))
     }
 
-    /// Refuses a user who is neither a superuser nor the owner of what is at a path.
+    /// Fails unless the user is a superuser or owns `path`.
     pub(super) fn check_owner(&self, user: &AuthenticatedUser, path: &[u8]) -> Result<(), Status> {
         if self.is_superuser(user)? {
             return Ok(());
@@ -170,7 +170,7 @@ impl AccessControl {
         let caller = Caller::of_query(&*self.store, Some(&user.principal)).map_err(QueryError::View);
         match caller.and_then(|caller| query::stat(&*self.store, caller, &place)) {
             Ok(found) if found.uid == user.principal.uid => Ok(()),
-            Ok(_) => Err(Status::permission_denied(format!("{user} is not its owner; {}", user.way_out()))),
+            Ok(_) => Err(Status::permission_denied(format!("{user} is not its owner; {}", user.remedy()))),
             Err(QueryError::Refused(error)) => Err(Status::invalid_argument(error.to_string())),
             Err(QueryError::View(error)) => Err(Status::internal(error.to_string())),
         }
@@ -187,15 +187,15 @@ pub(crate) fn trusted_users(settings: &Settings) -> Result<BTreeSet<u32>, String
     uids.collect::<Result<_, _>>().map_err(|error| format!("trusted_users: {error}"))
 }
 
-/// A service behind the check of its callers.
+/// Middleware that authorizes each request before the inner service handles it.
 #[derive(Debug, Clone)]
-pub(super) struct Guarded<S> {
+pub(super) struct AccessGuard<S> {
     pub(super) access: Arc<AccessControl>,
-    pub(super) raft: Handle,
+    pub(super) raft: RaftHandle,
     pub(super) inner: S,
 }
 
-impl<S> Service<http::Request<Body>> for Guarded<S>
+impl<S> Service<http::Request<Body>> for AccessGuard<S>
 where
     S: Service<http::Request<Body>, Response = http::Response<Body>> + Clone + Send + 'static,
     S::Future: Send,
@@ -209,14 +209,14 @@ where
     }
 
     fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
-        // The one that is ready takes the request; its clone may have to wait first.
+        // Use the instance that was polled ready; its clone may not be ready.
         let next = self.inner.clone();
         let mut inner = std::mem::replace(&mut self.inner, next);
         let access = Arc::clone(&self.access);
         let has_leader = self.raft.leadership().leader != 0;
         Box::pin(async move {
             let method = request.uri().path();
-            let peer = request.extensions().get::<Peer>();
+            let peer = request.extensions().get::<RpcPeer>();
             match access.admit(method, peer, has_leader).await {
                 Ok(requester) => {
                     request.extensions_mut().insert(requester);

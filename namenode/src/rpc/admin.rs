@@ -1,4 +1,4 @@
-//! What operators call. Every member answers for itself.
+//! The admin service for operators. Each member replies from its own state.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,24 +18,24 @@ use tonic::{Request, Response, Status};
 use tracing::info;
 use types::{ClusterLevel, Code, InodeId, NodeId, SessionId, Timestamp};
 
-use super::Service;
+use super::ServiceContext;
 use super::access::Requester;
-use crate::audit::{AuditSource, Entry};
+use crate::audit::{AuditRecord, AuditSource};
 use crate::clock::wall_clock;
 use crate::member::identity::Founder;
-use crate::rpc::peer::Peer;
-use crate::state::store::Store;
+use crate::rpc::peer::RpcPeer;
+use crate::state::store::StateStore;
 use crate::wire;
 
-/// How long another member may take to lead. The library gives a transfer up after an election timeout.
-const TRANSFER: Duration = Duration::from_secs(3);
-/// The bytes after which a page of the report on the datanodes ends.
+/// How long to wait for a leadership transfer. The Raft library abandons one after an election timeout.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The size limit of one page of the datanode report, in bytes.
 const REPORT_PAGE: usize = 256 << 10;
 
-pub(super) struct Admin(pub(super) Arc<Service>);
+pub(super) struct AdminService(pub(super) Arc<ServiceContext>);
 
 #[tonic::async_trait]
-impl v1::admin_server::Admin for Admin {
+impl v1::admin_server::Admin for AdminService {
     type FsckStream = ReceiverStream<Result<v1::FsckBatch, Status>>;
 
     async fn fsck(&self, request: Request<v1::FsckRequest>) -> Result<Response<Self::FsckStream>, Status> {
@@ -54,10 +54,10 @@ impl v1::admin_server::Admin for Admin {
         let stopped =
             stopped.map(|(node, reason, age)| v1::StopNotice { node, reason, age_ms: age.as_millis() as u64 });
         let stopped = stopped.collect();
-        let leads = self.0.state.raft.leadership().serving;
+        let is_leader = self.0.state.raft.leadership().serving;
         let mut reply = v1::DescribeReply { settings, capacity, free, rack_map_problem, stopped, ..Default::default() };
         reply.level = self.0.state.progress.level.get().get();
-        if leads {
+        if is_leader {
             [reply.crowded_blocks, reply.exposed_blocks] = self.0.leader.redundancy.crowded_and_exposed();
             reply.silent_members = self.0.member.roster.silent(Instant::now());
         }
@@ -84,10 +84,10 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::AcknowledgeRequest>,
     ) -> Result<Response<v1::AcknowledgeReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::AcknowledgeRequest { until, by } = request.into_inner();
-        let done = super::incidents::acknowledge(&self.0, until).await.map(|()| v1::AcknowledgeReply {});
-        self.0.audit_operator(from, by, "Acknowledge", "incidents".to_owned(), done).await.map(Response::new)
+        let result = super::incidents::acknowledge(&self.0, until).await.map(|()| v1::AcknowledgeReply {});
+        self.0.audit_operator(from, by, "Acknowledge", "incidents".to_owned(), result).await.map(Response::new)
     }
 
     async fn list_sessions(
@@ -101,19 +101,19 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::EndSessionRequest>,
     ) -> Result<Response<v1::EndSessionReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::EndSessionRequest { session, by } = request.into_inner();
-        let done = super::sessions::end(&self.0, SessionId::new(session)).await.map(|()| v1::EndSessionReply {});
-        self.0.audit_operator(from, by, "EndSession", format!("session {session}"), done).await.map(Response::new)
+        let result = super::sessions::end(&self.0, SessionId::new(session)).await.map(|()| v1::EndSessionReply {});
+        self.0.audit_operator(from, by, "EndSession", format!("session {session}"), result).await.map(Response::new)
     }
 
     type BackupStream = super::backup::Chunks;
 
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Result<Response<Self::BackupStream>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::BackupRequest { by, any_member } = request.into_inner();
-        let done = super::backup::start(&self.0, any_member);
-        self.0.audit_operator(from, by, "Backup", "the metadata".to_owned(), done).await.map(Response::new)
+        let result = super::backup::start(&self.0, any_member);
+        self.0.audit_operator(from, by, "Backup", "the metadata".to_owned(), result).await.map(Response::new)
     }
 
     async fn status(&self, _: Request<v1::StatusRequest>) -> Result<Response<v1::StatusReply>, Status> {
@@ -121,44 +121,44 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn audit(&self, request: Request<v1::AuditRequest>) -> Result<Response<v1::AuditReply>, Status> {
-        let most = match request.into_inner().limit {
+        let limit = match request.into_inner().limit {
             0 => usize::MAX,
             limit => limit as usize,
         };
-        Ok(Response::new(v1::AuditReply { entries: self.0.clients.audit.recent(most) }))
+        Ok(Response::new(v1::AuditReply { entries: self.0.clients.audit.recent(limit) }))
     }
 
     async fn raft_transfer(
         &self,
         request: Request<v1::RaftTransferRequest>,
     ) -> Result<Response<v1::RaftTransferReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let what = format!("namenode {}", request.node);
+        let subject = format!("namenode {}", request.node);
         let by = String::new();
-        let done = self.raft_transfer_now(request).await;
-        self.0.audit_operator(from, by, "RaftTransfer", what, done).await.map(Response::new)
+        let result = self.transfer_leadership(request).await;
+        self.0.audit_operator(from, by, "RaftTransfer", subject, result).await.map(Response::new)
     }
 
     async fn raft_add(&self, request: Request<v1::RaftAddRequest>) -> Result<Response<v1::RaftAddReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let what = request.address.clone();
+        let subject = request.address.clone();
         let by = String::new();
-        let done = self.raft_add_now(request).await;
-        self.0.audit_operator(from, by, "RaftAdd", what, done).await.map(Response::new)
+        let result = self.add_member(request).await;
+        self.0.audit_operator(from, by, "RaftAdd", subject, result).await.map(Response::new)
     }
 
     async fn raft_remove(
         &self,
         request: Request<v1::RaftRemoveRequest>,
     ) -> Result<Response<v1::RaftRemoveReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let what = format!("namenode {}", request.node);
+        let subject = format!("namenode {}", request.node);
         let by = String::new();
-        let done = self.raft_remove_now(request).await;
-        self.0.audit_operator(from, by, "RaftRemove", what, done).await.map(Response::new)
+        let result = self.remove_member(request).await;
+        self.0.audit_operator(from, by, "RaftRemove", subject, result).await.map(Response::new)
     }
 
     async fn raft_snapshot(
@@ -170,22 +170,22 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn scrub(&self, request: Request<v1::ScrubRequest>) -> Result<Response<v1::ScrubReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let what = datanode_or_all(request.node);
+        let subject = datanode_or_all(request.node);
         let by = request.by.clone();
-        let done = self.scrub_now(request).await;
-        self.0.audit_operator(from, by, "Scrub", what, done).await.map(Response::new)
+        let result = self.start_scrub(request).await;
+        self.0.audit_operator(from, by, "Scrub", subject, result).await.map(Response::new)
     }
 
     async fn scrub_stripes(
         &self,
         request: Request<v1::ScrubStripesRequest>,
     ) -> Result<Response<v1::ScrubStripesReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::ScrubStripesRequest { token, by } = request.into_inner();
-        let done = super::jobs::scrub_stripes(&self.0, token, by.clone()).await;
-        self.0.audit_operator(from, by, "ScrubStripes", "all stripes".to_owned(), done).await.map(Response::new)
+        let result = super::jobs::scrub_stripes(&self.0, token, by.clone()).await;
+        self.0.audit_operator(from, by, "ScrubStripes", "all stripes".to_owned(), result).await.map(Response::new)
     }
 
     async fn policies(&self, _: Request<v1::PoliciesRequest>) -> Result<Response<v1::PoliciesReply>, Status> {
@@ -193,13 +193,13 @@ impl v1::admin_server::Admin for Admin {
     }
 
     async fn set_policy(&self, request: Request<v1::SetPolicyRequest>) -> Result<Response<v1::SetPolicyReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
         let value = request.value.map_or_else(|| "as configured".to_owned(), |value| value.to_string());
-        let what = format!("{}: {value}", request.name);
+        let subject = format!("{}: {value}", request.name);
         let by = request.by.clone();
-        let done = super::policies::set(&self.0, request).await.map(|()| v1::SetPolicyReply {});
-        self.0.audit_operator(from, by, "SetPolicy", what, done).await.map(Response::new)
+        let result = super::policies::set(&self.0, request).await.map(|()| v1::SetPolicyReply {});
+        self.0.audit_operator(from, by, "SetPolicy", subject, result).await.map(Response::new)
     }
 
     async fn classes(&self, request: Request<v1::ClassesRequest>) -> Result<Response<v1::ClassesReply>, Status> {
@@ -210,24 +210,24 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::DefineClassRequest>,
     ) -> Result<Response<v1::DefineClassReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::DefineClassRequest { class, by } = request.into_inner();
         let class = super::classes::definition(class)?;
-        let what = super::classes::describe(&class);
-        let done = super::classes::define(&self.0, class, by.clone()).await.map(|()| v1::DefineClassReply {});
-        self.0.audit_operator(from, by, "DefineClass", what, done).await.map(Response::new)
+        let subject = super::classes::describe(&class);
+        let result = super::classes::define(&self.0, class, by.clone()).await.map(|()| v1::DefineClassReply {});
+        self.0.audit_operator(from, by, "DefineClass", subject, result).await.map(Response::new)
     }
 
     async fn set_default_class(
         &self,
         request: Request<v1::SetDefaultClassRequest>,
     ) -> Result<Response<v1::SetDefaultClassReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::SetDefaultClassRequest { name, by } = request.into_inner();
         let name = proto::class_name(&name, "SetDefaultClassRequest.name").map_err(super::classes::invalid)?;
-        let done = super::classes::set_default(&self.0, name.as_deref(), by.clone()).await;
-        let what = name.unwrap_or_else(|| "STANDARD".to_owned());
-        self.0.audit_operator(from, by, "SetDefaultClass", what, done).await?;
+        let result = super::classes::set_default(&self.0, name.as_deref(), by.clone()).await;
+        let subject = name.unwrap_or_else(|| "STANDARD".to_owned());
+        self.0.audit_operator(from, by, "SetDefaultClass", subject, result).await?;
         Ok(Response::new(v1::SetDefaultClassReply {}))
     }
 
@@ -239,11 +239,11 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::FinalizeUpgradeRequest>,
     ) -> Result<Response<v1::FinalizeUpgradeReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let by = request.into_inner().by;
-        let done = super::upgrade::finalize(&self.0).await;
-        let what = format!("cluster level {}", ClusterLevel::HIGHEST);
-        let level = self.0.audit_operator(from, by, "FinalizeUpgrade", what, done).await?;
+        let result = super::upgrade::finalize(&self.0).await;
+        let subject = format!("cluster level {}", ClusterLevel::HIGHEST);
+        let level = self.0.audit_operator(from, by, "FinalizeUpgrade", subject, result).await?;
         Ok(Response::new(v1::FinalizeUpgradeReply { level: level.get() }))
     }
 
@@ -287,39 +287,40 @@ impl v1::admin_server::Admin for Admin {
         if let Requester::User(user) = Requester::of(&request)
             && !self.0.clients.access.is_superuser(&user)?
         {
-            // These may be files of others.
+            // The paths may belong to other users.
             reply.jobs.iter_mut().flat_map(|job| &mut job.held).for_each(|held| held.path.clear());
         }
         Ok(Response::new(reply))
     }
 
     async fn balance(&self, request: Request<v1::BalanceRequest>) -> Result<Response<v1::BalanceReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
         let by = request.by.clone();
-        let done = super::balance::start(&self.0, request).await;
-        self.0.audit_operator(from, by, "Balance", "all datanodes".to_owned(), done).await.map(Response::new)
+        let result = super::balance::start(&self.0, request).await;
+        self.0.audit_operator(from, by, "Balance", "all datanodes".to_owned(), result).await.map(Response::new)
     }
 
     async fn control_job(
         &self,
         request: Request<v1::ControlJobRequest>,
     ) -> Result<Response<v1::ControlJobReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let of = if request.task.is_empty() { format!("job {}", request.job) } else { format!("{:?}", request.task) };
-        let what = format!("{of}: {}", request.action().as_str_name());
+        let target =
+            if request.task.is_empty() { format!("job {}", request.job) } else { format!("{:?}", request.task) };
+        let subject = format!("{target}: {}", request.action().as_str_name());
         let by = request.by.clone();
-        let done = self.control_job_now(request).await;
-        self.0.audit_operator(from, by, "ControlJob", what, done).await.map(Response::new)
+        let result = self.apply_job_control(request).await;
+        self.0.audit_operator(from, by, "ControlJob", subject, result).await.map(Response::new)
     }
 
     async fn report(&self, request: Request<v1::ReportRequest>) -> Result<Response<v1::ReportReply>, Status> {
-        let serves = self.0.state.raft.leadership().serving;
+        let is_leader = self.0.state.raft.leadership().serving;
         let (leaving, _) = self.0.datanodes.services();
         let scanned = &self.0.leader.redundancy;
         let tally = |node| match leaving.contains(&node) {
-            _ if !serves => None,
+            _ if !is_leader => None,
             true => scanned.drain_tally(node),
             false => scanned.tally(node),
         };
@@ -332,20 +333,20 @@ impl v1::admin_server::Admin for Admin {
             datanode.refusal =
                 self.0.clients.access.refused.of_datanode(node, host, Instant::now()).unwrap_or_default();
         }
-        if serves {
+        if is_leader {
             super::volumes::add_progress(&self.0, &mut datanodes);
         }
         Ok(Response::new(v1::ReportReply { datanodes, removed, more }))
     }
 
     async fn reclaim(&self, request: Request<v1::ReclaimRequest>) -> Result<Response<v1::ReclaimReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::ReclaimRequest { until, by } = request.into_inner();
-        let done = super::space::reclaim(&self.0, Timestamp::from_nanos(until)).await;
-        // Who asks how many are left changes nothing.
+        let result = super::space::reclaim(&self.0, Timestamp::from_nanos(until)).await;
+        // A request with `until` only polls the progress, so it is not audited.
         match until {
-            0 => self.0.audit_operator(from, by, "Reclaim", "the space of removed files".to_owned(), done).await,
-            _ => done,
+            0 => self.0.audit_operator(from, by, "Reclaim", "the space of removed files".to_owned(), result).await,
+            _ => result,
         }
         .map(Response::new)
     }
@@ -354,87 +355,89 @@ impl v1::admin_server::Admin for Admin {
         &self,
         request: Request<v1::InviteNodeRequest>,
     ) -> Result<Response<v1::InviteNodeReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let what = format!("node {}", request.name);
+        let subject = format!("node {}", request.name);
         let by = request.by.clone();
-        let done = super::identities::invite(&self.0, request).await;
-        self.0.audit_operator(from, by, "InviteNode", what, done).await.map(Response::new)
+        let result = super::identities::invite(&self.0, request).await;
+        self.0.audit_operator(from, by, "InviteNode", subject, result).await.map(Response::new)
     }
 
     async fn expel_node(&self, request: Request<v1::ExpelNodeRequest>) -> Result<Response<v1::ExpelNodeReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let what = format!("node {}", request.name);
+        let subject = format!("node {}", request.name);
         let by = request.by.clone();
-        let done = super::identities::expel(&self.0, request).await;
-        self.0.audit_operator(from, by, "ExpelNode", what, done).await.map(Response::new)
+        let result = super::identities::expel(&self.0, request).await;
+        self.0.audit_operator(from, by, "ExpelNode", subject, result).await.map(Response::new)
     }
 
     async fn forget_datanode(
         &self,
         request: Request<v1::ForgetDatanodeRequest>,
     ) -> Result<Response<v1::ForgetDatanodeReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::ForgetDatanodeRequest { node, by } = request.into_inner();
-        let done = self.forget_datanode_now(NodeId::new(node)).await;
-        self.0.audit_operator(from, by, "ForgetDatanode", format!("datanode {node}"), done).await.map(Response::new)
+        let result = self.remove_datanode(NodeId::new(node)).await;
+        self.0.audit_operator(from, by, "ForgetDatanode", format!("datanode {node}"), result).await.map(Response::new)
     }
 
     async fn drain_volume(
         &self,
         request: Request<v1::DrainVolumeRequest>,
     ) -> Result<Response<v1::DrainVolumeReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let v1::DrainVolumeRequest { storage, drain, by } = request.into_inner();
         let storage = proto::storage_id(&storage, "DrainVolumeRequest.storage")
             .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let what = format!("volume {storage}: {}", if drain { "drain" } else { "in service" });
-        let done = super::volumes::drain(&self.0, storage, drain).await.map(|()| v1::DrainVolumeReply {});
-        self.0.audit_operator(from, by, "DrainVolume", what, done).await.map(Response::new)
+        let subject = format!("volume {storage}: {}", if drain { "drain" } else { "in service" });
+        let result = super::volumes::drain(&self.0, storage, drain).await.map(|()| v1::DrainVolumeReply {});
+        self.0.audit_operator(from, by, "DrainVolume", subject, result).await.map(Response::new)
     }
 
     async fn set_service(
         &self,
         request: Request<v1::SetServiceRequest>,
     ) -> Result<Response<v1::SetServiceReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let request = request.into_inner();
-        let what = format!("datanode {}: {}", request.node, request.service().as_str_name());
+        let subject = format!("datanode {}: {}", request.node, request.service().as_str_name());
         let by = request.by.clone();
-        let done = self.set_service_now(request).await;
-        self.0.audit_operator(from, by, "SetService", what, done).await.map(Response::new)
+        let result = self.change_service(request).await;
+        self.0.audit_operator(from, by, "SetService", subject, result).await.map(Response::new)
     }
 }
 
-impl Service {
-    /// Writes a line of what an operator did into the audit log. `by` is what the operator calls itself.
+impl ServiceContext {
+    /// Writes an operator's action to the audit log, and returns `result` unchanged. `by` is the name that the operator
+    /// supplied.
     pub(super) async fn audit_operator<T>(
         &self,
         from: AuditSource,
         by: String,
         operation: &'static str,
-        what: String,
-        done: Result<T, Status>,
+        subject: String,
+        result: Result<T, Status>,
     ) -> Result<T, Status> {
-        let refused = done.as_ref().err().map(|status| match status.code() {
+        let refused = result.as_ref().err().map(|status| match status.code() {
             tonic::Code::InvalidArgument => Code::InvalidArgument,
             tonic::Code::NotFound => Code::NotFound,
             tonic::Code::FailedPrecondition => Code::PreconditionFailed,
             tonic::Code::Aborted | tonic::Code::Unavailable => Code::Busy,
             _ => Code::Io,
         });
-        if self.clients.audit.takes(AuditClass::Change, refused) {
-            let operation = AuditedOperation::change(operation).on(what);
-            let entry = Entry { at: SystemTime::now(), operation, principal: None, by, from, session: None, refused };
+        if self.clients.audit.should_log(AuditClass::Change, refused) {
+            let operation = AuditedOperation::change(operation).on(subject);
+            let entry =
+                AuditRecord { at: SystemTime::now(), operation, principal: None, by, from, session: None, refused };
             self.clients.audit.write(vec![entry]).await;
         }
-        done
+        result
     }
 }
 
-impl Admin {
-    async fn raft_transfer_now(&self, request: v1::RaftTransferRequest) -> Result<v1::RaftTransferReply, Status> {
+impl AdminService {
+    async fn transfer_leadership(&self, request: v1::RaftTransferRequest) -> Result<v1::RaftTransferReply, Status> {
         let service = &self.0;
         let node = request.node;
         let leadership = service.state.raft.leadership();
@@ -448,23 +451,23 @@ impl Admin {
         if node != 0 && service.member.roster.group().member(node).is_none() {
             return Err(Status::invalid_argument(format!("namenode {node} is not a member")));
         }
-        match service.state.raft.hand_over((node != 0).then_some(node), TRANSFER).await {
-            Some(now) => Ok(v1::RaftTransferReply { term: now.term, leader: now.leader }),
+        match service.state.raft.hand_over((node != 0).then_some(node), TRANSFER_TIMEOUT).await {
+            Some(successor) => Ok(v1::RaftTransferReply { term: successor.term, leader: successor.leader }),
             None => Err(Status::unavailable("no other member took over; is one running and up to date?")),
         }
     }
 
-    async fn raft_add_now(&self, request: v1::RaftAddRequest) -> Result<v1::RaftAddReply, Status> {
+    async fn add_member(&self, request: v1::RaftAddRequest) -> Result<v1::RaftAddReply, Status> {
         let node = super::membership::add(&self.0, &request.address).await?;
         Ok(v1::RaftAddReply { node })
     }
 
-    async fn raft_remove_now(&self, request: v1::RaftRemoveRequest) -> Result<v1::RaftRemoveReply, Status> {
+    async fn remove_member(&self, request: v1::RaftRemoveRequest) -> Result<v1::RaftRemoveReply, Status> {
         super::membership::remove(&self.0, request.node).await?;
         Ok(v1::RaftRemoveReply {})
     }
 
-    async fn scrub_now(&self, request: v1::ScrubRequest) -> Result<v1::ScrubReply, Status> {
+    async fn start_scrub(&self, request: v1::ScrubRequest) -> Result<v1::ScrubReply, Status> {
         let service = &self.0;
         let v1::ScrubRequest { node, pass, by } = request;
         if pass == 0 {
@@ -478,35 +481,35 @@ impl Admin {
             }
         }
         let plan = JobPlan::Scrub { node: (node != 0).then(|| NodeId::new(node)), pass };
-        let owner = super::jobs::by(by)?;
+        let owner = super::jobs::operator_name(by)?;
         let reason = "verify all replicas".to_owned();
-        // The leader's tasks order it from the datanodes.
-        super::jobs::order(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token: pass } }))
+        // The background task for jobs sends the orders to the datanodes.
+        super::jobs::submit(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token: pass } }))
             .await?;
         Ok(v1::ScrubReply { nodes: nodes.iter().map(|node| node.get()).collect() })
     }
 
-    async fn control_job_now(&self, request: v1::ControlJobRequest) -> Result<v1::ControlJobReply, Status> {
+    async fn apply_job_control(&self, request: v1::ControlJobRequest) -> Result<v1::ControlJobReply, Status> {
         super::jobs::control(&self.0, request).await?;
         Ok(v1::ControlJobReply {})
     }
 
-    async fn forget_datanode_now(&self, node: NodeId) -> Result<v1::ForgetDatanodeReply, Status> {
-        // It would register anew at once.
+    async fn remove_datanode(&self, node: NodeId) -> Result<v1::ForgetDatanodeReply, Status> {
+        // A running datanode would register again immediately.
         if self.0.datanodes.is_alive(node) {
             return Err(Status::failed_precondition(format!("datanode {node} is running: stop it first")));
         }
-        super::jobs::order(&self.0, ForgetDatanode { node }.into()).await?;
+        super::jobs::submit(&self.0, ForgetDatanode { node }.into()).await?;
         info!(%node, "datanode forgotten");
         Ok(v1::ForgetDatanodeReply {})
     }
 
-    async fn set_service_now(&self, request: v1::SetServiceRequest) -> Result<v1::SetServiceReply, Status> {
+    async fn change_service(&self, request: v1::SetServiceRequest) -> Result<v1::SetServiceReply, Status> {
         let service = wire::service(&request, wall_clock());
         let (node, service) = service.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let by = super::jobs::by(request.by)?;
+        let by = super::jobs::operator_name(request.by)?;
         let command = Command::SetService(SetService { node, service, only_if: None, by: Some(by.clone()) });
-        super::jobs::order(&self.0, command).await?;
+        super::jobs::submit(&self.0, command).await?;
         info!(%node, ?service, by, "datanode service state changed");
         Ok(v1::SetServiceReply {})
     }
@@ -516,18 +519,18 @@ fn datanode_or_all(node: u64) -> String {
     if node == 0 { "all datanodes".to_owned() } else { format!("datanode {node}") }
 }
 
-/// The bytes of the file system that a directory is on, and those that are free; zeros if it does not say.
+/// Returns the capacity and the free bytes of the file system that holds `dir`, or zeros on an error.
 pub(crate) fn space(dir: &Path) -> (u64, u64) {
-    rustix::fs::statvfs(dir).map_or((0, 0), |found| (found.f_blocks * found.f_frsize, found.f_bavail * found.f_frsize))
+    rustix::fs::statvfs(dir).map_or((0, 0), |stats| (stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize))
 }
 
-/// What this member says of itself.
-pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status> {
+/// Returns the status of this member.
+pub(crate) async fn status(service: &ServiceContext) -> Result<v1::StatusReply, Status> {
     let raft = service.state.raft.status().await;
     let raft = raft.ok_or_else(|| Status::unavailable("the raft thread does not respond"))?;
     let store = service.state.store.clone();
-    let counted = tokio::task::spawn_blocking(move || count(&store)).await;
-    let counted = counted
+    let totals = tokio::task::spawn_blocking(move || count(&store)).await;
+    let totals = totals
         .map_err(|error| Status::internal(error.to_string()))?
         .map_err(|error| Status::internal(error.to_string()))?;
     let members = raft.matched.iter().map(|&(node, matched)| v1::Member {
@@ -538,7 +541,7 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
     });
     let [datanodes_alive, datanodes_suspect, datanodes_dead] = service.datanodes.count_by_liveness();
     let counters = &service.state.progress.counters;
-    let leads = service.state.raft.leadership().serving;
+    let is_leader = service.state.raft.leadership().serving;
     Ok(v1::StatusReply {
         cluster: service.member.config.cluster.as_bytes().to_vec(),
         node: service.member.config.settings.member.node,
@@ -549,12 +552,12 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
         first_index: raft.first,
         last_index: raft.last,
         members: members.collect(),
-        files: counted.files,
-        directories: counted.directories,
-        bytes: counted.bytes,
-        blocks: counted.blocks,
-        sessions: counted.sessions,
-        redundancy: if leads { service.leader.redundancy() } else { None },
+        files: totals.files,
+        directories: totals.directories,
+        bytes: totals.bytes,
+        blocks: totals.blocks,
+        sessions: totals.sessions,
+        redundancy: if is_leader { service.leader.redundancy() } else { None },
         log: Some(v1::LogStatistics {
             syncs: counters.syncs.get(),
             entries: counters.entries.get(),
@@ -564,11 +567,11 @@ pub(crate) async fn status(service: &Service) -> Result<v1::StatusReply, Status>
         datanodes_alive,
         datanodes_suspect,
         datanodes_dead,
-        disk: service.member.roster.own().disk.map_or_else(Vec::new, |disk| disk.as_bytes().to_vec()),
+        disk: service.member.roster.local().disk.map_or_else(Vec::new, |disk| disk.as_bytes().to_vec()),
         founders: service.member.founders.iter().map(founder).collect(),
         removed: raft.group.removed,
         stalled: service.state.raft.stalled(),
-        safe_mode: counted.safe_mode,
+        safe_mode: totals.safe_mode,
         highest_level: ClusterLevel::HIGHEST.get(),
     })
 }
@@ -578,7 +581,7 @@ fn founder(founder: &Founder) -> v1::Founder {
 }
 
 #[derive(Default)]
-struct Counted {
+struct StateTotals {
     files: u64,
     directories: u64,
     bytes: u64,
@@ -587,20 +590,20 @@ struct Counted {
     safe_mode: Option<v1::SafeMode>,
 }
 
-fn count(store: &Store) -> Result<Counted, ViewError> {
-    let held = store.state();
-    let state = held.snapshot();
+fn count(store: &StateStore) -> Result<StateTotals, ViewError> {
+    let guard = store.state();
+    let state = guard.snapshot();
     let root = Where { base: InodeId::ROOT, path: Vec::new() };
     let safe_mode = policy::safe_mode(&state)?
         .map(|on| v1::SafeMode { since: on.since.map_or(0, Timestamp::nanos), by: on.by.unwrap_or_default() });
     let usage = match query::stat(&state, namespace::Caller::SYSTEM, &root) {
         Ok(row) => row.usage.unwrap_or_default(),
         // Not formatted yet.
-        Err(QueryError::Refused(_)) => return Ok(Counted::default()),
+        Err(QueryError::Refused(_)) => return Ok(StateTotals::default()),
         Err(QueryError::View(error)) => return Err(error),
     };
     let totals = query::totals(&state)?;
-    Ok(Counted {
+    Ok(StateTotals {
         files: usage.files,
         directories: usage.directories,
         bytes: usage.bytes,

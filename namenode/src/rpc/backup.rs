@@ -1,4 +1,4 @@
-//! A backup of the metadata, in one stream: see module [`crate::state::backup`].
+//! Streams a backup of the metadata. See [`crate::state::backup`] for the format.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,31 +11,32 @@ use tonic::Status;
 use tracing::{info, warn};
 use types::Timestamp;
 
-use super::snapshots::{CHUNKS, send};
-use super::{Service, jobs};
+use super::snapshots::{CHUNKS_IN_FLIGHT, send};
+use super::{ServiceContext, jobs};
 use crate::clock::wall_clock;
 use crate::state::backup;
-use crate::state::raft::Export;
+use crate::state::raft::SnapshotExport;
 
-/// Between two looks whether the checkpoint is made.
-const LOOK: Duration = Duration::from_millis(50);
-/// A checkpoint takes as long as its files take to be read once.
-const PATIENCE: Duration = Duration::from_secs(600);
+/// The interval at which the checkpoint is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long to wait for the checkpoint. Creating it reads all its files once.
+const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(600);
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Chunks = ReceiverStream<Result<v1::BackupChunk, Status>>;
 
-/// Sends the state as of now, or later. A member that does not lead may lack the latest changes, and only serves those who accept that.
-pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, Status> {
+/// Starts streaming a state that includes everything applied so far. A follower may lack the latest changes, so it
+/// refuses unless `any_member` is set.
+pub(super) fn start(service: &Arc<ServiceContext>, any_member: bool) -> Result<Chunks, Status> {
     if !any_member && !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member is not the leader"));
     }
-    let (chunks, stream) = mpsc::channel(CHUNKS);
+    let (chunks, stream) = mpsc::channel(CHUNKS_IN_FLIGHT);
     let service = service.clone();
     service.clone().lifetime.tasks.spawn(async move {
         let started = wall_clock();
         record(&service, None).await;
-        let sent = match tokio::time::timeout(PATIENCE, checkpoint(&service)).await {
+        let sent = match tokio::time::timeout(CHECKPOINT_TIMEOUT, checkpoint(&service)).await {
             Ok(export) => {
                 let sending = service.clone();
                 let chunks = chunks.clone();
@@ -56,41 +57,42 @@ pub(super) fn start(service: &Arc<Service>, any_member: bool) -> Result<Chunks, 
     Ok(ReceiverStream::new(stream))
 }
 
-/// Has compaction retain the blocks of this backup. A backup is still useful if that fails: without a leader, or below level 3.
-async fn record(service: &Service, completed: Option<Timestamp>) {
-    let recorded = tokio::time::timeout(RECORD_TIMEOUT, jobs::order(service, RecordBackup { completed }.into())).await;
+/// Records the start or the completion of a backup, so that compaction retains its blocks. This fails without a leader
+/// or below cluster level 3, but the backup is still useful then.
+async fn record(service: &ServiceContext, completed: Option<Timestamp>) {
+    let recorded = tokio::time::timeout(RECORD_TIMEOUT, jobs::submit(service, RecordBackup { completed }.into())).await;
     if !matches!(recorded, Ok(Ok(_))) {
         info!(?recorded, "the backup is not recorded, so compaction does not retain its blocks");
     }
 }
 
-async fn checkpoint(service: &Service) -> Arc<Export> {
-    let least = service.state.progress.applied.get();
+async fn checkpoint(service: &ServiceContext) -> Arc<SnapshotExport> {
+    let min_index = service.state.progress.applied.get();
     loop {
-        if let Some(export) = service.state.exports.export_or_order(least) {
+        if let Some(export) = service.state.exports.export_or_order(min_index) {
             return export;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 fn send_all(
-    service: &Service,
-    export: &Export,
+    service: &ServiceContext,
+    export: &SnapshotExport,
     chunks: &mpsc::Sender<Result<v1::BackupChunk, Status>>,
 ) -> Result<(), String> {
-    let mut give = |data| chunks.blocking_send(Ok(v1::BackupChunk { data })).is_ok();
-    let gone = || "the client disconnected".to_owned();
-    if !give(backup::header(&export.manifest)) {
-        return Err(gone());
+    let mut emit = |data| chunks.blocking_send(Ok(v1::BackupChunk { data })).is_ok();
+    let disconnected = || "the client disconnected".to_owned();
+    if !emit(backup::header(&export.manifest)) {
+        return Err(disconnected());
     }
     for file in &export.manifest.files {
-        let sent = send(service, export, file, 0, &mut give).map_err(|error| format!("{}: {error}", file.name))?;
+        let sent = send(service, export, file, 0, &mut emit).map_err(|error| format!("{}: {error}", file.name))?;
         if sent != file.length {
             return Err(if service.lifetime.stop.is_cancelled() {
                 "the namenode is shutting down".to_owned()
             } else {
-                gone()
+                disconnected()
             });
         }
     }

@@ -1,4 +1,4 @@
-//! Balancing, as operators ask for it: what would be done, or the job that does it.
+//! Handles balance requests: starts the job, or estimates it in a dry run.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,15 +10,15 @@ use proto::v1;
 use tonic::Status;
 use types::{ByteSize, NodeId};
 
-use super::{Service, jobs};
-use crate::datanodes::Datanodes;
+use super::{ServiceContext, jobs};
+use crate::datanodes::DatanodeRegistry;
 use crate::leader::MovePlanner;
-use crate::state::store::Store;
+use crate::state::store::StateStore;
 
 /// The time after which a dry run estimates the moves that it has not found yet.
 const SEARCH_TIME: Duration = Duration::from_secs(2);
 
-pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Status> {
+pub(super) async fn start(service: &ServiceContext, request: v1::BalanceRequest) -> Result<v1::BalanceReply, Status> {
     let v1::BalanceRequest { threshold_permille, bandwidth, dry_run, by, token } = request;
     if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member is not the leader"));
@@ -46,9 +46,9 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
         return Ok(v1::BalanceReply { job: 0, outline: Some(outline) });
     }
     let plan = JobPlan::Balance { threshold_permille, bandwidth: ByteSize::new(bandwidth) };
-    let owner = jobs::by(by)?;
+    let owner = jobs::operator_name(by)?;
     let reason = "even out the usage of volumes".to_owned();
-    match jobs::order(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token } })).await? {
+    match jobs::submit(service, Command::Job(Job { order: JobOrder::Start { plan, owner, reason, token } })).await? {
         Reply::Job { job } => Ok(v1::BalanceReply { job: job.get(), outline: None }),
         other => Err(Status::internal(format!("unexpected reply to a balance: {other:?}"))),
     }
@@ -56,15 +56,15 @@ pub(super) async fn start(service: &Service, request: v1::BalanceRequest) -> Res
 
 /// Returns what a balance would do now. Beyond its first batch, that is an estimate from the bytes of the volumes.
 fn outline(
-    store: &Store,
-    datanodes: &Datanodes,
+    store: &StateStore,
+    datanodes: &DatanodeRegistry,
     threshold_permille: u32,
     bandwidth: u64,
 ) -> Result<v1::BalanceOutline, ViewError> {
     let deadline = Instant::now() + SEARCH_TIME;
     let mut planner = MovePlanner::default();
     let batch = loop {
-        // Each page from a state of its own: nothing is held for long.
+        // Each page uses a new snapshot, so that none is held for long.
         let complete = planner.step(&store.state().snapshot(), datanodes, threshold_permille)?;
         if let Some(batch) = complete.or_else(|| if Instant::now() >= deadline { planner.finish() } else { None }) {
             break batch;

@@ -9,13 +9,16 @@ use tonic::Status;
 use tracing::info;
 use types::storage_class::{ClassId, StorageClass};
 
-use super::{Service, jobs};
+use super::{ServiceContext, jobs};
 use crate::{class_usage, wire};
 
 /// The number of blocks that one request counts.
 const PAGE: usize = 20_000;
 
-pub(super) async fn list(service: &Arc<Service>, request: v1::ClassesRequest) -> Result<v1::ClassesReply, Status> {
+pub(super) async fn list(
+    service: &Arc<ServiceContext>,
+    request: v1::ClassesRequest,
+) -> Result<v1::ClassesReply, Status> {
     let table = service.datanodes.classes();
     let default_class = table.get(table.default).map(|class| class.name.clone()).unwrap_or_default();
     if !request.with_usage {
@@ -28,7 +31,7 @@ pub(super) async fn list(service: &Arc<Service>, request: v1::ClassesRequest) ->
     }
     let after = request.after.map(|after| proto::block_id(Some(after), "ClassesRequest.after"));
     let after = after.transpose().map_err(invalid)?;
-    let count = move |service: &Service| {
+    let count = move |service: &ServiceContext| {
         let page = query::blocks(&service.state.store.state().snapshot(), after, PAGE)?;
         let resume = page.last().filter(|_| page.len() == PAGE).map(|(block, _)| (*block).into());
         let classes = class_usage::of_blocks(&page, &service.datanodes.repair_facts());
@@ -50,21 +53,21 @@ pub(super) fn describe(class: &StorageClass) -> String {
     format!("{}: {}{}", class.name, stages.join(" "), if class.ignores_racks { ", ignoring racks" } else { "" })
 }
 
-pub(super) async fn define(service: &Service, class: StorageClass, by: String) -> Result<(), Status> {
+pub(super) async fn define(service: &ServiceContext, class: StorageClass, by: String) -> Result<(), Status> {
     let definition = describe(&class);
-    let by = jobs::by(by)?;
-    jobs::order(service, DefineClass { class }.into()).await?;
+    let by = jobs::operator_name(by)?;
+    jobs::submit(service, DefineClass { class }.into()).await?;
     info!(definition, by, "storage class defined");
     Ok(())
 }
 
-pub(super) async fn set_default(service: &Service, name: Option<&str>, by: String) -> Result<(), Status> {
-    let by = jobs::by(by)?;
+pub(super) async fn set_default(service: &ServiceContext, name: Option<&str>, by: String) -> Result<(), Status> {
+    let by = jobs::operator_name(by)?;
     // A follower may not know the class yet.
-    service.check_leads()?;
+    service.require_leader()?;
     let class = name.map(|name| wire::classes::resolve(name, &service.datanodes.classes()));
     let class = class.transpose().map_err(invalid)?.unwrap_or(ClassId::STANDARD);
-    jobs::order(service, SetDefaultClass { class }.into()).await?;
+    jobs::submit(service, SetDefaultClass { class }.into()).await?;
     info!(name, by, "default storage class set");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! What datanodes call.
+//! The service for datanodes: joining, registration, heartbeats and stripe lookups.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,42 +16,42 @@ use tracing::{info, warn};
 use types::token::Right;
 use types::{BlockId, ClusterLevel, Code, ErrorKind, GenStamp, NodeId, StorageId, Timestamp};
 
-use super::Service;
+use super::ServiceContext;
 use super::access::Requester;
 use crate::clock::wall_clock;
 use crate::datanodes::{Heartbeat, racks};
 use crate::diagnostics::HeartbeatReport;
-use crate::leader::{CopyBudget, Event};
+use crate::leader::{CopyBudget, LeaderEvent};
 use crate::rpc::jobs::NOT_FINALIZED;
-use crate::rpc::peer::Peer;
+use crate::rpc::peer::RpcPeer;
 use crate::state::raft::Refusal;
 use crate::wire;
 
-/// Results and reports of damage in one heartbeat.
+/// The maximum number of results and damage reports in one heartbeat.
 const MAX_RESULTS: usize = 10_000;
 
-pub(super) struct Datanodes(pub(super) Arc<Service>);
+pub(super) struct DatanodeService(pub(super) Arc<ServiceContext>);
 
 #[tonic::async_trait]
-impl v1::datanodes_server::Datanodes for Datanodes {
+impl v1::datanodes_server::Datanodes for DatanodeService {
     async fn join(&self, request: Request<v1::JoinNodeRequest>) -> Result<Response<v1::JoinNodeReply>, Status> {
-        let from = Peer::source_of(&request);
+        let from = RpcPeer::source_of(&request);
         let requester = Requester::of(&request);
-        let what =
+        let subject =
             if let Requester::Invited { name, .. } = &requester { format!("node {name}") } else { String::new() };
         let joined = super::identities::join(&self.0, &requester, request.get_ref()).await;
-        self.0.audit_operator(from, String::new(), "JoinNode", what, joined).await.map(Response::new)
+        self.0.audit_operator(from, String::new(), "JoinNode", subject, joined).await.map(Response::new)
     }
 
     async fn register(&self, request: Request<v1::RegisterRequest>) -> Result<Response<v1::RegisterReply>, Status> {
-        // Others than datanodes with keys of their own identify them by their disks.
+        // A datanode without its own key is identified by its volumes.
         let keyed = match Requester::of(&request) {
-            Requester::Datanode { node, .. } => Peer::key_of(&request).map(|key| (key, node)),
+            Requester::Datanode { node, .. } => RpcPeer::key_of(&request).map(|key| (key, node)),
             _ => None,
         };
-        let peer = request.extensions().get::<Peer>().cloned();
+        let peer = request.extensions().get::<RpcPeer>().cloned();
         let node = NodeId::new(request.get_ref().node);
-        let result = match self.registered(request.into_inner(), keyed).await {
+        let result = match self.register_node(request.into_inner(), keyed).await {
             Ok(node) => v1::register_reply::Result::Node(node.get()),
             Err(error) => v1::register_reply::Result::Error(self.refuse(peer, node, error)),
         };
@@ -61,21 +61,21 @@ impl v1::datanodes_server::Datanodes for Datanodes {
     async fn heartbeat(&self, request: Request<v1::HeartbeatRequest>) -> Result<Response<v1::HeartbeatReply>, Status> {
         let leadership = self.0.state.raft.leadership();
         let mut reply = v1::HeartbeatReply { term: leadership.term, leader: leadership.serving, ..Default::default() };
-        let key = Peer::key_of(&request);
+        let key = RpcPeer::key_of(&request);
         let requester = Requester::of(&request);
-        let peer = request.extensions().get::<Peer>().cloned();
+        let peer = request.extensions().get::<RpcPeer>().cloned();
         let request = request.into_inner();
         let node = NodeId::new(request.node);
         let stopping = request.stopping;
         if !requester.is_datanode(node) {
-            // It has the number of another one, or none yet.
+            // The datanode claims the id of another one, or has none yet.
             reply.unknown = leadership.serving;
             reply.namenodes = self.members();
             return Ok(Response::new(reply));
         }
-        match self.heard(request, key, leadership.serving, &mut reply.heard) {
+        match self.handle_heartbeat(request, key, leadership.serving, &mut reply.heard) {
             Ok(true) if leadership.serving && !stopping => {
-                (reply.want_digests, reply.want_pages) = self.0.leader.inventories.wanted(node);
+                (reply.want_digests, reply.want_pages) = self.0.leader.inventories.requests_for(node);
                 let settings = &self.0.member.config.settings;
                 reply.tasks = self.0.leader.orders.hand_out(
                     node,
@@ -86,7 +86,7 @@ impl v1::datanodes_server::Datanodes for Datanodes {
                     },
                 );
                 self.0.metrics.hand_out(&reply.tasks);
-                reply.tasks.iter_mut().for_each(|task| self.let_copy(task));
+                reply.tasks.iter_mut().for_each(|task| self.sign_order(task));
                 reply.neighbor = self.0.datanodes.neighbor(node).unwrap_or_default();
                 reply.now = wall_clock().nanos();
                 reply.level = self.0.state.progress.level.get().get();
@@ -97,7 +97,7 @@ impl v1::datanodes_server::Datanodes for Datanodes {
                 }
             }
             Ok(true) => {}
-            // A member that follows may only not have got so far yet.
+            // A follower may simply not have applied the registration yet.
             Ok(false) => reply.unknown = leadership.serving,
             Err(error) => reply.error = Some(self.refuse(peer, node, error)),
         }
@@ -129,9 +129,13 @@ impl v1::datanodes_server::Datanodes for Datanodes {
 }
 
 /// Returns the stripe of a block with the tokens to read it, if the datanode holds some of its parity.
-fn locate(service: &Service, block: BlockId, node: NodeId) -> Result<Result<v1::StripeLayout, v1::Error>, ViewError> {
-    let held = service.state.store.state();
-    let state = held.snapshot();
+fn locate(
+    service: &ServiceContext,
+    block: BlockId,
+    node: NodeId,
+) -> Result<Result<v1::StripeLayout, v1::Error>, ViewError> {
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
     let stripe = query::block(&state, block)?.map(|row| Stripe::of_block(&state, &row)).transpose()?.flatten();
     let Some(stripe) = stripe.filter(|stripe| stripe.decoders().any(|location| location.node == node)) else {
         return Ok(Err(proto::error(Code::NoSuchBlock, format!("{node} holds no parity of {block}"))));
@@ -145,14 +149,14 @@ fn invalid(error: WireError) -> v1::Error {
     proto::error(Code::InvalidArgument, error)
 }
 
-impl Datanodes {
-    /// Where all namenodes listen. Followers tell it too: a datanode that knows no leader finds it so.
+impl DatanodeService {
+    /// Returns the addresses of all namenodes. Followers send them too, so that a datanode can discover the leader.
     fn members(&self) -> Vec<String> {
         self.0.member.roster.all().iter().map(ToString::to_string).collect()
     }
 
     /// Records a lasting refusal for operators, and returns it.
-    fn refuse(&self, peer: Option<Peer>, node: NodeId, error: v1::Error) -> v1::Error {
+    fn refuse(&self, peer: Option<RpcPeer>, node: NodeId, error: v1::Error) -> v1::Error {
         if let Some(peer) = peer.filter(|_| error.typed_code().kind() != ErrorKind::Retry) {
             let node = Some(node).filter(|node| self.0.datanodes.is_at(*node, ""));
             self.0.clients.access.refused.record(peer.address.ip(), node, &error.message, Instant::now());
@@ -160,8 +164,8 @@ impl Datanodes {
         error
     }
 
-    /// Puts into a task to copy blocks the right to read them elsewhere.
-    fn let_copy(&self, task: &mut v1::Task) {
+    /// Adds the tokens that an order needs to access blocks on other datanodes.
+    fn sign_order(&self, task: &mut v1::Task) {
         let now = wall_clock();
         let sign = |block, generation, field, sources: &[v1::Location]| {
             let block = (proto::block_id(block, field).ok()?, GenStamp::new(generation));
@@ -187,15 +191,18 @@ impl Datanodes {
     }
 
     fn check_cluster(&self, cluster: &[u8]) -> Result<(), v1::Error> {
-        let ours = self.0.member.config.cluster;
-        if cluster == ours.as_bytes() {
+        let expected = self.0.member.config.cluster;
+        if cluster == expected.as_bytes() {
             return Ok(());
         }
-        Err(proto::error(Code::Incompatible, format!("this is cluster {ours}, and the datanode belongs to another")))
+        Err(proto::error(
+            Code::Incompatible,
+            format!("this is cluster {expected}, and the datanode belongs to another"),
+        ))
     }
 
-    /// Registers a datanode, with its key and with the number that it has registered with that key before, if any.
-    async fn registered(
+    /// Registers a datanode. `keyed` has its own key, if any, and the id under which that key is already registered.
+    async fn register_node(
         &self,
         request: v1::RegisterRequest,
         keyed: Option<(PublicKey, Option<NodeId>)>,
@@ -207,13 +214,13 @@ impl Datanodes {
         }
         let mut node = wire::node_row(request).map_err(invalid)?;
         if let Some((_, Some(registered))) = keyed {
-            // What it says of itself proves nothing. Another one may have a copy of its key.
+            // The key determines the id, not the request: another process may have a copy of the key.
             node.id = registered;
         }
         node.rack = racks::of_datanode(&self.0.datanodes.racks, &node.host, &node.transfer, node.rack).await;
         let host = node.host.clone();
         let transfer = node.transfer.clone();
-        if let Some((id, address)) = self.0.datanodes.speaks_elsewhere(&node) {
+        if let Some((id, address)) = self.0.datanodes.detect_duplicate(&node) {
             let reason = format!(
                 "{id} is already active at {address}; is this a copy of its disk or key? If not, it can register \
                      shortly"
@@ -240,13 +247,14 @@ impl Datanodes {
         }
     }
 
-    /// Takes in a heartbeat. False: the node is not known.
-    fn heard(
+    /// Validates and records a heartbeat and, on the leader, forwards its reports to the background tasks. Returns
+    /// `false` if the datanode must register again.
+    fn handle_heartbeat(
         &self,
         request: v1::HeartbeatRequest,
         key: Option<PublicKey>,
-        leader: bool,
-        changes: &mut Vec<v1::StorageHeard>,
+        is_leader: bool,
+        acks: &mut Vec<v1::StorageHeard>,
     ) -> Result<bool, v1::Error> {
         self.check_cluster(&request.cluster)?;
         if request.results.len() + request.bad.len() + request.suspects.len() > MAX_RESULTS {
@@ -263,7 +271,7 @@ impl Datanodes {
         let stopping = request.stopping;
         let report = HeartbeatReport { instance, clock, version, level, unreachable, interval, stopping };
         if self.0.datanodes.is_at(node, &heartbeat.transfer) {
-            self.0.datanodes.signs.hear(node, report, Instant::now(), wall_clock());
+            self.0.datanodes.diagnostics.record(node, report, Instant::now(), wall_clock());
         }
         let needed = self.0.state.progress.level.get();
         if level < needed {
@@ -279,41 +287,42 @@ impl Datanodes {
         let bad = request.bad.into_iter().map(wire::bad_replica).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
         let suspects =
             request.suspects.into_iter().map(wire::suspect).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-        let told = wire::deltas(request.deltas, request.instance).map_err(invalid)?;
-        let unknown = unknown.len() + told.iter().flat_map(|told| &told.deltas).filter(|delta| delta.is_none()).count();
+        let batches = wire::deltas(request.deltas, request.instance).map_err(invalid)?;
+        let unknown =
+            unknown.len() + batches.iter().flat_map(|batch| &batch.deltas).filter(|delta| delta.is_none()).count();
         self.0.metrics.losses.unknown_reports.inc_by(unknown as u64);
         let digests = request.digests.iter().map(wire::digests).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
         let pages = request.pages.into_iter().map(wire::page).collect::<Result<Vec<_>, _>>().map_err(invalid)?;
-        let named: Vec<StorageId> = heartbeat.storages.iter().map(|report| report.storage).collect();
-        let own = |storage: &StorageId| named.contains(storage);
-        if !self.0.datanodes.hear(heartbeat) {
+        let storages: Vec<StorageId> = heartbeat.storages.iter().map(|report| report.storage).collect();
+        let is_own = |storage: &StorageId| storages.contains(storage);
+        if !self.0.datanodes.handle_heartbeat(heartbeat) {
             return Ok(false);
         }
-        if leader {
-            let is_foreign = |outcome: &wire::TaskOutcome| matches!(outcome, wire::TaskOutcome::Checked { replica, .. } if !own(&replica.storage));
+        if is_leader {
+            let is_foreign = |outcome: &wire::TaskOutcome| matches!(outcome, wire::TaskOutcome::Checked { replica, .. } if !is_own(&replica.storage));
             let results = results.into_iter().filter(|outcome| !is_foreign(outcome));
             let results = results.inspect(|outcome| self.0.leader.orders.free_slot(node, outcome));
-            let results = results.map(|outcome| Event::Result { node, outcome });
-            let bad = bad.into_iter().filter(|replica| own(&replica.storage)).map(Event::Bad);
-            for event in results.chain(bad).chain(suspects.into_iter().map(Event::Doubted)) {
-                // Without room it is lost, and the leader's tasks find it again.
+            let results = results.map(|outcome| LeaderEvent::Result { node, outcome });
+            let bad = bad.into_iter().filter(|replica| is_own(&replica.storage)).map(LeaderEvent::Bad);
+            for event in results.chain(bad).chain(suspects.into_iter().map(LeaderEvent::Suspected)) {
+                // If the queue is full the event is dropped, and the tasks rediscover it.
                 let queue = if event.is_urgent() { &self.0.urgent_events } else { &self.0.events };
                 if queue.try_send(event).is_err() {
                     self.0.metrics.losses.events.inc();
                 }
             }
-            for told in told.iter().filter(|told| own(&told.storage)) {
-                let location = BlockLocation { node, storage: told.storage };
-                let take = |delta| self.0.events.try_send(Event::Changed { location, delta }).is_ok();
-                let next = self.0.leader.inventories.changed(node, told, take);
-                changes.push(v1::StorageHeard { storage: told.storage.as_bytes().to_vec(), next });
+            for batch in batches.iter().filter(|batch| is_own(&batch.storage)) {
+                let location = BlockLocation { node, storage: batch.storage };
+                let enqueue = |delta| self.0.events.try_send(LeaderEvent::Changed { location, delta }).is_ok();
+                let next = self.0.leader.inventories.changed(node, batch, enqueue);
+                acks.push(v1::StorageHeard { storage: batch.storage.as_bytes().to_vec(), next });
             }
-            for (storage, digests) in digests.into_iter().filter(|(storage, _)| own(storage)) {
-                self.0.leader.inventories.summed(storage, digests);
+            for (storage, digests) in digests.into_iter().filter(|(storage, _)| is_own(storage)) {
+                self.0.leader.inventories.record_digests(storage, digests);
             }
-            for ((storage, bucket), page) in pages.into_iter().filter(|((storage, _), _)| own(storage)) {
-                // Without room it is asked for again.
-                let _ = self.0.events.try_send(Event::Listed { storage, bucket, page });
+            for ((storage, bucket), page) in pages.into_iter().filter(|((storage, _), _)| is_own(storage)) {
+                // If the queue is full, the page is requested again.
+                let _ = self.0.events.try_send(LeaderEvent::Listed { storage, bucket, page });
             }
         }
         Ok(true)

@@ -1,4 +1,4 @@
-//! Signs of trouble, for `admin doctor`.
+//! Collects the diagnostics for `admin doctor`.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -11,36 +11,37 @@ use proto::v1;
 use tonic::Status;
 use types::{NodeId, SessionId};
 
-use super::Service;
+use super::ServiceContext;
 use crate::clock::wall_clock;
 
-/// A writer that was not heard for this part of the time of its session has missed to say that it lives.
-const SILENT: u32 = 2;
-/// Sessions looked at, and files told.
-const SESSIONS: usize = 100_000;
-const FILES: usize = 100;
+/// A writer is reported as silent after the session timeout divided by this number, by which time it has missed a
+/// keep-alive.
+const SILENCE_DIVISOR: u32 = 2;
+/// The limits on the sessions examined and on the files reported.
+const MAX_SESSIONS: usize = 100_000;
+const MAX_FILES: usize = 100;
 
-pub(super) async fn run(service: &Arc<Service>) -> Result<v1::ExamineReply, Status> {
-    let signs = service.datanodes.signs.read(Instant::now());
-    let broken_links = signs.iter().flat_map(|(node, sign)| {
+pub(super) async fn run(service: &Arc<ServiceContext>) -> Result<v1::ExamineReply, Status> {
+    let diagnostics = service.datanodes.diagnostics.read(Instant::now());
+    let broken_links = diagnostics.iter().flat_map(|(node, entry)| {
         let link = |(address, reason): &(SocketAddr, String)| {
             let address = address.to_string();
             let reason = reason.clone();
             v1::BrokenLink { node: node.get(), address, reason }
         };
-        sign.unreachable.iter().map(link)
+        entry.unreachable.iter().map(link)
     });
     let broken_links = broken_links.collect();
-    let datanodes = signs.into_iter().map(|(node, sign)| v1::DatanodeSigns {
+    let datanodes = diagnostics.into_iter().map(|(node, entry)| v1::DatanodeSigns {
         node: node.get(),
-        skew_nanos: sign.skew,
-        version: sign.version,
-        pause_ms: millis(sign.pause),
-        returns: u32::try_from(sign.returns).unwrap_or(u32::MAX),
+        skew_nanos: entry.skew,
+        version: entry.version,
+        pause_ms: millis(entry.pause),
+        returns: u32::try_from(entry.returns).unwrap_or(u32::MAX),
     });
     let datanodes = datanodes.collect();
-    let leads = service.state.raft.leadership().serving;
-    let stuck = if leads { service.read(find_stuck).await? } else { Vec::new() };
+    let is_leader = service.state.raft.leadership().serving;
+    let stuck = if is_leader { service.read(find_stuck).await? } else { Vec::new() };
     let incidents = service.read(super::incidents::list).await?;
     Ok(v1::ExamineReply {
         clock: wall_clock().nanos(),
@@ -53,14 +54,14 @@ pub(super) async fn run(service: &Arc<Service>) -> Result<v1::ExamineReply, Stat
     })
 }
 
-pub(super) async fn network(service: &Service, passive: bool) -> v1::ExamineNetworkReply {
+pub(super) async fn network(service: &ServiceContext, passive: bool) -> v1::ExamineNetworkReply {
     let roster = &service.member.roster;
     let others =
-        roster.all().into_iter().filter(|address| !passive && *address != roster.own().address).map(String::from);
+        roster.all().into_iter().filter(|address| !passive && *address != roster.local().address).map(String::from);
     let attempts = others.map(|address| async { tls::reachability::check(&address).await.is_err().then_some(address) });
     let unreachable_members = join_all(attempts).await.into_iter().flatten().collect();
     let [heard_datanodes, silent_datanodes] =
-        service.datanodes.heard_and_silent().map(|nodes| nodes.into_iter().map(NodeId::get).collect());
+        service.datanodes.reachable_and_silent().map(|nodes| nodes.into_iter().map(NodeId::get).collect());
     let certificates = service.clients.certificates.current(Instant::now());
     let config = &service.member.config;
     v1::ExamineNetworkReply {
@@ -76,19 +77,21 @@ pub(super) async fn network(service: &Service, passive: bool) -> v1::ExamineNetw
     }
 }
 
-/// Files of writers that are silent, and those whose recovery does not end.
-fn find_stuck(service: &Service) -> Result<Vec<v1::StuckFile>, ViewError> {
-    let held = service.state.store.state();
-    let state = held.snapshot();
+/// Returns the files whose recovery is stalled or whose writer is silent.
+fn find_stuck(service: &ServiceContext) -> Result<Vec<v1::StuckFile>, ViewError> {
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
     let mut stuck = service.leader.stalled.read();
     for (inode, file) in &mut stuck {
         file.path = query::path(&state, *inode)?.unwrap_or_default();
     }
-    let sessions = query::sessions(&state, None, SESSIONS)?;
-    let silent: Vec<SessionId> =
-        service.clients.sessions.silent(&sessions, service.member.config.settings.sessions.session_timeout / SILENT);
+    let sessions = query::sessions(&state, None, MAX_SESSIONS)?;
+    let silent: Vec<SessionId> = service
+        .clients
+        .sessions
+        .silent(&sessions, service.member.config.settings.sessions.session_timeout / SILENCE_DIVISOR);
     for session in silent {
-        let room = FILES.saturating_sub(stuck.len());
+        let room = MAX_FILES.saturating_sub(stuck.len());
         for inode in query::open_files(&state, session, None, room)? {
             let file = v1::StuckFile {
                 inode: inode.get(),

@@ -1,7 +1,7 @@
-//! `admin fsck`: a walk over the tree, on the leader and on one state, told page by page.
+//! Serves `admin fsck`: walks the tree on one snapshot of the leader's state, and streams the findings in batches.
 //!
-//! The walk holds the state open. It ends when this member does not lead any more, since only then may the state be
-//! replaced under it; and when who asked does not listen.
+//! The walk keeps the store open. It therefore stops when this member loses leadership, since a follower's state may be
+//! replaced, and when the client stops reading.
 
 mod outside;
 mod protection;
@@ -23,47 +23,47 @@ use tonic::Status;
 use tracing::debug;
 use types::InodeId;
 
-use super::Service;
+use super::ServiceContext;
 use outside::OutsideBlocks;
-use protection::{Protection, Protections, is_unreferenced};
-use readings::{Read, Readings};
+use protection::{BlockProtection, ProtectionCache, is_unreferenced};
+use readings::{BlockVerdict, BlockVerifier};
 
-/// Entries and extents looked at before the lead is looked at again.
-const ROWS: usize = 1000;
-/// What is told in one message, at most.
-const TOLD: usize = 500;
-/// Messages that wait for the socket.
-const BATCHES: usize = 4;
-/// Who takes nothing for so long has gone.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two looks at the lead while the other side takes nothing.
-const LOOK: Duration = Duration::from_millis(200);
-/// How often progress is told though there is nothing else to tell.
-const PULSE: Duration = Duration::from_millis(500);
+/// The number of entries and extents examined between two leadership checks.
+const ROWS_PER_STEP: usize = 1000;
+/// The maximum number of findings in one message.
+const MAX_FINDINGS: usize = 500;
+/// The maximum number of messages queued for the client.
+const QUEUE_CAPACITY: usize = 4;
+/// How long the client may leave messages unread before the check is aborted.
+const SEND_TIMEOUT: Duration = Duration::from_secs(30);
+/// The interval of leadership checks while the walk is blocked.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The interval of progress messages when there are no findings.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
-type Batches = mpsc::Sender<Result<v1::FsckBatch, Status>>;
+type BatchSender = mpsc::Sender<Result<v1::FsckBatch, Status>>;
 
 pub(super) fn start(
-    service: &Arc<Service>,
+    service: &Arc<ServiceContext>,
     request: v1::FsckRequest,
 ) -> Result<ReceiverStream<Result<v1::FsckBatch, Status>>, Status> {
-    lead(service)?;
+    require_leader(service)?;
     let permit = service.lifetime.checks.clone().try_acquire_owned();
     let permit =
         permit.map_err(|_| Status::resource_exhausted("another check is in progress; wait for it to finish"))?;
-    let (batches, stream) = mpsc::channel(BATCHES);
+    let (batches, stream) = mpsc::channel(QUEUE_CAPACITY);
     let service = service.clone();
     service.lifetime.tasks.clone().spawn_blocking(move || {
         if let Err(status) = walk(&service, &request, &batches, permit) {
             debug!(%status, "fsck aborted");
-            // Who asked may be gone.
+            // The client may have disconnected.
             let _ = batches.try_send(Err(status));
         }
     });
     Ok(ReceiverStream::new(stream))
 }
 
-fn lead(service: &Service) -> Result<(), Status> {
+fn require_leader(service: &ServiceContext) -> Result<(), Status> {
     if service.state.raft.leadership().serving && !service.lifetime.stop.is_cancelled() {
         Ok(())
     } else {
@@ -72,37 +72,38 @@ fn lead(service: &Service) -> Result<(), Status> {
 }
 
 fn walk(
-    service: &Service,
+    service: &ServiceContext,
     request: &v1::FsckRequest,
-    batches: &Batches,
+    batches: &BatchSender,
     _permit: OwnedSemaphorePermit,
 ) -> Result<(), Status> {
     let damaged = |error: namespace::view::ViewError| Status::data_loss(error.to_string());
-    let held = service.state.store.state();
-    let state = held.snapshot();
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
     let facts = service.datanodes.health_facts();
     let place = Where { base: InodeId::ROOT, path: request.path.clone() };
     let mut fsck = Fsck::new(&state, Caller::SYSTEM, &place).map_err(|error| match error {
         QueryError::Refused(error) => Status::invalid_argument(error.to_string()),
         QueryError::View(error) => damaged(error),
     })?;
-    let mut told = Vec::new();
-    let mut last = Instant::now();
-    let mut readings = Readings::new();
+    let mut pending = Vec::new();
+    let mut last_sent = Instant::now();
+    let mut verifier = BlockVerifier::new();
     let mut outside = request.path.iter().all(|byte| *byte == b'/').then(OutsideBlocks::default);
     let mut index = IndexCheck::default();
     let mut is_tree_done = false;
-    let mut protections = Protections::new(&state, &facts);
+    let mut protections = ProtectionCache::new(&state, &facts);
     loop {
         let mut found = Vec::new();
         let done = match &mut outside {
             Some(outside) if is_tree_done => {
-                index.step(&state, ROWS, &mut |one| found.push(one)).map_err(damaged)?
-                    && outside.step(&state, &facts, ROWS, &mut found).map_err(damaged)?
+                index.step(&state, ROWS_PER_STEP, &mut |finding| found.push(finding)).map_err(damaged)?
+                    && outside.step(&state, &facts, ROWS_PER_STEP, &mut found).map_err(damaged)?
             }
             outside => {
-                is_tree_done =
-                    fsck.step(&state, &facts, ROWS, &mut |one: PathFinding| found.push(one)).map_err(damaged)?;
+                is_tree_done = fsck
+                    .step(&state, &facts, ROWS_PER_STEP, &mut |finding: PathFinding| found.push(finding))
+                    .map_err(damaged)?;
                 outside.iter_mut().for_each(|outside| outside.note(&found));
                 is_tree_done && outside.is_none()
             }
@@ -110,86 +111,87 @@ fn walk(
         for index in 0..if request.verify { found.len() } else { 0 } {
             found.extend(protections.unreferenced(&found[index]).map_err(damaged)?);
         }
-        for one in found {
-            match one {
+        for finding in found {
+            match finding {
                 PathFinding { what: FindingKind::Block { block, ref row, .. }, .. }
                     if request.verify && row.state == BlockState::Committed =>
                 {
-                    readings.begin(service, &facts, block, row.clone(), one);
+                    verifier.begin(service, &facts, block, row.clone(), finding);
                 }
-                one => {
-                    let protection = protections.of(&one).map_err(damaged)?;
-                    told.extend(wire(service, request.blocks, (one, protection), &Read::default()));
+                finding => {
+                    let protection = protections.of(&finding).map_err(damaged)?;
+                    pending.extend(wire(service, request.blocks, (finding, protection), &BlockVerdict::default()));
                 }
             }
-            while readings.are_many() {
-                readings.wait(service, batches, fsck.looked(), &mut last)?;
+            while verifier.is_full() {
+                verifier.wait(service, batches, fsck.looked(), &mut last_sent)?;
             }
         }
-        while done && !readings.is_empty() {
-            readings.wait(service, batches, fsck.looked(), &mut last)?;
+        while done && !verifier.is_empty() {
+            verifier.wait(service, batches, fsck.looked(), &mut last_sent)?;
         }
-        for (one, read) in readings.ended() {
-            let protection = protections.of(&one).map_err(damaged)?;
-            told.extend(wire(service, request.blocks, (one, protection), &read));
+        for (finding, verification) in verifier.take_finished() {
+            let protection = protections.of(&finding).map_err(damaged)?;
+            pending.extend(wire(service, request.blocks, (finding, protection), &verification));
         }
-        while told.len() > TOLD {
-            let rest = told.split_off(TOLD);
-            send(service, batches, batch(std::mem::replace(&mut told, rest), fsck.looked(), false))?;
+        while pending.len() > MAX_FINDINGS {
+            let rest = pending.split_off(MAX_FINDINGS);
+            send(service, batches, batch(std::mem::replace(&mut pending, rest), fsck.looked(), false))?;
         }
-        if done || !told.is_empty() || last.elapsed() >= PULSE {
-            send(service, batches, batch(std::mem::take(&mut told), fsck.looked(), done))?;
-            last = Instant::now();
+        if done || !pending.is_empty() || last_sent.elapsed() >= PROGRESS_INTERVAL {
+            send(service, batches, batch(std::mem::take(&mut pending), fsck.looked(), done))?;
+            last_sent = Instant::now();
         }
         if done {
             return Ok(());
         }
-        lead(service)?;
+        require_leader(service)?;
     }
 }
 
-fn batch(told: Vec<v1::FsckTold>, looked: FsckProgress, done: bool) -> v1::FsckBatch {
-    let FsckProgress { files, directories, blocks, bytes } = looked;
-    v1::FsckBatch { told, looked: Some(v1::FsckLooked { files, directories, blocks, bytes }), done }
+fn batch(pending: Vec<v1::FsckTold>, progress: FsckProgress, done: bool) -> v1::FsckBatch {
+    let FsckProgress { files, directories, blocks, bytes } = progress;
+    v1::FsckBatch { told: pending, looked: Some(v1::FsckLooked { files, directories, blocks, bytes }), done }
 }
 
-fn send(service: &Service, batches: &Batches, batch: v1::FsckBatch) -> Result<(), Status> {
-    let until = Instant::now() + PATIENCE;
+fn send(service: &ServiceContext, batches: &BatchSender, batch: v1::FsckBatch) -> Result<(), Status> {
+    let deadline = Instant::now() + SEND_TIMEOUT;
     let mut batch = Ok(batch);
     loop {
-        match Handle::current().block_on(batches.send_timeout(batch, LOOK)) {
+        match Handle::current().block_on(batches.send_timeout(batch, POLL_INTERVAL)) {
             Ok(()) => return Ok(()),
             Err(mpsc::error::SendTimeoutError::Closed(_)) => return Err(Status::cancelled("the client disconnected")),
-            Err(mpsc::error::SendTimeoutError::Timeout(back)) => batch = back,
+            Err(mpsc::error::SendTimeoutError::Timeout(unsent)) => batch = unsent,
         }
-        lead(service)?;
-        if Instant::now() >= until {
+        require_leader(service)?;
+        if Instant::now() >= deadline {
             return Err(Status::deadline_exceeded("the client is not reading the results"));
         }
     }
 }
 
-/// Nothing for a block that is well, unless all are wanted.
+/// Converts a finding to its wire form. Returns `None` for a healthy block, unless `all` is set.
 fn wire(
-    service: &Service,
+    service: &ServiceContext,
     all: bool,
-    (told, protection): (PathFinding, Option<Protection>),
-    read: &Read,
+    (finding, protection): (PathFinding, Option<BlockProtection>),
+    verification: &BlockVerdict,
 ) -> Option<v1::FsckTold> {
-    let what = match told.what {
+    let what = match finding.what {
         FindingKind::Broken(broken) => v1::fsck_told::What::Broken(broken.to_string()),
         FindingKind::Block { offset, length, block, row, health } => {
             let writing = row.state != BlockState::Committed;
             // The margin of its stripe already shows a parity block or a dead member that is unavailable.
-            if is_unreferenced(block, &row) && read.bad.is_empty() {
+            if is_unreferenced(block, &row) && verification.bad.is_empty() {
                 return None;
             }
             let stripe = protection.and_then(|protection| protection.stripe);
             let exposed = protection.is_some_and(|protection| protection.is_exposed);
-            // What can be read now counts, whoever is to leave or was announced to be away.
-            let well = health.live >= health.wanted && health.bad == 0 && *read == Read::default();
+            // Only readable replicas count, regardless of decommissioning or maintenance.
+            let is_healthy =
+                health.live >= health.wanted && health.bad == 0 && *verification == BlockVerdict::default();
             let has_full_margin = stripe.is_none_or(|stripe| i64::from(stripe.margin) == i64::from(stripe.parity));
-            if !all && (writing || (well && has_full_margin && !exposed)) {
+            if !all && (writing || (is_healthy && has_full_margin && !exposed)) {
                 return None;
             }
             let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -204,13 +206,13 @@ fn wire(
                 unreachable: count(health.unreachable),
                 replicas: service.datanodes.locations(&row.replicas),
                 bad: service.datanodes.locations(&row.bad),
-                found_bad: service.datanodes.locations(&read.bad),
-                unverified: service.datanodes.locations(&read.unknown),
+                found_bad: service.datanodes.locations(&verification.bad),
+                unverified: service.datanodes.locations(&verification.unknown),
                 stripe,
                 margin: protection.map(|protection| crate::wire::margin(protection.margin)),
                 exposed,
             })
         }
     };
-    Some(v1::FsckTold { path: told.path, inode: told.inode.get(), what: Some(what) })
+    Some(v1::FsckTold { path: finding.path, inode: finding.inode.get(), what: Some(what) })
 }

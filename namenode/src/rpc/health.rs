@@ -11,16 +11,16 @@ use proto::v1;
 use tonic::Status;
 use types::{ByteSize, NodeId};
 
-use super::Service;
+use super::ServiceContext;
 use crate::datanodes::PlacementRequest;
 
-/// Blocks that are read at a time.
+/// The number of blocks read per query.
 const PAGE: usize = 10_000;
 const MAX_STOPPING: usize = 4096;
 
 /// Returns the request that a writer would make for a file with this replication, or that of the cluster.
-fn placement<'a>(service: &Service, replication: Option<u8>, exclude: &'a [u64]) -> PlacementRequest<'a> {
-    let settings = service.member.settings.now();
+fn placement<'a>(service: &ServiceContext, replication: Option<u8>, exclude: &'a [u64]) -> PlacementRequest<'a> {
+    let settings = service.member.settings.current();
     let replicas = replication.unwrap_or(settings.files.replication);
     let least = settings.min_replicas_of(replicas);
     let block_size = settings.files.block_size;
@@ -37,7 +37,7 @@ fn placement<'a>(service: &Service, replication: Option<u8>, exclude: &'a [u64])
     }
 }
 
-pub(super) fn writable(service: &Service, request: v1::WritableRequest) -> Result<v1::WritableReply, Status> {
+pub(super) fn writable(service: &ServiceContext, request: v1::WritableRequest) -> Result<v1::WritableReply, Status> {
     let replication =
         u8::try_from(request.replication).map_err(|_| Status::invalid_argument("the replication is above 255"))?;
     let request = placement(service, Some(replication).filter(|replication| *replication > 0), &[]);
@@ -47,19 +47,19 @@ pub(super) fn writable(service: &Service, request: v1::WritableRequest) -> Resul
         capacity: capacity.get(),
         free: free.get(),
         refusal: service.datanodes.write_refusal(&request),
-        safe_mode: service.member.settings.is_safe(),
+        safe_mode: service.member.settings.is_safe_mode(),
         coded_free: service.datanodes.writable_when_coded().map(ByteSize::get),
     })
 }
 
 pub(super) async fn check_stop(
-    service: &Arc<Service>,
+    service: &Arc<ServiceContext>,
     request: v1::CheckStopRequest,
 ) -> Result<v1::CheckStopReply, Status> {
     if request.datanodes.len() > MAX_STOPPING {
         return Err(Status::invalid_argument(format!("at most {MAX_STOPPING} datanodes can be checked at once")));
     }
-    service.check_leads()?;
+    service.require_leader()?;
     let refusal = service.datanodes.write_refusal(&placement(service, None, &request.datanodes));
     let stopping = request.datanodes.into_iter().map(NodeId::new).collect();
     let unreadable_blocks = service.read(move |service| count_unreadable(service, &stopping)).await?;
@@ -67,7 +67,7 @@ pub(super) async fn check_stop(
 }
 
 /// Reads their blocks: the scan in the background may be older than the last write or the last stop.
-fn count_unreadable(service: &Service, stopping: &BTreeSet<NodeId>) -> Result<u64, ViewError> {
+fn count_unreadable(service: &ServiceContext, stopping: &BTreeSet<NodeId>) -> Result<u64, ViewError> {
     let facts = service.datanodes.health_facts();
     sum_over_data(service, stopping, |data| match data {
         ProtectedData::Block(_, row) => availability::becomes_unreadable(row, &facts, stopping).into(),
@@ -77,13 +77,13 @@ fn count_unreadable(service: &Service, stopping: &BTreeSet<NodeId>) -> Result<u6
 
 /// Adds up a number for each replicated block and each stripe of some datanodes. `count` may also be called for other data.
 pub(super) fn sum_over_data(
-    service: &Service,
+    service: &ServiceContext,
     nodes: &BTreeSet<NodeId>,
     count: impl Fn(&ProtectedData) -> u64,
 ) -> Result<u64, ViewError> {
     let facts = service.datanodes.health_facts();
-    let held = service.state.store.state();
-    let state = held.snapshot_for_scan();
+    let guard = service.state.store.state();
+    let state = guard.snapshot_for_scan();
     let locations = facts.members.values().map(|member| member.candidate.location);
     let mut volumes: Vec<_> =
         locations.filter(|location| nodes.contains(&location.node)).map(|location| location.storage).collect();

@@ -1,4 +1,4 @@
-//! Operators invite nodes and expel them, and nodes that were invited register their keys.
+//! Handles the invitation, joining and expulsion of nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,12 +15,12 @@ use tonic::Status;
 use tracing::info;
 use types::NodeId;
 
-use super::Service;
+use super::ServiceContext;
 use super::access::Requester;
 use crate::clock::wall_clock;
 
 /// How long an invitation may be used.
-const VALID: Duration = Duration::from_secs(24 * 60 * 60);
+const INVITATION_TTL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Reads a public key from a message.
 pub(super) fn public_key(bytes: &[u8]) -> Result<PublicKey, Status> {
@@ -28,16 +28,22 @@ pub(super) fn public_key(bytes: &[u8]) -> Result<PublicKey, Status> {
     Ok(PublicKey::from_bytes(bytes))
 }
 
-pub(super) async fn invite(service: &Service, request: v1::InviteNodeRequest) -> Result<v1::InviteNodeReply, Status> {
+pub(super) async fn invite(
+    service: &ServiceContext,
+    request: v1::InviteNodeRequest,
+) -> Result<v1::InviteNodeReply, Status> {
     let v1::InviteNodeRequest { name, key, replace, by: _ } = request;
-    let valid_nanos = u64::try_from(VALID.as_nanos()).expect("a day");
-    let expires = wall_clock().saturating_add(VALID);
+    let valid_nanos = u64::try_from(INVITATION_TTL.as_nanos()).expect("a day");
+    let expires = wall_clock().saturating_add(INVITATION_TTL);
     let invite = InviteNode { name, key: public_key(&key)?, valid_nanos, replace };
-    super::jobs::order(service, invite.into()).await?;
+    super::jobs::submit(service, invite.into()).await?;
     Ok(v1::InviteNodeReply { expires: expires.nanos() })
 }
 
-pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest) -> Result<v1::ExpelNodeReply, Status> {
+pub(super) async fn expel(
+    service: &Arc<ServiceContext>,
+    request: v1::ExpelNodeRequest,
+) -> Result<v1::ExpelNodeReply, Status> {
     let v1::ExpelNodeRequest { name, force, by } = request;
     if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member is not the leader"));
@@ -62,7 +68,7 @@ pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest)
         }
     }
     if let Err(refusal) =
-        super::jobs::order(service, ExpelNode { name: name.clone(), by: super::jobs::by(by)? }.into()).await
+        super::jobs::submit(service, ExpelNode { name: name.clone(), by: super::jobs::operator_name(by)? }.into()).await
     {
         // The request may be repeated, as after a lost reply.
         let is_repeated =
@@ -71,15 +77,15 @@ pub(super) async fn expel(service: &Arc<Service>, request: v1::ExpelNodeRequest)
         return Ok(v1::ExpelNodeReply { name, datanode: datanode.get() });
     }
     if let Some(datanode) = datanode {
-        service.datanodes.give_up(datanode);
+        service.datanodes.mark_dead(datanode);
     }
     info!(name, "node expelled");
     Ok(v1::ExpelNodeReply { name, datanode: datanode.map_or(0, NodeId::get) })
 }
 
-/// Registers the key of a node, at the request of one who has proven to have the key of an invitation.
+/// Registers the key of a node. The requester must have authenticated with an invitation key.
 pub(super) async fn join(
-    service: &Service,
+    service: &ServiceContext,
     requester: &Requester,
     request: &v1::JoinNodeRequest,
 ) -> Result<v1::JoinNodeReply, Status> {
@@ -92,7 +98,7 @@ pub(super) async fn join(
         return Ok(v1::JoinNodeReply { node: None, leader: service.not_leader().leader });
     }
     let join = JoinNode { invitation: *invitation, key: public_key(&request.key)? };
-    super::jobs::order(service, join.into()).await?;
+    super::jobs::submit(service, join.into()).await?;
     info!(%name, "node joined");
     let node = v1::JoinedNode {
         name: name.to_string(),
@@ -103,14 +109,15 @@ pub(super) async fn join(
 }
 
 /// Returns the node with this name, or the one whose datanode has this number.
-fn find(service: &Service, name: &str) -> Result<Option<KeyedNode>, ViewError> {
+fn find(service: &ServiceContext, name: &str) -> Result<Option<KeyedNode>, ViewError> {
     let nodes = query::keyed_nodes(&*service.state.store)?;
     let number = name.parse().ok().map(NodeId::new);
     Ok(nodes.into_iter().find(|node| node.name == name || number.is_some() && node.datanode == number))
 }
 
-/// Counts the blocks that are lost without a datanode. Unlike the scan in the background, it misses none that was written just now.
-fn last_replicas(service: &Service, datanode: NodeId) -> Result<u64, ViewError> {
+/// Counts the blocks that would be lost without a datanode. Unlike the background scan, it includes blocks that were
+/// just written.
+fn last_replicas(service: &ServiceContext, datanode: NodeId) -> Result<u64, ViewError> {
     let facts = service.datanodes.repair_facts();
     super::health::sum_over_data(service, &[datanode].into(), |data| match data {
         ProtectedData::Block(_, row) => drain::depends_on(row, &facts, datanode).into(),

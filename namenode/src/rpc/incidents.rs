@@ -12,13 +12,13 @@ use tonic::Status;
 use tracing::warn;
 use types::{InodeId, Timestamp};
 
-use super::{Service, jobs};
+use super::{ServiceContext, jobs};
 
-/// Of a report, so many paths are kept, and so many bytes of each text.
+/// The limits on the number of paths in a stored report, and on the bytes of each text.
 const MAX_PATHS: usize = 5;
 const MAX_TEXT: usize = 512;
 
-pub(super) fn list(service: &Service) -> Result<Vec<v1::Incident>, ViewError> {
+pub(super) fn list(service: &ServiceContext) -> Result<Vec<v1::Incident>, ViewError> {
     let wire = |incident: incident::Incident| {
         let kind = match incident.kind {
             IncidentKind::LostReplicas => Kind::LostReplicas,
@@ -32,11 +32,11 @@ pub(super) fn list(service: &Service) -> Result<Vec<v1::Incident>, ViewError> {
 }
 
 pub(super) async fn report_lost_writes(
-    service: &Arc<Service>,
+    service: &Arc<ServiceContext>,
     request: v1::ReportLostWritesRequest,
 ) -> Result<(), Status> {
     let v1::ReportLostWritesRequest { mut client, count, inodes } = request;
-    let path = |service: &Service, inode: &u64| {
+    let path = |service: &ServiceContext, inode: &u64| {
         let path = query::path(&*service.state.store, InodeId::new(*inode))?;
         Ok(path.map_or_else(|| format!("inode {inode}"), |path| String::from_utf8_lossy(&path).into_owned()))
     };
@@ -47,9 +47,9 @@ pub(super) async fn report_lost_writes(
         text.truncate(text.floor_char_boundary(MAX_TEXT));
     }
     warn!(client, count, paths, "client reported lost writes");
-    jobs::order(service, ReportLostWrites { client, paths, count }.into()).await.map(drop)
+    jobs::submit(service, ReportLostWrites { client, paths, count }.into()).await.map(drop)
 }
 
-pub(super) async fn acknowledge(service: &Service, until: u64) -> Result<(), Status> {
-    jobs::order(service, AcknowledgeIncidents { until: Timestamp::from_nanos(until) }.into()).await.map(drop)
+pub(super) async fn acknowledge(service: &ServiceContext, until: u64) -> Result<(), Status> {
+    jobs::submit(service, AcknowledgeIncidents { until: Timestamp::from_nanos(until) }.into()).await.map(drop)
 }

@@ -1,4 +1,4 @@
-//! Connections on their way from the listener to the services.
+//! Accepts connections and identifies their peers before the services see them.
 
 use std::convert::Infallible;
 use std::io;
@@ -17,28 +17,28 @@ use tracing::{debug, warn};
 use super::access::{AccessControl, ConnectionGuard};
 use super::refusals::RefusalLog;
 use crate::audit::AuditLog;
-use crate::rpc::peer::Peer;
+use crate::rpc::peer::RpcPeer;
 
-/// Connections whose users are looked up at a time.
-const LOOKUPS: usize = 16;
+/// The maximum number of concurrent user lookups.
+const MAX_LOOKUPS: usize = 16;
 
-/// A connection whose other end is known.
+/// An accepted connection with the identity of its peer.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct IdentifiedConnection {
     stream: Accepted,
-    peer: Peer,
+    peer: RpcPeer,
     _old_key: Option<ConnectionGuard>,
 }
 
-impl Connected for Connection {
-    type ConnectInfo = Peer;
+impl Connected for IdentifiedConnection {
+    type ConnectInfo = RpcPeer;
 
-    fn connect_info(&self) -> Peer {
+    fn connect_info(&self) -> RpcPeer {
         self.peer.clone()
     }
 }
 
-impl AsyncRead for Connection {
+impl AsyncRead for IdentifiedConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -48,7 +48,7 @@ impl AsyncRead for Connection {
     }
 }
 
-impl AsyncWrite for Connection {
+impl AsyncWrite for IdentifiedConnection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
@@ -74,16 +74,16 @@ impl AsyncWrite for Connection {
     }
 }
 
-/// Accepts connections until the stream is dropped, each with what is known of its other end.
+/// Accepts and identifies connections until the returned stream is dropped.
 pub(super) fn accept(
     listener: tls::Listener,
     acceptor: Option<Acceptor>,
     access: Arc<AccessControl>,
     audit: Arc<AuditLog>,
-) -> impl Stream<Item = Result<Connection, Infallible>> + Send + Unpin {
+) -> impl Stream<Item = Result<IdentifiedConnection, Infallible>> + Send + Unpin {
     let refusals = Arc::new(RefusalLog::new(audit));
     let identified = move |(address, accepted)| identify(address, accepted, Arc::clone(&access), Arc::clone(&refusals));
-    let connections = tls::incoming(listener, acceptor).map(identified).buffer_unordered(LOOKUPS);
+    let connections = tls::incoming(listener, acceptor).map(identified).buffer_unordered(MAX_LOOKUPS);
     Box::pin(connections.filter_map(async |connection| connection.map(Ok)))
 }
 
@@ -92,7 +92,7 @@ async fn identify(
     accepted: Result<Accepted, AcceptError>,
     access: Arc<AccessControl>,
     refusals: Arc<RefusalLog>,
-) -> Option<Connection> {
+) -> Option<IdentifiedConnection> {
     let (identity, stream) = match accepted {
         Ok(Accepted::Plain(stream)) if !address.ip().to_canonical().is_loopback() => {
             drop(stream);
@@ -100,7 +100,7 @@ async fn identify(
             return None;
         }
         Ok(Accepted::Plain(stream)) if access.is_checked() => {
-            // Looking up a user may take a while, and others should not wait for it.
+            // The lookup can be slow, and must not delay other connections.
             let access = Arc::clone(&access);
             let identified = tokio::task::spawn_blocking(move || (access.identify(&stream), stream)).await;
             match identified {
@@ -109,7 +109,7 @@ async fn identify(
                     warn!(%address, %error, "connection closed: cannot look up its user");
                     return None;
                 }
-                // The process ends.
+                // The runtime is shutting down.
                 Err(_) => return None,
             }
         }
@@ -129,5 +129,9 @@ async fn identify(
             return None;
         }
     };
-    Some(Connection { _old_key: access.track_old_key(address.ip(), &stream), stream, peer: Peer { address, identity } })
+    Some(IdentifiedConnection {
+        _old_key: access.track_old_key(address.ip(), &stream),
+        stream,
+        peer: RpcPeer { address, identity },
+    })
 }

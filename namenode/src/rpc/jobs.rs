@@ -1,4 +1,4 @@
-//! What operators ask of jobs.
+//! Lists and controls jobs and background tasks for operators.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -17,16 +17,17 @@ use tonic::Status;
 use tracing::info;
 use types::{BlockId, JobId, NodeId, SessionId};
 
-use super::Service;
+use super::ServiceContext;
 use crate::leader::{TaskCount, unit};
 use crate::state::raft::Refusal;
 
-/// The longest name of who asks.
-const MAX_BY: usize = 255;
+/// The maximum length of an operator's name, in bytes.
+const MAX_OPERATOR_NAME: usize = 255;
 
-/// Has the cluster do something, which to say twice is as good as once: the caller asks again when this is aborted.
-pub(super) async fn order(service: &Service, command: Command) -> Result<Reply, Status> {
-    service.check_leads()?;
+/// Proposes an operator's command and returns its reply. The command must be idempotent, because clients retry on
+/// `Aborted`.
+pub(super) async fn submit(service: &ServiceContext, command: Command) -> Result<Reply, Status> {
+    service.require_leader()?;
     match service.propose(vec![command]).await.map(|answers| answers.outcomes.into_iter().next()) {
         Ok(Some(Ok(reply))) => Ok(reply),
         Ok(Some(Err(error))) => Err(Status::failed_precondition(error.to_string())),
@@ -37,22 +38,22 @@ pub(super) async fn order(service: &Service, command: Command) -> Result<Reply, 
     }
 }
 
-/// The name of who asks.
-pub(super) fn by(text: String) -> Result<String, Status> {
-    if text.len() > MAX_BY {
-        return Err(Status::invalid_argument(format!("the requester name is longer than {MAX_BY} bytes")));
+/// Validates the length of the name that an operator supplied.
+pub(super) fn operator_name(text: String) -> Result<String, Status> {
+    if text.len() > MAX_OPERATOR_NAME {
+        return Err(Status::invalid_argument(format!("the requester name is longer than {MAX_OPERATOR_NAME} bytes")));
     }
     Ok(text)
 }
 
 pub(super) async fn scrub_stripes(
-    service: &Service,
+    service: &ServiceContext,
     token: u64,
     owner: String,
 ) -> Result<v1::ScrubStripesReply, Status> {
-    let owner = by(owner)?;
+    let owner = operator_name(owner)?;
     let reason = "verify the parity of all stripes".to_owned();
-    match order(service, Job { order: JobOrder::Start { plan: JobPlan::ScrubStripes, owner, reason, token } }.into())
+    match submit(service, Job { order: JobOrder::Start { plan: JobPlan::ScrubStripes, owner, reason, token } }.into())
         .await?
     {
         Reply::Job { job } => Ok(v1::ScrubStripesReply { job: job.get() }),
@@ -60,14 +61,14 @@ pub(super) async fn scrub_stripes(
     }
 }
 
-pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status> {
-    let leads = service.state.raft.leadership().serving;
+pub(super) async fn list(service: &Arc<ServiceContext>) -> Result<v1::JobsReply, Status> {
+    let is_leader = service.state.raft.leadership().serving;
     let reader = service.clone();
-    let read = tokio::task::spawn_blocking(move || read(&reader, leads)).await;
+    let read = tokio::task::spawn_blocking(move || read(&reader, is_leader)).await;
     let jobs = read
         .map_err(|error| Status::internal(error.to_string()))?
         .map_err(|error| Status::internal(error.to_string()))?;
-    let (since, tasks) = service.leader.counters.read().filter(|_| leads).unwrap_or_default();
+    let (since, tasks) = service.leader.counters.read().filter(|_| is_leader).unwrap_or_default();
     let paused = background_task::paused(&service.state.store.state().snapshot());
     let paused = paused.map_err(|error| Status::internal(error.to_string()))?;
     let tasks = tasks.into_iter().map(|(task, TaskCount { done, failed, left })| {
@@ -86,8 +87,8 @@ pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status
     });
     let is_repair_paused = paused.iter().any(|paused| paused.task == BackgroundTask::Repair);
     let job = |(job, held): (Numbered, _)| {
-        let blocker = blocker(service, &job.1, is_repair_paused).filter(|_| leads);
-        let job = wire(service, leads, job);
+        let blocker = blocker(service, &job.1, is_repair_paused).filter(|_| is_leader);
+        let job = wire(service, is_leader, job);
         v1::Job { held, blocked: Some(blocker.is_some()), note: blocker.unwrap_or(job.note.clone()), ..job }
     };
     Ok(v1::JobsReply {
@@ -98,11 +99,11 @@ pub(super) async fn list(service: &Arc<Service>) -> Result<v1::JobsReply, Status
 }
 
 /// Returns the condition of the cluster that keeps a job from moving replicas, with the command that ends it.
-fn blocker(service: &Service, job: &JobRow, is_repair_paused: bool) -> Option<String> {
-    let holdoff = service.leader.grace.pause(Instant::now());
+fn blocker(service: &ServiceContext, job: &JobRow, is_repair_paused: bool) -> Option<String> {
+    let holdoff = service.leader.grace.remaining_holdoff(Instant::now());
     match job.plan {
         _ if job.state != JobState::Running => None,
-        JobPlan::Balance { .. } | JobPlan::Decommission { .. } if service.member.settings.is_safe() => {
+        JobPlan::Balance { .. } | JobPlan::Decommission { .. } if service.member.settings.is_safe_mode() => {
             Some("waits for the end of safe mode: ashlar admin safemode leave".to_owned())
         }
         JobPlan::Decommission { .. } if is_repair_paused => {
@@ -115,18 +116,18 @@ fn blocker(service: &Service, job: &JobRow, is_repair_paused: bool) -> Option<St
     }
 }
 
-/// All jobs; from the leader with what holds datanodes back that are to leave.
-fn read(service: &Service, leads: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlock>)>, ViewError> {
-    let held = service.state.store.state();
-    let state = held.snapshot();
+/// Returns all jobs. On the leader, each decommission comes with a sample of the blocks that delay it.
+fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlock>)>, ViewError> {
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
     let facts = service.leader.stripe_facts(
         &service.datanodes,
         &service.member.config.settings,
         service.state.progress.level.get(),
     );
     let with_held = |job: Numbered| match job.1.plan {
-        JobPlan::Decommission { node } if leads && !job.1.state.has_ended() => {
-            let blocks = held_back(&state, service.leader.redundancy.held(node), &facts, node)?;
+        JobPlan::Decommission { node } if is_leader && !job.1.state.has_ended() => {
+            let blocks = explain_held(&state, service.leader.redundancy.held(node), &facts, node)?;
             Ok((job, blocks))
         }
         _ => Ok((job, Vec::new())),
@@ -134,46 +135,46 @@ fn read(service: &Service, leads: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlo
     job::all(&state)?.into_iter().map(with_held).collect()
 }
 
-/// Why each of the blocks holds a node back, if it still does.
-fn held_back(
+/// Returns the reason why each block delays the drain of `node`. Omits blocks that no longer do.
+fn explain_held(
     state: &impl View,
     blocks: Vec<BlockId>,
     facts: &StripeFacts,
     node: NodeId,
 ) -> Result<Vec<v1::HeldBlock>, ViewError> {
-    let mut told = Vec::new();
+    let mut held = Vec::new();
     for block in blocks {
         let Some(row) = query::block(state, block)? else { continue };
-        let why = match Stripe::of_block(state, &row)? {
+        let explanation = match Stripe::of_block(state, &row)? {
             Some(stripe) => stripes::explain(&stripe, &stripes::plan(&stripe, facts), block, &facts.facts, node),
             None => drain::explain(block, &row, &facts.facts, node),
         };
-        let Some(why) = why else { continue };
-        let writer = if why.hold == DrainReason::Written { query::writer(state, block.inode())? } else { None };
+        let Some(explanation) = explanation else { continue };
+        let writer = if explanation.hold == DrainReason::Written { query::writer(state, block.inode())? } else { None };
         let client = writer.map(|session| query::client_of(state, session)).transpose()?.flatten();
-        let reason = match why.hold {
+        let reason = match explanation.hold {
             DrainReason::Written if row.state == BlockState::Pending => v1::HoldReason::Allocated,
             DrainReason::Written => v1::HoldReason::Written,
             DrainReason::Waiting => v1::HoldReason::Waiting,
-            DrainReason::NoTarget if why.lacks_room => v1::HoldReason::NoRoom,
+            DrainReason::NoTarget if explanation.lacks_room => v1::HoldReason::NoRoom,
             DrainReason::NoTarget => v1::HoldReason::NoHost,
             DrainReason::NoSource => v1::HoldReason::NoSource,
         };
-        told.push(v1::HeldBlock {
+        held.push(v1::HeldBlock {
             block: Some(block.into()),
             path: query::path(state, block.inode())?.unwrap_or_default(),
             length: row.length.get(),
             reason: reason.into(),
-            last: why.last,
+            last: explanation.last,
             session: writer.map_or(0, SessionId::get),
             client: client.unwrap_or_default(),
-            silent: why.silent.iter().map(|node| node.get()).collect(),
+            silent: explanation.silent.iter().map(|node| node.get()).collect(),
         });
     }
-    Ok(told)
+    Ok(held)
 }
 
-fn wire(service: &Service, leads: bool, (job, row): Numbered) -> v1::Job {
+fn wire(service: &ServiceContext, is_leader: bool, (job, row): Numbered) -> v1::Job {
     use v1::job::Plan;
     let plan = match row.plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
@@ -194,11 +195,11 @@ fn wire(service: &Service, leads: bool, (job, row): Numbered) -> v1::Job {
         JobState::Failed => v1::JobState::Failed,
         JobState::Cancelled => v1::JobState::Cancelled,
     };
-    let live = service.leader.jobs.progress(job).filter(|_| leads && !row.state.has_ended());
+    let live = service.leader.jobs.progress(job).filter(|_| is_leader && !row.state.has_ended());
     let (done, total) = live.as_ref().map_or((row.done, row.total), |live| (live.done, live.total));
     let eta = live.as_ref().and_then(|live| live.eta).filter(|_| row.state == JobState::Running);
     let held_total = match row.plan {
-        JobPlan::Decommission { node } if leads && !row.state.has_ended() => {
+        JobPlan::Decommission { node } if is_leader && !row.state.has_ended() => {
             service.leader.redundancy.drain_tally(node).map_or(0, |tally| tally.left())
         }
         _ => 0,
@@ -222,26 +223,26 @@ fn wire(service: &Service, leads: bool, (job, row): Numbered) -> v1::Job {
     }
 }
 
-pub(super) async fn control(service: &Service, request: v1::ControlJobRequest) -> Result<(), Status> {
+pub(super) async fn control(service: &ServiceContext, request: v1::ControlJobRequest) -> Result<(), Status> {
     let action = request.action();
     let job = JobId::new(request.job);
-    let by = by(request.by)?;
+    let by = operator_name(request.by)?;
     if !request.task.is_empty() {
         return control_task(service, &request.task, action, by).await;
     }
-    let asked = match action {
+    let job_order = match action {
         v1::JobAction::Pause => JobOrder::Pause { job, pause: true },
         v1::JobAction::Resume => JobOrder::Pause { job, pause: false },
         v1::JobAction::Cancel => JobOrder::Cancel { job, by: by.clone() },
         v1::JobAction::Unspecified => return Err(Status::invalid_argument("ControlJobRequest.action is unknown")),
     };
-    order(service, Command::Job(Job { order: asked })).await?;
+    submit(service, Command::Job(Job { order: job_order })).await?;
     info!(%job, ?action, by, "job control request applied");
     Ok(())
 }
 
 /// Pauses a background task, or resumes it.
-async fn control_task(service: &Service, name: &str, action: v1::JobAction, by: String) -> Result<(), Status> {
+async fn control_task(service: &ServiceContext, name: &str, action: v1::JobAction, by: String) -> Result<(), Status> {
     let Some(task) = BackgroundTask::named(name) else {
         let known = BackgroundTask::ALL.map(BackgroundTask::name).join(", ");
         return Err(Status::not_found(format!("unknown background task {name:?}; the tasks are {known}")));
@@ -255,13 +256,13 @@ async fn control_task(service: &Service, name: &str, action: v1::JobAction, by: 
         v1::JobAction::Unspecified => return Err(Status::invalid_argument("ControlJobRequest.action is unknown")),
     };
     info!(name, paused, by, "background task control request applied");
-    order(service, PauseTask { task, paused, by }.into()).await?;
+    submit(service, PauseTask { task, paused, by }.into()).await?;
     if task == BackgroundTask::Repair && !paused {
         service.leader.brake.release();
     }
     Ok(())
 }
 
-/// Why something that a later level brings is refused.
+/// The error message for an operation that needs a higher cluster level.
 pub(crate) const NOT_FINALIZED: &str =
     "not supported until the upgrade of the cluster is finalized; see ashlar admin upgrade status";

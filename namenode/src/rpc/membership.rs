@@ -1,4 +1,4 @@
-//! How an operator changes who the members are.
+//! Adds and removes members of the Raft group, and truncates the log, at an operator's request.
 
 use std::time::Duration;
 
@@ -9,29 +9,29 @@ use tonic::Status;
 use tonic::transport::Endpoint;
 use types::{ClusterLevel, DiskId};
 
-use super::Service;
+use super::ServiceContext;
 use crate::rpc::parts;
 use crate::state::raft::{Change, ChangeError, ChangeFailure, Member};
 
-/// How long the namenode that is to be added may take to say who it is.
-const PATIENCE: Duration = Duration::from_secs(3);
+/// How long to wait for the status of the namenode that is being added.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long the second half of a change may take.
-const SETTLE: Duration = Duration::from_secs(10);
+/// How long to wait for the joint phase of a change to end.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Makes the namenode at `address` a member: its number.
-pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status> {
+/// Adds the namenode at `address` to the group, and returns its node id.
+pub(super) async fn add(service: &ServiceContext, address: &str) -> Result<u64, Status> {
     let address = &address.parse::<NodeAddress>().map_err(|error| Status::invalid_argument(error.to_string()))?;
     service.member.config.check_address(address).map_err(Status::invalid_argument)?;
-    // Before it is asked who it is: what is refused has no effect.
+    // Check this before contacting the new namenode, so that a refused request has no effect.
     if !service.state.raft.leadership().serving {
-        return Err(refused(&ChangeError::NotLeader.into()));
+        return Err(to_status(&ChangeError::NotLeader.into()));
     }
     let unreachable = |reason: String| {
         Status::unavailable(format!("no namenode answers at {address} ({reason}); start it first: ashlar namenode"))
     };
-    let asked = tokio::time::timeout(PATIENCE, ask(&service.member, address)).await;
-    let status = asked.map_err(|_| unreachable("it is silent".to_owned()))?.map_err(unreachable)?;
+    let response = tokio::time::timeout(STATUS_TIMEOUT, fetch_status(&service.member, address)).await;
+    let status = response.map_err(|_| unreachable("it is silent".to_owned()))?.map_err(unreachable)?;
     if status.cluster != service.member.config.cluster.as_bytes() {
         return Err(Status::invalid_argument(format!("the namenode at {address} belongs to another cluster")));
     }
@@ -50,48 +50,48 @@ pub(super) async fn add(service: &Service, address: &str) -> Result<u64, Status>
         return Err(Status::failed_precondition(text));
     }
     let member = Member { node: status.node, address: address.to_string(), disk: Some(DiskId::from_bytes(disk)) };
-    let known = service.member.roster.group();
-    if known.member(member.node) != Some(&member) {
-        service.state.raft.change(Change::Add(member)).await.map_err(|failure| refused(&failure))?;
+    let group = service.member.roster.group();
+    if group.member(member.node) != Some(&member) {
+        service.state.raft.change(Change::Add(member)).await.map_err(|failure| to_status(&failure))?;
     }
     Ok(status.node)
 }
 
-async fn ask(own: &parts::Member, address: &NodeAddress) -> Result<v1::StatusReply, String> {
-    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| super::chain(&error))?;
-    let connected = own.connect(&endpoint.connect_timeout(PATIENCE)).await;
-    let channel = connected.map_err(|error| super::chain(&error))?;
+async fn fetch_status(local: &parts::MemberContext, address: &NodeAddress) -> Result<v1::StatusReply, String> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| super::error_chain(&error))?;
+    let connected = local.connect(&endpoint.connect_timeout(STATUS_TIMEOUT)).await;
+    let channel = connected.map_err(|error| super::error_chain(&error))?;
     let mut client = AdminClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
     let reply = client.status(v1::StatusRequest {}).await.map_err(|status| status.message().to_owned())?;
     Ok(reply.into_inner())
 }
 
-/// Removes a member for good. Harmless when it has been removed.
-pub(super) async fn remove(service: &Service, node: u64) -> Result<(), Status> {
+/// Removes a member permanently. Idempotent.
+pub(super) async fn remove(service: &ServiceContext, node: u64) -> Result<(), Status> {
     if !(service.state.raft.leadership().serving && service.member.roster.group().removed.contains(&node)) {
-        service.state.raft.change(Change::Remove(node)).await.map_err(|failure| refused(&failure))?;
+        service.state.raft.change(Change::Remove(node)).await.map_err(|failure| to_status(&failure))?;
     }
-    let settled = tokio::time::timeout(SETTLE, service.member.roster.settled()).await;
+    let settled = tokio::time::timeout(SETTLE_TIMEOUT, service.member.roster.settled()).await;
     settled.map_err(|_| Status::unknown(format!("the removal of node {node} is not finished yet; check the status")))
 }
 
-/// Brings the state to disk and cuts the log: the index that the state on disk is at.
-pub(super) async fn snapshot(service: &Service) -> Result<u64, Status> {
+/// Flushes the state and truncates the log. Returns the persisted index.
+pub(super) async fn snapshot(service: &ServiceContext) -> Result<u64, Status> {
     let store = service.state.store.clone();
     let failures = service.lifetime.failures.clone();
     let flush = move || match store.flush().and_then(|()| store.persisted()) {
         Ok(index) => index,
-        // As when the flush thread does it: a failed sync is not tried again.
+        // As in the flush thread, a failed sync must not be retried.
         Err(error) => failures.abort("flush", error),
     };
     let flushed = tokio::task::spawn_blocking(flush).await;
     let index = flushed.map_err(|error| Status::internal(error.to_string()))?;
     service.state.progress.persisted.raise(index);
-    service.state.raft.cut();
+    service.state.raft.truncate_log();
     Ok(index)
 }
 
-fn refused(failure: &ChangeFailure) -> Status {
+fn to_status(failure: &ChangeFailure) -> Status {
     let text = failure.to_string();
     match failure {
         ChangeFailure::Refused(error) => match error {

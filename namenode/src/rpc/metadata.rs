@@ -1,10 +1,10 @@
-//! The stream of a client: operations up, replies down, in any order.
+//! The metadata stream of a client, which carries operations and their replies. Replies may be out of order.
 //!
-//! The leader answers everything. A stream that is for reads alone is answered by any member: from a state of its own, once
-//! the leader has told how far that must be.
+//! The leader serves all operations. Any member serves a read-only stream from its own state, once that has reached the
+//! leader's read index.
 //!
-//! One task owns a stream. It proposes the updates of a batch together and asks for its reads together, and sends every
-//! reply as soon as it is there. What a client may have under way is bounded; past that its stream is not read.
+//! One task owns each stream. It proposes the updates of a batch together, submits its queries together, and sends each
+//! reply as soon as it is ready. The operations in flight are bounded; at the limit, the stream is not read.
 
 mod decode;
 mod delegations;
@@ -31,28 +31,28 @@ use tonic::{Response, Status, Streaming};
 use tracing::debug;
 use types::{BlockId, ClusterLevel, SessionId, StorageId};
 
-use super::Service;
+use super::ServiceContext;
 use super::access::Requester;
-use crate::audit::{AuditSource, Entry};
-use crate::queries::Query;
-use crate::readers::{Job, QueryResults};
-use crate::rpc::peer::Peer;
-use crate::state::raft::{Answers, ENTRY_BYTES, ENTRY_REQUESTS, Leadership, Refusal};
-use crate::wire::{self, AuditedChange, Refused};
+use crate::audit::{AuditRecord, AuditSource};
+use crate::queries::ClientQuery;
+use crate::readers::{QueryResults, ReaderJob};
+use crate::rpc::peer::RpcPeer;
+use crate::state::raft::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ProposalResults, Refusal};
+use crate::wire::{self, AuditedChange, RequestRefusal};
 
-/// Operations of one stream that are not answered yet; past it the stream is not read.
-const UNDER_WAY: usize = 8192;
+/// The number of operations in flight at which a stream is no longer read.
+const MAX_IN_FLIGHT: usize = 8192;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-/// How soon the idle stream of a revoked key ends.
-const KEY_CHECK: Duration = Duration::from_secs(1);
+/// The interval at which an idle stream checks whether its key was revoked.
+const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sessions have owners from this level on.
 const SESSION_OWNERS: ClusterLevel = ClusterLevel::new(2);
 
-pub(super) struct Metadata(pub(super) Arc<Service>);
+pub(super) struct MetadataService(pub(super) Arc<ServiceContext>);
 
 #[tonic::async_trait]
-impl metadata_server::Metadata for Metadata {
+impl metadata_server::Metadata for MetadataService {
     type StreamStream = ReceiverStream<Result<v1::ReplyBatch, Status>>;
 
     async fn stream(
@@ -60,10 +60,10 @@ impl metadata_server::Metadata for Metadata {
         request: tonic::Request<Streaming<v1::OpBatch>>,
     ) -> Result<Response<Self::StreamStream>, Status> {
         let (sender, receiver) = mpsc::channel(16);
-        let (done, answers) = mpsc::unbounded_channel();
+        let (completion_tx, completion_rx) = mpsc::unbounded_channel();
         let requester = Requester::of(&request);
-        let from = Peer::source_of(&request);
-        let client = Client {
+        let from = RpcPeer::source_of(&request);
+        let client = ClientStream {
             service: self.0.clone(),
             identity: StreamIdentity {
                 requester,
@@ -73,8 +73,8 @@ impl metadata_server::Metadata for Metadata {
                 is_foreign: false,
                 from,
             },
-            channel: Channel { batches: request.into_inner(), replies: sender, done, answers },
-            work: Work::default(),
+            channel: StreamChannels { batches: request.into_inner(), replies: sender, completion_tx, completion_rx },
+            work: InFlightOperations::default(),
             leadership: self.0.state.raft.watch(),
             term: 0,
             reads_only: false,
@@ -87,146 +87,147 @@ impl metadata_server::Metadata for Metadata {
     }
 }
 
-/// Answers on their way from the threads to the stream. Their number is bounded by what is under way.
-enum Done {
-    Updates { tags: Vec<u64>, result: Result<Answers, Refusal> },
+/// A result that another thread sends to the stream's task. Their number is bounded by the operations in flight.
+enum StreamCompletion {
+    Updates { tags: Vec<u64>, result: Result<ProposalResults, Refusal> },
     Reads(QueryResults),
     ReadsRefused { tags: Vec<u64>, refusal: Refusal },
 }
 
-/// An operation that is not answered yet.
-struct PendingRequest {
+/// An operation that has no reply yet.
+struct PendingOperation {
     operation: AuditedOperation,
     since: Instant,
-    /// On whose behalf.
+    /// The principal on whose behalf it runs.
     principal: Option<Arc<Principal>>,
 }
 
-/// Why a stream ends.
-enum End {
-    /// The client has left, or does not read.
+/// The reason why a stream ends.
+enum StreamEnd {
+    /// The client has disconnected, or does not read its replies.
     Gone,
     NotLeader,
     Status(Status),
 }
 
-struct Client {
-    service: Arc<Service>,
+/// The state of the task that serves one client stream.
+struct ClientStream {
+    service: Arc<ServiceContext>,
     identity: StreamIdentity,
-    channel: Channel,
-    work: Work,
+    channel: StreamChannels,
+    work: InFlightOperations,
     leadership: watch::Receiver<Leadership>,
-    /// The term that the client was welcomed in.
+    /// The term in which the stream was accepted.
     term: u64,
-    /// Queries alone, which this member answers whether it leads or not.
+    /// Whether the stream carries only queries, which a follower may also serve.
     reads_only: bool,
-    /// The highest that the client supports.
+    /// The highest cluster level that the client supports.
     level: ClusterLevel,
-    /// Told apart from other streams of the same session.
+    /// The id that distinguishes this stream from others of the same session.
     number: u64,
-    /// Something that the client watches has changed.
+    /// Notified when a watched inode has changed.
     changed: Arc<Notify>,
 }
 
-/// Who sends the operations of a stream, and for whom.
+/// The sender of a stream, and the principal and session that it uses.
 struct StreamIdentity {
     requester: Requester,
-    /// On whose behalf; without one, nothing that the namespace decides is asked of it.
+    /// The default principal. Operations that need permission checks are refused without one.
     principal: Option<Arc<Principal>>,
     /// Why the client may not act for the principal that it named.
-    refused: Option<Refused>,
+    refused: Option<RequestRefusal>,
     session: Option<SessionId>,
-    /// The session that the client named is not its own.
+    /// Whether the client named a session that it does not own.
     is_foreign: bool,
     from: AuditSource,
 }
 
-/// What comes from the client and goes to it.
-struct Channel {
+/// The channels to the client, and the one on which results arrive.
+struct StreamChannels {
     batches: Streaming<v1::OpBatch>,
     replies: mpsc::Sender<Result<v1::ReplyBatch, Status>>,
-    done: mpsc::UnboundedSender<Done>,
-    answers: mpsc::UnboundedReceiver<Done>,
+    completion_tx: mpsc::UnboundedSender<StreamCompletion>,
+    completion_rx: mpsc::UnboundedReceiver<StreamCompletion>,
 }
 
-/// Operations that are not answered yet.
+/// The bookkeeping for operations that have no reply yet.
 #[derive(Default)]
-struct Work {
-    under_way: usize,
-    /// By the tags of the replies.
-    pending: HashMap<u64, PendingRequest>,
-    /// The blocks whose next generation is being asked for, with the storages that are left, by the tags of the questions.
+struct InFlightOperations {
+    in_flight: usize,
+    /// The pending operations, by tag.
+    pending: HashMap<u64, PendingOperation>,
+    /// The block and the surviving storages of each `NextGeneration`, by tag.
     renewals: BTreeMap<u64, (BlockId, Vec<StorageId>)>,
     /// The changes in each `CommitDeferred`, by its tag.
     deferred: HashMap<u64, Vec<AuditedChange>>,
-    /// What is to have a line in the audit log.
-    audited: Vec<Entry>,
+    /// The entries that have yet to be sent to the audit log.
+    audited: Vec<AuditRecord>,
 }
 
-impl Client {
+impl ClientStream {
     async fn run(mut self) {
         self.service.metrics.streams.inc();
         self.service.clients.watches.stream_began(self.number, self.changed.clone());
-        let end = match self.greet().await {
-            Ok(()) => self.converse().await,
+        let end = match self.handshake().await {
+            Ok(()) => self.serve().await,
             Err(end) => end,
         };
         self.service.clients.locks.stream_ended(self.number);
         self.service.clients.watches.stream_ended(self.number);
         self.service.metrics.streams.dec();
         match end {
-            End::Gone => self.audit_unanswered().await,
-            End::NotLeader => {
+            StreamEnd::Gone => self.audit_unanswered().await,
+            StreamEnd::NotLeader => {
                 let batch = v1::ReplyBatch { not_leader: Some(self.service.not_leader()), ..Default::default() };
-                // A client that does not read finds out by itself.
+                // If the send fails, the client notices that the stream has closed.
                 let _ = self.send(batch).await;
             }
-            End::Status(status) => {
+            StreamEnd::Status(status) => {
                 debug!(%status, "client refused");
                 let _ = self.channel.replies.try_send(Err(status));
             }
         }
     }
 
-    /// The first batch: who the client is, and whether this is the place for it.
-    async fn greet(&mut self) -> Result<(), End> {
+    /// Handles the first batch: validates the hello, sends the welcome, and starts the batch's operations.
+    async fn handshake(&mut self) -> Result<(), StreamEnd> {
         let batch = tokio::select! {
-            () = self.service.lifetime.stop.cancelled() => return Err(End::NotLeader),
+            () = self.service.lifetime.stop.cancelled() => return Err(StreamEnd::NotLeader),
             batch = tokio::time::timeout(HELLO_TIMEOUT, self.channel.batches.message()) => batch,
         };
         let batch = match batch {
             Ok(Ok(Some(batch))) => batch,
-            Ok(Ok(None) | Err(_)) => return Err(End::Gone),
-            Err(_) => return Err(End::Status(Status::deadline_exceeded("no hello received"))),
+            Ok(Ok(None) | Err(_)) => return Err(StreamEnd::Gone),
+            Err(_) => return Err(StreamEnd::Status(Status::deadline_exceeded("no hello received"))),
         };
         let Some(hello) = batch.hello else {
-            return Err(End::Status(Status::invalid_argument("the first batch has no hello")));
+            return Err(StreamEnd::Status(Status::invalid_argument("the first batch has no hello")));
         };
         if hello.protocol != proto::PROTOCOL {
-            let theirs = hello.protocol;
-            let ours = proto::PROTOCOL;
-            let message = format!("protocol mismatch: the client uses {theirs}, the namenode {ours}");
-            return Err(End::Status(Status::failed_precondition(message)));
+            let client_version = hello.protocol;
+            let server_version = proto::PROTOCOL;
+            let message = format!("protocol mismatch: the client uses {client_version}, the namenode {server_version}");
+            return Err(StreamEnd::Status(Status::failed_precondition(message)));
         }
         let cluster = self.service.member.config.cluster;
         if !hello.cluster.is_empty() && hello.cluster != cluster.as_bytes() {
-            return Err(End::Status(Status::failed_precondition(format!("this is cluster {cluster}"))));
+            return Err(StreamEnd::Status(Status::failed_precondition(format!("this is cluster {cluster}"))));
         }
         let principal = hello.principal.map(wire::principal).transpose();
-        let principal = principal.map_err(|error| End::Status(Status::invalid_argument(error.to_string())))?;
-        match principal.map(|named| self.identity.requester.acting_for(named)).transpose() {
+        let principal = principal.map_err(|error| StreamEnd::Status(Status::invalid_argument(error.to_string())))?;
+        match principal.map(|claimed| self.identity.requester.acting_for(claimed)).transpose() {
             Ok(principal) => self.identity.principal = principal.map(Arc::new),
-            // Each operation is answered so, because clients would try a refused stream again.
+            // Each operation gets this error, because clients would retry a refused stream.
             Err(refused) => self.identity.refused = Some(refused),
         }
         let leadership = *self.leadership.borrow_and_update();
         self.reads_only = hello.reads_only;
         self.level = ClusterLevel::reported(hello.level);
         if self.reads_only && hello.session != 0 {
-            return Err(End::Status(Status::invalid_argument("a read-only stream cannot have a session")));
+            return Err(StreamEnd::Status(Status::invalid_argument("a read-only stream cannot have a session")));
         }
-        if !(leadership.serving || self.reads_only && self.may_be_asked(leadership)) {
-            return Err(End::NotLeader);
+        if !(leadership.serving || self.reads_only && self.can_serve_reads(leadership)) {
+            return Err(StreamEnd::NotLeader);
         }
         self.term = leadership.term;
         if hello.session != 0 {
@@ -234,10 +235,10 @@ impl Client {
             match self.may_continue(session) {
                 Ok(true) => self.adopt(session),
                 Ok(false) => self.identity.is_foreign = true,
-                Err(error) => return Err(End::Status(Status::internal(error.to_string()))),
+                Err(error) => return Err(StreamEnd::Status(Status::internal(error.to_string()))),
             }
         }
-        let settings = self.service.member.settings.now();
+        let settings = self.service.member.settings.current();
         let defaults = v1::Defaults {
             replication: u32::from(settings.files.replication),
             block_size: settings.files.block_size.get(),
@@ -254,29 +255,29 @@ impl Client {
         let acts_for = ranges.map(|range| v1::UidRange { first: range.first, last: range.last }).collect();
         let welcome = v1::Welcome { cluster, term: self.term, defaults: Some(defaults), level, acts_for };
         self.send(v1::ReplyBatch { welcome: Some(welcome), ..Default::default() }).await?;
-        self.take(batch.ops).await
+        self.handle_batch(batch.ops).await
     }
 
-    async fn converse(&mut self) -> End {
-        let mut key_checks = tokio::time::interval(KEY_CHECK);
+    async fn serve(&mut self) -> StreamEnd {
+        let mut key_checks = tokio::time::interval(KEY_CHECK_INTERVAL);
         let has_key = self.identity.requester.has_key();
         loop {
             let step = tokio::select! {
-                () = self.service.lifetime.stop.cancelled() => Err(End::NotLeader),
+                () = self.service.lifetime.stop.cancelled() => Err(StreamEnd::NotLeader),
                 _ = key_checks.tick(), if has_key => self.check_key(),
-                () = self.changed.notified() => self.tell_changes().await,
-                changed = self.leadership.changed() => self.check_lead(changed.is_ok()),
-                answer = self.channel.answers.recv() => match answer {
-                    Some(answer) => self.answer(answer).await,
-                    None => Err(End::Gone),
+                () = self.changed.notified() => self.send_changes().await,
+                changed = self.leadership.changed() => self.check_leadership(changed.is_ok()),
+                completion = self.channel.completion_rx.recv() => match completion {
+                    Some(completion) => self.handle_completions(completion).await,
+                    None => Err(StreamEnd::Gone),
                 },
-                batch = self.channel.batches.message(), if self.work.under_way < UNDER_WAY => match batch {
+                batch = self.channel.batches.message(), if self.work.in_flight < MAX_IN_FLIGHT => match batch {
                     Ok(Some(batch)) if batch.hello.is_some() => {
-                        Err(End::Status(Status::invalid_argument("duplicate hello")))
+                        Err(StreamEnd::Status(Status::invalid_argument("duplicate hello")))
                     }
-                    Ok(Some(batch)) => self.take(batch.ops).await,
-                    // What is under way takes effect or not; there is nobody to tell.
-                    Ok(None) | Err(_) => Err(End::Gone),
+                    Ok(Some(batch)) => self.handle_batch(batch.ops).await,
+                    // Operations in flight may still take effect, but get no reply.
+                    Ok(None) | Err(_) => Err(StreamEnd::Gone),
                 },
             };
             if let Err(end) = step {
@@ -285,26 +286,33 @@ impl Client {
         }
     }
 
-    /// Whether there is a leader to ask how far the state must be, and there is anything in it.
-    fn may_be_asked(&self, leadership: Leadership) -> bool {
+    /// Returns whether a leader is known to provide the read index, and the state is formatted.
+    fn can_serve_reads(&self, leadership: Leadership) -> bool {
         leadership.leader != 0 && self.service.state.progress.formatted.load(Ordering::Acquire)
     }
 
-    /// A stream belongs to one term: afterwards the client asks again, whoever leads. One for reads goes on.
-    fn check_lead(&mut self, known: bool) -> Result<(), End> {
+    /// Ends the stream if its term is over or Raft has stopped, so that the client reconnects. A read-only stream
+    /// survives a change of term.
+    fn check_leadership(&mut self, is_running: bool) -> Result<(), StreamEnd> {
         let leadership = *self.leadership.borrow_and_update();
-        if known && self.reads_only {
+        if is_running && self.reads_only {
             return Ok(());
         }
-        if known && leadership.serving && leadership.term == self.term { Ok(()) } else { Err(End::NotLeader) }
+        if is_running && leadership.serving && leadership.term == self.term {
+            Ok(())
+        } else {
+            Err(StreamEnd::NotLeader)
+        }
     }
 
-    /// Ends the stream of a key that was revoked. One whose rights have changed gets them with its next stream.
-    fn check_key(&self) -> Result<(), End> {
+    /// Ends the stream if its key was revoked or its rights have changed. The next stream gets the new rights.
+    fn check_key(&self) -> Result<(), StreamEnd> {
         if self.service.clients.access.is_current(&self.identity.requester) {
             return Ok(());
         }
-        Err(End::Status(Status::permission_denied("the rights of this client's key have changed, or it was revoked")))
+        Err(StreamEnd::Status(Status::permission_denied(
+            "the rights of this client's key have changed, or it was revoked",
+        )))
     }
 
     fn adopt(&mut self, session: SessionId) {
@@ -314,12 +322,12 @@ impl Client {
         self.identity.session = Some(session);
     }
 
-    /// To whom a new session belongs, as far as that is known and can be stored.
+    /// Returns the owner of a new session, if it is known and the cluster level can store it.
     fn session_owner(&self) -> Option<SessionOwner> {
         self.identity.requester.owner().filter(|_| self.service.state.progress.level.get() >= SESSION_OWNERS)
     }
 
-    /// Whether the requester opened a session, with this leader or an earlier one.
+    /// Returns whether the requester owns a session, which it may have opened under an earlier leader.
     fn may_continue(&self, session: SessionId) -> Result<bool, ViewError> {
         if self.service.state.progress.level.get() < SESSION_OWNERS {
             return Ok(true);
@@ -327,9 +335,9 @@ impl Client {
         Ok(self.identity.requester.owns(query::owner_of(&*self.service.state.store, session)?))
     }
 
-    /// Proposes updates in their order, in pieces that fit an entry.
+    /// Proposes updates in order, in chunks that each fit in one log entry.
     fn propose(&self, updates: Vec<(u64, Request)>) {
-        let mut piece = (Vec::new(), Vec::new());
+        let mut chunk = (Vec::new(), Vec::new());
         let mut bytes = 0;
         for (tag, request) in updates {
             let size = match &request.command {
@@ -339,50 +347,50 @@ impl Client {
                 Command::CompleteUpload(CompleteUpload { completion }) => completion.size(),
                 Command::CreateUpload(CreateUpload { properties, .. }) => properties.len(),
                 Command::PutPart(PutPart { part, .. }) => part.properties.len(),
-                // An entry of its own.
+                // This command gets its own entry.
                 Command::CommitDeferred(_) => ENTRY_BYTES,
                 command => wire::size(command).unwrap_or(0),
             } + request.principal.as_ref().map_or(0, |principal| 5 * principal.groups.len());
-            if piece.0.len() >= ENTRY_REQUESTS || bytes + size > ENTRY_BYTES {
-                self.propose_piece(std::mem::take(&mut piece));
+            if chunk.0.len() >= ENTRY_REQUESTS || bytes + size > ENTRY_BYTES {
+                self.propose_chunk(std::mem::take(&mut chunk));
                 bytes = 0;
             }
             bytes += size;
-            piece.0.push(tag);
-            piece.1.push(request);
+            chunk.0.push(tag);
+            chunk.1.push(request);
         }
-        self.propose_piece(piece);
+        self.propose_chunk(chunk);
     }
 
-    fn propose_piece(&self, (tags, requests): (Vec<u64>, Vec<Request>)) {
+    fn propose_chunk(&self, (tags, requests): (Vec<u64>, Vec<Request>)) {
         if tags.is_empty() {
             return;
         }
-        let done = self.channel.done.clone();
-        // A stream that has ended wants no answer.
-        self.service
-            .state
-            .raft
-            .propose(requests, Box::new(move |result| drop(done.send(Done::Updates { tags, result }))));
+        let completion_tx = self.channel.completion_tx.clone();
+        // The send fails only if the stream has ended.
+        self.service.state.raft.propose(
+            requests,
+            Box::new(move |result| drop(completion_tx.send(StreamCompletion::Updates { tags, result }))),
+        );
     }
 
-    fn read(&self, queries: Vec<(u64, Query, Option<Arc<Principal>>)>) {
+    fn read(&self, queries: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>) {
         if queries.is_empty() {
             return;
         }
-        let done = self.channel.done.clone();
+        let completion_tx = self.channel.completion_tx.clone();
         let jobs = self.service.state.readers.clone();
         let stream = self.number;
         let session = self.identity.session;
         self.service.state.raft.read(Box::new(move |readable| match readable {
             Ok(_) => {
-                let answered = Box::new(move |results| drop(done.send(Done::Reads(results))));
-                // The readers end after the streams do.
-                let _ = jobs.send(Job::Answer { queries, stream, session, answered });
+                let on_complete = Box::new(move |results| drop(completion_tx.send(StreamCompletion::Reads(results))));
+                // The readers outlive all streams.
+                let _ = jobs.send(ReaderJob::Answer { queries, stream, session, on_complete });
             }
             Err(refusal) => {
                 let tags = queries.into_iter().map(|(tag, _, _)| tag).collect();
-                let _ = done.send(Done::ReadsRefused { tags, refusal });
+                let _ = completion_tx.send(StreamCompletion::ReadsRefused { tags, refusal });
             }
         }));
     }

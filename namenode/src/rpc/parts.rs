@@ -1,4 +1,4 @@
-//! The parts of a namenode, as its services see them.
+//! The components of a namenode that the RPC services use.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -13,35 +13,35 @@ use crate::active_settings::ActiveSettings;
 use crate::audit::AuditLog;
 use crate::clients::locks::LockQueue;
 use crate::clients::server_reports::ServerReports;
-use crate::clients::sessions::Sessions;
+use crate::clients::sessions::SessionActivity;
 use crate::clients::watches::Watches;
-use crate::member::failure::Failures;
+use crate::member::failure::FailureReporter;
 use crate::member::identity::Founder;
-use crate::member::progress::Progress;
+use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
 use crate::queue::Sender;
-use crate::readers::Job;
+use crate::readers::ReaderJob;
 use crate::rpc::access::AccessControl;
 use crate::settings::Config;
-use crate::state::raft::{Exports, Handle};
-use crate::state::store::Store;
+use crate::state::raft::{RaftHandle, SnapshotExports};
+use crate::state::store::StateStore;
 
 /// This namenode as a member of its Raft group.
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct MemberContext {
     pub(crate) config: Config,
-    /// The settings that hold, policies of the cluster included.
+    /// The effective settings, including the cluster policies.
     pub(crate) settings: Arc<ActiveSettings>,
     pub(crate) roster: Arc<Roster>,
     pub(crate) quarantine: Quarantine,
     /// The members with which the cluster began.
     pub(crate) founders: Vec<Founder>,
-    /// Without, connections to the other members are not encrypted.
+    /// The TLS connector, or `None` if connections between members are not encrypted.
     pub(crate) connector: Option<RpcConnector>,
 }
 
-impl Member {
+impl MemberContext {
     /// Connects to another namenode.
     pub(crate) async fn connect(&self, endpoint: &Endpoint) -> Result<Channel, Error> {
         match &self.connector {
@@ -51,21 +51,21 @@ impl Member {
     }
 }
 
-/// The replicated state, and the ways to change and to read it.
+/// The replicated state, and the handles that update and read it.
 #[derive(Debug)]
 pub(crate) struct ReplicatedState {
-    pub(crate) raft: Handle,
-    pub(crate) store: Arc<Store>,
-    pub(crate) progress: Arc<Progress>,
+    pub(crate) raft: RaftHandle,
+    pub(crate) store: Arc<StateStore>,
+    pub(crate) progress: Arc<RaftProgress>,
     /// The queue of the threads that answer queries.
-    pub(crate) readers: Sender<Job>,
-    pub(crate) exports: Arc<Exports>,
+    pub(crate) readers: Sender<ReaderJob>,
+    pub(crate) exports: Arc<SnapshotExports>,
 }
 
-/// What is kept for connected clients.
+/// The unreplicated state of the connected clients.
 #[derive(Debug)]
-pub(crate) struct Clients {
-    pub(crate) sessions: Arc<Sessions>,
+pub(crate) struct ConnectedClients {
+    pub(crate) sessions: Arc<SessionActivity>,
     pub(crate) locks: Arc<LockQueue>,
     pub(crate) watches: Arc<Watches>,
     pub(crate) access: Arc<AccessControl>,
@@ -73,24 +73,24 @@ pub(crate) struct Clients {
     pub(crate) certificates: ServerReports,
     pub(crate) gateways: ServerReports,
     pub(crate) kept_writes: ServerReports,
-    /// Numbers their streams.
+    /// The id of the next stream.
     pub(crate) next_stream: AtomicU64,
 }
 
-/// Ends what runs for the services.
+/// The handles that track and stop the tasks of the services.
 #[derive(Debug)]
-pub(crate) struct Lifetime {
-    /// Ends every stream.
+pub(crate) struct ServiceLifetime {
+    /// Cancelled at shutdown, which ends every stream.
     pub(crate) stop: CancellationToken,
     pub(crate) tasks: TaskTracker,
-    /// Has the other members learn why this one stops.
-    pub(crate) failures: Failures,
-    /// One `fsck` at a time.
+    /// Announces to the other members why this one stops.
+    pub(crate) failures: FailureReporter,
+    /// Allows one full scan, such as `fsck`, at a time.
     pub(crate) checks: Arc<Semaphore>,
 }
 
-impl Lifetime {
-    pub(crate) fn new(failures: Failures) -> Self {
+impl ServiceLifetime {
+    pub(crate) fn new(failures: FailureReporter) -> Self {
         let checks = Arc::new(Semaphore::new(1));
         Self { stop: CancellationToken::new(), tasks: TaskTracker::new(), failures, checks }
     }

@@ -11,7 +11,7 @@ use crate::rpc::access::requester::Requester;
 
 /// The other end of a connection.
 #[derive(Debug, Clone)]
-pub(super) struct Peer {
+pub(super) struct RpcPeer {
     pub(super) address: SocketAddr,
     pub(super) identity: PeerIdentity,
 }
@@ -19,25 +19,25 @@ pub(super) struct Peer {
 /// The authenticated identity of the other end of a connection.
 #[derive(Debug, Clone)]
 pub(super) enum PeerIdentity {
-    /// Nothing, and nothing needs to be proven.
+    /// A local peer that the configuration trusts without a check.
     Unchecked,
-    /// The process that made it belongs to this uid.
+    /// A local process of this uid.
     Process(u32),
-    /// It has the secret half of this key.
+    /// A peer that authenticated with this key.
     Key(PublicKey),
-    /// Nothing, for this reason.
+    /// A peer that could not be identified, with the reason.
     Unknown(Arc<str>),
 }
 
-impl Peer {
-    /// Returns where a request comes from, as the audit log has it.
+impl RpcPeer {
+    /// Returns the origin of a request for the audit log.
     pub(super) fn source_of<T>(request: &Request<T>) -> AuditSource {
         let peer = request.extensions().get::<Self>();
         let address = peer.map_or_else(String::new, |peer| peer.address.to_string()).into();
         AuditSource { address, key: Requester::of(request).key_id() }
     }
 
-    /// Returns the key that the sender of a request has proven to have.
+    /// Returns the key with which the sender of a request authenticated.
     pub(super) fn key_of<T>(request: &Request<T>) -> Option<PublicKey> {
         match request.extensions().get::<Self>()?.identity {
             PeerIdentity::Key(key) => Some(key),

@@ -1,4 +1,4 @@
-//! Raft messages between members: one stream in each direction, made anew when it breaks.
+//! The transport for Raft messages: one stream in each direction per pair of members, reconnected when it breaks.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,22 +14,22 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use tracing::{debug, info, warn};
 use types::{ClusterLevel, DiskId};
 
-use super::{CONNECTION_WINDOW, STREAM_WINDOW, Service};
-use crate::member::roster::{PeerHello, Program, Refused};
+use super::{CONNECTION_WINDOW, STREAM_WINDOW, ServiceContext};
+use crate::member::roster::{PeerHello, PeerRefusal, ProgramVersion};
 use crate::rpc::hello::hello;
-use crate::state::raft::{Opened, Queue};
+use crate::state::raft::{NewPeerQueues, PeerQueue};
 
-/// Messages in one batch, and their bytes: past either, the next batch begins.
+/// The limits on the number of messages and on the bytes in one batch.
 const BATCH_MESSAGES: usize = 64;
 const BATCH_BYTES: usize = 2 << 20;
-/// Between two attempts to connect. An election takes longer, so this adds little to a failover.
-const RECONNECT: Duration = Duration::from_millis(100);
+/// The delay between connection attempts. It is shorter than an election, so it adds little to a failover.
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// While the raft thread has no room.
+/// The delay between retries while the raft thread's inbox is full.
 const BACK_OFF: Duration = Duration::from_millis(1);
 
-/// Connects to each member that there is a message for.
-pub(super) async fn connect(service: Arc<Service>, mut opened: Opened) {
+/// Starts a sender task for each member as soon as the outbox has a message for it.
+pub(super) async fn connect(service: Arc<ServiceContext>, mut opened: NewPeerQueues) {
     let stop = service.lifetime.stop.clone();
     loop {
         let (node, queue) = tokio::select! {
@@ -39,25 +39,25 @@ pub(super) async fn connect(service: Arc<Service>, mut opened: Opened) {
                 None => return,
             },
         };
-        service.lifetime.tasks.spawn(Peer { service: service.clone(), node, queue, attempts: 0 }.run());
+        service.lifetime.tasks.spawn(PeerSender { service: service.clone(), node, queue, attempts: 0 }.run());
     }
 }
 
-/// The way to one member.
-struct Peer {
-    service: Arc<Service>,
+/// The task that sends Raft messages to one member.
+struct PeerSender {
+    service: Arc<ServiceContext>,
     node: u64,
-    queue: Queue,
-    /// In vain, since the last connection.
+    queue: PeerQueue,
+    /// The number of failed attempts since the last connection. It selects the address to try next.
     attempts: usize,
 }
 
-/// Why there is no connection (any more).
+/// The reason why a connection to a member failed or ended.
 #[derive(Debug, thiserror::Error)]
-enum Broken {
+enum PeerLinkError {
     #[error("its address is unknown")]
-    Nowhere,
-    #[error("{}", crate::rpc::chain(.0))]
+    NoAddress,
+    #[error("{}", crate::rpc::error_chain(.0))]
     Transport(#[from] tonic::transport::Error),
     #[error("{}", .0.message())]
     Status(Box<Status>),
@@ -65,7 +65,7 @@ enum Broken {
     Stream,
 }
 
-impl Peer {
+impl PeerSender {
     async fn run(mut self) {
         let stop = self.service.lifetime.stop.clone();
         let mut connected = true;
@@ -74,14 +74,14 @@ impl Peer {
             let address = candidates.get(self.attempts % candidates.len().max(1));
             let result = tokio::select! {
                 () = stop.cancelled() => return,
-                result = self.connection(address) => result,
+                result = self.send_messages(address) => result,
             };
             if self.service.lifetime.failures.is_stopping() {
                 return;
             }
             let address = address.map(ToString::to_string);
             match &result {
-                Err(Broken::Status(status)) if status.code() == Code::FailedPrecondition => {
+                Err(PeerLinkError::Status(status)) if status.code() == Code::FailedPrecondition => {
                     self.service.member.quarantine.enter(status.message());
                     return;
                 }
@@ -91,20 +91,20 @@ impl Peer {
             }
             connected = result.is_ok();
             self.attempts = if connected { 0 } else { self.attempts.wrapping_add(1) };
-            // What waited is too old to be of use; the protocol sends it anew.
+            // The queued messages are stale, and Raft resends what is still needed.
             self.queue.clear();
             self.service.state.raft.unreachable(self.node);
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = tokio::time::sleep(RECONNECT) => {}
+                () = tokio::time::sleep(RECONNECT_DELAY) => {}
             }
         }
         debug!(node = self.node, "node is no longer a member");
     }
 
-    /// Carries messages until the connection breaks.
-    async fn connection(&mut self, address: Option<&NodeAddress>) -> Result<(), Broken> {
-        let address = address.ok_or(Broken::Nowhere)?;
+    /// Connects, and sends queued messages until the connection breaks or this member stops.
+    async fn send_messages(&mut self, address: Option<&NodeAddress>) -> Result<(), PeerLinkError> {
+        let address = address.ok_or(PeerLinkError::NoAddress)?;
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?
             .tcp_nodelay(true)
             .connect_timeout(CONNECT_TIMEOUT)
@@ -117,23 +117,23 @@ impl Peer {
         let mut client = RaftClient::new(channel).max_encoding_message_size(proto::MAX_MESSAGE);
         let call = client.send(ReceiverStream::new(stream));
         tokio::pin!(call);
-        let refused = |status: Status| Broken::Status(Box::new(status));
+        let refused = |status: Status| PeerLinkError::Status(Box::new(status));
         let mut messages = Vec::new();
         let mut first = true;
         let _announcer = self.service.lifetime.failures.announcer();
         let service = self.service.clone();
         let node = self.node;
-        let stops = service.lifetime.failures.stop_reason();
-        tokio::pin!(stops);
+        let stop_reason = service.lifetime.failures.stop_reason();
+        tokio::pin!(stop_reason);
         loop {
             tokio::select! {
                 // The other side ends the call only when it stops or refuses.
                 result = &mut call => return result.map(drop).map_err(refused),
-                reason = &mut stops => {
+                reason = &mut stop_reason => {
                     let last = v1::RaftBatch { stop_reason: reason, ..batch(&service, node, std::mem::take(&mut first)) };
-                    batches.send(last).await.map_err(|_| Broken::Stream)?;
+                    batches.send(last).await.map_err(|_| PeerLinkError::Stream)?;
                     drop(batches);
-                    // The other side answers when it has all.
+                    // The peer replies once it has received every batch.
                     return call.await.map(drop).map_err(refused);
                 }
                 count = self.queue.take(&mut messages, BATCH_MESSAGES) => {
@@ -145,7 +145,7 @@ impl Peer {
             for batch in self.pack(&mut messages, &mut first) {
                 tokio::select! {
                     result = &mut call => return result.map(drop).map_err(refused),
-                    sent = batches.send(batch) => sent.map_err(|_| Broken::Stream)?,
+                    sent = batches.send(batch) => sent.map_err(|_| PeerLinkError::Stream)?,
                 }
             }
         }
@@ -166,8 +166,8 @@ impl Peer {
     }
 }
 
-/// An empty batch for `node`. The first one of a stream says who sends.
-fn batch(service: &Service, node: u64, is_first: bool) -> v1::RaftBatch {
+/// Returns an empty batch for `node`. The first batch of a stream identifies the sender.
+fn batch(service: &ServiceContext, node: u64, is_first: bool) -> v1::RaftBatch {
     v1::RaftBatch {
         cluster: if is_first { service.member.config.cluster.as_bytes().to_vec() } else { Vec::new() },
         from: service.member.config.settings.member.node,
@@ -179,11 +179,11 @@ fn batch(service: &Service, node: u64, is_first: bool) -> v1::RaftBatch {
     }
 }
 
-/// The receiving side.
-pub(super) struct Raft(pub(super) Arc<Service>);
+/// The service that receives Raft messages and serves snapshot files.
+pub(super) struct RaftService(pub(super) Arc<ServiceContext>);
 
 #[tonic::async_trait]
-impl raft_server::Raft for Raft {
+impl raft_server::Raft for RaftService {
     type ReadSnapshotStream = ReceiverStream<Result<v1::SnapshotChunk, Status>>;
 
     async fn read_snapshot(
@@ -193,8 +193,8 @@ impl raft_server::Raft for Raft {
         let mut request = request.into_inner();
         let hello = request.hello.take();
         let persisted = self.0.member.roster.persisted(request.from);
-        let greeting = self.greeting(&request.cluster, request.from, hello, persisted)?;
-        self.admit(&greeting)?;
+        let peer = self.parse_hello(&request.cluster, request.from, hello, persisted)?;
+        self.admit(&peer)?;
         super::snapshots::read(&self.0, request).map(Response::new)
     }
 
@@ -203,15 +203,15 @@ impl raft_server::Raft for Raft {
         let mut member = None;
         let result = self.receive(&mut batches, &mut member).await;
         if let Some(PeerHello { from, instance, .. }) = member {
-            self.0.member.roster.left(from, instance);
+            self.0.member.roster.record_disconnect(from, instance);
         }
         result
     }
 }
 
-impl Raft {
-    /// What a caller says of itself.
-    fn greeting(
+impl RaftService {
+    /// Decodes and validates the hello of a member.
+    fn parse_hello(
         &self,
         cluster: &[u8],
         from: u64,
@@ -230,22 +230,22 @@ impl Raft {
         let to = hello.to;
         let instance = hello.instance;
         let version = hello.version[..hello.version.floor_char_boundary(crate::MAX_VERSION)].to_owned();
-        let program = Program { level: ClusterLevel::reported(hello.level), version };
+        let program = ProgramVersion { level: ClusterLevel::reported(hello.level), version };
         Ok(PeerHello { cluster, from, to, disk, instance, address, persisted, program })
     }
 
-    fn admit(&self, greeting: &PeerHello) -> Result<(), Status> {
+    fn admit(&self, peer: &PeerHello) -> Result<(), Status> {
         let now = Instant::now();
-        self.0.member.roster.admit(greeting, now).map_err(|refused| {
+        self.0.member.roster.admit(peer, now).map_err(|refused| {
             if refused.is_final() {
-                // It cannot say so itself any more.
-                self.0.member.roster.stops(greeting.from, &refused.to_string(), now);
+                // Record the reason here, because the member can no longer announce it.
+                self.0.member.roster.record_stop(peer.from, &refused.to_string(), now);
             }
-            refuse(greeting, refused)
+            refuse(peer, refused)
         })
     }
 
-    /// Until the stream ends. `member`: who sends, from its first batch on.
+    /// Forwards messages to the raft thread until the stream ends. Sets `member` to the sender on the first batch.
     async fn receive(
         &self,
         batches: &mut Streaming<v1::RaftBatch>,
@@ -258,16 +258,16 @@ impl Raft {
             };
             let Some(batch) = batch else { break };
             let from = match member {
-                None => member.insert(self.greeting(&batch.cluster, batch.from, batch.hello, batch.persisted)?),
-                Some(greeting) if greeting.from == batch.from => greeting,
+                None => member.insert(self.parse_hello(&batch.cluster, batch.from, batch.hello, batch.persisted)?),
+                Some(peer) if peer.from == batch.from => peer,
                 Some(_) => return Err(Status::invalid_argument("the sender changed within a stream")),
             };
             from.persisted = batch.persisted;
-            // With every batch: it may have been removed meanwhile.
+            // Check every batch, because the member may have been removed since the last one.
             self.admit(from)?;
             if !batch.stop_reason.is_empty() {
                 info!(node = from.from, reason = batch.stop_reason, "member is stopping");
-                self.0.member.roster.stops(from.from, &batch.stop_reason, Instant::now());
+                self.0.member.roster.record_stop(from.from, &batch.stop_reason, Instant::now());
             }
             self.0.state.progress.truncatable.raise(batch.truncatable);
             let mut messages = batch.messages;
@@ -280,11 +280,11 @@ impl Raft {
     }
 }
 
-fn refuse(greeting: &PeerHello, refused: Refused) -> Status {
-    if matches!(refused, Refused::Misdirected(_)) {
-        debug!(from = greeting.from, to = greeting.to, "received a connection intended for another member");
+fn refuse(peer: &PeerHello, refused: PeerRefusal) -> Status {
+    if matches!(refused, PeerRefusal::Misdirected(_)) {
+        debug!(from = peer.from, to = peer.to, "received a connection intended for another member");
     } else {
-        warn!(from = greeting.from, %refused, "member refused");
+        warn!(from = peer.from, %refused, "member refused");
     }
     if refused.is_final() {
         Status::failed_precondition(refused.to_string())

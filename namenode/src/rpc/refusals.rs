@@ -1,4 +1,4 @@
-//! Logs refused connections, so seldom that nobody can fill a disk with them.
+//! Logs refused connections, with a rate limit so that they cannot fill the disk.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, SocketAddr};
@@ -10,9 +10,9 @@ use nonpoison::Mutex;
 use tracing::info;
 use types::Code;
 
-use crate::audit::{AuditLog, AuditSource, Entry};
+use crate::audit::{AuditLog, AuditRecord, AuditSource};
 
-/// In each interval an address is logged once, and only so many addresses are.
+/// The period in which each address is logged at most once, for up to [`MAX_ADDRESSES`] addresses.
 const INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ADDRESSES: usize = 1024;
 
@@ -34,10 +34,10 @@ impl RefusalLog {
         info!(%address, reason, "connection rejected");
         let operation = AuditedOperation::read("Connect").on(reason);
         let refused = Some(Code::NotPermitted);
-        if self.audit.takes(operation.class, refused) {
+        if self.audit.should_log(operation.class, refused) {
             let at = SystemTime::now();
             let from = AuditSource { address: address.to_string().into(), key: None };
-            let entry = Entry { at, operation, principal: None, by: String::new(), from, session: None, refused };
+            let entry = AuditRecord { at, operation, principal: None, by: String::new(), from, session: None, refused };
             self.audit.write(vec![entry]).await;
         }
     }
@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn few_addresses_are_logged_once_in_each_interval() {
+    fn refusals_are_rate_limited_per_address_and_in_total() {
         let since = Instant::now();
         let address = |number: u32| IpAddr::from(number.to_be_bytes());
         let mut limit = RateLimit { since, logged: HashSet::new() };

@@ -10,23 +10,23 @@ use tonic::Status;
 use tracing::info;
 use types::SessionId;
 
-use super::{Service, jobs};
+use super::{ServiceContext, jobs};
 
 /// Sessions in one reply, and locked files of each. With the longest paths they fit into a message.
 const PAGE: usize = 32;
 const LOCKED_FILES: usize = 20;
-/// Resources that one command releases.
+/// The maximum number of resources that one command releases.
 const STEP: u32 = 1000;
 
-pub(super) async fn list(service: &Arc<Service>, after: u64) -> Result<v1::ListSessionsReply, Status> {
-    service.check_leads()?;
+pub(super) async fn list(service: &Arc<ServiceContext>, after: u64) -> Result<v1::ListSessionsReply, Status> {
+    service.require_leader()?;
     let sessions = service.read(move |service| page(service, SessionId::new(after))).await?;
     Ok(v1::ListSessionsReply { sessions })
 }
 
-fn page(service: &Service, after: SessionId) -> Result<Vec<v1::SessionSummary>, ViewError> {
-    let held = service.state.store.state();
-    let state = held.snapshot();
+fn page(service: &ServiceContext, after: SessionId) -> Result<Vec<v1::SessionSummary>, ViewError> {
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
     let mut found = Vec::new();
     for session in query::sessions(&state, Some(after), PAGE)? {
         let Some(summary) = query::session_summary(&state, session, LOCKED_FILES)? else { continue };
@@ -46,9 +46,9 @@ fn page(service: &Service, after: SessionId) -> Result<Vec<v1::SessionSummary>, 
     Ok(found)
 }
 
-/// Succeeds for a session that has ended already, so that the request can be repeated.
-pub(super) async fn end(service: &Service, session: SessionId) -> Result<(), Status> {
-    while jobs::order(service, ExpireSession { session, limit: STEP }.into()).await? == (Reply::Step { more: true }) {}
+/// Ends a session. Succeeds if it has ended already, so that the request can be repeated.
+pub(super) async fn end(service: &ServiceContext, session: SessionId) -> Result<(), Status> {
+    while jobs::submit(service, ExpireSession { session, limit: STEP }.into()).await? == (Reply::Step { more: true }) {}
     info!(%session, "session ended by an operator");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The files of snapshots: sent to a member that needs them, and pulled by this one.
+//! Serves the files of Raft snapshots to other members, and pulls them for this one.
 
 use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
@@ -12,59 +12,59 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 use tracing::{debug, warn};
 
-use super::Service;
-use crate::state::raft::{Export, Fetch, Incoming, ManifestFile, Staging, StagingError};
+use super::ServiceContext;
+use crate::state::raft::{IncomingFile, ManifestFile, SnapshotExport, SnapshotFetch, SnapshotStaging, StagingError};
 
-/// Bytes in one message.
-const CHUNK: usize = 256 << 10;
-/// Messages on their way.
-pub(super) const CHUNKS: usize = 4;
+/// The maximum number of bytes in one message.
+const CHUNK_BYTES: usize = 256 << 10;
+/// The maximum number of messages queued for the receiver.
+pub(super) const CHUNKS_IN_FLIGHT: usize = 4;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// A source that sends nothing for so long is given up.
-const SILENCE: Duration = Duration::from_secs(10);
-/// While the raft thread has no room.
+/// How long to wait for the next message from the source.
+const RECEIVE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay between retries while the raft thread's inbox is full.
 const BACK_OFF: Duration = Duration::from_millis(1);
 
 /// Sends a file of this member's checkpoint.
 pub(super) fn read(
-    service: &Arc<Service>,
+    service: &Arc<ServiceContext>,
     request: v1::SnapshotRead,
 ) -> Result<ReceiverStream<Result<v1::SnapshotChunk, Status>>, Status> {
-    let gone = || Status::not_found("the snapshot no longer exists");
-    let export = service.state.exports.get(request.index, request.term).ok_or_else(gone)?;
-    let file = export.manifest.file(&request.file).cloned().ok_or_else(gone)?;
-    let (chunks, stream) = mpsc::channel(CHUNKS);
+    let not_found = || Status::not_found("the snapshot no longer exists");
+    let export = service.state.exports.get(request.index, request.term).ok_or_else(not_found)?;
+    let file = export.manifest.file(&request.file).cloned().ok_or_else(not_found)?;
+    let (chunks, stream) = mpsc::channel(CHUNKS_IN_FLIGHT);
     let sending = service.clone();
     service.lifetime.tasks.spawn_blocking(move || {
-        let mut give = |data| chunks.blocking_send(Ok(v1::SnapshotChunk { data })).is_ok();
-        if let Err(error) = send(&sending, &export, &file, request.offset, &mut give) {
+        let mut emit = |data| chunks.blocking_send(Ok(v1::SnapshotChunk { data })).is_ok();
+        if let Err(error) = send(&sending, &export, &file, request.offset, &mut emit) {
             warn!(file = file.name, %error, "cannot read a snapshot file");
-            // Who asked may be gone.
+            // The receiver may have disconnected.
             let _ = chunks.blocking_send(Err(Status::internal(error.to_string())));
         }
     });
     Ok(ReceiverStream::new(stream))
 }
 
-/// Gives a file away at no more than the configured rate, until its end, that of this process, or until nobody takes it:
-/// how many bytes were given.
+/// Passes a file to `emit` in chunks, at most at the configured rate, and returns the number of bytes sent. Stops early
+/// on shutdown or if `emit` returns `false`.
 pub(super) fn send(
-    service: &Service,
-    export: &Export,
+    service: &ServiceContext,
+    export: &SnapshotExport,
     file: &ManifestFile,
     offset: u64,
-    give: &mut dyn FnMut(Vec<u8>) -> bool,
+    emit: &mut dyn FnMut(Vec<u8>) -> bool,
 ) -> std::io::Result<u64> {
     let mut source = export.open(file)?;
     source.seek(SeekFrom::Start(offset))?;
     let rate = service.member.config.settings.log.snapshot_rate.get();
-    // A slow rate goes in small steps rather than in long pauses.
-    let step = usize::try_from(rate / 4).unwrap_or(CHUNK).clamp(1, CHUNK);
+    // At a low rate, use smaller chunks instead of longer pauses.
+    let chunk_size = usize::try_from(rate / 4).unwrap_or(CHUNK_BYTES).clamp(1, CHUNK_BYTES);
     let mut due = Instant::now();
-    let mut given = 0;
+    let mut sent = 0;
     while !service.lifetime.stop.is_cancelled() {
-        let mut data = Vec::with_capacity(step);
-        source.by_ref().take(step as u64).read_to_end(&mut data)?;
+        let mut data = Vec::with_capacity(chunk_size);
+        source.by_ref().take(chunk_size as u64).read_to_end(&mut data)?;
         if data.is_empty() {
             break;
         }
@@ -72,16 +72,16 @@ pub(super) fn send(
         due = due.max(Instant::now()) + Duration::from_secs_f64(data.len() as f64 / rate as f64);
         export.touch();
         let length = data.len() as u64;
-        if !give(data) {
+        if !emit(data) {
             break;
         }
-        given += length;
+        sent += length;
     }
-    Ok(given)
+    Ok(sent)
 }
 
 #[derive(Debug, thiserror::Error)]
-enum PullError {
+enum SnapshotPullError {
     #[error(transparent)]
     Staging(#[from] StagingError),
     #[error("{0}")]
@@ -91,18 +91,18 @@ enum PullError {
     #[error("{name} ended {missing} bytes too early")]
     Short { name: String, missing: u64 },
     #[error("the source does not respond")]
-    Silent,
+    Timeout,
     #[error("node {0} is not a member")]
-    Stranger(u64),
+    NotMember(u64),
 }
 
-/// Pulls what the raft thread asks for. The latest wish counts.
-pub(super) struct Fetcher {
-    pub(super) service: Arc<Service>,
-    pub(super) fetches: watch::Receiver<Option<Fetch>>,
+/// Pulls the snapshots that the raft thread requests. A newer request cancels the current one.
+pub(super) struct SnapshotFetcher {
+    pub(super) service: Arc<ServiceContext>,
+    pub(super) fetches: watch::Receiver<Option<SnapshotFetch>>,
 }
 
-impl Fetcher {
+impl SnapshotFetcher {
     pub(super) async fn run(mut self) {
         let stop = self.service.lifetime.stop.clone();
         loop {
@@ -126,9 +126,9 @@ impl Fetcher {
         }
     }
 
-    async fn pull(&self, fetch: &Fetch) -> Result<(), PullError> {
-        let staging = Staging::open(&self.service.member.config.settings.member.dir, &fetch.manifest)?;
-        let address = self.service.member.roster.address(fetch.from).ok_or(PullError::Stranger(fetch.from))?;
+    async fn pull(&self, fetch: &SnapshotFetch) -> Result<(), SnapshotPullError> {
+        let staging = SnapshotStaging::open(&self.service.member.config.settings.member.dir, &fetch.manifest)?;
+        let address = self.service.member.roster.address(fetch.from).ok_or(SnapshotPullError::NotMember(fetch.from))?;
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
         let channel = self.service.member.connect(&endpoint.connect_timeout(CONNECT_TIMEOUT)).await?;
         let mut client = RaftClient::new(channel).max_decoding_message_size(proto::MAX_MESSAGE);
@@ -137,8 +137,8 @@ impl Fetcher {
             let resumed = incoming.offset();
             debug!(file = file.name, offset = resumed, length = file.length, "pulling");
             match self.receive(&mut client, fetch, file, incoming).await {
-                // What was there may be of another snapshot.
-                Err(PullError::Staging(StagingError::Corrupt { .. })) if resumed > 0 => {
+                // The resumed prefix may belong to another snapshot.
+                Err(SnapshotPullError::Staging(StagingError::Corrupt { .. })) if resumed > 0 => {
                     self.receive(&mut client, fetch, file, staging.restart(file)?).await?;
                 }
                 received => received?,
@@ -150,10 +150,10 @@ impl Fetcher {
     async fn receive(
         &self,
         client: &mut RaftClient<Channel>,
-        fetch: &Fetch,
+        fetch: &SnapshotFetch,
         file: &ManifestFile,
-        mut incoming: Incoming,
-    ) -> Result<(), PullError> {
+        mut incoming: IncomingFile,
+    ) -> Result<(), SnapshotPullError> {
         if incoming.missing() > 0 {
             let request = v1::SnapshotRead {
                 cluster: self.service.member.config.cluster.as_bytes().to_vec(),
@@ -164,11 +164,13 @@ impl Fetcher {
                 offset: incoming.offset(),
                 hello: Some(super::hello::hello(&self.service, fetch.from)),
             };
-            let answer = tokio::time::timeout(SILENCE, client.read_snapshot(request)).await;
-            let mut chunks = answer.map_err(|_| PullError::Silent)??.into_inner();
+            let response = tokio::time::timeout(RECEIVE_TIMEOUT, client.read_snapshot(request)).await;
+            let mut chunks = response.map_err(|_| SnapshotPullError::Timeout)??.into_inner();
             while incoming.missing() > 0 {
-                let chunk = tokio::time::timeout(SILENCE, chunks.message()).await.map_err(|_| PullError::Silent)??;
-                let short = || PullError::Short { name: file.name.clone(), missing: incoming.missing() };
+                let chunk = tokio::time::timeout(RECEIVE_TIMEOUT, chunks.message())
+                    .await
+                    .map_err(|_| SnapshotPullError::Timeout)??;
+                let short = || SnapshotPullError::Short { name: file.name.clone(), missing: incoming.missing() };
                 let chunk = chunk.ok_or_else(short)?;
                 incoming.write(&chunk.data)?;
             }

@@ -1,4 +1,4 @@
-//! Space that removed files still take.
+//! Reports and reclaims the space that removed files still occupy.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,34 +12,36 @@ use tonic::Status;
 use tracing::info;
 use types::{StorageId, Timestamp};
 
-use super::Service;
-use crate::leader::{self, Waiting};
+use super::ServiceContext;
+use crate::leader::{self, PendingDeletions};
 
-/// How long removed files may take to leave the state.
-const PATIENCE: Duration = Duration::from_secs(5);
-const PAUSE: Duration = Duration::from_millis(50);
-/// Replicas of one storage that are counted.
-const COUNTED: usize = 1000;
+/// How long a reclaim waits for garbage collection to process recent removals.
+const GARBAGE_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The maximum number of due replicas counted per storage.
+const MAX_COUNTED: usize = 1000;
 /// The entries and extents of the trash that are read to find its coded files.
 const TRASH_ROWS: usize = 50_000;
-/// How long a count is told, and how much longer than it took.
-const FRESH: Duration = Duration::from_secs(1);
-const SHARE: u32 = 20;
-/// After a large removal, a report has the previous count if a new one takes longer than this.
+/// The minimum time for which a count is cached.
+const MIN_CACHE_TIME: Duration = Duration::from_secs(1);
+/// The time for which a slow count is cached, as a multiple of its duration.
+const CACHE_FACTOR: u32 = 20;
+/// How long a report waits for a new count, as after a large removal, before it uses the previous one.
 const COUNT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 fn failed(error: ViewError) -> Status {
     Status::internal(error.to_string())
 }
 
-/// Lets replicas go that only wait for their grace period, and counts those that are left.
-pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<v1::ReclaimReply, Status> {
+/// Ends the grace period of everything removed up to `until`, and counts the replicas still to delete. The epoch stands
+/// for now.
+pub(super) async fn reclaim(service: &Arc<ServiceContext>, until: Timestamp) -> Result<v1::ReclaimReply, Status> {
     if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member is not the leader"));
     }
-    if service.member.settings.is_safe() {
-        let way_out = "nothing is deleted in safe mode; leave it with ashlar admin safemode leave";
-        return Err(Status::failed_precondition(way_out));
+    if service.member.settings.is_safe_mode() {
+        let remedy = "nothing is deleted in safe mode; leave it with ashlar admin safemode leave";
+        return Err(Status::failed_precondition(remedy));
     }
     let paused = background_task::paused(&service.state.store.state().snapshot()).map_err(failed)?;
     let frees = |task: &BackgroundTask| matches!(task, BackgroundTask::Deletion | BackgroundTask::Garbage);
@@ -49,11 +51,11 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
             "{name} is paused; resume it with ashlar admin job resume {name}"
         )));
     }
-    // The replicas of what was just removed are known when it has left the state.
+    // The replicas of a removed file are only scheduled for deletion once garbage collection has processed it.
     let started = Instant::now();
     let is_pending = || query::garbage_pending(&service.state.store.state().snapshot()).map_err(failed);
-    while is_pending()? && started.elapsed() < PATIENCE {
-        tokio::time::sleep(PAUSE).await;
+    while is_pending()? && started.elapsed() < GARBAGE_TIMEOUT {
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let bytes = if until == Timestamp::EPOCH {
         let service = Arc::clone(service);
@@ -62,19 +64,19 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
     } else {
         0
     };
-    let period = service.member.settings.now().removal.delete_grace;
-    let held = service.state.store.state();
-    let state = held.snapshot();
+    let period = service.member.settings.current().removal.delete_grace;
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
     let time = leader::time(&state).map_err(failed)?;
     let until = if until == Timestamp::EPOCH { time } else { until.min(time) };
     service.leader.grace.reclaim(period, until);
     let due = service.leader.grace.due(period, time, BackupsRow::load(&state).map_err(failed)?, Instant::now());
     let mut left = u64::from(query::garbage_pending(&state).map_err(failed)?);
     for storage in volumes_with_removals(service, &state).map_err(failed)? {
-        left += due.replicas(&state, storage, COUNTED).map_err(failed)?.len() as u64;
+        left += due.replicas(&state, storage, MAX_COUNTED).map_err(failed)?.len() as u64;
     }
     info!(left, "reclaiming the space of removed files");
-    let wait_ms = service.leader.grace.pause(Instant::now()).as_millis() as u64;
+    let wait_ms = service.leader.grace.remaining_holdoff(Instant::now()).as_millis() as u64;
     let (_, counters) = service.leader.counters.read().unwrap_or_default();
     let deleted =
         counters.iter().find(|(task, _)| *task == BackgroundTask::Deletion).map_or(0, |(_, count)| count.done);
@@ -83,8 +85,8 @@ pub(super) async fn reclaim(service: &Arc<Service>, until: Timestamp) -> Result<
     Ok(v1::ReclaimReply { until: until.nanos(), left, wait_ms, deleted, bytes, rewriting })
 }
 
-/// What removed files still take, if this member can tell.
-pub(super) async fn removed(service: &Arc<Service>) -> Result<Option<v1::RemovedSpace>, Status> {
+/// Returns the space that removed files still occupy, or `None` on a follower or before the first count.
+pub(super) async fn removed(service: &Arc<ServiceContext>) -> Result<Option<v1::RemovedSpace>, Status> {
     if !service.state.raft.leadership().serving {
         return Ok(None);
     }
@@ -106,33 +108,33 @@ pub(super) async fn removed(service: &Arc<Service>) -> Result<Option<v1::Removed
 }
 
 /// Runs one count at a time, which continues if the caller stops waiting.
-async fn count_once(service: &Arc<Service>) -> Result<Waiting, Status> {
-    let turn = service.leader.removal_count.clone().lock_owned().await;
+async fn count_once(service: &Arc<ServiceContext>) -> Result<PendingDeletions, Status> {
+    let guard = service.leader.removal_count.clone().lock_owned().await;
     service
         .read(move |service| {
-            let _turn = turn;
+            let _guard = guard;
             waiting(service)
         })
         .await
 }
 
-/// The replicas that wait on running datanodes. Those who ask often get the same answer, the longer the more it takes.
-fn waiting(service: &Service) -> Result<Waiting, ViewError> {
+/// Returns the pending deletions on live volumes. The result is cached, the longer the slower the count was.
+fn waiting(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
     let started = Instant::now();
     if let Some(waiting) = service.leader.grace.waiting(started) {
         return Ok(waiting);
     }
     let waiting = count(service)?;
-    service.leader.grace.note(waiting, Instant::now() + (started.elapsed() * SHARE).max(FRESH));
+    service.leader.grace.cache_count(waiting, Instant::now() + (started.elapsed() * CACHE_FACTOR).max(MIN_CACHE_TIME));
     Ok(waiting)
 }
 
-fn count(service: &Service) -> Result<Waiting, ViewError> {
-    let period = service.member.settings.now().removal.delete_grace;
-    let held = service.state.store.state();
-    let state = held.snapshot();
+fn count(service: &ServiceContext) -> Result<PendingDeletions, ViewError> {
+    let period = service.member.settings.current().removal.delete_grace;
+    let guard = service.state.store.state();
+    let state = guard.snapshot();
     let due = service.leader.grace.due(period, leader::time(&state)?, BackupsRow::load(&state)?, Instant::now());
-    let mut waiting = Waiting { uploads: query::upload_bytes(&state)?, ..Waiting::default() };
+    let mut waiting = PendingDeletions { uploads: query::upload_bytes(&state)?, ..PendingDeletions::default() };
     if !service.leader.stripes.summary().stripes.is_empty() {
         waiting.trash_correction = query::coded_trash_correction(&state, TRASH_ROWS)?;
     }
@@ -143,7 +145,7 @@ fn count(service: &Service) -> Result<Waiting, ViewError> {
 }
 
 /// Returns the live volumes that have replicas to delete at some time.
-fn volumes_with_removals(service: &Service, state: &impl View) -> Result<Vec<StorageId>, ViewError> {
+fn volumes_with_removals(service: &ServiceContext, state: &impl View) -> Result<Vec<StorageId>, ViewError> {
     let mut volumes = Vec::new();
     while let Some(next) = query::next_volume_with_removals(state, volumes.last().copied())? {
         volumes.push(next);

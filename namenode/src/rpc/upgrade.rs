@@ -1,4 +1,4 @@
-//! The end of an upgrade: the cluster is raised to a level once every node supports it.
+//! Finalizes an upgrade: raises the cluster level once every node supports the new one.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -8,10 +8,10 @@ use proto::v1;
 use tonic::Status;
 use types::{ClusterLevel, NodeId};
 
-use super::Service;
+use super::ServiceContext;
 use crate::diagnostics::DatanodeDiagnostics;
 
-pub(super) fn status(service: &Service) -> v1::UpgradeReply {
+pub(super) fn status(service: &ServiceContext) -> v1::UpgradeReply {
     v1::UpgradeReply {
         level: service.state.progress.level.get().get(),
         highest: ClusterLevel::HIGHEST.get(),
@@ -20,8 +20,8 @@ pub(super) fn status(service: &Service) -> v1::UpgradeReply {
     }
 }
 
-/// Raises the cluster to the highest level that this program supports. Harmless when it has it.
-pub(super) async fn finalize(service: &Service) -> Result<ClusterLevel, Status> {
+/// Raises the cluster to the highest level that this program supports. Idempotent.
+pub(super) async fn finalize(service: &ServiceContext) -> Result<ClusterLevel, Status> {
     let level = ClusterLevel::HIGHEST;
     if !service.state.raft.leadership().serving {
         return Err(Status::failed_precondition("this member is not the leader"));
@@ -41,12 +41,13 @@ pub(super) async fn finalize(service: &Service) -> Result<ClusterLevel, Status> 
         let text = format!("not every node supports cluster level {level}: {}", obstacles.join("; "));
         return Err(Status::failed_precondition(text));
     }
-    super::jobs::order(service, SetLevel { level }.into()).await?;
+    super::jobs::submit(service, SetLevel { level }.into()).await?;
     Ok(level)
 }
 
-/// What each node runs. The members of the Raft group are heard by the leader alone, datanodes by every member.
-fn nodes(service: &Service) -> Vec<v1::NodeLevel> {
+/// Returns the version of each node. Every member knows those of the datanodes, but only the leader knows those of all
+/// members.
+fn nodes(service: &ServiceContext) -> Vec<v1::NodeLevel> {
     let now = Instant::now();
     let members = service.member.roster.group().members.into_iter().map(|member| {
         let program = service.member.roster.program(member.node, now);
@@ -55,12 +56,13 @@ fn nodes(service: &Service) -> Vec<v1::NodeLevel> {
         let version = program.map(|program| program.version).unwrap_or_default();
         node(member.node, false, name, level, version)
     });
-    let signs: BTreeMap<NodeId, DatanodeDiagnostics> = service.datanodes.signs.read(now).into_iter().collect();
+    let diagnostics: BTreeMap<NodeId, DatanodeDiagnostics> =
+        service.datanodes.diagnostics.read(now).into_iter().collect();
     let datanodes = service.datanodes.report(|_| None).into_iter().map(|report| {
-        let sign = signs.get(&NodeId::new(report.node));
-        let level = sign.map(|sign| sign.level);
-        let version = sign.map(|sign| sign.version.clone()).unwrap_or_default();
-        // One that returns with an older program is refused until it is upgraded.
+        let entry = diagnostics.get(&NodeId::new(report.node));
+        let level = entry.map(|entry| entry.level);
+        let version = entry.map(|entry| entry.version.clone()).unwrap_or_default();
+        // An absent datanode is no obstacle: if it returns with an older program, it is refused until it is upgraded.
         let is_away = report.liveness() == v1::Liveness::Dead || report.service() == v1::Service::Decommissioned;
         let mut node = node(report.node, true, report.host, level, version);
         if is_away {

@@ -10,20 +10,20 @@ use types::{ByteSize, Code, ErrorKind};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Audit {
-    /// None.
+    /// No operations.
     Off,
-    /// Those that were refused for lack of permission.
+    /// Operations that were refused for lack of permission.
     Denied,
-    /// Also those that change names, contents or permissions, whether or not they succeed.
+    /// Denials, and all operations that change names, contents or permissions, whether or not they succeed.
     #[default]
     Changes,
-    /// Also queries.
+    /// Denials, changes and queries.
     All,
 }
 
 impl Audit {
     /// Returns whether an operation with this result is recorded.
-    pub(crate) fn takes(self, class: AuditClass, refused: Option<Code>) -> bool {
+    pub(crate) fn should_log(self, class: AuditClass, refused: Option<Code>) -> bool {
         let denied = refused.is_some_and(|code| code.kind() == ErrorKind::Denied && code != Code::Deadlock);
         match self {
             Self::Off => false,

@@ -1,6 +1,6 @@
-//! A section of a configuration file whose many keys are fields of several structs, by topic. In the file the topics do not show.
+//! A macro for a flat configuration section whose keys are grouped by topic into several structs.
 //!
-//! Serde could do this by `flatten`, but that loses the place of a wrong value, and accepts unknown keys.
+//! Serde's `flatten` could do this, but it loses the position of an invalid value and accepts unknown keys.
 
 use std::marker::PhantomData;
 
@@ -8,7 +8,7 @@ use serde::de::{DeserializeSeed, Deserializer, Error, Visitor};
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Serialize};
 
-/// Declares the section, its topics, and of each key the type and the default.
+/// Declares a section, its topics, and the type and default of each key.
 macro_rules! section {
     (
         $(#[$section_doc:meta])*
@@ -43,20 +43,20 @@ macro_rules! section {
         )+
 
         impl serde::Serialize for $Section {
-            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                let mut map = to.serialize_map(None)?;
-                $($(<$type as $crate::settings::section::Value>::write(&self.$topic.$key, stringify!($key), &mut map)?;)+)+
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                let mut map = serializer.serialize_map(None)?;
+                $($(<$type as $crate::settings::section::SettingValue>::write(&self.$topic.$key, stringify!($key), &mut map)?;)+)+
                 serde::ser::SerializeMap::end(map)
             }
         }
 
         impl<'de> serde::Deserialize<'de> for $Section {
-            fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
                 const KEYS: &[&str] = &[$($(stringify!($key),)+)+];
 
-                struct Keys;
+                struct SectionVisitor;
 
-                impl<'de> serde::de::Visitor<'de> for Keys {
+                impl<'de> serde::de::Visitor<'de> for SectionVisitor {
                     type Value = $Section;
 
                     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -65,7 +65,7 @@ macro_rules! section {
 
                     fn visit_map<A: serde::de::MapAccess<'de>>(self, mut map: A) -> Result<$Section, A::Error> {
                         let mut section = $Section::default();
-                        while let Some(key) = map.next_key_seed($crate::settings::section::Key(KEYS))? {
+                        while let Some(key) = map.next_key_seed($crate::settings::section::KeySeed(KEYS))? {
                             match key {
                                 $($(stringify!($key) => {
                                     section.$topic.$key = map.next_value_seed($crate::settings::section::ValueSeed::new())?;
@@ -77,7 +77,7 @@ macro_rules! section {
                     }
                 }
 
-                from.deserialize_struct(stringify!($Section), KEYS, Keys)
+                deserializer.deserialize_struct(stringify!($Section), KEYS, SectionVisitor)
             }
         }
     };
@@ -85,18 +85,18 @@ macro_rules! section {
 
 pub(super) use section;
 
-/// Reads one of these keys.
-pub(super) struct Key(pub(super) &'static [&'static str]);
+/// Deserializes a key, and rejects it unless it is in the list.
+pub(super) struct KeySeed(pub(super) &'static [&'static str]);
 
-impl<'de> DeserializeSeed<'de> for Key {
+impl<'de> DeserializeSeed<'de> for KeySeed {
     type Value = &'static str;
 
-    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<&'static str, D::Error> {
-        from.deserialize_identifier(self)
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<&'static str, D::Error> {
+        deserializer.deserialize_identifier(self)
     }
 }
 
-impl Visitor<'_> for Key {
+impl Visitor<'_> for KeySeed {
     type Value = &'static str;
 
     fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -109,12 +109,12 @@ impl Visitor<'_> for Key {
 }
 
 /// A type that a setting can have.
-pub(super) trait Value: Sized {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error>;
-    fn write<M: SerializeMap>(&self, key: &'static str, to: &mut M) -> Result<(), M::Error>;
+pub(super) trait SettingValue: Sized {
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error>;
+    fn write<M: SerializeMap>(&self, key: &'static str, serializer: &mut M) -> Result<(), M::Error>;
 }
 
-/// Reads a [`Value`].
+/// Deserializes a [`SettingValue`].
 pub(super) struct ValueSeed<T>(PhantomData<T>);
 
 impl<T> ValueSeed<T> {
@@ -123,47 +123,47 @@ impl<T> ValueSeed<T> {
     }
 }
 
-impl<'de, T: Value> DeserializeSeed<'de> for ValueSeed<T> {
+impl<'de, T: SettingValue> DeserializeSeed<'de> for ValueSeed<T> {
     type Value = T;
 
-    fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<T, D::Error> {
-        T::read(from)
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<T, D::Error> {
+        T::read(deserializer)
     }
 }
 
-impl Value for std::time::Duration {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        types::duration::deserialize(from)
+impl SettingValue for std::time::Duration {
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        types::duration::deserialize(deserializer)
     }
 
-    fn write<M: SerializeMap>(&self, key: &'static str, to: &mut M) -> Result<(), M::Error> {
+    fn write<M: SerializeMap>(&self, key: &'static str, serializer: &mut M) -> Result<(), M::Error> {
         #[derive(Serialize)]
         struct Text<'a>(#[serde(with = "types::duration")] &'a std::time::Duration);
-        to.serialize_entry(key, &Text(self))
+        serializer.serialize_entry(key, &Text(self))
     }
 }
 
-/// Absent while it has no value.
-impl<T: Serialize + for<'de> Deserialize<'de>> Value for Option<T> {
-    fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Deserialize::deserialize(from)
+/// An unset option is omitted from the output.
+impl<T: Serialize + for<'de> Deserialize<'de>> SettingValue for Option<T> {
+    fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Deserialize::deserialize(deserializer)
     }
 
-    fn write<M: SerializeMap>(&self, key: &'static str, to: &mut M) -> Result<(), M::Error> {
-        self.as_ref().map_or(Ok(()), |value| to.serialize_entry(key, value))
+    fn write<M: SerializeMap>(&self, key: &'static str, serializer: &mut M) -> Result<(), M::Error> {
+        self.as_ref().map_or(Ok(()), |value| serializer.serialize_entry(key, value))
     }
 }
 
-/// For types that serde reads and writes as they are.
+/// Implements [`SettingValue`] for types whose own serde implementation is used.
 macro_rules! plain {
     ($($type:ty),+ $(,)?) => {$(
-        impl Value for $type {
-            fn read<'de, D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                Deserialize::deserialize(from)
+        impl SettingValue for $type {
+            fn read<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                Deserialize::deserialize(deserializer)
             }
 
-            fn write<M: SerializeMap>(&self, key: &'static str, to: &mut M) -> Result<(), M::Error> {
-                to.serialize_entry(key, self)
+            fn write<M: SerializeMap>(&self, key: &'static str, serializer: &mut M) -> Result<(), M::Error> {
+                serializer.serialize_entry(key, self)
             }
         }
     )+};

@@ -1,10 +1,11 @@
-//! Backups of the metadata: one file with a checkpoint of the state, and a namenode made from it.
+//! The format of metadata backups, which hold a checkpoint of the state in one file, and the restore of a namenode from
+//! one.
 //!
 //! ```text
 //! "AshlarBk" | version (u32) | length of the manifest (u32) | manifest | the files of the manifest, one after the other
 //! ```
 //!
-//! Numbers are big-endian. The manifest is that of a snapshot, with length and checksum of each file.
+//! Numbers are big-endian. The manifest has the format of a Raft snapshot's, with the length and checksum of each file.
 
 use std::io::{self, Read};
 use std::path::PathBuf;
@@ -17,19 +18,19 @@ use types::{ByteSize, ClusterLevel, Timestamp};
 use crate::clock::wall_clock;
 use crate::member::identity::{self, IdentityError};
 use crate::settings::Config;
-use crate::state::raft::{self, InstallError, MemberDirectory, RaftError, Staging, StagingError};
-use crate::state::store::{Store, StoreError};
+use crate::state::raft::{self, InstallError, MemberDirectory, RaftError, SnapshotStaging, StagingError};
+use crate::state::store::{StateStore, StoreError};
 
 const MAGIC: &[u8; 8] = b"AshlarBk";
 const VERSION: u32 = 1;
-/// A manifest names each file of a store.
+/// The maximum size of a manifest in bytes. It lists every file of the store.
 const MAX_MANIFEST: u32 = 64 << 20;
-const BUFFER: usize = 1 << 20;
-/// More elections than there are between a backup and the loss of the cluster.
+const BUFFER_SIZE: usize = 1 << 20;
+/// An upper bound on the number of elections between a backup and the loss of the cluster.
 const SKIPPED_TERMS: u64 = 1_000_000;
-const CACHE: ByteSize = ByteSize::mib(64);
+const CACHE_SIZE: ByteSize = ByteSize::mib(64);
 
-/// Why no namenode was made from a backup.
+/// An error while restoring a namenode from a backup.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     #[error("it is not a backup of Ashlar's metadata")]
@@ -76,7 +77,7 @@ impl From<RaftError> for RestoreError {
     }
 }
 
-/// What a backup begins with.
+/// Returns the start of a backup file, up to the end of the manifest.
 pub(crate) fn header(manifest: &Manifest) -> Vec<u8> {
     let manifest = manifest.encode();
     let length = u32::try_from(manifest.len()).expect("a manifest is shorter than its limit");
@@ -115,7 +116,7 @@ pub struct RestoredBackup {
     pub nodes: Vec<String>,
 }
 
-fn summarize(store: &Store) -> Result<RestoredBackup, QueryError> {
+fn summarize(store: &StateStore) -> Result<RestoredBackup, QueryError> {
     let keys = query::access_keys(store, Caller::SYSTEM, "", 1000)?;
     Ok(RestoredBackup {
         time: query::time(store)?,
@@ -124,8 +125,8 @@ fn summarize(store: &Store) -> Result<RestoredBackup, QueryError> {
     })
 }
 
-/// Makes the directory of a namenode, the only one of its cluster, with the state of a backup. All other members that the
-/// cluster had are removed from it; new ones can join. Cut short, it can be repeated.
+/// Creates a namenode directory from a backup, as the only member of its cluster. All former members count as removed,
+/// and new ones can join. An interrupted restore can be repeated.
 pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup, RestoreError> {
     let dir = &*config.settings.member.dir;
     let cluster = config.cluster;
@@ -136,13 +137,13 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup,
     }
     let manifest = read_header(&mut backup)?;
     identity::create_private(dir).map_err(|error| RestoreError::Files(format!("{}: {error}", dir.display())))?;
-    let staging = Staging::open(dir, &manifest)?;
-    let mut buffer = vec![0; BUFFER];
+    let staging = SnapshotStaging::open(dir, &manifest)?;
+    let mut buffer = vec![0; BUFFER_SIZE];
     for file in &manifest.files {
         let mut incoming = staging.restart(file)?;
         while incoming.missing() > 0 {
-            let most = usize::try_from(incoming.missing()).unwrap_or(BUFFER).min(BUFFER);
-            match backup.read(&mut buffer[..most]).map_err(RestoreError::Read)? {
+            let limit = usize::try_from(incoming.missing()).unwrap_or(BUFFER_SIZE).min(BUFFER_SIZE);
+            match backup.read(&mut buffer[..limit]).map_err(RestoreError::Read)? {
                 0 => return Err(RestoreError::Short(file.name.clone())),
                 read => incoming.write(&buffer[..read])?,
             }
@@ -151,12 +152,12 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup,
     }
     staging.complete(&manifest)?;
 
-    // The identity is what makes it a namenode, so it comes last.
-    let founder = identity::draw_founder(node)?;
+    // The identity file is written last, because it makes the directory usable.
+    let founder = identity::new_founder(node)?;
     let member = Member { node, address: config.advertised().to_string(), disk: Some(founder.disk) };
-    let before = &manifest.group;
-    let known = before.members.iter().map(|member| member.node).chain(before.removed.iter().copied());
-    let mut removed: Vec<u64> = known.filter(|known| *known != node).collect();
+    let old_group = &manifest.group;
+    let former = old_group.members.iter().map(|member| member.node).chain(old_group.removed.iter().copied());
+    let mut removed: Vec<u64> = former.filter(|former| *former != node).collect();
     removed.sort_unstable();
     removed.dedup();
     let now = wall_clock();
@@ -166,7 +167,7 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup,
         group: Group { removed, ..Group::founding(vec![member]) },
         level: ClusterLevel::HIGHEST,
     };
-    let store = Store::open(staging.dir(), CACHE)?;
+    let store = StateStore::open(staging.dir(), CACHE_SIZE)?;
     let writes = restore::writes(&store, cluster, now)?;
     let restored = summarize(&store).map_err(|error| RestoreError::Files(error.to_string()))?;
     store.commit(&writes, &applied)?;

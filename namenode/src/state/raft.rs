@@ -1,14 +1,15 @@
 //! The replicated log: three threads around the [`consensus`] core.
 //!
-//! The *raft thread* feeds the core and does no IO; the *log thread* writes and syncs; the *apply thread* runs what is
-//! committed. Many requests share an entry, many entries a sync, many entries a batch of the store.
+//! The *raft thread* drives the core and does no IO; the *log thread* writes and syncs; the *apply thread* executes
+//! committed entries. Each stage batches: requests into an entry, entries into a sync, and entries into a write of the
+//! store.
 //!
-//! The invariants of the core are kept here as follows, cited by tests and comments:
+//! This module upholds the invariants of the core as follows, cited by tests and comments:
 //! 1. The log thread sends the messages of a write after it is synced.
-//! 2. Numbers between the threads only grow: see [`Progress`].
+//! 2. The indexes that the threads share only grow; see [`RaftProgress`].
 //! 3. A failed write or sync of the log ends the process.
-//! 4. Members tell each other with every batch of messages how far their state on disk is, and the leader tells how far
-//!    all may cut their logs.
+//! 4. Every batch of messages carries the sender's persisted index and, from the leader, the index up to which all may
+//!    truncate their logs.
 //!
 //! The types of the Raft library stay below this module and in the core; its messages leave as bytes.
 
@@ -30,102 +31,104 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use consensus::{AppliedState, StartError};
-use crossbeam_channel::{Sender as Notice, TrySendError};
+use crossbeam_channel::{Sender as SignalSender, TrySendError};
 use namespace::command::{Reply, Request};
 use namespace::view::{ViewError, Write};
-use telemetry::Queue as Waiting;
+use telemetry::Queue as QueueMetrics;
 use tokio::sync::watch;
 use types::{BlockId, ClusterId, InodeId, SessionId, StorageId};
 
-use crate::member::failure::Failures;
-use crate::member::progress::Progress;
+use crate::member::failure::FailureReporter;
+use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
-use crate::metrics::Metrics;
+use crate::metrics::NamenodeMetrics;
 use crate::queue::{self, Receiver, Sender};
-use crate::state::store::{Store, StoreError};
+use crate::state::store::{StateStore, StoreError};
 
 pub use consensus::LogError;
 pub(crate) use consensus::{Change, ChangeError, Group, LogStore, Member};
 pub(crate) use consensus::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ManifestFile, Refusal, Status};
-pub(crate) use outbox::{Opened, Outbox, Queue};
+pub(crate) use outbox::{NewPeerQueues, Outbox, PeerQueue};
 pub use snapshot::InstallError;
 pub(crate) use snapshot::install;
-pub(crate) use snapshot::{Export, Exports, Fetch, Incoming, MemberDirectory, Staging, StagingError};
-pub(crate) use watchdog::{Disk, StallTimeouts};
+pub(crate) use snapshot::{
+    IncomingFile, MemberDirectory, SnapshotExport, SnapshotExports, SnapshotFetch, SnapshotStaging, StagingError,
+};
+pub(crate) use watchdog::{DiskActivity, StallTimeouts};
 
-/// Inputs that wait for the raft thread; each may be a whole batch.
-const INPUTS: usize = 8192;
+/// The capacity of the raft thread's inbox. Each input may be a whole batch.
+const INBOX_CAPACITY: usize = 8192;
 
-/// How long the raft thread may take to tell how it stands.
+/// How long to wait for the raft thread's status.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a change of the members may take. A leader without a majority steps down sooner.
+/// How long a membership change may take. A leader without a majority steps down sooner.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What the requests of one proposal answered, in their order.
+/// The results of the requests of one proposal, in order.
 #[derive(Debug)]
-pub(crate) struct Answers {
-    /// The log index of the state that they left.
+pub(crate) struct ProposalResults {
+    /// An applied index that includes these requests.
     pub(crate) applied: u64,
     pub(crate) outcomes: Vec<Result<Reply, namespace::Error>>,
 }
 
-/// Called once, on a thread of this module: it must not block.
-pub(crate) type ProposalCallback = Box<dyn FnOnce(Result<Answers, Refusal>) + Send>;
-/// Called once when a change of the members is applied, or is not made.
-pub(crate) type Changed = Box<dyn FnOnce(Result<(), ChangeFailure>) + Send>;
-/// Called once with the applied index when the state may be read.
-pub(crate) type Readable = Box<dyn FnOnce(Result<u64, Refusal>) + Send>;
+/// Receives the results of a proposal. It runs on a thread of this module, and must not block.
+pub(crate) type ProposalCallback = Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>;
+/// Receives the result of a membership change once it is applied or has failed.
+pub(crate) type ChangeCallback = Box<dyn FnOnce(Result<(), ChangeFailure>) + Send>;
+/// Receives the applied index once the state may be read.
+pub(crate) type ReadCallback = Box<dyn FnOnce(Result<u64, Refusal>) + Send>;
 
-/// Requests to be applied side by side, and who waits for the answers.
+/// Requests that are applied consecutively, with the callback for their results.
 pub(crate) type Proposal = consensus::Proposal<ProposalCallback>;
 
-/// What reaches the raft thread.
-pub(crate) enum Input {
-    /// From a member, in the library's encoding.
+/// An input to the raft thread.
+pub(crate) enum RaftInput {
+    /// Encoded Raft messages from another member.
     Messages(Vec<Vec<u8>>),
     Proposal(Proposal),
-    Read(Readable),
+    Read(ReadCallback),
     Unreachable(u64),
-    /// The files of a snapshot are there, or cannot be had.
+    /// The pull of a snapshot has succeeded or failed.
     Fetched {
         index: u64,
         term: u64,
-        whole: bool,
+        complete: bool,
     },
     Status(Box<dyn FnOnce(Status) + Send>),
-    Change(Change, Changed),
-    /// Cut the log as far as it may be.
-    Cut,
-    /// Look at [`Progress`].
+    Change(Change, ChangeCallback),
+    /// Truncates the log as far as is safe.
+    Truncate,
+    /// Signals that [`RaftProgress`] has advanced.
     Wake,
-    /// Give the lead to this member; with none, to the one that has most of the log.
+    /// Transfers leadership to this member or, with `None`, to the one with the longest log.
     Transfer(Option<u64>),
     Stop,
 }
 
-/// Why a change of the members was not made.
+/// The failure of a membership change.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum ChangeFailure {
     #[error(transparent)]
     Refused(#[from] ChangeError),
-    /// It may have been made.
+    /// The outcome is unknown; the change may have been applied.
     #[error("the reply was lost; check the status and try again")]
     Lost(Refusal),
 }
 
-/// What a member needs to take part.
-pub(crate) struct Membership {
+/// The identity and the Raft settings of a member.
+pub(crate) struct RaftMemberConfig {
     pub(crate) cluster: ClusterId,
     pub(crate) node: u64,
-    /// With whom the cluster began.
+    /// The initial group of the cluster.
     pub(crate) founders: Group,
     pub(crate) tick: Duration,
     pub(crate) flush_interval: Duration,
     pub(crate) flush_log: u64,
-    /// Fewer entries are not worth cutting off the log.
+    /// The minimum number of entries that one truncation removes.
     pub(crate) truncate_entries: u64,
-    /// Bytes of log for members that are away.
+    /// The bytes of log to keep for absent members.
     pub(crate) log_keep: u64,
 }
 
@@ -143,27 +146,27 @@ pub enum RaftError {
     Thread(#[from] std::io::Error),
 }
 
-/// The way in, for every part of the service.
+/// The handle through which the rest of the namenode uses Raft.
 #[derive(Clone)]
-pub(crate) struct Handle {
-    inputs: Sender<Input>,
-    disk: Arc<Disk>,
-    progress: Arc<Progress>,
+pub(crate) struct RaftHandle {
+    inputs: Sender<RaftInput>,
+    disk: Arc<DiskActivity>,
+    progress: Arc<RaftProgress>,
     leadership: watch::Receiver<Leadership>,
 }
 
-impl std::fmt::Debug for Handle {
+impl std::fmt::Debug for RaftHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Handle").field("leadership", &*self.leadership.borrow()).finish_non_exhaustive()
     }
 }
 
-impl Handle {
+impl RaftHandle {
     pub(crate) fn leadership(&self) -> Leadership {
         *self.leadership.borrow()
     }
 
-    /// Whether the disk of this member does not finish a write.
+    /// Returns whether a write to this member's disk is stalled.
     pub(crate) fn stalled(&self) -> bool {
         self.disk.stalled()
     }
@@ -172,163 +175,167 @@ impl Handle {
         self.leadership.clone()
     }
 
-    /// What the level of the cluster does not cover is refused: older members would stop at it.
-    pub(crate) fn propose(&self, requests: Vec<Request>, answered: ProposalCallback) {
+    /// Proposes requests without blocking. They are refused if any needs a higher cluster level, because older members
+    /// could not apply it.
+    pub(crate) fn propose(&self, requests: Vec<Request>, callback: ProposalCallback) {
         let level = self.progress.level.get();
         if requests.iter().any(|request| request.since() > level) {
-            return answered(Err(Refusal::NotFinalized));
+            return callback(Err(Refusal::NotFinalized));
         }
-        match self.inputs.try_send(Input::Proposal(Proposal { requests, ticket: answered })) {
+        match self.inputs.try_send(RaftInput::Proposal(Proposal { requests, ticket: callback })) {
             Ok(()) => {}
-            Err(TrySendError::Full(Input::Proposal(proposal))) => (proposal.ticket)(Err(Refusal::Busy)),
-            Err(TrySendError::Disconnected(Input::Proposal(proposal))) => (proposal.ticket)(Err(Refusal::NotLeader)),
+            Err(TrySendError::Full(RaftInput::Proposal(proposal))) => (proposal.ticket)(Err(Refusal::Busy)),
+            Err(TrySendError::Disconnected(RaftInput::Proposal(proposal))) => {
+                (proposal.ticket)(Err(Refusal::NotLeader))
+            }
             Err(_) => unreachable!("what is refused is what was sent"),
         }
     }
 
-    pub(crate) fn read(&self, readable: Readable) {
-        match self.inputs.try_send(Input::Read(readable)) {
+    /// Requests a linearizable read. The callback runs once the local state is recent enough.
+    pub(crate) fn read(&self, callback: ReadCallback) {
+        match self.inputs.try_send(RaftInput::Read(callback)) {
             Ok(()) => {}
-            Err(TrySendError::Full(Input::Read(readable))) => readable(Err(Refusal::Busy)),
-            Err(TrySendError::Disconnected(Input::Read(readable))) => readable(Err(Refusal::NotLeader)),
+            Err(TrySendError::Full(RaftInput::Read(callback))) => callback(Err(Refusal::Busy)),
+            Err(TrySendError::Disconnected(RaftInput::Read(callback))) => callback(Err(Refusal::NotLeader)),
             Err(_) => unreachable!("what is refused is what was sent"),
         }
     }
 
-    /// Hands over messages of a member; gives them back when there is no room.
+    /// Queues the messages of another member. Returns them as the error if the inbox is full.
     pub(crate) fn messages(&self, messages: Vec<Vec<u8>>) -> Result<(), Vec<Vec<u8>>> {
-        match self.inputs.try_send(Input::Messages(messages)) {
-            Err(TrySendError::Full(Input::Messages(messages))) => Err(messages),
-            // A thread that has ended takes no messages; whoever sends them learns by its own timeouts.
+        match self.inputs.try_send(RaftInput::Messages(messages)) {
+            Err(TrySendError::Full(RaftInput::Messages(messages))) => Err(messages),
+            // After the thread has stopped, messages are dropped, and their sender times out.
             _ => Ok(()),
         }
     }
 
-    /// Answers nothing when the raft thread has ended, or waits for a disk that has stalled.
+    /// Returns the Raft status, or `None` if the raft thread has stopped or is blocked by a stalled disk.
     pub(crate) async fn status(&self) -> Option<Status> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let answer = Box::new(move |status| drop(sender.send(status)));
-        self.inputs.try_send(Input::Status(answer)).ok()?;
+        let callback = Box::new(move |status| drop(sender.send(status)));
+        self.inputs.try_send(RaftInput::Status(callback)).ok()?;
         tokio::time::timeout(STATUS_TIMEOUT, receiver).await.ok()?.ok()
     }
 
-    /// Gives the lead away, if this member has it and another can take it.
+    /// Starts a leadership transfer, if this member leads and another can take over.
     pub(crate) fn transfer(&self, to: Option<u64>) {
-        // Without room, the members find a new leader by timeout.
-        let _ = self.inputs.try_send(Input::Transfer(to));
+        // If the inbox is full, an election timeout produces the new leader instead.
+        let _ = self.inputs.try_send(RaftInput::Transfer(to));
     }
 
-    /// Gives the lead to `to`, or to whoever has most of the log, and waits until another leads. Answers the new
-    /// leadership; nothing when no other took over in `patience`, or when this member did not lead.
-    pub(crate) async fn hand_over(&self, to: Option<u64>, patience: Duration) -> Option<Leadership> {
+    /// Transfers leadership to `to`, or to the member with the longest log, and returns the new leadership. Returns
+    /// `None` if this member is not the leader or no other takes over within `timeout`.
+    pub(crate) async fn hand_over(&self, to: Option<u64>, timeout: Duration) -> Option<Leadership> {
         let before = self.leadership();
         if !before.serving {
             return None;
         }
         self.transfer(to);
         let mut leadership = self.watch();
-        let changed = leadership.wait_for(|now| now.leader != before.leader && now.leader != 0);
-        tokio::time::timeout(patience, changed).await.ok()?.ok().map(|now| *now)
+        let changed = leadership.wait_for(|current| current.leader != before.leader && current.leader != 0);
+        tokio::time::timeout(timeout, changed).await.ok()?.ok().map(|current| *current)
     }
 
-    /// Tells that the files of a snapshot are there, or cannot be had. False: there is no room, tell again.
-    pub(crate) fn fetched(&self, index: u64, term: u64, whole: bool) -> bool {
-        !matches!(self.inputs.try_send(Input::Fetched { index, term, whole }), Err(TrySendError::Full(_)))
+    /// Reports the result of a snapshot pull. Returns `false` if the inbox is full and the call must be repeated.
+    pub(crate) fn fetched(&self, index: u64, term: u64, complete: bool) -> bool {
+        !matches!(self.inputs.try_send(RaftInput::Fetched { index, term, complete }), Err(TrySendError::Full(_)))
     }
 
-    /// Makes a change of the members, if this member leads, and waits until it is applied here.
+    /// Proposes a membership change and waits until it is applied locally. Fails if this member is not the leader.
     pub(crate) async fn change(&self, change: Change) -> Result<(), ChangeFailure> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let changed = Box::new(move |answer| drop(sender.send(answer)));
-        if self.inputs.try_send(Input::Change(change, changed)).is_err() {
+        let callback = Box::new(move |result| drop(sender.send(result)));
+        if self.inputs.try_send(RaftInput::Change(change, callback)).is_err() {
             return Err(ChangeError::Pending.into());
         }
         let lost = ChangeFailure::Lost(Refusal::Unknown);
         tokio::time::timeout(CHANGE_TIMEOUT, receiver).await.ok().and_then(Result::ok).unwrap_or(Err(lost))
     }
 
-    /// Has the log cut as far as it may be.
-    pub(crate) fn cut(&self) {
-        // Without room, it is cut later.
-        let _ = self.inputs.try_send(Input::Cut);
+    /// Requests that the log be truncated as far as is safe.
+    pub(crate) fn truncate_log(&self) {
+        // If the inbox is full, a later regular truncation does it.
+        let _ = self.inputs.try_send(RaftInput::Truncate);
     }
 
-    /// Notes that a member is not reached.
+    /// Reports that a member is unreachable.
     pub(crate) fn unreachable(&self, node: u64) {
-        // Without room, the protocol finds out by itself.
-        let _ = self.inputs.try_send(Input::Unreachable(node));
+        // The report is only a hint, so it is dropped if the inbox is full.
+        let _ = self.inputs.try_send(RaftInput::Unreachable(node));
     }
 
-    /// Blocks until the raft thread has taken the notice.
+    /// Signals the raft thread to stop. Blocks while its inbox is full.
     fn stop(&self) {
-        // Disconnected: it has ended already.
-        let _ = self.inputs.send(Input::Stop);
+        // The send fails only if the thread has stopped already.
+        let _ = self.inputs.send(RaftInput::Stop);
     }
 }
 
-/// The running threads.
+/// The running Raft threads.
 #[derive(Debug)]
-pub(crate) struct Raft {
-    handle: Handle,
-    exports: Arc<Exports>,
+pub(crate) struct RaftThreads {
+    handle: RaftHandle,
+    exports: Arc<SnapshotExports>,
     threads: Vec<JoinHandle<()>>,
     watchdog: Option<JoinHandle<()>>,
     /// The watchdog ends when this is dropped.
-    watched: Notice<()>,
+    watchdog_guard: SignalSender<()>,
 }
 
-/// What is made before the threads start, because others need it.
+/// The raft thread's input queue. It is created before the threads, because the outbox needs its sender.
 pub(crate) struct Inbox {
-    sender: Sender<Input>,
-    receiver: Receiver<Input>,
+    sender: Sender<RaftInput>,
+    receiver: Receiver<RaftInput>,
 }
 
 impl Inbox {
-    pub(crate) fn new(waiting: &Arc<Waiting>) -> Self {
-        let (sender, receiver) = queue::bounded(INPUTS, waiting);
+    pub(crate) fn new(metrics: &Arc<QueueMetrics>) -> Self {
+        let (sender, receiver) = queue::bounded(INBOX_CAPACITY, metrics);
         Self { sender, receiver }
     }
 
-    pub(crate) fn sender(&self) -> Sender<Input> {
+    pub(crate) fn sender(&self) -> Sender<RaftInput> {
         self.sender.clone()
     }
 }
 
-/// What others made before, and use too.
-pub(crate) struct Parts {
-    pub(crate) store: Arc<Store>,
-    pub(crate) progress: Arc<Progress>,
+/// The components that the Raft threads share with the rest of the namenode.
+pub(crate) struct RaftDependencies {
+    pub(crate) store: Arc<StateStore>,
+    pub(crate) progress: Arc<RaftProgress>,
     pub(crate) inbox: Inbox,
     pub(crate) outbox: Arc<Outbox>,
-    pub(crate) exports: Arc<Exports>,
-    /// Where the raft thread says what snapshot it needs.
-    pub(crate) fetches: watch::Sender<Option<Fetch>>,
-    pub(crate) patience: StallTimeouts,
+    pub(crate) exports: Arc<SnapshotExports>,
+    /// The channel on which the raft thread requests a snapshot pull.
+    pub(crate) fetches: watch::Sender<Option<SnapshotFetch>>,
+    pub(crate) stall_timeouts: StallTimeouts,
     pub(crate) roster: Arc<Roster>,
     pub(crate) quarantine: Quarantine,
-    pub(crate) metrics: Arc<Metrics>,
+    pub(crate) metrics: Arc<NamenodeMetrics>,
 }
 
-/// Finishes the installation of a snapshot that was cut short. Before the store is opened.
+/// Completes an interrupted snapshot installation. Must run before the store is opened.
 pub(crate) fn finish_install(home: &MemberDirectory) -> Result<(), RaftError> {
     Ok(snapshot::finish(home, engine::EngineLog::open)?)
 }
 
-/// Opens the log in `home`, or makes it.
+/// Opens or creates the log in `home`.
 pub(crate) fn open_log(home: &MemberDirectory) -> Result<Arc<dyn LogStore>, RaftError> {
     Ok(Arc::new(engine::EngineLog::open(&home.log())?))
 }
 
-/// What other parts of the namenode want to know of applied entries.
-pub(crate) trait Observer: Send + 'static {
-    /// Datanodes were registered, or their public keys are others.
+/// Receives the effects of applied entries, on the apply thread.
+pub(crate) trait StateObserver: Send + 'static {
+    /// Receives all datanodes after a change of their rows, keys or draining volumes.
     fn nodes_changed(
         &mut self,
         nodes: Vec<namespace::row::NodeRow>,
         keyed: Vec<namespace::query::KeyedNode>,
         draining: BTreeSet<StorageId>,
     );
-    /// The keys of block tokens are others.
+    /// Receives the keys of block tokens after a change.
     fn keys_changed(&mut self, keys: Vec<namespace::token_key::TokenKey>);
     /// Receives changed storage classes.
     fn classes_changed(&mut self, classes: namespace::class::ClassTable);
@@ -336,29 +343,40 @@ pub(crate) trait Observer: Send + 'static {
     fn stored(&mut self, writes: &[Write]) -> Result<(), ViewError>;
     fn garbage_added(&mut self);
     fn locks_released(&mut self, inode: InodeId);
-    /// The members are others, or listen elsewhere.
-    fn regrouped(&mut self, group: &Group);
-    /// Whether anybody wants to know of changes.
+    /// Receives the group after a change of its members or their addresses.
+    fn membership_changed(&mut self, group: &Group);
+    /// Returns whether any inode is watched.
     fn is_watched(&self) -> bool;
-    /// Whether anybody wants to know of changes of this inode.
+    /// Returns whether this inode is watched.
     fn watches(&self, inode: InodeId) -> bool;
-    /// What a request changed can be read by now.
-    fn changed(&mut self, by: Option<SessionId>, changes: Vec<namespace::changes::InodeChange>);
+    /// Receives the changes of one request to watched inodes, once they are readable.
+    fn changed(&mut self, origin: Option<SessionId>, changes: Vec<namespace::changes::InodeChange>);
     fn replication_short(&mut self, block: BlockId);
 }
 
-impl Raft {
-    /// Starts the threads around the log of `home`.
+impl RaftThreads {
+    /// Starts the Raft threads on an opened log.
     pub(crate) fn start(
         home: &MemberDirectory,
         log: Arc<dyn LogStore>,
-        membership: Membership,
-        parts: Parts,
-        observer: impl Observer,
-        failures: &Failures,
+        membership: RaftMemberConfig,
+        parts: RaftDependencies,
+        observer: impl StateObserver,
+        failures: &FailureReporter,
     ) -> Result<Self, RaftError> {
-        let Parts { store, progress, inbox, outbox, exports, fetches, patience, roster, quarantine, metrics } = parts;
-        let applied = known_group(&store, &membership)?;
+        let RaftDependencies {
+            store,
+            progress,
+            inbox,
+            outbox,
+            exports,
+            fetches,
+            stall_timeouts,
+            roster,
+            quarantine,
+            metrics,
+        } = parts;
+        let applied = load_applied(&store, &membership)?;
         roster.changed(applied.group.clone());
         progress.level.raise(applied.level);
         progress.applied.raise(applied.index);
@@ -367,20 +385,20 @@ impl Raft {
         let cluster = cluster.map_err(|error| StoreError::Rocks { action: "read", reason: error.to_string() })?;
         progress.formatted.store(cluster.is_some(), Ordering::Release);
 
-        let (log_sender, log_receiver) = queue::bounded(writer::TASKS, &metrics.queues.log);
-        let (apply_sender, apply_receiver) = queue::bounded(apply::TASKS, &metrics.queues.apply);
+        let (log_sender, log_receiver) = queue::bounded(writer::QUEUE_CAPACITY, &metrics.queues.log);
+        let (apply_sender, apply_receiver) = queue::bounded(apply::QUEUE_CAPACITY, &metrics.queues.apply);
         let (flush_sender, flush_receiver) = crossbeam_channel::bounded(1);
         let (leadership_sender, leadership) = watch::channel(Leadership::default());
-        let disk = Arc::new(Disk::default());
+        let disk = Arc::new(DiskActivity::default());
         let handle =
-            Handle { inputs: inbox.sender.clone(), disk: disk.clone(), progress: progress.clone(), leadership };
+            RaftHandle { inputs: inbox.sender.clone(), disk: disk.clone(), progress: progress.clone(), leadership };
 
-        let driver = driver::Driver::new(
+        let driver = driver::RaftDriver::new(
             &membership,
             &applied,
             &log,
             exports.clone(),
-            driver::Channels {
+            driver::DriverChannels {
                 inputs: inbox.receiver,
                 log: log_sender,
                 apply: apply_sender,
@@ -394,16 +412,16 @@ impl Raft {
             },
             progress.clone(),
         )?;
-        let (watched, running) = crossbeam_channel::bounded(0);
-        let watchdog = watchdog::Watchdog {
+        let (watchdog_guard, running) = crossbeam_channel::bounded(0);
+        let watchdog = watchdog::DiskWatchdog {
             disk: disk.clone(),
-            patience,
+            stall_timeouts,
             dir: home.dir().to_owned(),
             running,
             failures: failures.clone(),
         };
-        let exporter = snapshot::Exporter::new(home.dir(), store.clone(), &exports)?;
-        let writer = writer::Writer {
+        let exporter = snapshot::SnapshotExporter::new(home.dir(), store.clone(), &exports)?;
+        let writer = writer::LogWriter {
             tasks: log_receiver,
             log: log.clone(),
             outbox,
@@ -427,7 +445,7 @@ impl Raft {
             failures: failures.clone(),
         };
         let flusher = apply::Flusher {
-            nudges: flush_receiver,
+            requests: flush_receiver,
             store,
             progress,
             interval: membership.flush_interval,
@@ -435,7 +453,7 @@ impl Raft {
         };
 
         let watchdog = Some(failures.thread("watchdog", move || watchdog.run())?);
-        let mut raft = Self { handle, exports, threads: Vec::new(), watchdog, watched };
+        let mut raft = Self { handle, exports, threads: Vec::new(), watchdog, watchdog_guard };
         let started = raft.spawn(failures, driver, writer, applier, flusher, exporter);
         if let Err(error) = started {
             raft.stop();
@@ -446,12 +464,12 @@ impl Raft {
 
     fn spawn(
         &mut self,
-        failures: &Failures,
-        driver: driver::Driver,
-        writer: writer::Writer,
+        failures: &FailureReporter,
+        driver: driver::RaftDriver,
+        writer: writer::LogWriter,
         applier: apply::Applier,
         flusher: apply::Flusher,
-        exporter: snapshot::Exporter,
+        exporter: snapshot::SnapshotExporter,
     ) -> std::io::Result<()> {
         self.threads.push(failures.thread("snapshot thread", move || exporter.run())?);
         self.threads.push(failures.storage_thread("flush thread", move || flusher.run())?);
@@ -461,26 +479,26 @@ impl Raft {
         Ok(())
     }
 
-    pub(crate) fn handle(&self) -> Handle {
+    pub(crate) fn handle(&self) -> RaftHandle {
         self.handle.clone()
     }
 
-    /// Ends the threads: what was handed to the log is written, what was committed is applied and flushed.
+    /// Stops the threads, after queued log writes have finished and committed entries are applied and flushed.
     pub(crate) fn stop(self) {
         self.handle.stop();
         self.exports.close();
-        // Each thread ends when the one before it has let go of their channel. The watchdog looks on until the last.
+        // Each thread stops when its predecessor drops their channel. The watchdog runs until all have stopped.
         for thread in self.threads.into_iter().rev() {
             // A panic has been reported as a failure already.
             let _ = thread.join();
         }
-        drop(self.watched);
+        drop(self.watchdog_guard);
         let _ = self.watchdog.map(JoinHandle::join);
     }
 }
 
-/// The applied state; that of a new cluster or a new member has the members that the cluster began with.
-fn known_group(store: &Store, membership: &Membership) -> Result<AppliedState, RaftError> {
+/// Returns the applied state of the store. An empty store starts with the founding group.
+fn load_applied(store: &StateStore, membership: &RaftMemberConfig) -> Result<AppliedState, RaftError> {
     let new = || AppliedState::new(membership.founders.clone());
     Ok(store.applied()?.unwrap_or_else(new))
 }

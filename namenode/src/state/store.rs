@@ -1,13 +1,13 @@
-//! The state on disk: RocksDB, without its own log, because the Raft log is the log.
+//! The state store: RocksDB without its write-ahead log, whose role the Raft log takes.
 //!
 //! Invariants, cited by tests:
 //! 1. The rows of a batch and the applied index that covers them are one write: a crash loses both or neither, and what
 //!    is lost is replayed from the Raft log.
 //! 2. All column families are flushed together (`atomic_flush`): what is on disk is the state as of one applied index.
-//! 3. The log is cut only up to the index that [`Store::persisted`] read from disk.
-//! 4. The database is replaced only under the write lock, when nobody reads; see `raft::snapshot`.
-//! 5. Every iterator is asked for its status at the end: over a damaged file it would otherwise just stop, and a listing
-//!    would be short without a word.
+//! 3. The log is truncated only up to the index that [`StateStore::persisted`] read from disk.
+//! 4. The database is replaced only under the write lock, which excludes all readers; see `raft::snapshot`.
+//! 5. The status of every iterator is checked at its end. It stops at a damaged file, which would silently truncate a
+//!    listing.
 
 mod recent;
 #[cfg(test)]
@@ -28,15 +28,15 @@ use rocksdb::{
 use types::ByteSize;
 
 use crate::machine;
-pub(crate) use recent::Recent;
-pub(crate) use view::Snapshot;
+pub(crate) use recent::RowCache;
+pub(crate) use view::StoreSnapshot;
 
 /// The column family of the rows of the namespace.
 const ROWS: &str = "default";
-/// The column family of what the store keeps about itself.
+/// The column family that holds the applied state.
 const RAFT: &str = "raft";
 const APPLIED: &[u8] = b"applied";
-/// Memory for writes that are not flushed yet, of which there may be [`WRITE_BUFFERS`] on their way to disk.
+/// The size of one write buffer in bytes. Up to [`WRITE_BUFFERS`] of them can await a flush.
 const WRITE_BUFFER: usize = 64 << 20;
 const WRITE_BUFFERS: i32 = 3;
 /// The first level holds about four flushes. Each flush spans all keys, and one with many deletions rewrites that whole level at once.
@@ -44,13 +44,13 @@ const FIRST_LEVEL: u64 = 64 << 20;
 const MAX_BACKGROUND_JOBS: usize = 8;
 /// The share of a write buffer for its Bloom filter. Most rows that a command looks up are not in the buffer, and searching it is slow.
 const WRITE_BUFFER_FILTER: f64 = 0.02;
-/// A part of an index or of a filter, which the cache takes in by itself.
-const INDEX_PART: usize = 4 << 10;
-/// A file in which so many of so many rows in succession are deletions is compacted before its turn: a scan passes over
-/// every one of them.
-const DELETIONS: (usize, usize) = (512, 1024);
-/// One that has so large a part of them is too.
-const DELETED_PART: f64 = 0.5;
+/// The size of a partition of an index or filter, the unit in which they are cached.
+const INDEX_PARTITION: usize = 4 << 10;
+/// The number of deletions within a window of rows that triggers the early compaction of a file, because scans must
+/// skip each tombstone.
+const DELETION_TRIGGER: (usize, usize) = (512, 1024);
+/// The ratio of deletions in a whole file that also triggers it.
+const DELETION_RATIO: f64 = 0.5;
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
@@ -60,26 +60,26 @@ pub enum StoreError {
     Applied(String),
 }
 
-pub(crate) struct Store {
+pub(crate) struct StateStore {
     dir: PathBuf,
     cache: Cache,
-    /// Empty only while it is replaced, under the write lock (invariant 4), and after that has failed.
+    /// The database. `None` only during a replacement under the write lock (invariant 4), or after a failed one.
     db: RwLock<Option<DB>>,
     write: WriteOptions,
 }
 
-/// The state, which is not replaced while this is held. Hold it for one query.
-pub(crate) struct State<'a>(RwLockReadGuard<'a, Option<DB>>);
+/// A guard that prevents the replacement of the database. It should be held for one query only.
+pub(crate) struct StoreGuard<'a>(RwLockReadGuard<'a, Option<DB>>);
 
-impl State<'_> {
-    /// The state as of now, unchanged by later commits.
-    pub(crate) fn snapshot(&self) -> Snapshot<'_> {
-        Snapshot { rows: self.db().snapshot(), caches_ranges: true }
+impl StoreGuard<'_> {
+    /// Returns a view of the current state that later commits do not affect.
+    pub(crate) fn snapshot(&self) -> StoreSnapshot<'_> {
+        StoreSnapshot { rows: self.db().snapshot(), caches_ranges: true }
     }
 
     /// Returns the same for a background scan, whose pages must not evict the rows that clients use.
-    pub(crate) fn snapshot_for_scan(&self) -> Snapshot<'_> {
-        Snapshot { caches_ranges: false, ..self.snapshot() }
+    pub(crate) fn snapshot_for_scan(&self) -> StoreSnapshot<'_> {
+        StoreSnapshot { caches_ranges: false, ..self.snapshot() }
     }
 
     fn db(&self) -> &DB {
@@ -87,7 +87,7 @@ impl State<'_> {
     }
 }
 
-impl std::fmt::Debug for Store {
+impl std::fmt::Debug for StateStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Store").field("dir", &self.dir).finish_non_exhaustive()
     }
@@ -97,7 +97,7 @@ fn failed(action: &'static str) -> impl FnOnce(rocksdb::Error) -> StoreError {
     move |error| StoreError::Rocks { action, reason: error.into_string() }
 }
 
-impl Store {
+impl StateStore {
     pub(crate) fn open(dir: &Path, cache: ByteSize) -> Result<Self, StoreError> {
         let cache = Cache::new_lru_cache(usize::try_from(cache.get()).unwrap_or(usize::MAX));
         let db = RwLock::new(Some(open(dir, &cache)?));
@@ -106,14 +106,14 @@ impl Store {
         Ok(Self { dir: dir.to_owned(), cache, db, write })
     }
 
-    /// The state, for one query.
-    pub(crate) fn state(&self) -> State<'_> {
+    /// Returns a guard from which snapshots are taken.
+    pub(crate) fn state(&self) -> StoreGuard<'_> {
         // This is a setting of the calling thread. By default, RocksDB counts every key comparison.
         set_perf_stats(PerfStatsLevel::Disable);
-        State(self.db.read())
+        StoreGuard(self.db.read())
     }
 
-    /// Closes the database, has `replace` exchange its directory, and opens what is there then (invariant 4).
+    /// Closes the database, calls `replace` to exchange its directory, and reopens it (invariant 4).
     pub(crate) fn replace<E: From<StoreError>>(&self, replace: impl FnOnce() -> Result<(), E>) -> Result<(), E> {
         let mut db = self.db.write();
         if let Some(old) = db.take() {
@@ -124,19 +124,19 @@ impl Store {
         Ok(())
     }
 
-    /// Makes a copy of the state as of some index in `dir`, which must not exist, with hard links.
+    /// Creates a consistent, hard-linked copy of the state in `dir`, which must not exist.
     pub(crate) fn checkpoint(&self, dir: &Path) -> Result<(), StoreError> {
         let state = self.state();
         let checkpoint = Checkpoint::new(state.db()).map_err(failed("make a checkpoint"))?;
         checkpoint.create_checkpoint(dir).map_err(failed("make a checkpoint"))
     }
 
-    /// How far the state has come; nothing for a new one.
+    /// Returns the applied state, or `None` for a new store.
     pub(crate) fn applied(&self) -> Result<Option<AppliedState>, StoreError> {
         self.read_applied(ReadTier::All)
     }
 
-    /// How far the state on disk has come (invariant 3).
+    /// Returns the applied index that is flushed to disk, or 0 (invariant 3).
     pub(crate) fn persisted(&self) -> Result<u64, StoreError> {
         Ok(self.read_applied(ReadTier::Persisted)?.map_or(0, |applied| applied.index))
     }
@@ -150,7 +150,7 @@ impl Store {
         read_applied(self.state().db(), tier)
     }
 
-    /// Stores the writes of committed entries and the index that they bring the state to, as one (invariant 1).
+    /// Atomically stores the writes of committed entries and the resulting applied state (invariant 1).
     pub(crate) fn commit(&self, writes: &[Write], applied: &AppliedState) -> Result<(), StoreError> {
         let mut batch = WriteBatch::default();
         for Write { key, value } in writes {
@@ -164,7 +164,7 @@ impl Store {
         state.db().write_opt(batch, &self.write).map_err(failed("write"))
     }
 
-    /// Brings everything committed so far to disk.
+    /// Flushes everything committed so far to disk.
     pub(crate) fn flush(&self) -> Result<(), StoreError> {
         let state = self.state();
         let families = [family(state.db(), ROWS), family(state.db(), RAFT)];
@@ -182,7 +182,7 @@ fn open(dir: &Path, cache: &Cache) -> Result<DB, StoreError> {
     let mut options = Options::default();
     options.create_if_missing(true);
     options.create_missing_column_families(true);
-    // Invariant 2.
+    // The column families must be flushed together (invariant 2).
     options.set_atomic_flush(true);
     options.set_max_background_jobs(machine::threads(MAX_BACKGROUND_JOBS) as i32);
     options.set_keep_log_file_num(4);
@@ -191,7 +191,7 @@ fn open(dir: &Path, cache: &Cache) -> Result<DB, StoreError> {
     DB::open_cf_descriptors(&options, dir, families).map_err(failed("open"))
 }
 
-/// How far the state in a directory that nobody serves has come. Reads only.
+/// Reads the applied state of a store that is not in use, without changing it.
 pub(crate) fn peek(dir: &Path) -> Result<AppliedState, StoreError> {
     let db = DB::open_cf_for_read_only(&Options::default(), dir, [ROWS, RAFT], false).map_err(failed("open"))?;
     read_applied(&db, ReadTier::All)?.ok_or_else(|| StoreError::Applied("it is missing".to_owned()))
@@ -210,12 +210,12 @@ fn family_options(cache: &Cache) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_bloom_filter(10.0, false);
-    // The indexes and filters of a namespace that is much larger than the cache do not fit it either: they are held in
-    // it like the rows, in small parts, and only their tops, a few KiB for each file, stay.
+    // The indexes and filters of a large namespace do not fit in memory. They are therefore cached in small partitions
+    // like the rows, and only their top level, a few KiB per file, is pinned.
     table.set_cache_index_and_filter_blocks(true);
     table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
     table.set_partition_filters(true);
-    table.set_metadata_block_size(INDEX_PART);
+    table.set_metadata_block_size(INDEX_PARTITION);
     table.set_pin_top_level_index_and_filter(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     table.set_format_version(5);
@@ -227,6 +227,6 @@ fn family_options(cache: &Cache) -> Options {
     options.set_max_write_buffer_number(WRITE_BUFFERS);
     options.set_memtable_prefix_bloom_ratio(WRITE_BUFFER_FILTER);
     options.set_memtable_whole_key_filtering(true);
-    options.add_compact_on_deletion_collector_factory(DELETIONS.1, DELETIONS.0, DELETED_PART);
+    options.add_compact_on_deletion_collector_factory(DELETION_TRIGGER.1, DELETION_TRIGGER.0, DELETION_RATIO);
     options
 }

@@ -1,4 +1,4 @@
-//! Users of one machine, where the namenode checks who they are.
+//! Tests of `local_access = "checked"`, where the kernel identifies local users.
 
 use std::net::SocketAddr;
 use std::os::fd::AsFd as _;
@@ -16,27 +16,27 @@ use tokio::net::TcpSocket;
 use tonic::transport::{Channel, Endpoint};
 use types::Code;
 
-use super::client::{Client, code, mkdir, stat};
-use super::cluster::{CLUSTER, Cluster, DEADLINE, eventually, pause};
+use super::client::{StreamTestClient, code, mkdir, stat};
+use super::cluster::{CLUSTER, DEADLINE, NamenodeCluster, eventually, pause};
 use crate::LocalAccess;
 
 const ANN: u32 = 1001;
 const BOB: u32 = 1002;
 
-/// A cluster of one member that checks who its clients are.
-async fn checked(trusted: &[u32]) -> Cluster {
+/// Starts a single member that checks the identity of local clients.
+async fn checked(trusted: &[u32]) -> NamenodeCluster {
     let trusted_users = trusted.iter().map(ToString::to_string).collect();
-    let settings = Cluster::settings().but(|settings| {
+    let settings = NamenodeCluster::settings().but(|settings| {
         settings.access.local_access = LocalAccess::Checked;
         settings.access.trusted_users = trusted_users;
     });
-    let cluster = Cluster::with(1, settings).await;
-    // This process is root's, and trusted. It waits until the member leads.
-    drop(Client::connect(&cluster, 0).await);
+    let cluster = NamenodeCluster::with(1, settings).await;
+    // This process runs as root and is trusted. Connecting waits until the member leads.
+    drop(StreamTestClient::connect(&cluster, 0).await);
     cluster
 }
 
-/// A connection whose socket belongs to a user, as if a process of that user had made it. Only root can do that.
+/// Connects with a socket that `uid` owns, as if a process of that user had opened it. Requires root.
 async fn connect_as(uid: u32, address: SocketAddr) -> Channel {
     let connect = tower::service_fn(move |_: tonic::codegen::http::Uri| async move {
         let socket = TcpSocket::new_v4()?;
@@ -47,27 +47,27 @@ async fn connect_as(uid: u32, address: SocketAddr) -> Channel {
     endpoint.connect_with_connector(connect).await.expect("it listens")
 }
 
-/// A stream of a user who says that it is for `principal`.
-async fn stream(uid: u32, principal: u32, session: u64, address: SocketAddr) -> Client {
+/// Opens a stream as `uid` that claims to act for `principal`.
+async fn stream(uid: u32, principal: u32, session: u64, address: SocketAddr) -> StreamTestClient {
     let principal = Some(v1::Principal { uid: principal, gid: principal, groups: vec![0], path_checked: false });
     let cluster = CLUSTER.as_bytes().to_vec();
     let hello = v1::Hello { protocol: proto::PROTOCOL, cluster, principal, session, ..Default::default() };
     let start = Instant::now();
     while start.elapsed() < DEADLINE {
         let connection = MetadataClient::new(connect_as(uid, address).await);
-        let (first, client) = Client::greet(connection, hello.clone()).await.expect("a stream");
+        let (first, client) = StreamTestClient::handshake(connection, hello.clone()).await.expect("a stream");
         if first.welcome.is_some() {
             return client;
         }
-        // A member that has just started may not lead all the time.
+        // A member that has just started may briefly lose leadership.
         pause().await;
     }
     panic!("it does not lead within {DEADLINE:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_checked_user_is_nobody_else_and_no_node() {
-    if super::skipped_without_root("a_checked_user_is_nobody_else_and_no_node") {
+async fn checked_user_cannot_act_as_another_user_or_node() {
+    if super::skipped_without_root("checked_user_cannot_act_as_another_user_or_node") {
         return;
     }
     let cluster = checked(&[]).await;
@@ -104,15 +104,15 @@ async fn a_checked_user_is_nobody_else_and_no_node() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_trusted_user_acts_for_others() {
-    if super::skipped_without_root("a_trusted_user_acts_for_others") {
+async fn trusted_user_acts_for_others() {
+    if super::skipped_without_root("trusted_user_acts_for_others") {
         return;
     }
-    let settings = Cluster::settings().but(|settings| {
+    let settings = NamenodeCluster::settings().but(|settings| {
         settings.access.local_access = LocalAccess::Checked;
         settings.access.trusted_users = vec![ANN.to_string()];
     });
-    let cluster = Cluster::with(1, settings).await;
+    let cluster = NamenodeCluster::with(1, settings).await;
     eventually("it leads", async || cluster.status(1).await.leader == 1).await;
     let mut gateway = stream(ANN, 0, 0, cluster.address(1)).await;
     gateway.open_session().await;
@@ -121,13 +121,13 @@ async fn a_trusted_user_acts_for_others() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nobody_continues_the_session_of_another() {
-    if super::skipped_without_root("nobody_continues_the_session_of_another") {
+async fn session_of_another_user_cannot_be_continued() {
+    if super::skipped_without_root("session_of_another_user_cannot_be_continued") {
         return;
     }
     let cluster = checked(&[]).await;
     let address = cluster.address(1);
-    // What comes before the cluster has its level belongs to nobody.
+    // A session that is opened before the cluster level is set has no owner.
     eventually("the cluster has its level", async || {
         let status = cluster.admin(1).await.upgrade(v1::UpgradeRequest {}).await.expect("an answer").into_inner();
         status.level == status.highest
@@ -141,7 +141,7 @@ async fn nobody_continues_the_session_of_another() {
     for uid in [ANN, 0] {
         assert_eq!(code(&stream(uid, uid, session, address).await.read(keep_alive()).await), None, "uid {uid}");
     }
-    // Bob has one of his own as soon as he asks for it.
+    // Bob can still open his own session.
     assert_ne!(bob.open_session().await, session);
     assert_eq!(code(&bob.read(keep_alive()).await), None);
     cluster.stop_all().await;

@@ -6,25 +6,25 @@ use proto::v1::reply::Result as Answer;
 use types::Code;
 use types::storage_class::StorageClass;
 
-use super::client::{Client, NodeClient, code, destination, mkdir, ownership, place, put, stat};
-use super::cluster::{Cluster, eventually};
+use super::client::{FakeDatanodeClient, StreamTestClient, code, destination, mkdir, ownership, place, put, stat};
+use super::cluster::{NamenodeCluster, eventually};
 
 pub(super) fn class(name: &str, stages: &[&str]) -> v1::StorageClass {
     let stages = stages.iter().map(|stage| stage.parse().expect("a stage")).collect();
     StorageClass { name: name.to_owned(), stages, ignores_racks: false }.into()
 }
 
-pub(super) async fn define(cluster: &Cluster, class: Option<v1::StorageClass>) -> Result<(), tonic::Status> {
+pub(super) async fn define(cluster: &NamenodeCluster, class: Option<v1::StorageClass>) -> Result<(), tonic::Status> {
     let mut admin = cluster.admin(cluster.leader().await).await;
     admin.define_class(v1::DefineClassRequest { class, by: "a test".to_owned() }).await.map(drop)
 }
 
-async fn set_default(cluster: &Cluster, name: &str) -> Result<(), tonic::Status> {
+async fn set_default(cluster: &NamenodeCluster, name: &str) -> Result<(), tonic::Status> {
     let mut admin = cluster.admin(cluster.leader().await).await;
     admin.set_default_class(v1::SetDefaultClassRequest { name: name.to_owned(), by: String::new() }).await.map(drop)
 }
 
-async fn list(cluster: &Cluster, member: u64, with_usage: bool) -> v1::ClassesReply {
+async fn list(cluster: &NamenodeCluster, member: u64, with_usage: bool) -> v1::ClassesReply {
     let request = v1::ClassesRequest { with_usage, after: None };
     cluster.admin(member).await.classes(request).await.expect("an answer").into_inner()
 }
@@ -44,20 +44,20 @@ fn set_class(path: &str, class: &str) -> Kind {
     Kind::SetFileClass(v1::SetFileClass { place: place(path), storage_class: class.to_owned(), offset: 0 })
 }
 
-async fn class_of(client: &mut Client, path: &str) -> String {
+async fn class_of(client: &mut StreamTestClient, path: &str) -> String {
     let Answer::Attributes(attributes) = client.read(stat(path)).await else { panic!("{path} is missing") };
     attributes.storage_class
 }
 
 /// A client that numbers its updates.
-pub(super) struct Writer {
-    client: Client,
+pub(super) struct ClassTestWriter {
+    client: StreamTestClient,
     sequence: u64,
 }
 
-impl Writer {
-    pub(super) async fn new(cluster: &Cluster) -> Self {
-        let mut client = Client::connect(cluster, 0).await;
+impl ClassTestWriter {
+    pub(super) async fn new(cluster: &NamenodeCluster) -> Self {
+        let mut client = StreamTestClient::connect(cluster, 0).await;
         client.open_session().await;
         Self { client, sequence: 0 }
     }
@@ -82,13 +82,13 @@ impl Writer {
 }
 
 /// Returns a cluster in which only `host1` of four datanodes has an SSD, with the class `FAST`.
-async fn with_one_ssd() -> Cluster {
-    let cluster = Cluster::start(1).await;
+async fn with_one_ssd() -> NamenodeCluster {
+    let cluster = NamenodeCluster::start(1).await;
     for host in 1..=4 {
         let medium = if host == 1 { v1::Medium::Ssd } else { v1::Medium::Hdd };
         let volumes = vec![v1::VolumeDetails { storage: vec![host; 16], medium: medium.into(), ..Default::default() }];
-        let node = NodeClient::register(&cluster, host).await;
-        node.tell(&cluster, 1, v1::HeartbeatRequest { volumes, ..Default::default() }).await;
+        let node = FakeDatanodeClient::register(&cluster, host).await;
+        node.heartbeat_with(&cluster, 1, v1::HeartbeatRequest { volumes, ..Default::default() }).await;
     }
     define(&cluster, Some(class("fast", &["ssd", "1d=hdd"]))).await.expect("defined");
     cluster
@@ -96,8 +96,8 @@ async fn with_one_ssd() -> Cluster {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_member_knows_the_classes_also_after_a_restart() {
-    let mut cluster = Cluster::start(3).await;
-    let mut writer = Writer::new(&cluster).await;
+    let mut cluster = NamenodeCluster::start(3).await;
+    let mut writer = ClassTestWriter::new(&cluster).await;
     define(&cluster, Some(class("Warm", &["hdd"]))).await.expect("defined");
     set_default(&cluster, "warm").await.expect("set");
     writer.update(put("/f", b"x")).await;
@@ -111,17 +111,17 @@ async fn every_member_knows_the_classes_also_after_a_restart() {
         })
         .await;
         assert_eq!(list(&cluster, follower, false).await.classes[2].class, Some(class("WARM", &["hdd"])));
-        assert_eq!(class_of(&mut Client::for_reads(&cluster, follower).await, "/f").await, "WARM");
+        assert_eq!(class_of(&mut StreamTestClient::for_reads(&cluster, follower).await, "/f").await, "WARM");
         cluster.stop(follower).await;
-        cluster.revive(follower).await;
+        cluster.start_member(follower).await;
     }
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn invalid_classes_and_unknown_names_are_refused() {
-    let cluster = Cluster::start(1).await;
-    let mut writer = Writer::new(&cluster).await;
+    let cluster = NamenodeCluster::start(1).await;
+    let mut writer = ClassTestWriter::new(&cluster).await;
     for invalid in [None, Some(class("a b", &["ssd"])), Some(class("A", &[])), Some(class("A", &["1d=ssd", "hdd"]))] {
         assert_eq!(define(&cluster, invalid).await.expect_err("refused").code(), tonic::Code::InvalidArgument);
     }
@@ -143,7 +143,7 @@ async fn invalid_classes_and_unknown_names_are_refused() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_blocks_prefer_the_medium_of_their_class() {
     let cluster = with_one_ssd().await;
-    let mut writer = Writer::new(&cluster).await;
+    let mut writer = ClassTestWriter::new(&cluster).await;
     writer.update(mkdir("/d", false)).await;
     let setting = Some(v1::set_directory_policy::Setting::StorageClass("Fast".to_owned()));
     writer.update(Kind::SetDirectoryPolicy(v1::SetDirectoryPolicy { place: place("/d"), setting })).await;
@@ -172,7 +172,7 @@ async fn new_blocks_prefer_the_medium_of_their_class() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn usage_and_progress_report_the_waiting_bytes() {
     let cluster = with_one_ssd().await;
-    let mut writer = Writer::new(&cluster).await;
+    let mut writer = ClassTestWriter::new(&cluster).await;
     define(&cluster, Some(class("COLD", &["archive"]))).await.expect("defined");
     define(&cluster, Some(class("CODED", &["any:auto"]))).await.expect("defined");
     for (class, waiting_bytes) in [("FAST", 0), ("STANDARD_IA", 0), ("COLD", 100), ("CODED", 100)] {

@@ -1,4 +1,4 @@
-//! The client and the datanode of the tests: no more than the messages.
+//! A minimal client and datanode for tests, which only exchange RPC messages.
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -15,26 +15,26 @@ use tonic::transport::Channel;
 use tonic::{Status, Streaming};
 use types::{ClusterLevel, Code};
 
-use super::cluster::{CLUSTER, Cluster, DEADLINE, pause};
+use super::cluster::{CLUSTER, DEADLINE, NamenodeCluster, pause};
 
-pub(crate) struct Client {
+pub(crate) struct StreamTestClient {
     ops: mpsc::Sender<v1::OpBatch>,
     replies: Streaming<v1::ReplyBatch>,
     tag: u64,
-    /// Answers that came while another one was awaited.
-    early: Vec<v1::Reply>,
-    /// What was told meanwhile.
-    told: VecDeque<v1::Changes>,
+    /// The replies that arrived while another one was awaited.
+    buffered: Vec<v1::Reply>,
+    /// The watch notifications that have not been consumed yet.
+    notifications: VecDeque<v1::Changes>,
 }
 
-/// The first answer of a member to a hello.
+/// Sends a hello to a member and returns its first reply batch.
 pub(crate) async fn hello(address: SocketAddr, hello: v1::Hello) -> Result<v1::ReplyBatch, String> {
     dial(address, hello).await.map(|(batch, _)| batch).map_err(|status| status.to_string())
 }
 
-async fn dial(address: SocketAddr, hello: v1::Hello) -> Result<(v1::ReplyBatch, Client), Status> {
+async fn dial(address: SocketAddr, hello: v1::Hello) -> Result<(v1::ReplyBatch, StreamTestClient), Status> {
     let connected = MetadataClient::connect(format!("http://{address}")).await;
-    Client::greet(connected.map_err(|error| Status::unavailable(error.to_string()))?, hello).await
+    StreamTestClient::handshake(connected.map_err(|error| Status::unavailable(error.to_string()))?, hello).await
 }
 
 pub(crate) fn superuser() -> v1::Hello {
@@ -43,9 +43,9 @@ pub(crate) fn superuser() -> v1::Hello {
     v1::Hello { protocol: proto::PROTOCOL, cluster, principal, ..Default::default() }
 }
 
-impl Client {
-    /// Opens a stream: the first answer, and the stream.
-    pub(crate) async fn greet(
+impl StreamTestClient {
+    /// Opens a stream, and returns the first reply batch and the client.
+    pub(crate) async fn handshake(
         mut client: MetadataClient<Channel>,
         hello: v1::Hello,
     ) -> Result<(v1::ReplyBatch, Self), Status> {
@@ -53,11 +53,11 @@ impl Client {
         ops.send(v1::OpBatch { hello: Some(hello), ops: vec![] }).await.expect("room for one");
         let mut replies = client.stream(ReceiverStream::new(batches)).await?.into_inner();
         let first = replies.message().await?.ok_or_else(|| Status::unavailable("closed"))?;
-        Ok((first, Self { ops, replies, tag: 0, early: Vec::new(), told: VecDeque::new() }))
+        Ok((first, Self { ops, replies, tag: 0, buffered: Vec::new(), notifications: VecDeque::new() }))
     }
 
-    /// Finds the leader.
-    pub(crate) async fn connect(cluster: &Cluster, session: u64) -> Self {
+    /// Connects to the leader, retrying until there is one.
+    pub(crate) async fn connect(cluster: &NamenodeCluster, session: u64) -> Self {
         let start = Instant::now();
         let hello = v1::Hello { session, ..superuser() };
         while start.elapsed() < DEADLINE {
@@ -73,8 +73,8 @@ impl Client {
         panic!("no leader within {DEADLINE:?}");
     }
 
-    /// A stream for reads to one member, once it takes it.
-    pub(crate) async fn for_reads(cluster: &Cluster, node: u64) -> Self {
+    /// Opens a read-only stream to a member, retrying until it is accepted.
+    pub(crate) async fn for_reads(cluster: &NamenodeCluster, node: u64) -> Self {
         let start = Instant::now();
         let hello = v1::Hello { reads_only: true, ..superuser() };
         while start.elapsed() < DEADLINE {
@@ -105,15 +105,15 @@ impl Client {
         self.tag += 1;
         let op = v1::Op { tag: self.tag, sequence: 0, principal: Some(principal), kind: Some(kind), relay: None };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
-        self.answer_of(self.tag).await.expect("the stream goes on")
+        self.wait_for_reply(self.tag).await.expect("the stream goes on")
     }
 
     pub(crate) async fn update(&mut self, sequence: u64, kind: Kind) -> Answer {
         let tag = self.send(sequence, kind).await;
-        self.answer_of(tag).await.expect("the stream goes on")
+        self.wait_for_reply(tag).await.expect("the stream goes on")
     }
 
-    /// Sends without waiting; the tag of the answer.
+    /// Sends an operation without waiting, and returns its tag.
     pub(crate) async fn send(&mut self, sequence: u64, kind: Kind) -> u64 {
         self.tag += 1;
         let op = v1::Op { tag: self.tag, sequence, principal: None, kind: Some(kind), relay: None };
@@ -121,55 +121,55 @@ impl Client {
         self.tag
     }
 
-    /// Ends the stream of operations, as a client does that leaves.
+    /// Closes the sending side of the stream, like a client that disconnects.
     pub(crate) fn leave(&mut self) {
         self.ops = mpsc::channel(1).0;
     }
 
-    /// Asks for reads in one batch, and waits for all their answers.
+    /// Sends queries in one batch, and returns their replies in order.
     pub(crate) async fn read_all(&mut self, kinds: Vec<Kind>) -> Vec<Answer> {
         let op = |(tag, kind)| v1::Op { tag, sequence: 0, principal: None, kind: Some(kind), relay: None };
         let ops: Vec<v1::Op> = (self.tag + 1..).zip(kinds).map(op).collect();
         let count = ops.len();
         self.tag += count as u64;
         self.ops.send(v1::OpBatch { hello: None, ops }).await.expect("the stream is open");
-        while self.early.len() < count {
-            assert!(self.listen().await, "the stream goes on");
+        while self.buffered.len() < count {
+            assert!(self.receive_batch().await, "the stream goes on");
         }
-        let mut replies = std::mem::take(&mut self.early);
+        let mut replies = std::mem::take(&mut self.buffered);
         replies.sort_unstable_by_key(|reply| reply.tag);
         replies.into_iter().map(|reply| reply.result.expect("an answer")).collect()
     }
 
-    /// The answer with this tag; none if the stream ends first.
-    pub(crate) async fn answer_of(&mut self, tag: u64) -> Option<Answer> {
+    /// Waits for the reply with this tag. Returns `None` if the stream ends first.
+    pub(crate) async fn wait_for_reply(&mut self, tag: u64) -> Option<Answer> {
         loop {
-            if let Some(at) = self.early.iter().position(|reply| reply.tag == tag) {
-                return Some(self.early.remove(at).result.expect("an answer"));
+            if let Some(at) = self.buffered.iter().position(|reply| reply.tag == tag) {
+                return Some(self.buffered.remove(at).result.expect("an answer"));
             }
-            if !self.listen().await {
+            if !self.receive_batch().await {
                 return None;
             }
         }
     }
 
-    /// What is told next of what is watched.
+    /// Waits for the next watch notification.
     pub(crate) async fn changes(&mut self) -> v1::Changes {
         loop {
-            if let Some(changes) = self.told.pop_front() {
+            if let Some(changes) = self.notifications.pop_front() {
                 return changes;
             }
-            assert!(self.listen().await, "the stream goes on");
+            assert!(self.receive_batch().await, "the stream goes on");
         }
     }
 
-    /// Takes in the next batch; false if the stream ends.
-    async fn listen(&mut self) -> bool {
+    /// Receives the next batch. Returns `false` if the stream has ended.
+    async fn receive_batch(&mut self) -> bool {
         let batch = tokio::time::timeout(DEADLINE, self.replies.message()).await.expect("an answer in time");
         match batch {
             Ok(Some(batch)) if batch.not_leader.is_none() => {
-                self.early.extend(batch.replies);
-                self.told.extend(batch.changes);
+                self.buffered.extend(batch.replies);
+                self.notifications.extend(batch.changes);
                 true
             }
             _ => false,
@@ -231,15 +231,15 @@ pub(crate) fn delete(path: &str) -> Kind {
     Kind::Delete(v1::Delete { place: place(path), recursive: false, is_directory: None })
 }
 
-/// What a datanode says.
+/// A fake datanode that registers and sends heartbeats.
 #[derive(Debug, Clone)]
-pub(crate) struct NodeClient {
+pub(crate) struct FakeDatanodeClient {
     pub(crate) node: u64,
     pub(crate) host: u8,
 }
 
-impl NodeClient {
-    pub(crate) async fn register(cluster: &Cluster, host: u8) -> Self {
+impl FakeDatanodeClient {
+    pub(crate) async fn register(cluster: &NamenodeCluster, host: u8) -> Self {
         let start = Instant::now();
         while start.elapsed() < DEADLINE {
             for address in cluster.addresses() {
@@ -264,8 +264,8 @@ impl NodeClient {
         panic!("not registered within {DEADLINE:?}");
     }
 
-    /// To every member; the tasks that the leader gave.
-    pub(crate) async fn heartbeat(&self, cluster: &Cluster, results: Vec<v1::TaskResult>) -> Vec<v1::Task> {
+    /// Sends a heartbeat to every member, and returns the leader's orders.
+    pub(crate) async fn heartbeat(&self, cluster: &NamenodeCluster, results: Vec<v1::TaskResult>) -> Vec<v1::Task> {
         let mut tasks = Vec::new();
         for member in cluster.running() {
             if let Some(reply) = self.heartbeat_to(cluster, member, results.clone()).await {
@@ -276,8 +276,8 @@ impl NodeClient {
         tasks
     }
 
-    /// Heartbeats and says that every task it is given is done, until there are none. Gives the tasks.
-    pub(crate) async fn serve(&self, cluster: &Cluster) -> Vec<v1::Task> {
+    /// Sends heartbeats and reports every order as done, until no more arrive. Returns the orders.
+    pub(crate) async fn serve(&self, cluster: &NamenodeCluster) -> Vec<v1::Task> {
         let done = |task: &v1::Task| v1::TaskResult {
             task: Some(task.clone()),
             error: None,
@@ -291,7 +291,7 @@ impl NodeClient {
         let mut served = Vec::new();
         let mut results = Vec::new();
         loop {
-            // The answer to results may bring tasks too.
+            // The reply to a heartbeat with results may carry new orders.
             let tasks = self.heartbeat(cluster, results).await;
             if tasks.is_empty() {
                 return served;
@@ -303,7 +303,7 @@ impl NodeClient {
 
     pub(crate) async fn heartbeat_to(
         &self,
-        cluster: &Cluster,
+        cluster: &NamenodeCluster,
         member: u64,
         results: Vec<v1::TaskResult>,
     ) -> Option<v1::HeartbeatReply> {
@@ -329,15 +329,20 @@ impl NodeClient {
         self.send(address, request).await
     }
 
-    /// A heartbeat that says what is on the disk, too.
-    pub(crate) async fn tell(&self, cluster: &Cluster, member: u64, more: v1::HeartbeatRequest) -> v1::HeartbeatReply {
+    /// Sends a heartbeat with the additional fields in `extra`, such as inventory reports.
+    pub(crate) async fn heartbeat_with(
+        &self,
+        cluster: &NamenodeCluster,
+        member: u64,
+        extra: v1::HeartbeatRequest,
+    ) -> v1::HeartbeatReply {
         let storage = v1::StorageReport { storage: vec![self.host; 16], free: 1 << 40, ..Default::default() };
         let request = v1::HeartbeatRequest {
             cluster: CLUSTER.as_bytes().to_vec(),
             node: self.node,
             storages: vec![storage],
-            level: if more.level == 0 { ClusterLevel::HIGHEST.get() } else { more.level },
-            ..more
+            level: if extra.level == 0 { ClusterLevel::HIGHEST.get() } else { extra.level },
+            ..extra
         };
         self.send(cluster.address(member), request).await.expect("it answers")
     }

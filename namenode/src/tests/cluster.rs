@@ -1,4 +1,4 @@
-//! Members in temporary directories, on free ports.
+//! A test cluster whose members use temporary directories and free ports.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -17,7 +17,7 @@ use crate::{Config, Founder, LocalAccess, Namenode, Settings, found, join};
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 
-pub(crate) struct Cluster {
+pub(crate) struct NamenodeCluster {
     id: ClusterId,
     dirs: Vec<TempDir>,
     ports: Vec<ReservedPort>,
@@ -26,8 +26,8 @@ pub(crate) struct Cluster {
     credentials: Option<Credentials>,
 }
 
-impl Drop for Cluster {
-    /// Members of a failed test still run, and a namenode whose directory is gone aborts the process.
+impl Drop for NamenodeCluster {
+    /// Keeps the directories of a failed test: its members still run, and would abort the process without them.
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.dirs.drain(..).for_each(|dir| drop(dir.keep()));
@@ -35,27 +35,27 @@ impl Drop for Cluster {
     }
 }
 
-/// Between two looks at a condition.
+/// Sleeps between two polls of a condition.
 pub(crate) async fn pause() {
     tokio::time::sleep(Duration::from_millis(10)).await;
 }
 
-pub(crate) async fn eventually<F: Future<Output = bool>>(what: &str, mut condition: impl FnMut() -> F) {
+pub(crate) async fn eventually<F: Future<Output = bool>>(description: &str, mut condition: impl FnMut() -> F) {
     let start = Instant::now();
     while !condition().await {
-        assert!(start.elapsed() < DEADLINE, "not within {DEADLINE:?}: {what}");
+        assert!(start.elapsed() < DEADLINE, "not within {DEADLINE:?}: {description}");
         pause().await;
     }
 }
 
-impl Cluster {
+impl NamenodeCluster {
     pub(crate) async fn start(members: usize) -> Self {
         Self::with(members, Self::settings()).await
     }
 
     pub(crate) fn settings() -> Settings {
-        // Faster than in earnest, so that an election takes a third of a second.
-        // Datanodes are heard when a test has them speak, however long a busy machine takes for what lies between.
+        // A short tick makes an election take a third of a second. Datanodes send heartbeats only when a test does so,
+        // and must not time out in between on a busy machine.
         Settings::default().but(|settings| {
             settings.log.tick = Duration::from_millis(10);
             settings.member.cache = ByteSize::mib(8);
@@ -64,7 +64,7 @@ impl Cluster {
         })
     }
 
-    /// Another cluster, of one.
+    /// Starts a single-member cluster with a different id.
     pub(crate) async fn foreign() -> Self {
         let settings = Settings::default().but(|settings| {
             settings.log.tick = Duration::from_millis(10);
@@ -77,7 +77,7 @@ impl Cluster {
         Self::with_id(CLUSTER, members, settings, None).await
     }
 
-    /// A cluster that serves nobody without a key.
+    /// Starts a cluster that requires a key from every caller.
     pub(crate) async fn with_keys(members: usize, credentials: &Credentials) -> Self {
         let settings = Self::settings().but(|settings| settings.access.local_access = LocalAccess::Keys);
         Self::with_id(CLUSTER, members, settings, Some(credentials.clone())).await
@@ -91,18 +91,18 @@ impl Cluster {
         let mut cluster =
             Self { id, dirs, ports, members: (0..members).map(|_| None).collect(), settings, credentials };
         for node in 1..=members as u64 {
-            cluster.revive(node).await;
+            cluster.start_member(node).await;
         }
         cluster
     }
 
-    pub(crate) async fn revive(&mut self, node: u64) {
-        self.try_revive(node).await.expect("starts");
+    pub(crate) async fn start_member(&mut self, node: u64) {
+        self.try_start_member(node).await.expect("starts");
     }
 
-    pub(crate) async fn try_revive(&mut self, node: u64) -> Result<(), crate::StartError> {
-        let at = node as usize - 1;
-        let dir = self.dirs[at].path().to_owned();
+    pub(crate) async fn try_start_member(&mut self, node: u64) -> Result<(), crate::StartError> {
+        let index = node as usize - 1;
+        let dir = self.dirs[index].path().to_owned();
         let config = Config {
             old_key: None,
             cluster: self.id,
@@ -113,11 +113,11 @@ impl Cluster {
                 settings.member.dir = dir;
             }),
         };
-        self.members[at] = Some(Namenode::start(config, &mut Registry::default()).await?);
+        self.members[index] = Some(Namenode::start(config, &mut Registry::default()).await?);
         Ok(())
     }
 
-    /// Starts a namenode that no cluster counts on yet: its number.
+    /// Starts a namenode that is not a member yet, and returns its node id.
     pub(crate) async fn join(&mut self) -> u64 {
         let node = self.dirs.len() as u64 + 1;
         let founders: Vec<Founder> = self.founders().await;
@@ -126,21 +126,21 @@ impl Cluster {
         self.dirs.push(dir);
         self.ports.push(ReservedPort::new().expect("a free port"));
         self.members.push(None);
-        self.revive(node).await;
+        self.start_member(node).await;
         node
     }
 
     async fn founders(&self) -> Vec<Founder> {
-        let known = self.status(self.running()[0]).await.founders;
-        let founders = known.iter().map(|founder| Founder {
+        let reported = self.status(self.running()[0]).await.founders;
+        let founders = reported.iter().map(|founder| Founder {
             node: founder.node,
             disk: DiskId::from_bytes(founder.disk.as_slice().try_into().expect("16 bytes")),
         });
         founders.collect()
     }
 
-    /// Makes the directory of a member anew, under the number that it had.
-    pub(crate) async fn format_again(&self, node: u64) {
+    /// Formats a new directory for a member under its old node id.
+    pub(crate) async fn reformat(&self, node: u64) {
         let founders = self.founders().await;
         join(self.dir(node), self.id, node, &founders).expect("an empty directory");
     }
@@ -156,8 +156,8 @@ impl Cluster {
         }
     }
 
-    /// Waits until a member stops by itself: why.
-    pub(crate) async fn until_failed(&mut self, node: u64) -> String {
+    /// Waits until a member stops by itself, and returns the reason.
+    pub(crate) async fn wait_for_failure(&mut self, node: u64) -> String {
         let member = self.members[node as usize - 1].take().expect("it runs");
         let failure = tokio::time::timeout(DEADLINE, member.failed()).await.expect("it stops");
         member.shutdown().await;
@@ -168,24 +168,24 @@ impl Cluster {
         AdminClient::connect(format!("http://{}", self.address(node))).await.expect("it listens")
     }
 
-    /// Has the member `leader` add one; asks again while another change is under way.
+    /// Requests `leader` to add a member, retrying while another change is in progress.
     pub(crate) async fn add(&self, leader: u64, address: &str) -> Result<v1::RaftAddReply, tonic::Status> {
         loop {
             let request = v1::RaftAddRequest { address: address.to_owned() };
             match self.admin(leader).await.raft_add(request).await {
                 Err(status) if status.code() == tonic::Code::Aborted => pause().await,
-                answer => return answer.map(tonic::Response::into_inner),
+                result => return result.map(tonic::Response::into_inner),
             }
         }
     }
 
-    /// As [`add`](Self::add).
+    /// Requests `leader` to remove a member, retrying like [`add`](Self::add).
     pub(crate) async fn remove(&self, leader: u64, node: u64) -> Result<v1::RaftRemoveReply, tonic::Status> {
         loop {
             let mut client = self.admin(leader).await;
             match client.raft_remove(v1::RaftRemoveRequest { node }).await {
                 Err(status) if status.code() == tonic::Code::Aborted => pause().await,
-                answer => return answer.map(tonic::Response::into_inner),
+                result => return result.map(tonic::Response::into_inner),
             }
         }
     }
@@ -229,14 +229,14 @@ impl Cluster {
         reply.expect("an answer").into_inner()
     }
 
-    /// Asks `node` to hand the lead to `to`.
+    /// Requests `node` to transfer leadership to `to`.
     pub(crate) async fn transfer(&self, node: u64, to: u64) -> Result<v1::RaftTransferReply, tonic::Status> {
         let client = AdminClient::connect(format!("http://{}", self.address(node))).await;
         let reply = client.expect("it listens").raft_transfer(v1::RaftTransferRequest { node: to }).await;
         Ok(reply?.into_inner())
     }
 
-    /// The member that all running ones call the leader.
+    /// Waits until all running members agree on a leader, and returns it.
     pub(crate) async fn leader(&self) -> u64 {
         let start = Instant::now();
         loop {

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 use proto::v1;
 use proto::v1::task::Kind as TaskKind;
 
-use super::classes::{Writer, class, define};
-use super::client::NodeClient;
-use super::cluster::{Cluster, DEADLINE, pause};
+use super::classes::{ClassTestWriter, class, define};
+use super::client::FakeDatanodeClient;
+use super::cluster::{DEADLINE, NamenodeCluster, pause};
 
 /// A cluster with three simulated datanodes, and blocks for one stripe of the code 2+1.
 struct CodingCluster {
-    cluster: Cluster,
-    nodes: Vec<NodeClient>,
+    cluster: NamenodeCluster,
+    nodes: Vec<FakeDatanodeClient>,
     /// Makes every check of a stripe fail.
     has_wrong_parity: bool,
     encodings: usize,
@@ -29,19 +29,19 @@ struct CodingState {
 
 impl CodingCluster {
     async fn start(has_wrong_parity: bool) -> Self {
-        let settings = Cluster::settings().but(|settings| {
+        let settings = NamenodeCluster::settings().but(|settings| {
             settings.coding.coding_interval = Duration::from_millis(50);
             settings.repair.scan_interval = Duration::from_millis(50);
             settings.removal.delete_holdoff = Duration::ZERO;
         });
-        let cluster = Cluster::with(1, settings).await;
+        let cluster = NamenodeCluster::with(1, settings).await;
         let mut nodes = Vec::new();
         for host in 1..=3 {
-            let node = NodeClient::register(&cluster, host).await;
+            let node = FakeDatanodeClient::register(&cluster, host).await;
             node.heartbeat(&cluster, Vec::new()).await;
             nodes.push(node);
         }
-        let mut writer = Writer::new(&cluster).await;
+        let mut writer = ClassTestWriter::new(&cluster).await;
         let mut hosts = BTreeSet::new();
         for file in 0..100 {
             hosts.insert(writer.write(&format!("/{file}"), "").await);

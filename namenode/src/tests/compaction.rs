@@ -1,4 +1,4 @@
-//! Files in many short pieces are joined by the leader, seen from outside.
+//! Black-box tests of the compaction of files with many short extents.
 
 use std::time::Duration;
 
@@ -6,28 +6,30 @@ use proto::v1;
 use proto::v1::reply::Result as Answer;
 use proto::v1::task::Kind as TaskKind;
 
-use super::client::{self, Client, NodeClient};
-use super::cluster::{Cluster, eventually};
-use super::leader::hasty;
+use super::client::{self, FakeDatanodeClient, StreamTestClient};
+use super::cluster::{NamenodeCluster, eventually};
+use super::leader::fast_settings;
 
 const PIECES: u32 = 20;
 const PIECE: u64 = 100;
 
-/// A cluster of three datanodes with a file of short extents. The session may end: the file stays.
-async fn in_pieces() -> (Cluster, Vec<NodeClient>, Client) {
-    let cluster =
-        Cluster::with(1, hasty().but(|settings| settings.compaction.compaction_interval = Duration::from_millis(50)))
-            .await;
+/// Starts a cluster with three datanodes and a file of short extents. The file outlives the client's session.
+async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamTestClient) {
+    let cluster = NamenodeCluster::with(
+        1,
+        fast_settings().but(|settings| settings.compaction.compaction_interval = Duration::from_millis(50)),
+    )
+    .await;
     let mut nodes = Vec::new();
     for host in 1..=3 {
-        let node = NodeClient::register(&cluster, host).await;
+        let node = FakeDatanodeClient::register(&cluster, host).await;
         node.heartbeat(&cluster, vec![]).await;
         nodes.push(node);
     }
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let allocate = v1::AllocateBlocks { count: PIECES, ..Default::default() };
-    let Answer::Blocks(taken) = client.update(1, v1::op::Kind::AllocateBlocks(allocate)).await else {
+    let Answer::Blocks(allocated) = client.update(1, v1::op::Kind::AllocateBlocks(allocate)).await else {
         panic!("blocks were asked for")
     };
     let done = |block: v1::NewBlock| v1::BlockDone {
@@ -39,7 +41,7 @@ async fn in_pieces() -> (Cluster, Vec<NodeClient>, Client) {
     let put = v1::PutBlocks {
         destination: client::destination("/log"),
         ownership: client::ownership(),
-        blocks: taken.blocks.into_iter().map(done).collect(),
+        blocks: allocated.blocks.into_iter().map(done).collect(),
         ..Default::default()
     };
     let answer = client.update(2, v1::op::Kind::PutBlocks(put)).await;
@@ -57,16 +59,16 @@ fn gathered(task: &v1::Task, checksum: u32) -> v1::TaskResult {
     }
 }
 
-/// Has each of the nodes say that it gathered what it was to; the second one with this checksum. Gives what was asked for.
-async fn gather(cluster: &Cluster, nodes: &[NodeClient], second: u32) -> Vec<v1::GatherReplica> {
-    let mut asked = Vec::new();
+/// Reports all gather orders as done, with the checksum `second` on the second datanode. Returns the orders.
+async fn gather(cluster: &NamenodeCluster, nodes: &[FakeDatanodeClient], second: u32) -> Vec<v1::GatherReplica> {
+    let mut orders = Vec::new();
     for (number, node) in nodes.iter().enumerate() {
         let tasks = node.heartbeat(cluster, vec![]).await;
         let mut results = Vec::new();
         for task in tasks {
             match &task.kind {
                 Some(TaskKind::Gather(gather)) => {
-                    asked.push(gather.clone());
+                    orders.push(gather.clone());
                     results.push(gathered(&task, if number == 1 { second } else { 7 }));
                 }
                 Some(TaskKind::Delete(_)) => results.push(v1::TaskResult { task: Some(task), ..Default::default() }),
@@ -75,10 +77,10 @@ async fn gather(cluster: &Cluster, nodes: &[NodeClient], second: u32) -> Vec<v1:
         }
         node.heartbeat(cluster, results).await;
     }
-    asked
+    orders
 }
 
-async fn extents(client: &mut Client) -> Vec<v1::LocatedBlock> {
+async fn extents(client: &mut StreamTestClient) -> Vec<v1::LocatedBlock> {
     match client.read(client::open("/log")).await {
         Answer::Opened(opened) => opened.blocks,
         other => panic!("a file was asked for: {other:?}"),
@@ -86,46 +88,46 @@ async fn extents(client: &mut Client) -> Vec<v1::LocatedBlock> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_in_short_pieces_becomes_one_of_a_block() {
-    let (cluster, nodes, mut client) = in_pieces().await;
+async fn short_extents_are_joined_into_one_block() {
+    let (cluster, nodes, mut client) = fragmented_file().await;
     assert_eq!(extents(&mut client).await.len(), PIECES as usize);
-    let again = &cluster;
-    let all = &nodes;
+    let cluster_ref = &cluster;
+    let datanodes = &nodes;
     let seen = tokio::sync::Mutex::new(Vec::new());
-    let seen_by = &seen;
+    let seen_ref = &seen;
     let reader = &tokio::sync::Mutex::new(client);
     eventually("the extents are joined", || async move {
-        seen_by.lock().await.extend(gather(again, all, 7).await);
+        seen_ref.lock().await.extend(gather(cluster_ref, datanodes, 7).await);
         extents(&mut *reader.lock().await).await.len() == 1
     })
     .await;
-    let asked = seen.into_inner();
-    for gather in &asked {
+    let orders = seen.into_inner();
+    for gather in &orders {
         let lengths: Vec<u64> = gather.pieces.iter().map(|piece| piece.length).collect();
         assert_eq!(lengths, [PIECE; PIECES as usize]);
         assert!(gather.pieces.iter().all(|piece| piece.sources.len() == 3 && piece.token.is_some()), "{gather:?}");
     }
     let file = extents(&mut *reader.lock().await).await.remove(0);
     assert_eq!((file.length, file.replicas.len()), (u64::from(PIECES) * PIECE, 3));
-    assert_eq!(file.block, asked[0].block);
+    assert_eq!(file.block, orders[0].block);
     eventually("only the new block is left", || async move {
-        gather(again, all, 7).await;
-        again.status(1).await.blocks == 1
+        gather(cluster_ref, datanodes, 7).await;
+        cluster_ref.status(1).await.blocks == 1
     })
     .await;
     cluster.stop_all().await;
 }
 
-/// Invariant 2 of the duty, and 1: what came out differently is in no file, and given back.
+/// Invariants 1 and 2 of compaction: a block whose replicas differ is released and never added to the file.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn replicas_that_came_out_differently_are_put_into_no_file() {
-    let (cluster, nodes, mut client) = in_pieces().await;
-    let again = &cluster;
-    let all = &nodes;
+async fn mismatched_replicas_are_not_added_to_the_file() {
+    let (cluster, nodes, mut client) = fragmented_file().await;
+    let cluster_ref = &cluster;
+    let datanodes = &nodes;
     let first = tokio::sync::Mutex::new(None);
     let first_seen = &first;
     eventually("another attempt is made", || async move {
-        for gather in gather(again, all, 8).await {
+        for gather in gather(cluster_ref, datanodes, 8).await {
             let first = *first_seen.lock().await.get_or_insert(gather.block);
             if gather.block != first {
                 return true;

@@ -13,14 +13,14 @@ use tonic::transport::{Channel, Endpoint};
 use tonic_prost::ProstCodec;
 use types::Code;
 
-use super::client::{Client, code, superuser};
+use super::client::{StreamTestClient, code, superuser};
 use super::cluster::eventually;
 use super::identities::ClusterWithKeys;
 
-const OF_USERS: &str =
+const USER_METHODS: &str =
     "Classes Describe Fsck Jobs Policies Report ReportKeptWrites ReportLostWrites Status Upgrade Writable Stream";
 
-/// Every method of every service, as a request names it.
+/// Returns the HTTP paths of all methods of all services.
 pub(crate) fn methods() -> BTreeSet<String> {
     let described = FileDescriptorSet::decode(proto::DESCRIPTORS).expect("protoc wrote it");
     let services = described.file.iter().flat_map(|file| file.service.iter().map(|service| (file.package(), service)));
@@ -50,9 +50,10 @@ async fn admitted(channel: &Channel) -> String {
     names.join(" ")
 }
 
-/// The stream itself is admitted, so that each operation can return the reason.
-async fn assert_stream_is_useless(channel: Channel) {
-    let (_, mut client) = Client::greet(MetadataClient::new(channel), superuser()).await.expect("a stream");
+/// Asserts that all operations fail. The stream itself is admitted, so that each operation can return the reason.
+async fn assert_operations_denied(channel: Channel) {
+    let (_, mut client) =
+        StreamTestClient::handshake(MetadataClient::new(channel), superuser()).await.expect("a stream");
     for operation in [super::stat("/"), Kind::OpenSession(v1::OpenSession::default())] {
         assert_eq!(code(&client.read(operation).await), Some(Code::NotPermitted));
     }
@@ -68,7 +69,7 @@ async fn cve_2026_72920_no_service_is_open_without_credentials() {
     let endpoint = Endpoint::from_shared(format!("http://{}", keyed.cluster.address(1))).expect("an address");
     let plain = endpoint.connect().await.expect("it listens");
     assert_eq!(admitted(&plain).await, "Stream");
-    assert_stream_is_useless(plain).await;
+    assert_operations_denied(plain).await;
     keyed.cluster.stop_all().await;
 }
 
@@ -90,11 +91,11 @@ async fn cve_2025_68926_credentials_of_one_cluster_open_no_other() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators() {
     let keyed = ClusterWithKeys::start().await;
-    let mut operator = keyed.greet(&keyed.operator.key_pair, 0).await;
+    let mut operator = keyed.handshake(&keyed.operator.key_pair, 0).await;
     operator.open_session().await;
     let all = vec![v1::UidRange { first: 0, last: u32::MAX }];
-    let of_gateways = OF_USERS.replace("Report ", "Report ReportCertificate ReportGateway ");
-    for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), OF_USERS), (3, 0, all, &of_gateways)] {
+    let gateway_methods = USER_METHODS.replace("Report ", "Report ReportCertificate ReportGateway ");
+    for (sequence, uid, acts_for, expected) in [(1, 1001, Vec::new(), USER_METHODS), (3, 0, all, &gateway_methods)] {
         let pair = KeyPair::generate();
         let id = format!("KEY{uid}");
         let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false });
@@ -116,18 +117,18 @@ async fn cve_2021_39231_users_and_gateways_call_no_method_of_nodes_or_operators(
 async fn invitations_and_datanodes_call_their_own_methods_alone() {
     let keyed = ClusterWithKeys::start().await;
     let invitation = KeyPair::generate();
-    let own = KeyPair::generate();
+    let node_key = KeyPair::generate();
     let name = "dn5".to_owned();
     let invite = v1::InviteNodeRequest { name: name.clone(), key: public(&invitation), ..Default::default() };
     keyed.admin().await.invite_node(invite).await.expect("invited");
     let invited = keyed.channel(&invitation).await;
-    DatanodesClient::new(invited.clone()).join(v1::JoinNodeRequest { key: public(&own) }).await.expect("joined");
+    DatanodesClient::new(invited.clone()).join(v1::JoinNodeRequest { key: public(&node_key) }).await.expect("joined");
     assert_eq!(admitted(&invited).await, "Join Stream");
-    assert_stream_is_useless(invited).await;
+    assert_operations_denied(invited).await;
 
-    let datanode = keyed.channel(&own).await;
+    let datanode = keyed.channel(&node_key).await;
     assert_eq!(admitted(&datanode).await, "ReportCertificate ReportGateway Heartbeat LocateStripe Register Stream");
-    assert_stream_is_useless(datanode.clone()).await;
+    assert_operations_denied(datanode.clone()).await;
     keyed.admin().await.expel_node(v1::ExpelNodeRequest { name, ..Default::default() }).await.expect("expelled");
     assert_eq!(admitted(&datanode).await, "");
     keyed.cluster.stop_all().await;

@@ -1,22 +1,22 @@
-//! Streams for reads, to members that lead and that do not.
+//! Tests of read-only streams to leaders and followers.
 
 use proto::v1;
 use proto::v1::op::Kind;
 use proto::v1::reply::Result as Answer;
 use types::Code;
 
-use super::client::{self, Client, code, mkdir, put, stat};
-use super::cluster::{Cluster, eventually};
+use super::client::{self, StreamTestClient, code, mkdir, put, stat};
+use super::cluster::{NamenodeCluster, eventually};
 
-/// Invariant 3, for every member.
+/// Checks invariant 3 on every member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_member_sees_what_was_acknowledged_before_it_was_asked() {
-    let cluster = Cluster::start(3).await;
-    let mut writer = Client::connect(&cluster, 0).await;
+async fn every_member_reads_all_acknowledged_writes() {
+    let cluster = NamenodeCluster::start(3).await;
+    let mut writer = StreamTestClient::connect(&cluster, 0).await;
     writer.open_session().await;
     let mut readers = Vec::new();
     for node in 1..=3 {
-        readers.push(Client::for_reads(&cluster, node).await);
+        readers.push(StreamTestClient::for_reads(&cluster, node).await);
     }
     for sequence in 1..=40 {
         let path = format!("/{sequence}");
@@ -30,12 +30,12 @@ async fn every_member_sees_what_was_acknowledged_before_it_was_asked() {
     cluster.stop_all().await;
 }
 
-/// Invariant 4: what is not a query is refused there, and has no effect; the stream goes on.
+/// Invariant 4: other operations are refused without effect, and the stream stays open.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stream_for_reads_is_for_nothing_else() {
-    let cluster = Cluster::start(3).await;
+async fn read_only_stream_accepts_only_queries() {
+    let cluster = NamenodeCluster::start(3).await;
     for node in 1..=3 {
-        let mut reader = Client::for_reads(&cluster, node).await;
+        let mut reader = StreamTestClient::for_reads(&cluster, node).await;
         let others = [
             mkdir("/made", false),
             Kind::OpenSession(v1::OpenSession { client: "test".to_owned() }),
@@ -46,9 +46,9 @@ async fn a_stream_for_reads_is_for_nothing_else() {
             Kind::TestLock(v1::TestLock { inode: 1, ..Default::default() }),
         ];
         for kind in others {
-            let told = format!("{kind:?}");
+            let description = format!("{kind:?}");
             let refused = code(&reader.update(1, kind).await);
-            assert!(matches!(refused, Some(Code::NotSupported | Code::InvalidArgument)), "{told}: {refused:?}");
+            assert!(matches!(refused, Some(Code::NotSupported | Code::InvalidArgument)), "{description}: {refused:?}");
         }
         assert_eq!(code(&reader.read(stat("/made")).await), Some(Code::NotFound));
         let hello = v1::Hello { protocol: proto::PROTOCOL, session: 7, reads_only: true, ..Default::default() };
@@ -57,24 +57,24 @@ async fn a_stream_for_reads_is_for_nothing_else() {
     cluster.stop_all().await;
 }
 
-/// A member that hears of no leader does not know how old its state is.
+/// Without a leader, a member cannot know how stale its state is.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_without_a_leader_answers_nothing_until_there_is_one() {
-    let mut cluster = Cluster::start(3).await;
+async fn reads_fail_while_there_is_no_leader() {
+    let mut cluster = NamenodeCluster::start(3).await;
     let leader = cluster.leader().await;
-    let left = leader % 3 + 1;
+    let survivor = leader % 3 + 1;
     let other = (leader + 1) % 3 + 1;
-    let mut reader = Client::for_reads(&cluster, left).await;
+    let mut reader = StreamTestClient::for_reads(&cluster, survivor).await;
     assert_eq!(code(&reader.read(stat("/")).await), None);
     cluster.stop(other).await;
     cluster.stop(leader).await;
-    // The one that stopped has handed over, to nobody.
+    // The stopping leader tried to transfer leadership, but no majority is left.
     let mut refused = reader.read(stat("/")).await;
     while code(&refused).is_none() {
         refused = reader.read(stat("/")).await;
     }
     assert_eq!(code(&refused), Some(Code::NotLeader));
-    cluster.revive(leader).await;
+    cluster.start_member(leader).await;
     let reader = tokio::sync::Mutex::new(reader);
     eventually("the stream answers again", || async { code(&reader.lock().await.read(stat("/")).await).is_none() })
         .await;

@@ -10,13 +10,13 @@ use tls::{Credentials, KeyPair};
 use tonic::transport::Channel;
 use types::{ClusterLevel, Code};
 
-use super::client::{Client, code, mkdir, superuser};
-use super::cluster::{CLUSTER, Cluster, eventually};
+use super::client::{StreamTestClient, code, mkdir, superuser};
+use super::cluster::{CLUSTER, NamenodeCluster, eventually};
 use super::keys::connect;
 
 /// A cluster of one namenode, and the key pair that has all rights.
 pub(super) struct ClusterWithKeys {
-    pub(super) cluster: Cluster,
+    pub(super) cluster: NamenodeCluster,
     pub(super) operator: Credentials,
 }
 
@@ -24,7 +24,7 @@ impl ClusterWithKeys {
     pub(super) async fn start() -> Self {
         let key_pair = KeyPair::generate();
         let operator = Credentials { cluster_key: key_pair.public(), key_pair };
-        let keyed = Self { cluster: Cluster::with_keys(1, &operator).await, operator };
+        let keyed = Self { cluster: NamenodeCluster::with_keys(1, &operator).await, operator };
         eventually("it serves", async || {
             let reply =
                 AdminClient::new(keyed.channel(&keyed.operator.key_pair).await).upgrade(v1::UpgradeRequest {}).await;
@@ -42,7 +42,7 @@ impl ClusterWithKeys {
         connect(&self.cluster, 1, &self.credentials(key_pair)).await.expect("the key is known")
     }
 
-    /// Why no connection with this key is accepted.
+    /// Returns the error with which a connection with this key is refused.
     pub(super) async fn refusal(&self, key_pair: &KeyPair) -> String {
         let refused = connect(&self.cluster, 1, &self.credentials(key_pair)).await.expect_err("the key is refused");
         std::error::Error::source(&refused).expect("the connector's error").to_string()
@@ -52,11 +52,11 @@ impl ClusterWithKeys {
         AdminClient::new(self.channel(&self.operator.key_pair).await)
     }
 
-    pub(super) async fn greet(&self, key_pair: &KeyPair, uid: u32) -> Client {
+    pub(super) async fn handshake(&self, key_pair: &KeyPair, uid: u32) -> StreamTestClient {
         let principal = Some(v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false });
         let hello = v1::Hello { principal, ..superuser() };
         let client = MetadataClient::new(self.channel(key_pair).await);
-        Client::greet(client, hello).await.expect("a stream").1
+        StreamTestClient::handshake(client, hello).await.expect("a stream").1
     }
 }
 
@@ -73,10 +73,10 @@ fn heartbeat(node: u64) -> v1::HeartbeatRequest {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
+async fn invited_datanode_reports_only_as_itself_until_expelled() {
     let keyed = ClusterWithKeys::start().await;
     let invitation = KeyPair::generate();
-    let own = KeyPair::generate();
+    let key_pair = KeyPair::generate();
     let other = KeyPair::generate();
     let key = |pair: &KeyPair| pair.public().as_bytes().to_vec();
     let invite = v1::InviteNodeRequest { name: "dn5".to_owned(), key: key(&invitation), ..Default::default() };
@@ -85,7 +85,7 @@ async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
     let mut invited = DatanodesClient::new(keyed.channel(&invitation).await);
     assert_eq!(invited.heartbeat(heartbeat(100)).await.expect_err("no datanode").code(), tonic::Code::PermissionDenied);
     for _ in 0..2 {
-        let joined = invited.join(v1::JoinNodeRequest { key: key(&own) }).await.expect("also again").into_inner();
+        let joined = invited.join(v1::JoinNodeRequest { key: key(&key_pair) }).await.expect("also again").into_inner();
         let node = joined.node.expect("this is the leader");
         assert_eq!((node.name.as_str(), &node.cluster[..], node.namenodes.len()), ("dn5", &CLUSTER.as_bytes()[..], 1));
     }
@@ -93,7 +93,7 @@ async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
     assert!(refused.message().contains("create a new one"), "{refused}");
     assert!(invited.join(v1::JoinNodeRequest { key: vec![1; 31] }).await.is_err());
 
-    let mut datanode = DatanodesClient::new(keyed.channel(&own).await);
+    let mut datanode = DatanodesClient::new(keyed.channel(&key_pair).await);
     assert!(datanode.heartbeat(heartbeat(100)).await.expect("an answer").into_inner().unknown, "it has not registered");
     let register = v1::RegisterRequest {
         cluster: CLUSTER.as_bytes().to_vec(),
@@ -114,7 +114,7 @@ async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
     assert!(matches!(&refused, Some(Registered::Error(error)) if error.message.contains("disk or key")), "{refused:?}");
     let report = keyed.admin().await.report(v1::ReportRequest::default()).await.expect("a report").into_inner();
     assert_eq!(report.datanodes[0].duplicates, ["127.0.0.1:2"], "the doctor names it");
-    let status = AdminClient::new(keyed.channel(&own).await).status(v1::StatusRequest {}).await;
+    let status = AdminClient::new(keyed.channel(&key_pair).await).status(v1::StatusRequest {}).await;
     assert_eq!(status.expect_err("it is no user").code(), tonic::Code::PermissionDenied);
 
     let expel = |name: &str| v1::ExpelNodeRequest { name: name.to_owned(), ..Default::default() };
@@ -123,15 +123,15 @@ async fn an_invited_datanode_reports_on_itself_until_it_is_expelled() {
     assert_eq!((expelled.name.as_str(), expelled.datanode), ("dn5", 100));
     let refused = datanode.heartbeat(heartbeat(100)).await.expect_err("an open connection is of no use");
     assert!(refused.message().contains("revoked"), "{refused}");
-    assert!(keyed.refusal(&own).await.contains("revoked"));
+    assert!(keyed.refusal(&key_pair).await.contains("revoked"));
     keyed.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_user_with_a_key_acts_as_that_user_until_the_key_is_removed() {
+async fn user_key_acts_as_its_user_until_removed() {
     let keyed = ClusterWithKeys::start().await;
-    let own = KeyPair::generate();
-    let mut operator = keyed.greet(&keyed.operator.key_pair, 0).await;
+    let key_pair = KeyPair::generate();
+    let mut operator = keyed.handshake(&keyed.operator.key_pair, 0).await;
     operator.open_session().await;
     assert_eq!(code(&operator.update(1, mkdir("/home", false)).await), None);
     let chmod = v1::SetAttr {
@@ -143,48 +143,48 @@ async fn a_user_with_a_key_acts_as_that_user_until_the_key_is_removed() {
     let key = v1::AccessKey {
         id: "ANNSKEY".to_owned(),
         principal: Some(v1::Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_checked: false }),
-        public_key: own.public().as_bytes().to_vec(),
+        public_key: key_pair.public().as_bytes().to_vec(),
         ..Default::default()
     };
     assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
 
-    let mut ann = keyed.greet(&own, 1001).await;
+    let mut ann = keyed.handshake(&key_pair, 1001).await;
     let session = ann.open_session().await;
     assert_eq!(code(&ann.update(1, mkdir("/home/ann", false)).await), None);
     let named = |uid| v1::Principal { uid, gid: uid, groups: Vec::new(), path_checked: false };
     assert_eq!(code(&ann.read_as(named(1001), super::stat("/")).await), None, "it may name itself");
     assert_eq!(code(&ann.read_as(named(1002), super::stat("/")).await), Some(Code::NotPermitted));
-    let mut impostor = keyed.greet(&own, 0).await;
+    let mut impostor = keyed.handshake(&key_pair, 0).await;
     assert_eq!(code(&impostor.read(super::stat("/")).await), Some(Code::NotPermitted));
-    let mut gone = keyed.greet(&own, 1001).await;
+    let mut idle = keyed.handshake(&key_pair, 1001).await;
 
     let remove = v1::RemoveAccessKey { id: "ANNSKEY".to_owned() };
     assert_eq!(code(&operator.update(4, Kind::RemoveAccessKey(remove)).await), None);
-    assert_eq!(gone.answer_of(0).await, None, "an idle stream ends");
-    assert!(keyed.refusal(&own).await.contains("revoked"));
+    assert_eq!(idle.wait_for_reply(0).await, None, "an idle stream ends");
+    assert!(keyed.refusal(&key_pair).await.contains("revoked"));
     let hello = v1::Hello { session, ..superuser() };
     let client = MetadataClient::new(keyed.channel(&keyed.operator.key_pair).await);
-    let (_, mut heir) = Client::greet(client, hello).await.expect("a stream");
-    assert_eq!(code(&heir.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
+    let (_, mut resumed) = StreamTestClient::handshake(client, hello).await.expect("a stream");
+    assert_eq!(code(&resumed.read(Kind::KeepAlive(v1::KeepAlive {})).await), Some(Code::SessionExpired));
     keyed.cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_the_superuser_can_state_that_a_path_was_checked() {
     let keyed = ClusterWithKeys::start().await;
-    let own = KeyPair::generate();
-    let mut operator = keyed.greet(&keyed.operator.key_pair, 0).await;
+    let key_pair = KeyPair::generate();
+    let mut operator = keyed.handshake(&keyed.operator.key_pair, 0).await;
     operator.open_session().await;
     assert_eq!(code(&operator.update(1, mkdir("/private/open", true)).await), None);
     let place = Some(v1::Where { base: 0, path: b"/private".to_vec() });
     let chmod = v1::SetAttr { place, mode: Some(0o700), ..Default::default() };
     assert_eq!(code(&operator.update(2, Kind::SetAttr(chmod)).await), None);
     let user = |path_checked| v1::Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_checked };
-    // A key cannot keep the statement either.
+    // The flag is also ignored in the principal stored with a key.
     let key = v1::AccessKey {
         id: "ANNSKEY".to_owned(),
         principal: Some(user(true)),
-        public_key: own.public().as_bytes().to_vec(),
+        public_key: key_pair.public().as_bytes().to_vec(),
         ..Default::default()
     };
     assert_eq!(code(&operator.update(3, Kind::PutAccessKey(v1::PutAccessKey { key: Some(key) })).await), None);
@@ -196,7 +196,7 @@ async fn only_the_superuser_can_state_that_a_path_was_checked() {
 
     assert_eq!(code(&operator.read_as(user(true), stat()).await), None);
     assert_eq!(code(&operator.read_as(user(false), stat()).await), Some(Code::Denied));
-    let mut ann = keyed.greet(&own, 1001).await;
+    let mut ann = keyed.handshake(&key_pair, 1001).await;
     assert_eq!(code(&ann.read(stat()).await), Some(Code::Denied));
     assert_eq!(code(&ann.read_as(user(true), stat()).await), Some(Code::Denied));
     keyed.cluster.stop_all().await;

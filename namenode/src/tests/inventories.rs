@@ -1,4 +1,4 @@
-//! What the leader makes of what datanodes tell of their disks.
+//! Tests of the comparison between the datanodes' inventories and the state.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,23 +9,23 @@ use proto::v1::task::Kind as TaskKind;
 use types::inventory::{BUCKETS, Bucket, Digest, Stored};
 use types::{BlockId, ByteSize, GenStamp};
 
-use super::client::{self, Client, NodeClient};
-use super::cluster::{Cluster, eventually};
-use super::leader::{hasty, write};
+use super::client::{self, FakeDatanodeClient, StreamTestClient};
+use super::cluster::{NamenodeCluster, eventually};
+use super::leader::{fast_settings, write};
 use crate::Settings;
 
-/// A datanode with a disk: it answers what it is asked, and notes what it is told to do.
-struct Disk {
-    node: NodeClient,
+/// A fake datanode with an in-memory volume. It serves inventory requests and records its orders.
+struct FakeInventoryNode {
+    node: FakeDatanodeClient,
     instance: u64,
     stored: BTreeMap<BlockId, Stored>,
     deltas: Vec<v1::ReplicaDelta>,
     tasks: Vec<TaskKind>,
 }
 
-impl Disk {
-    async fn start(cluster: &Cluster, host: u8) -> Self {
-        let node = NodeClient::register(cluster, host).await;
+impl FakeInventoryNode {
+    async fn start(cluster: &NamenodeCluster, host: u8) -> Self {
+        let node = FakeDatanodeClient::register(cluster, host).await;
         node.heartbeat(cluster, vec![]).await;
         Self { node, instance: 1, stored: BTreeMap::new(), deltas: Vec::new(), tasks: Vec::new() }
     }
@@ -46,12 +46,12 @@ impl Disk {
         v1::StorageDigests { storage: self.storage(), digests }
     }
 
-    /// Two replicas at a time.
+    /// Returns the requested page, with at most two replicas.
     fn page(&self, request: &v1::PageRequest) -> v1::BucketPage {
         let after = request.after.map(|block| proto::block_id(Some(block), "after").expect("a block"));
-        let behind = |stored: &&Stored| after.is_none_or(|after| stored.block > after);
+        let is_after = |stored: &&Stored| after.is_none_or(|after| stored.block > after);
         let in_bucket = |stored: &&Stored| Bucket::of(stored.block).number() == request.bucket;
-        let found: Vec<&Stored> = self.stored.values().filter(behind).filter(in_bucket).collect();
+        let found: Vec<&Stored> = self.stored.values().filter(is_after).filter(in_bucket).collect();
         let wire = |stored: &&Stored| v1::StoredReplica {
             block: Some(stored.block.into()),
             generation: stored.generation.get(),
@@ -66,26 +66,26 @@ impl Disk {
         }
     }
 
-    /// Heartbeats until the leader has nothing more to say.
-    async fn talk(&mut self, cluster: &Cluster) {
-        let mut more = v1::HeartbeatRequest::default();
+    /// Sends heartbeats until the leader has no more requests or orders.
+    async fn exchange_heartbeats(&mut self, cluster: &NamenodeCluster) {
+        let mut heartbeat = v1::HeartbeatRequest::default();
         loop {
-            more.instance = self.instance;
+            heartbeat.instance = self.instance;
             let deltas = std::mem::take(&mut self.deltas);
-            more.deltas = vec![v1::StorageDeltas { storage: self.storage(), first: 0, deltas }];
-            let reply = self.node.tell(cluster, 1, more).await;
+            heartbeat.deltas = vec![v1::StorageDeltas { storage: self.storage(), first: 0, deltas }];
+            let reply = self.node.heartbeat_with(cluster, 1, heartbeat).await;
             assert_eq!(reply.error, None);
-            more = v1::HeartbeatRequest::default();
-            more.pages = reply.want_pages.iter().map(|request| self.page(request)).collect();
-            more.digests = reply.want_digests.iter().map(|_| self.digests()).collect();
-            more.results = reply.tasks.iter().map(|task| self.done(task)).collect();
-            if more == v1::HeartbeatRequest::default() {
+            heartbeat = v1::HeartbeatRequest::default();
+            heartbeat.pages = reply.want_pages.iter().map(|request| self.page(request)).collect();
+            heartbeat.digests = reply.want_digests.iter().map(|_| self.digests()).collect();
+            heartbeat.results = reply.tasks.iter().map(|task| self.execute(task)).collect();
+            if heartbeat == v1::HeartbeatRequest::default() {
                 return;
             }
         }
     }
 
-    fn done(&mut self, task: &v1::Task) -> v1::TaskResult {
+    fn execute(&mut self, task: &v1::Task) -> v1::TaskResult {
         let kind = task.kind.clone().expect("a task");
         let mut error = None;
         match &kind {
@@ -129,7 +129,7 @@ impl Disk {
 }
 
 fn settings() -> Settings {
-    hasty().but(|settings| {
+    fast_settings().but(|settings| {
         settings.repair.digest_interval = Duration::from_millis(300);
         settings.datanodes.suspect_after = Duration::from_secs(3600);
         settings.datanodes.dead_after = Duration::from_secs(3600);
@@ -138,14 +138,14 @@ fn settings() -> Settings {
     })
 }
 
-/// Three datanodes and a file of one block that all of them have.
-async fn three(settings: Settings) -> (Cluster, Vec<Disk>, Client, BlockId) {
-    let cluster = Cluster::with(1, settings).await;
+/// Starts a cluster with three datanodes that all hold the only block of a file.
+async fn replicated_file(settings: Settings) -> (NamenodeCluster, Vec<FakeInventoryNode>, StreamTestClient, BlockId) {
+    let cluster = NamenodeCluster::with(1, settings).await;
     let mut disks = Vec::new();
     for host in 1..=3 {
-        disks.push(Disk::start(&cluster, host).await);
+        disks.push(FakeInventoryNode::start(&cluster, host).await);
     }
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let block = write(&mut client, "/file").await;
     let block = proto::block_id(block.block, "block").expect("a block");
@@ -153,38 +153,38 @@ async fn three(settings: Settings) -> (Cluster, Vec<Disk>, Client, BlockId) {
     (cluster, disks, client, block)
 }
 
-async fn talk_until(
-    what: &str,
-    cluster: &Cluster,
-    disks: &mut [Disk],
-    met: impl Fn(&[Disk], &v1::StatusReply) -> bool,
+async fn run_until(
+    description: &str,
+    cluster: &NamenodeCluster,
+    disks: &mut [FakeInventoryNode],
+    condition: impl Fn(&[FakeInventoryNode], &v1::StatusReply) -> bool,
 ) {
     let disks = tokio::sync::Mutex::new(disks);
     let disks = &disks;
-    let met = &met;
-    eventually(what, || async move {
+    let condition = &condition;
+    eventually(description, || async move {
         let mut disks = disks.lock().await;
         for disk in disks.iter_mut() {
-            disk.talk(cluster).await;
+            disk.exchange_heartbeats(cluster).await;
         }
-        met(&disks, &cluster.status(1).await)
+        condition(&disks, &cluster.status(1).await)
     })
     .await;
 }
 
-fn is_whole(status: &v1::StatusReply) -> bool {
-    let whole =
+fn is_healthy(status: &v1::StatusReply) -> bool {
+    let healthy =
         |found: &v1::Redundancy| (found.under_replicated, found.corrupt_replicas, found.pending_copies) == (0, 0, 0);
-    status.redundancy.as_ref().is_some_and(|found| found.scanned_blocks == 1 && whole(found))
+    status.redundancy.as_ref().is_some_and(|found| found.scanned_blocks == 1 && healthy(found))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_vanished_is_looked_for_and_made_anew() {
-    let (cluster, mut disks, _client, block) = three(settings()).await;
-    disks.push(Disk::start(&cluster, 4).await);
+async fn vanished_replica_is_verified_and_recreated() {
+    let (cluster, mut disks, _client, block) = replicated_file(settings()).await;
+    disks.push(FakeInventoryNode::start(&cluster, 4).await);
     disks[1].stored.clear();
-    talk_until("a copy is on the fourth disk", &cluster, &mut disks, |disks, status| {
-        disks[3].stored.contains_key(&block) && is_whole(status)
+    run_until("a copy is on the fourth disk", &cluster, &mut disks, |disks, status| {
+        disks[3].stored.contains_key(&block) && is_healthy(status)
     })
     .await;
     let checks = disks[1].tasks.iter().filter(|task| matches!(task, TaskKind::Check(_))).count();
@@ -193,19 +193,19 @@ async fn a_replica_that_vanished_is_looked_for_and_made_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn orphans_are_deleted_and_what_is_listed_stays() {
-    let (cluster, mut disks, mut client, block) = three(settings()).await;
+async fn orphans_are_deleted_and_listed_replicas_stay() {
+    let (cluster, mut disks, mut client, block) = replicated_file(settings()).await;
     assert_eq!(client::code(&client.update(3, client::put("/other", b"x")).await), None);
     let orphans: Vec<BlockId> = (1..=5).map(|number| BlockId::new(block.inode(), number)).collect();
     orphans.iter().for_each(|orphan| disks[0].store(*orphan, 1, 77));
-    let never = BlockId::new(types::InodeId::new(1 << 40), 0);
-    disks[0].store(never, 1, 5);
-    disks.push(Disk::start(&cluster, 4).await);
-    // One copy more than wanted, which nobody lists.
+    let unallocated = BlockId::new(types::InodeId::new(1 << 40), 0);
+    disks[0].store(unallocated, 1, 5);
+    disks.push(FakeInventoryNode::start(&cluster, 4).await);
+    // This replica is surplus, and the block does not list it.
     disks[3].store(block, 1, 1000);
-    talk_until("the orphans are gone", &cluster, &mut disks, |disks, status| {
+    run_until("the orphans are gone", &cluster, &mut disks, |disks, status| {
         let left: Vec<&BlockId> = disks[0].stored.keys().collect();
-        left == [&block, &never] && disks[3].stored.is_empty() && is_whole(status)
+        left == [&block, &unallocated] && disks[3].stored.is_empty() && is_healthy(status)
     })
     .await;
     assert!(disks[1].stored.contains_key(&block) && disks[2].stored.contains_key(&block));
@@ -213,9 +213,9 @@ async fn orphans_are_deleted_and_what_is_listed_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_orphan_of_a_block_that_is_short_is_adopted() {
-    let (cluster, mut disks, _client, block) = three(settings()).await;
-    let mut fourth = Disk::start(&cluster, 4).await;
+async fn orphan_of_under_replicated_block_is_adopted() {
+    let (cluster, mut disks, _client, block) = replicated_file(settings()).await;
+    let mut fourth = FakeInventoryNode::start(&cluster, 4).await;
     fourth.store(block, 1, 1000);
     disks.push(fourth);
     disks[2].deltas = vec![v1::ReplicaDelta {
@@ -225,56 +225,56 @@ async fn an_orphan_of_a_block_that_is_short_is_adopted() {
         ..Default::default()
     }];
     disks[2].stored.clear();
-    disks[2].talk(&cluster).await;
-    talk_until("the block is whole", &cluster, &mut disks, |_, status| is_whole(status)).await;
+    disks[2].exchange_heartbeats(&cluster).await;
+    run_until("the block is whole", &cluster, &mut disks, |_, status| is_healthy(status)).await;
     assert!(disks[3].stored.contains_key(&block));
     assert!(!disks[3].tasks.iter().any(|task| matches!(task, TaskKind::Delete(_))), "{:?}", disks[3].tasks);
     cluster.stop_all().await;
 }
 
-/// Invariant 3 of the tasks.
+/// Checks invariant 3 of the background tasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_deletes_no_orphan() {
+async fn new_leader_deletes_no_orphan() {
     let settings = settings().but(|settings| settings.removal.delete_holdoff = Duration::from_secs(3600));
-    let (cluster, mut disks, _client, block) = three(settings).await;
+    let (cluster, mut disks, _client, block) = replicated_file(settings).await;
     disks[0].store(BlockId::new(block.inode(), 1), 1, 77);
     // A vanished replica is found in the same comparison: once that is marked, the orphan has been seen, too.
     disks[0].stored.remove(&block);
-    talk_until("the vanished replica is marked", &cluster, &mut disks, |_, status| {
+    run_until("the vanished replica is marked", &cluster, &mut disks, |_, status| {
         status.redundancy.as_ref().is_some_and(|found| found.corrupt_replicas == 1)
     })
     .await;
     for disk in &mut disks {
-        disk.talk(&cluster).await;
+        disk.exchange_heartbeats(&cluster).await;
         assert!(!disk.tasks.iter().any(|task| matches!(task, TaskKind::Delete(_))), "{:?}", disk.tasks);
     }
     cluster.stop_all().await;
 }
 
-/// Invariant 5 of the tasks.
+/// Checks invariant 5 of the background tasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_replica_that_a_reader_could_not_use_is_damaged_when_its_datanode_says_so() {
-    let (cluster, mut disks, mut client, block) = three(settings()).await;
-    let report = |disk: &Disk| {
+async fn suspect_replica_is_damaged_only_if_datanode_confirms() {
+    let (cluster, mut disks, mut client, block) = replicated_file(settings()).await;
+    let report = |disk: &FakeInventoryNode| {
         let storage = disk.storage();
         let block = Some(block.into());
         Kind::ReportBadReplica(v1::ReportBadReplica { block, generation: 1, storage })
     };
-    // The bits changed on the way to the reader: all three replicas are good.
+    // The data was corrupted in transit: all three replicas are intact.
     for disk in &disks {
         assert_eq!(client::code(&client.read(report(disk)).await), None);
     }
-    talk_until("each datanode has looked", &cluster, &mut disks, |disks, _| {
+    run_until("each datanode has looked", &cluster, &mut disks, |disks, _| {
         disks.iter().all(|disk| disk.tasks.iter().any(|task| matches!(task, TaskKind::Check(_))))
     })
     .await;
-    talk_until("nothing came of it", &cluster, &mut disks, |_, status| is_whole(status)).await;
+    run_until("nothing came of it", &cluster, &mut disks, |_, status| is_healthy(status)).await;
     assert!(disks.iter().all(|disk| disk.stored.contains_key(&block)));
 
     disks[1].stored.clear();
     assert_eq!(client::code(&client.read(report(&disks[1])).await), None);
-    talk_until("it is made anew", &cluster, &mut disks, |disks, status| {
-        disks[1].stored.contains_key(&block) && is_whole(status)
+    run_until("it is made anew", &cluster, &mut disks, |disks, status| {
+        disks[1].stored.contains_key(&block) && is_healthy(status)
     })
     .await;
     assert!(disks[1].tasks.iter().any(|task| matches!(task, TaskKind::Copy(_))), "{:?}", disks[1].tasks);

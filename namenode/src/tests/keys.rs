@@ -11,30 +11,31 @@ use tls::{Credentials, KeyPair, RpcConnector};
 use tonic::transport::{Channel, Endpoint, Error};
 use types::Code;
 
-use super::client::{Client, code, mkdir, stat, superuser};
-use super::cluster::{Cluster, eventually};
+use super::client::{StreamTestClient, code, mkdir, stat, superuser};
+use super::cluster::{NamenodeCluster, eventually};
 
-pub(super) async fn connect(cluster: &Cluster, node: u64, credentials: &Credentials) -> Result<Channel, Error> {
+pub(super) async fn connect(cluster: &NamenodeCluster, node: u64, credentials: &Credentials) -> Result<Channel, Error> {
     let endpoint = Endpoint::from_shared(format!("http://{}", cluster.address(node))).expect("an address");
     endpoint.connect_with_connector(RpcConnector::new(credentials)).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_and_clients_with_the_cluster_key_work_and_others_do_nothing() {
+async fn only_callers_with_a_known_key_are_served() {
     let key_pair = KeyPair::generate();
     let credentials = Credentials { cluster_key: key_pair.public(), key_pair };
-    let cluster = Cluster::with_keys(3, &credentials).await;
+    let cluster = NamenodeCluster::with_keys(3, &credentials).await;
 
-    // Members elect a leader only if they reach each other: none hears a call without a key.
+    // An election shows that the members authenticate to each other, because none accepts a call without a key.
     let leader = Cell::new(0);
     eventually("a leader serves with the cluster's key", async || {
         for node in 1..=3 {
             let channel = connect(&cluster, node, &credentials).await.expect("the key is known");
-            let (first, mut client) = Client::greet(MetadataClient::new(channel), superuser()).await.expect("a stream");
+            let (first, mut client) =
+                StreamTestClient::handshake(MetadataClient::new(channel), superuser()).await.expect("a stream");
             if first.welcome.is_some() {
                 client.open_session().await;
                 leader.set(node);
-                // An earlier leader may have made it.
+                // An earlier attempt may have created the directory under another leader.
                 return matches!(code(&client.update(1, mkdir("/a", false)).await), None | Some(Code::Exists));
             }
         }
@@ -42,8 +43,8 @@ async fn nodes_and_clients_with_the_cluster_key_work_and_others_do_nothing() {
     })
     .await;
 
-    let stranger = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
-    let refused = connect(&cluster, leader.get(), &stranger).await.expect_err("its key is not known");
+    let unknown = Credentials { key_pair: KeyPair::generate(), ..credentials.clone() };
+    let refused = connect(&cluster, leader.get(), &unknown).await.expect_err("its key is not known");
     let cause = std::error::Error::source(&refused).expect("the connector's error").to_string();
     assert!(cause.contains("does not know the key"), "{cause}");
 
@@ -57,7 +58,8 @@ async fn nodes_and_clients_with_the_cluster_key_work_and_others_do_nothing() {
     let heartbeat = v1::HeartbeatRequest::default();
     let refused = DatanodesClient::new(plain().await).heartbeat(heartbeat).await.expect_err("no key");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
-    let (_, mut client) = Client::greet(MetadataClient::new(plain().await), superuser()).await.expect("a stream");
+    let (_, mut client) =
+        StreamTestClient::handshake(MetadataClient::new(plain().await), superuser()).await.expect("a stream");
     let Answer::Error(error) = client.read(stat("/")).await else { panic!("it has no key") };
     assert_eq!(error.typed_code(), Code::NotPermitted);
     cluster.stop_all().await;

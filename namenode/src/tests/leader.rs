@@ -1,4 +1,4 @@
-//! The background tasks of the leader, seen from outside.
+//! Black-box tests of the leader's background tasks.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use proto::v1::reply::Result as Answer;
 use proto::v1::task::Kind as TaskKind;
 use types::ByteSize;
 
-use super::client::{self, Client, NodeClient};
-use super::cluster::{Cluster, DEADLINE, eventually, pause};
+use super::client::{self, FakeDatanodeClient, StreamTestClient};
+use super::cluster::{DEADLINE, NamenodeCluster, eventually, pause};
 use crate::Settings;
 
-pub(super) fn hasty() -> Settings {
+pub(super) fn fast_settings() -> Settings {
     Settings::default().but(|settings| {
         settings.log.tick = Duration::from_millis(10);
         settings.member.cache = ByteSize::mib(8);
@@ -25,8 +25,8 @@ pub(super) fn hasty() -> Settings {
     })
 }
 
-/// Writes a file of one block, whole on every target.
-pub(super) async fn write(client: &mut Client, path: &str) -> v1::NewBlock {
+/// Writes a file of one block, and reports it as complete on every target.
+pub(super) async fn write(client: &mut StreamTestClient, path: &str) -> v1::NewBlock {
     let Answer::Created(created) = client.update(1, client::create(path)).await else { panic!("must create") };
     let block = created.block.expect("asked for");
     let last = v1::BlockDone {
@@ -43,17 +43,17 @@ pub(super) async fn write(client: &mut Client, path: &str) -> v1::NewBlock {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_session_ends_and_a_living_one_stays() {
-    let cluster = Cluster::with(1, hasty()).await;
-    let mut silent = Client::connect(&cluster, 0).await;
+async fn inactive_session_expires_and_active_one_stays() {
+    let cluster = NamenodeCluster::with(1, fast_settings()).await;
+    let mut silent = StreamTestClient::connect(&cluster, 0).await;
     silent.open_session().await;
-    let mut living = Client::connect(&cluster, 0).await;
-    living.open_session().await;
+    let mut active = StreamTestClient::connect(&cluster, 0).await;
+    active.open_session().await;
     assert_eq!(cluster.status(1).await.sessions, 2);
     let start = std::time::Instant::now();
     while cluster.status(1).await.sessions != 1 {
         assert!(start.elapsed() < DEADLINE);
-        let answer = living.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
+        let answer = active.read(v1::op::Kind::KeepAlive(v1::KeepAlive {})).await;
         assert!(matches!(answer, Answer::Done(_)), "{answer:?}");
         pause().await;
     }
@@ -64,24 +64,24 @@ async fn a_silent_session_ends_and_a_living_one_stays() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn replicas_of_a_removed_file_are_deleted_and_confirmed() {
-    let cluster = Cluster::with(1, hasty()).await;
+    let cluster = NamenodeCluster::with(1, fast_settings()).await;
     let mut nodes = Vec::new();
     for host in 1..=3 {
-        nodes.push(NodeClient::register(&cluster, host).await);
+        nodes.push(FakeDatanodeClient::register(&cluster, host).await);
         nodes[usize::from(host) - 1].heartbeat(&cluster, vec![]).await;
     }
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let block = write(&mut client, "/file").await;
     assert_eq!(block.targets.len(), 3);
     assert_eq!(client::code(&client.update(3, client::delete("/file")).await), None);
-    let again = &cluster;
-    let all = &nodes;
+    let cluster_ref = &cluster;
+    let datanodes = &nodes;
     let deleted = nonpoison::Mutex::new(std::collections::BTreeSet::new());
     let seen = &deleted;
     eventually("each datanode deletes its replica", || async move {
-        for node in all {
-            for task in node.serve(again).await {
+        for node in datanodes {
+            for task in node.serve(cluster_ref).await {
                 let Some(TaskKind::Delete(delete)) = &task.kind else { panic!("{task:?}") };
                 assert_eq!(delete.block, block.block);
                 seen.lock().insert(delete.storage.clone());
@@ -90,21 +90,22 @@ async fn replicas_of_a_removed_file_are_deleted_and_confirmed() {
         seen.lock().len() == 3
     })
     .await;
-    eventually("no block is left", || async move { again.status(1).await.blocks == 0 }).await;
+    eventually("no block is left", || async move { cluster_ref.status(1).await.blocks == 0 }).await;
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn refusal_of_a_waiting_writer_plans_its_copy_again() {
-    let settings = Cluster::settings().but(|settings| settings.repair.scan_interval = Duration::from_secs(3600));
-    let cluster = Cluster::with(1, settings).await;
+    let settings =
+        NamenodeCluster::settings().but(|settings| settings.repair.scan_interval = Duration::from_secs(3600));
+    let cluster = NamenodeCluster::with(1, settings).await;
     let mut nodes = Vec::new();
     // The datanodes that have left the pipeline cannot take a copy yet.
     for host in 1..=5 {
-        nodes.push(NodeClient::register(&cluster, host).await);
+        nodes.push(FakeDatanodeClient::register(&cluster, host).await);
         nodes[usize::from(host) - 1].heartbeat(&cluster, vec![]).await;
     }
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
     let inode = created.attributes.expect("set").inode;
@@ -139,24 +140,24 @@ async fn refusal_of_a_waiting_writer_plans_its_copy_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_replicas_of_a_lost_datanode_are_made_anew() {
-    let cluster = Cluster::with(1, hasty()).await;
+async fn replicas_of_dead_datanode_are_recreated() {
+    let cluster = NamenodeCluster::with(1, fast_settings()).await;
     let mut nodes = Vec::new();
     for host in 1..=3 {
-        nodes.push(NodeClient::register(&cluster, host).await);
+        nodes.push(FakeDatanodeClient::register(&cluster, host).await);
         nodes[usize::from(host) - 1].heartbeat(&cluster, vec![]).await;
     }
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let block = write(&mut client, "/file").await;
-    nodes.push(NodeClient::register(&cluster, 4).await);
+    nodes.push(FakeDatanodeClient::register(&cluster, 4).await);
     // The first datanode falls silent.
-    let again = &cluster;
-    let living = &nodes[1..];
+    let cluster_ref = &cluster;
+    let active = &nodes[1..];
     eventually("the fourth datanode makes a copy", || async move {
         let mut copied = false;
-        for node in living {
-            for task in node.serve(again).await {
+        for node in active {
+            for task in node.serve(cluster_ref).await {
                 let Some(TaskKind::Copy(copy)) = &task.kind else { continue };
                 assert_eq!((copy.block, copy.length), (block.block, 1000));
                 assert_eq!(copy.storage, vec![4; 16]);
@@ -168,10 +169,10 @@ async fn the_replicas_of_a_lost_datanode_are_made_anew() {
     })
     .await;
     eventually("the block is whole again", || async move {
-        for node in living {
-            node.serve(again).await;
+        for node in active {
+            node.serve(cluster_ref).await;
         }
-        let redundancy = again.status(1).await.redundancy;
+        let redundancy = cluster_ref.status(1).await.redundancy;
         redundancy
             .is_some_and(|found| (found.scanned_blocks, found.under_replicated, found.pending_copies) == (1, 0, 0))
     })
@@ -180,10 +181,13 @@ async fn the_replicas_of_a_lost_datanode_are_made_anew() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upload_that_nobody_goes_on_with_ends() {
-    let cluster =
-        Cluster::with(1, hasty().but(|settings| settings.removal.upload_expiry = Duration::from_millis(50))).await;
-    let mut client = Client::connect(&cluster, 0).await;
+async fn abandoned_upload_expires() {
+    let cluster = NamenodeCluster::with(
+        1,
+        fast_settings().but(|settings| settings.removal.upload_expiry = Duration::from_millis(50)),
+    )
+    .await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let place = Some(v1::Where { base: 0, path: b"/bucket".to_vec() });
     let ownership = Some(v1::Ownership { mode: 0o755, ..Default::default() });
@@ -209,16 +213,18 @@ async fn an_upload_that_nobody_goes_on_with_ends() {
     cluster.stop_all().await;
 }
 
-/// A datanode that could report anything would have the good replicas of others deleted.
+/// False reports about other datanodes could cause good replicas to be deleted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_datanode_reports_its_own_replicas_and_its_own_orders() {
-    let cluster = Cluster::with(1, Cluster::settings().but(|settings| settings.repair.scan_interval = DEADLINE)).await;
+async fn reports_on_foreign_replicas_are_ignored() {
+    let cluster =
+        NamenodeCluster::with(1, NamenodeCluster::settings().but(|settings| settings.repair.scan_interval = DEADLINE))
+            .await;
     let mut nodes = Vec::new();
     for host in 1..=3 {
-        nodes.push(NodeClient::register(&cluster, host).await);
+        nodes.push(FakeDatanodeClient::register(&cluster, host).await);
         nodes[usize::from(host) - 1].heartbeat(&cluster, vec![]).await;
     }
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let block = write(&mut client, "/file").await;
     let bad = |host: u8| v1::BadReplica { storage: vec![host; 16], block: block.block, generation: block.generation };
@@ -231,9 +237,9 @@ async fn a_datanode_reports_its_own_replicas_and_its_own_orders() {
         ..Default::default()
     };
     let forged = v1::HeartbeatRequest { results: vec![lost], bad: vec![bad(1)], ..Default::default() };
-    nodes[1].tell(&cluster, 1, forged).await;
-    // Reports are taken in order: when this one has its effect, the others had theirs.
-    nodes[2].tell(&cluster, 1, v1::HeartbeatRequest { bad: vec![bad(3)], ..Default::default() }).await;
+    nodes[1].heartbeat_with(&cluster, 1, forged).await;
+    // Reports are processed in order, so once this one takes effect, the earlier ones have been handled.
+    nodes[2].heartbeat_with(&cluster, 1, v1::HeartbeatRequest { bad: vec![bad(3)], ..Default::default() }).await;
     let mut storages = Vec::new();
     while storages.len() != 2 {
         let Answer::Opened(opened) = client.read(client::open("/file")).await else { panic!("must open") };

@@ -1,4 +1,4 @@
-//! Files whose writers are lost, recovered with datanodes that answer by hand.
+//! Tests of the recovery of lost writers' files, with scripted datanodes.
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +7,8 @@ use proto::v1::reply::Result as Answer;
 use proto::v1::task::Kind as Task;
 use types::{ByteSize, Code};
 
-use super::client::{self, Client, NodeClient};
-use super::cluster::{Cluster, DEADLINE, pause};
+use super::client::{self, FakeDatanodeClient, StreamTestClient};
+use super::cluster::{DEADLINE, NamenodeCluster, pause};
 use crate::Settings;
 
 fn settings() -> Settings {
@@ -21,18 +21,18 @@ fn settings() -> Settings {
     })
 }
 
-async fn nodes(cluster: &Cluster) -> Vec<NodeClient> {
+async fn nodes(cluster: &NamenodeCluster) -> Vec<FakeDatanodeClient> {
     let mut nodes = Vec::new();
     for host in 1..=3 {
-        let node = NodeClient::register(cluster, host).await;
+        let node = FakeDatanodeClient::register(cluster, host).await;
         node.heartbeat(cluster, vec![]).await;
         nodes.push(node);
     }
     nodes
 }
 
-/// A file of which `visible` bytes were shown to readers, and that nobody goes on with.
-async fn abandoned(client: &mut Client, path: &str, visible: u64) -> v1::NewBlock {
+/// Creates a file with `visible` bytes visible to readers, and leaves it open.
+async fn abandoned(client: &mut StreamTestClient, path: &str, visible: u64) -> v1::NewBlock {
     let Answer::Created(created) = client.update(1, client::create(path)).await else { panic!("must create") };
     let block = created.block.expect("asked for");
     let written = v1::BlockDone {
@@ -59,10 +59,10 @@ fn append(path: &str) -> v1::op::Kind {
     v1::op::Kind::Append(v1::Append { place: place(path) })
 }
 
-/// What a datanode answers to an offer: the length, or that it has nothing.
-fn answer(task: &v1::Task, offers: Option<u64>) -> v1::TaskResult {
+/// Returns a datanode's result for an order. An offer reports the given length, or a missing replica for `None`.
+fn task_result(task: &v1::Task, stored_length: Option<u64>) -> v1::TaskResult {
     let error = proto::error(Code::NoSuchBlock, "nothing is here");
-    let (offered, error) = match (&task.kind, offers) {
+    let (offered, error) = match (&task.kind, stored_length) {
         (Some(Task::Offer(_)), Some(length)) => {
             (Some(v1::Offered { length, intact: true, ..Default::default() }), None)
         }
@@ -73,8 +73,8 @@ fn answer(task: &v1::Task, offers: Option<u64>) -> v1::TaskResult {
     v1::TaskResult { task: Some(task.clone()), error, offered, ..Default::default() }
 }
 
-/// The next tasks of a node that are steps of a recovery.
-async fn steps(cluster: &Cluster, node: &NodeClient) -> Vec<v1::Task> {
+/// Waits for the next recovery orders of a datanode.
+async fn steps(cluster: &NamenodeCluster, node: &FakeDatanodeClient) -> Vec<v1::Task> {
     let start = Instant::now();
     loop {
         let mut tasks = node.heartbeat(cluster, vec![]).await;
@@ -95,7 +95,7 @@ fn generation(task: &v1::Task) -> u64 {
     }
 }
 
-async fn length_when_closed(client: &mut Client, path: &str) -> u64 {
+async fn length_when_closed(client: &mut StreamTestClient, path: &str) -> u64 {
     let start = Instant::now();
     loop {
         match client.read(client::stat(path)).await {
@@ -109,24 +109,24 @@ async fn length_when_closed(client: &mut Client, path: &str) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_file_ends_at_the_longest_common_prefix_of_those_that_answer() {
-    let cluster = Cluster::with(1, settings()).await;
+async fn file_ends_at_common_prefix_of_offered_replicas() {
+    let cluster = NamenodeCluster::with(1, settings()).await;
     let nodes = nodes(&cluster).await;
-    let mut writer = Client::connect(&cluster, 0).await;
-    let mut other = Client::connect(&cluster, 0).await;
+    let mut writer = StreamTestClient::connect(&cluster, 0).await;
+    let mut other = StreamTestClient::connect(&cluster, 0).await;
     writer.open_session().await;
     other.open_session().await;
     let block = abandoned(&mut writer, "/file", 1000).await;
     assert!(matches!(other.update(1, append("/file")).await, Answer::Lease(v1::Lease { recovering: true })));
-    for (node, offers) in nodes.iter().zip([Some(1500), None, Some(1200)]) {
+    for (node, stored_length) in nodes.iter().zip([Some(1500), None, Some(1200)]) {
         let [offer] = steps(&cluster, node).await.try_into().expect("one step");
         assert!(matches!(&offer.kind, Some(Task::Offer(task)) if task.generation == block.generation + 1), "{offer:?}");
-        node.heartbeat(&cluster, vec![answer(&offer, offers)]).await;
+        node.heartbeat(&cluster, vec![task_result(&offer, stored_length)]).await;
     }
     for node in [&nodes[0], &nodes[2]] {
         let [end] = steps(&cluster, node).await.try_into().expect("one step");
         assert!(matches!(&end.kind, Some(Task::End(task)) if task.length == 1200), "{end:?}");
-        node.heartbeat(&cluster, vec![answer(&end, None)]).await;
+        node.heartbeat(&cluster, vec![task_result(&end, None)]).await;
     }
     assert_eq!(length_when_closed(&mut other, "/file").await, 1200);
     let Answer::Opened(opened) = other.read(client::open("/file")).await else { panic!("opens") };
@@ -146,31 +146,31 @@ async fn a_file_ends_at_the_longest_common_prefix_of_those_that_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_datanode_that_does_not_answer_is_left_behind_unless_it_alone_has_what_was_shown() {
-    let hasty = settings().but(|settings| settings.sessions.recovery_patience = Duration::from_millis(500));
-    let cluster = Cluster::with(1, hasty).await;
+async fn silent_datanode_is_awaited_only_for_visible_bytes() {
+    let fast_settings = settings().but(|settings| settings.sessions.recovery_patience = Duration::from_millis(500));
+    let cluster = NamenodeCluster::with(1, fast_settings).await;
     let nodes = nodes(&cluster).await;
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let block = abandoned(&mut client, "/file", 1000).await;
     client.update(3, recover("/file")).await;
-    // The first has lost bytes that readers were shown, the others say nothing.
+    // The first datanode has lost visible bytes, and the others do not reply.
     let [offer] = steps(&cluster, &nodes[0]).await.try_into().expect("one step");
     let first = generation(&offer);
     assert_eq!(first, block.generation + 1);
-    nodes[0].heartbeat(&cluster, vec![answer(&offer, Some(999))]).await;
-    // Another attempt follows; now the second one is back.
+    nodes[0].heartbeat(&cluster, vec![task_result(&offer, Some(999))]).await;
+    // In the next attempt, the second datanode replies too.
     let start = Instant::now();
     let mut ended = false;
     while !ended {
         assert!(start.elapsed() < DEADLINE);
-        for (node, has) in [(&nodes[0], 999), (&nodes[1], 1000)] {
+        for (node, length) in [(&nodes[0], 999), (&nodes[1], 1000)] {
             let tasks = node.heartbeat(&cluster, vec![]).await;
             let later =
                 tasks.iter().filter(|task| !matches!(task.kind, Some(Task::Delete(_))) && generation(task) > first);
             let later: Vec<_> = later.collect();
             ended |= later.iter().any(|task| matches!(&task.kind, Some(Task::End(end)) if end.length == 1000));
-            node.heartbeat(&cluster, later.iter().map(|task| answer(task, Some(has))).collect()).await;
+            node.heartbeat(&cluster, later.iter().map(|task| task_result(task, Some(length))).collect()).await;
         }
         pause().await;
     }
@@ -179,11 +179,11 @@ async fn a_datanode_that_does_not_answer_is_left_behind_unless_it_alone_has_what
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_leader_begins_the_recovery_anew_under_a_higher_generation() {
-    let mut cluster = Cluster::with(3, settings()).await;
+async fn new_leader_restarts_recovery_with_higher_generation() {
+    let mut cluster = NamenodeCluster::with(3, settings()).await;
     let nodes = nodes(&cluster).await;
     let leader = cluster.leader().await;
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     abandoned(&mut client, "/file", 1000).await;
     client.update(3, recover("/file")).await;
@@ -195,30 +195,30 @@ async fn a_new_leader_begins_the_recovery_anew_under_a_higher_generation() {
         let [offer] = steps(&cluster, node).await.try_into().expect("one step");
         second = generation(&offer);
         assert!(second > first, "{second} comes after {first}");
-        // An answer for the first attempt is of no use.
-        node.heartbeat(&cluster, vec![answer(&offer, Some(1100))]).await;
+        // Results of the first attempt would be ignored, so reply to the new order.
+        node.heartbeat(&cluster, vec![task_result(&offer, Some(1100))]).await;
     }
     for node in &nodes {
         let [end] = steps(&cluster, node).await.try_into().expect("one step");
         assert_eq!(generation(&end), second);
-        node.heartbeat(&cluster, vec![answer(&end, None)]).await;
+        node.heartbeat(&cluster, vec![task_result(&end, None)]).await;
     }
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     assert_eq!(length_when_closed(&mut client, "/file").await, 1100);
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_leader_ends_a_lease_by_itself_after_the_hard_limit() {
-    let hasty = settings().but(|settings| settings.sessions.lease_hard_limit = Duration::from_millis(300));
-    let cluster = Cluster::with(1, hasty).await;
+async fn lease_is_recovered_after_hard_limit() {
+    let fast_settings = settings().but(|settings| settings.sessions.lease_hard_limit = Duration::from_millis(300));
+    let cluster = NamenodeCluster::with(1, fast_settings).await;
     let nodes = nodes(&cluster).await;
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     abandoned(&mut client, "/file", 10).await;
     for node in &nodes {
         let [offer] = steps(&cluster, node).await.try_into().expect("one step");
-        node.heartbeat(&cluster, vec![answer(&offer, None)]).await;
+        node.heartbeat(&cluster, vec![task_result(&offer, None)]).await;
     }
     assert_eq!(cluster.status(1).await.sessions, 1, "the session goes on");
     cluster.stop_all().await;

@@ -1,15 +1,15 @@
-//! Members that missed more than the log of the others holds.
+//! Tests of members that have to catch up through a Raft snapshot.
 
 use std::time::Duration;
 
 use proto::v1::reply::Result as Answer;
 use types::ByteSize;
 
-use super::client::{self, Client, code, put};
-use super::cluster::{Cluster, eventually};
+use super::client::{self, StreamTestClient, code, put};
+use super::cluster::{NamenodeCluster, eventually};
 use crate::Settings;
 
-/// Bytes that do not compress.
+/// Returns 10 KiB of incompressible bytes.
 fn noise(seed: u64) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let next = || {
@@ -21,8 +21,8 @@ fn noise(seed: u64) -> Vec<u8> {
     std::iter::repeat_with(next).take(10 << 10).collect()
 }
 
-/// A cluster, its leader, and a member that was stopped before the log of the others was cut beyond its end.
-async fn with_a_laggard(snapshot_rate: ByteSize) -> (Cluster, u64, u64) {
+/// Returns a cluster, its leader, and a stopped member whose log ends before the others' logs begin.
+async fn with_a_laggard(snapshot_rate: ByteSize) -> (NamenodeCluster, u64, u64) {
     let settings = Settings::default().but(|settings| {
         settings.log.tick = Duration::from_millis(10);
         settings.member.cache = ByteSize::mib(8);
@@ -30,8 +30,8 @@ async fn with_a_laggard(snapshot_rate: ByteSize) -> (Cluster, u64, u64) {
         settings.log.log_keep = ByteSize::kib(64);
         settings.log.snapshot_rate = snapshot_rate;
     });
-    let mut cluster = Cluster::with(3, settings).await;
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut cluster = NamenodeCluster::with(3, settings).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let leader = cluster.leader().await;
     let laggard = leader % 3 + 1;
@@ -51,15 +51,15 @@ async fn with_a_laggard(snapshot_rate: ByteSize) -> (Cluster, u64, u64) {
     (cluster, leader, laggard)
 }
 
-/// Waits until `member` has all that `leader` has, and reads it there.
-async fn has_everything(cluster: &Cluster, leader: u64, member: u64) {
+/// Waits until `member` has caught up, makes it the leader, and checks all files there.
+async fn assert_caught_up(cluster: &NamenodeCluster, leader: u64, member: u64) {
     let applied = cluster.status(leader).await.applied;
     eventually("it catches up", || async move { cluster.status(member).await.applied >= applied }).await;
     eventually("it can lead", || async move {
         cluster.status(member).await.leader == member || cluster.transfer(leader, member).await.is_ok()
     })
     .await;
-    let mut client = Client::connect(cluster, 0).await;
+    let mut client = StreamTestClient::connect(cluster, 0).await;
     assert_eq!(cluster.leader().await, member);
     for file in 1..=30 {
         let Answer::Opened(opened) = client.read(client::open(&format!("/{file}"))).await else { panic!("{file}") };
@@ -70,29 +70,29 @@ async fn has_everything(cluster: &Cluster, leader: u64, member: u64) {
     assert_eq!(code(&client.update(1, put("/31", b"more")).await), None);
 }
 
-/// Invariant 1: what it missed, it gets as a snapshot, and is a full member again, also after a restart.
+/// Invariant 1: after installing a snapshot, the member participates fully, also after a restart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_missed_more_than_the_log_comes_back_by_snapshot() {
+async fn lagging_member_catches_up_by_snapshot() {
     let (mut cluster, leader, laggard) = with_a_laggard(ByteSize::mib(64)).await;
-    cluster.revive(laggard).await;
-    has_everything(&cluster, leader, laggard).await;
+    cluster.start_member(laggard).await;
+    assert_caught_up(&cluster, leader, laggard).await;
     assert!(cluster.status(laggard).await.first_index > 1);
     cluster.stop(laggard).await;
-    cluster.revive(laggard).await;
-    // It is one of a majority of two.
+    cluster.start_member(laggard).await;
+    // The laggard is now needed for a majority.
     let third = (1..=3).find(|node| ![leader, laggard].contains(node)).expect("one of three");
     cluster.stop(third).await;
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     assert_eq!(code(&client.update(1, put("/32", b"more")).await), None);
     cluster.stop_all().await;
 }
 
-/// The source goes away in the middle: another member sends what is missing.
+/// The source stops during the pull, and another member sends the rest.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_snapshot_whose_source_stops_comes_from_the_next_leader() {
+async fn snapshot_whose_source_stops_comes_from_the_next_leader() {
     let (mut cluster, leader, laggard) = with_a_laggard(ByteSize::kib(128)).await;
-    cluster.revive(laggard).await;
+    cluster.start_member(laggard).await;
     let incoming = cluster.dir(laggard).join("state-incoming");
     let incoming = &incoming;
     eventually("the pull begins", || async move {
@@ -103,19 +103,19 @@ async fn a_snapshot_whose_source_stops_comes_from_the_next_leader() {
     assert!(cluster.status(laggard).await.applied < cluster.status(leader).await.applied);
     cluster.stop(leader).await;
     let third = (1..=3).find(|node| ![leader, laggard].contains(node)).expect("one of three");
-    has_everything(&cluster, third, laggard).await;
+    assert_caught_up(&cluster, third, laggard).await;
     cluster.stop_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn log_for_an_absent_member_grows_with_the_state() {
     const FILES: u64 = 400;
-    let settings = Cluster::settings().but(|settings| {
+    let settings = NamenodeCluster::settings().but(|settings| {
         settings.log.flush_interval = Duration::from_millis(50);
         settings.log.log_keep = ByteSize::kib(1);
     });
-    let mut cluster = Cluster::with(3, settings).await;
-    let mut client = Client::connect(&cluster, 0).await;
+    let mut cluster = NamenodeCluster::with(3, settings).await;
+    let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let absent = cluster.leader().await % 3 + 1;
     cluster.stop(absent).await;

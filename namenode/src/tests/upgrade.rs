@@ -1,15 +1,15 @@
-//! The cluster level.
+//! Tests of the cluster level and of nodes with other versions.
 
 use proto::v1;
 use types::{ClusterLevel, Code};
 
-use super::client::NodeClient;
-use super::cluster::{Cluster, eventually};
+use super::client::FakeDatanodeClient;
+use super::cluster::{NamenodeCluster, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_has_the_highest_level_and_every_node_is_listed() {
-    let cluster = Cluster::start(3).await;
-    let datanode = NodeClient::register(&cluster, 1).await;
+async fn new_cluster_has_the_highest_level_and_every_node_is_listed() {
+    let cluster = NamenodeCluster::start(3).await;
+    let datanode = FakeDatanodeClient::register(&cluster, 1).await;
     datanode.heartbeat(&cluster, vec![]).await;
     let status = || async {
         let mut admin = cluster.admin(cluster.leader().await).await;
@@ -33,11 +33,11 @@ async fn a_new_cluster_has_the_highest_level_and_every_node_is_listed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_datanode_below_the_level_is_refused_and_one_beyond_is_understood_as_far_as_possible() {
-    let cluster = Cluster::start(1).await;
-    let datanode = NodeClient::register(&cluster, 1).await;
+async fn older_datanode_is_refused_and_newer_one_tolerated() {
+    let cluster = NamenodeCluster::start(1).await;
+    let datanode = FakeDatanodeClient::register(&cluster, 1).await;
     let older = v1::HeartbeatRequest { level: 1, ..Default::default() };
-    let refused = datanode.tell(&cluster, 1, older).await.error.expect("refused");
+    let refused = datanode.heartbeat_with(&cluster, 1, older).await.error.expect("refused");
     assert_eq!(refused.typed_code(), Code::Incompatible);
     assert!(refused.message.contains("upgrade it"), "{}", refused.message);
 
@@ -53,7 +53,7 @@ async fn a_datanode_below_the_level_is_refused_and_one_beyond_is_understood_as_f
         deltas: vec![unknown],
         ..Default::default()
     };
-    let reply = datanode.tell(&cluster, 1, newer).await;
+    let reply = datanode.heartbeat_with(&cluster, 1, newer).await;
     assert_eq!((reply.error, reply.leader, reply.level), (None, true, ClusterLevel::HIGHEST.get()));
     assert_eq!(reply.heard, [v1::StorageHeard { storage: vec![1; 16], next: 1 }], "it need not be said again");
     cluster.stop_all().await;

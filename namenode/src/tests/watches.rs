@@ -1,4 +1,4 @@
-//! Watches through streams.
+//! Tests of watch notifications over client streams.
 
 use proto::v1;
 use proto::v1::change::What;
@@ -6,8 +6,8 @@ use proto::v1::op::Kind;
 use proto::v1::reply::Result as Answer;
 use types::Code;
 
-use super::client::{Client, code, delete, mkdir, put, stat};
-use super::cluster::Cluster;
+use super::client::{StreamTestClient, code, delete, mkdir, put, stat};
+use super::cluster::NamenodeCluster;
 
 const ROOT: u64 = 1;
 
@@ -15,19 +15,19 @@ fn watch(inode: u64) -> Kind {
     Kind::Watch(v1::Watch { inode })
 }
 
-fn of(inode: u64, what: What) -> v1::Change {
+fn change(inode: u64, what: What) -> v1::Change {
     v1::Change { inode, what: Some(what) }
 }
 
 fn name(inode: u64, name: &str) -> v1::Change {
-    of(inode, What::Name(name.as_bytes().to_vec()))
+    change(inode, What::Name(name.as_bytes().to_vec()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_is_told_when_it_can_be_read_and_not_to_who_made_it() {
-    let cluster = Cluster::start(1).await;
-    let mut watcher = Client::connect(&cluster, 0).await;
-    let mut writer = Client::connect(&cluster, 0).await;
+async fn readable_change_is_notified_to_other_sessions() {
+    let cluster = NamenodeCluster::start(1).await;
+    let mut watcher = StreamTestClient::connect(&cluster, 0).await;
+    let mut writer = StreamTestClient::connect(&cluster, 0).await;
     watcher.open_session().await;
     writer.open_session().await;
     let Answer::Attributes(row) = writer.update(1, mkdir("/d", false)).await else { panic!("made") };
@@ -37,29 +37,29 @@ async fn a_change_is_told_when_it_can_be_read_and_not_to_who_made_it() {
     assert_eq!(code(&watcher.read(watch(99)).await), Some(Code::NotFound));
     assert_eq!(code(&watcher.read(watch(0)).await), Some(Code::InvalidArgument));
 
-    let made = writer.send(2, put("/d/f", b"one")).await;
-    let told = watcher.changes().await;
+    let tag = writer.send(2, put("/d/f", b"one")).await;
+    let notification = watcher.changes().await;
     assert_eq!(code(&watcher.read(stat("/d/f")).await), None, "what is told can be read");
-    assert_eq!(told.changes, [name(directory, "f"), of(directory, What::Attributes(true))]);
-    let Some(Answer::Attributes(file)) = writer.answer_of(made).await else { panic!("made") };
+    assert_eq!(notification.changes, [name(directory, "f"), change(directory, What::Attributes(true))]);
+    let Some(Answer::Attributes(file)) = writer.wait_for_reply(tag).await else { panic!("made") };
     assert!(matches!(watcher.read(watch(file.inode)).await, Answer::Done(_)));
     assert_eq!(code(&writer.update(3, delete("/d/f")).await), None);
-    let told = watcher.changes().await;
-    let attributes = |inode| of(inode, What::Attributes(true));
-    let child = |directory, inode| of(directory, What::Child(v1::ChangedChild { inode, content: false }));
-    let gone = [name(directory, "f"), attributes(directory), child(directory, file.inode), attributes(file.inode)];
-    assert_eq!(told.changes, gone);
+    let notification = watcher.changes().await;
+    let attributes = |inode| change(inode, What::Attributes(true));
+    let child = |directory, inode| change(directory, What::Child(v1::ChangedChild { inode, content: false }));
+    let expected = [name(directory, "f"), attributes(directory), child(directory, file.inode), attributes(file.inode)];
+    assert_eq!(notification.changes, expected);
 
-    // Unwatched, and by the one itself: the next that is told is the third.
+    // The watcher's own change and one in an unwatched directory cause no notification; only the third change does.
     let unwatch = Kind::Unwatch(v1::Unwatch { inode: file.inode });
     assert!(matches!(watcher.read(unwatch).await, Answer::Done(_)));
     assert_eq!(code(&watcher.update(1, put("/d/mine", b"")).await), None);
     let Answer::Attributes(elsewhere) = writer.update(4, put("/elsewhere", b"")).await else { panic!("made") };
     assert!(matches!(watcher.read(watch(ROOT)).await, Answer::Done(_)));
     assert_eq!(code(&writer.update(5, delete("/elsewhere")).await), None);
-    let told = watcher.changes().await;
+    let notification = watcher.changes().await;
     let changes = vec![name(ROOT, "elsewhere"), attributes(ROOT), child(ROOT, elsewhere.inode)];
-    assert_eq!(told, v1::Changes { changes, everything: false, ..Default::default() });
+    assert_eq!(notification, v1::Changes { changes, everything: false, ..Default::default() });
     assert_eq!(writer.changes().await.changes, [name(directory, "mine"), attributes(directory)]);
     cluster.stop_all().await;
 }

@@ -11,7 +11,7 @@ use types::token::Right;
 use types::{BlockId, GenStamp};
 
 use crate::clock::wall_clock;
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 
 pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Attributes {
     v1::Attributes {
@@ -87,7 +87,7 @@ pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
     }
 }
 
-pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datanodes) -> v1::Opened {
+pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> v1::Opened {
     let located = |block: LocatedBlock| {
         let mut replicas = datanodes.for_reader(&block.row.replicas, reader);
         // Damaged replicas have intact chunks. They are marked as silent, so that readers of all versions try them last.
@@ -125,9 +125,9 @@ pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &
     }
 }
 
-/// Returns a token for the datanodes at these places.
+/// Returns a token that the datanodes of these locations accept.
 pub(crate) fn sign(
-    datanodes: &Datanodes,
+    datanodes: &DatanodeRegistry,
     block: (BlockId, GenStamp),
     right: Right,
     at: &[BlockLocation],

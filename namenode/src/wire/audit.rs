@@ -1,4 +1,4 @@
-//! What the audit log and the metrics record of a client's request. A command has it in its own file.
+//! Describes a client's request for the audit log and the metrics. Each command describes itself in its own file.
 
 use namespace::audit::AuditedOperation;
 
@@ -11,7 +11,7 @@ impl ClientRequest {
             Self::Command(command, _) => command.audit(),
             Self::OpenSession { .. } => A::internal("OpenSession"),
             Self::CloseSession => A::internal("CloseSession"),
-            Self::Doubt(_) => A::internal("ReportBadReplica"),
+            Self::ReportSuspect(_) => A::internal("ReportBadReplica"),
             Self::WaitForLock { inode, .. } => A::internal("SetLock").on(*inode),
             Self::CancelLocks { inode, .. } => A::internal("CancelLocks").on(*inode),
             Self::Unwatch(inode) => A::internal("Unwatch").on(*inode),

@@ -1,4 +1,4 @@
-//! Operations on what files contain, as the wire has them.
+//! Decodes the operations that change the content of files.
 
 use namespace::command::{
     AllocateBlocks, CloneRange, Command, Concat, ContentTerms, Edit, Punch, PutBlocks, ReleaseBlocks, Truncate,
@@ -8,29 +8,29 @@ use proto::{WireError, v1};
 use types::{BlockOffset, ByteSize, Code, NodeId, Timestamp};
 
 use super::{
-    ClientRequest, Refused, Targets, block_done, destination, few, layout, ownership, place, replication, spread_rule,
-    wrong,
+    ClientRequest, RequestRefusal, TargetConstraints, block_done, destination, invalid_field, layout, ownership, place,
+    replication, short_list, spread_rule,
 };
 use crate::settings::Settings;
 
-/// Blocks, edits or files that one message may name. What makes sense of them is decided with the rest.
-const MANY: usize = 10_000;
+/// The maximum number of blocks, edits or files in one message. The state machine applies the exact limits.
+const MAX_ITEMS: usize = 10_000;
 
 pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Result<ClientRequest, WireError> {
     let count = allocate.count as usize;
-    if count > MANY {
-        return Err(wrong("AllocateBlocks.count", "is too large"));
+    if count > MAX_ITEMS {
+        return Err(invalid_field("AllocateBlocks.count", "is too large"));
     }
     let wanted = match allocate.replication {
         0 => settings.files.replication,
         count => replication(count, "AllocateBlocks.replication")?,
     };
-    let exclude = few(allocate.exclude, "AllocateBlocks.exclude")?;
+    let exclude = short_list(allocate.exclude, "AllocateBlocks.exclude")?;
     let spread = spread_rule(allocate.spread, "AllocateBlocks.spread")?;
     let command = Command::AllocateBlocks(AllocateBlocks { wanted, targets: vec![Vec::new(); count] });
     Ok(ClientRequest::Command(
         command,
-        Some(Targets {
+        Some(TargetConstraints {
             exclude,
             only_node: allocate.only_node.map(NodeId::new),
             client_host: allocate.client_host,
@@ -41,24 +41,24 @@ pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Res
 }
 
 pub(super) fn release(release: v1::ReleaseBlocks) -> Result<Command, WireError> {
-    check(release.blocks.len(), "ReleaseBlocks.blocks")?;
+    check_count(release.blocks.len(), "ReleaseBlocks.blocks")?;
     let block = |wire| proto::block_id(Some(wire), "ReleaseBlocks.blocks");
     Ok(Command::ReleaseBlocks(ReleaseBlocks {
         blocks: release.blocks.into_iter().map(block).collect::<Result<_, _>>()?,
     }))
 }
 
-pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<WriteExtents, Refused> {
-    check(write.blocks.len(), "WriteExtents.blocks")?;
-    check(write.edits.len(), "WriteExtents.edits")?;
+pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<WriteExtents, RequestRefusal> {
+    check_count(write.blocks.len(), "WriteExtents.blocks")?;
+    check_count(write.edits.len(), "WriteExtents.edits")?;
     if write.inline.as_ref().is_some_and(|inline| inline.len() as u64 > namespace::MAX_INLINE.get()) {
-        return Err(wrong("WriteExtents.inline", "exceeds the limit for inline content").into());
+        return Err(invalid_field("WriteExtents.inline", "exceeds the limit for inline content").into());
     }
     let bytes: u64 = write.edits.iter().map(|edit| edit.content.len() as u64).sum();
     if bytes > settings.files.inline_max.get() {
         let limit = settings.files.inline_max;
         let message = format!("{bytes} bytes exceed the limit of {limit} for inline content; write blocks");
-        return Err(Refused { class: Code::TooLarge.into(), message });
+        return Err(RequestRefusal { class: Code::TooLarge.into(), message });
     }
     let block = |wire| block_done(wire, "WriteExtents.blocks");
     Ok(WriteExtents {
@@ -82,7 +82,7 @@ fn edit(wire: v1::Edit) -> Result<Edit, WireError> {
             block: proto::block_id(block, "Edit.block")?,
             block_offset: BlockOffset::new(block_offset),
         }),
-        None | Some(_) => Err(wrong("Edit.content", "cannot be combined with a block range")),
+        None | Some(_) => Err(invalid_field("Edit.content", "cannot be combined with a block range")),
     }
 }
 
@@ -113,7 +113,7 @@ pub(super) fn clone_range(clone: v1::CloneRange, settings: &Settings) -> Result<
 }
 
 pub(super) fn concat(concat: v1::Concat, settings: &Settings) -> Result<Command, WireError> {
-    check(concat.from.len(), "Concat.from")?;
+    check_count(concat.from.len(), "Concat.from")?;
     let source = |wire| place(Some(wire), "Concat.from");
     Ok(Command::Concat(Concat {
         to: place(concat.to, "Concat.to")?,
@@ -123,8 +123,8 @@ pub(super) fn concat(concat: v1::Concat, settings: &Settings) -> Result<Command,
 }
 
 pub(super) fn put(put: v1::PutBlocks, settings: &Settings) -> Result<Command, WireError> {
-    check(put.blocks.len(), "PutBlocks.blocks")?;
-    let wire = put.destination.ok_or(wrong("PutBlocks.destination", "is missing"))?;
+    check_count(put.blocks.len(), "PutBlocks.blocks")?;
+    let wire = put.destination.ok_or(invalid_field("PutBlocks.destination", "is missing"))?;
     let block = |wire| block_done(wire, "PutBlocks.blocks");
     Ok(Command::PutBlocks(PutBlocks {
         destination: destination(wire, "PutBlocks.destination")?,
@@ -146,28 +146,28 @@ fn terms(wire: Option<v1::ContentTerms>, settings: &Settings) -> ContentTerms {
     }
 }
 
-fn check(count: usize, field: &'static str) -> Result<(), WireError> {
-    if count > MANY { Err(wrong(field, "has too many items")) } else { Ok(()) }
+fn check_count(count: usize, field: &'static str) -> Result<(), WireError> {
+    if count > MAX_ITEMS { Err(invalid_field(field, "has too many items")) } else { Ok(()) }
 }
 
-/// About how many bytes such a command has in the log.
+/// Estimates the size of a content command in the log, in bytes. Returns `None` for other commands.
 pub(crate) fn size(command: &Command) -> Option<usize> {
-    /// Of a block and its replicas, or of an edit without its bytes.
-    const ITEM: usize = 100;
+    /// The estimated size of a block with its replicas, or of an edit without its content.
+    const ITEM_BYTES: usize = 100;
     match command {
         Command::AllocateBlocks(AllocateBlocks { targets, .. }) => {
-            Some(targets.iter().map(|chain| ITEM * chain.len()).sum())
+            Some(targets.iter().map(|pipeline| ITEM_BYTES * pipeline.len()).sum())
         }
-        Command::ReleaseBlocks(ReleaseBlocks { blocks }) => Some(ITEM * blocks.len()),
+        Command::ReleaseBlocks(ReleaseBlocks { blocks }) => Some(ITEM_BYTES * blocks.len()),
         Command::WriteExtents(WriteExtents { blocks, edits, inline, .. }) => {
             let bytes = edits.iter().map(|edit| match edit {
-                Edit::Block { .. } => ITEM,
-                Edit::Bytes { content, .. } => ITEM + content.len(),
+                Edit::Block { .. } => ITEM_BYTES,
+                Edit::Bytes { content, .. } => ITEM_BYTES + content.len(),
             });
-            Some(ITEM * blocks.len() + bytes.sum::<usize>() + inline.as_ref().map_or(0, Vec::len))
+            Some(ITEM_BYTES * blocks.len() + bytes.sum::<usize>() + inline.as_ref().map_or(0, Vec::len))
         }
-        Command::Concat(Concat { from, .. }) => Some(from.iter().map(|place| ITEM + place.path.len()).sum()),
-        Command::PutBlocks(PutBlocks { blocks, .. }) => Some(ITEM * blocks.len()),
+        Command::Concat(Concat { from, .. }) => Some(from.iter().map(|place| ITEM_BYTES + place.path.len()).sum()),
+        Command::PutBlocks(PutBlocks { blocks, .. }) => Some(ITEM_BYTES * blocks.len()),
         _ => None,
     }
 }
@@ -179,12 +179,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rubbish_about_content_is_refused_and_what_only_the_leader_knows_is_filled_in() {
+    fn invalid_edits_are_refused_and_settings_applied() {
         let settings = Settings::default();
-        let asked = |kind| super::super::request(Some(kind), &settings);
+        let decode = |kind| super::super::request(Some(kind), &settings);
         let place = || Some(v1::Where { base: 9, path: Vec::new() });
         let block = || Some(v1::BlockId { inode: 5, number: 1 });
-        let refused = |kind| asked(kind).map_err(|refused| refused.class.code());
+        let refused = |kind| decode(kind).map_err(|refused| refused.class.code());
         let write = |edits| {
             Kind::WriteExtents(v1::WriteExtents {
                 place: place(),
@@ -201,7 +201,7 @@ mod tests {
         assert_eq!(refused(write(vec![neither])), Err(Code::InvalidArgument));
         let long = v1::Edit { content: vec![0; (16 << 10) + 1], ..Default::default() };
         assert_eq!(refused(write(vec![long])), Err(Code::TooLarge));
-        assert_eq!(refused(write(vec![v1::Edit::default(); MANY + 1])), Err(Code::InvalidArgument));
+        assert_eq!(refused(write(vec![v1::Edit::default(); MAX_ITEMS + 1])), Err(Code::InvalidArgument));
         let allocate =
             |count, replication| Kind::AllocateBlocks(v1::AllocateBlocks { count, replication, ..Default::default() });
         assert_eq!(refused(allocate(u32::MAX, 3)), Err(Code::InvalidArgument));
@@ -209,7 +209,7 @@ mod tests {
         let unknown = v1::AllocateBlocks { count: 1, spread: 9, ..Default::default() };
         assert_eq!(refused(Kind::AllocateBlocks(unknown)), Err(Code::InvalidArgument));
         let Ok(ClientRequest::Command(Command::AllocateBlocks(AllocateBlocks { wanted: 3, targets }), Some(_))) =
-            asked(allocate(2, 0))
+            decode(allocate(2, 0))
         else {
             panic!("must be taken");
         };
@@ -220,7 +220,7 @@ mod tests {
         assert_eq!(refused(Kind::ReleaseBlocks(release)), Err(Code::InvalidArgument));
         let truncate = v1::Truncate { place: place(), length: 1, terms: None };
         let Ok(ClientRequest::Command(Command::Truncate(Truncate { terms, .. }), None)) =
-            asked(Kind::Truncate(truncate))
+            decode(Kind::Truncate(truncate))
         else {
             panic!("must be taken");
         };

@@ -1,4 +1,4 @@
-//! What datanodes say of themselves, and of what they were told to do.
+//! Decodes the registrations, heartbeats and order results of datanodes.
 
 use std::time::Duration;
 
@@ -8,31 +8,31 @@ use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId, Timestamp};
 
 use super::descriptions::{self, DescriptionPage};
 use super::journals::{self, JournalTail};
-use super::{MAX_STORAGES, generation, storages, wrong};
+use super::{MAX_STORAGES, generation, invalid_field, storages};
 use crate::MAX_LABEL;
 use crate::datanodes::{Heartbeat, StorageReport};
 
-/// Sources of one gathering.
+/// The maximum number of bad sources in one result.
 const MAX_SOURCES: usize = 4096;
-/// Of the path of a datanode's local socket: as long as any file has.
+/// The maximum length of the path of a datanode's local socket, which is that of any path.
 const MAX_SOCKET_PATH: usize = 4095;
-/// Of the path of a volume, and of the reason why it is out of service.
+/// The maximum lengths of a volume's path and of the reason why it is out of service, in bytes.
 const MAX_PATH: usize = 4095;
 const MAX_REASON: usize = 1024;
-/// The longest maintenance: what is away for longer is gone.
+/// The maximum duration of a maintenance. A datanode that is away for longer must count as lost.
 const MAX_MAINTENANCE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// Reads what a datanode says of itself.
+/// Decodes a registration into the row of its datanode.
 pub(crate) fn node_row(wire: v1::RegisterRequest) -> Result<NodeRow, WireError> {
     let label = |text: String, field| match text.len() {
         1..=MAX_LABEL => Ok(text),
-        _ => Err(wrong(field, "is empty or too long")),
+        _ => Err(invalid_field(field, "is empty or too long")),
     };
     if wire.transfer.parse::<std::net::SocketAddr>().is_err() {
-        return Err(wrong("RegisterRequest.transfer", "is not an address such as 127.0.0.1:9866"));
+        return Err(invalid_field("RegisterRequest.transfer", "is not an address such as 127.0.0.1:9866"));
     }
     if wire.storages.is_empty() {
-        return Err(wrong("RegisterRequest.storages", "is empty"));
+        return Err(invalid_field("RegisterRequest.storages", "is empty"));
     }
     Ok(NodeRow {
         id: NodeId::new(wire.node),
@@ -44,18 +44,18 @@ pub(crate) fn node_row(wire: v1::RegisterRequest) -> Result<NodeRow, WireError> 
     })
 }
 
-/// Reads whether a datanode is to take part.
+/// Decodes a request to change the service state of a datanode.
 pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(NodeId, Service), WireError> {
-    let wanted = v1::Service::try_from(wire.service);
-    let service = match wanted.map_err(|_| wrong("SetServiceRequest.service", "is unknown"))? {
+    let requested = v1::Service::try_from(wire.service);
+    let service = match requested.map_err(|_| invalid_field("SetServiceRequest.service", "is unknown"))? {
         v1::Service::InService => Service::InService,
         v1::Service::Decommissioning => Service::Decommissioning,
-        // That is for the leader to find out.
-        v1::Service::Decommissioned => return Err(wrong("SetServiceRequest.service", "cannot be requested")),
+        // Only the leader sets this state, when the drain is complete.
+        v1::Service::Decommissioned => return Err(invalid_field("SetServiceRequest.service", "cannot be requested")),
         v1::Service::Maintenance => {
             let time = Duration::from_millis(wire.for_ms);
             if time.is_zero() || time > MAX_MAINTENANCE {
-                return Err(wrong("SetServiceRequest.for_ms", "must be more than zero and at most 30 days"));
+                return Err(invalid_field("SetServiceRequest.for_ms", "must be more than zero and at most 30 days"));
             }
             Service::Maintenance { until: now.saturating_add(time) }
         }
@@ -63,10 +63,10 @@ pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(N
     Ok((NodeId::new(wire.node), service))
 }
 
-/// Reads the part of a heartbeat that describes the node.
+/// Decodes the part of a heartbeat that describes the datanode and its volumes.
 pub(crate) fn heartbeat(wire: &v1::HeartbeatRequest) -> Result<Heartbeat, WireError> {
     if wire.storages.len() > MAX_STORAGES {
-        return Err(wrong("HeartbeatRequest.storages", "has too many items"));
+        return Err(invalid_field("HeartbeatRequest.storages", "has too many items"));
     }
     let storages = wire.storages.iter().map(|report| {
         Ok(StorageReport {
@@ -95,7 +95,7 @@ pub(crate) fn heartbeat(wire: &v1::HeartbeatRequest) -> Result<Heartbeat, WireEr
     })
 }
 
-/// They are for people only: what is too long is cut, rather than the datanode refused.
+/// Copies the details of a volume. Long texts are truncated instead of refused, because they are only displayed.
 fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
     let v1::VolumeDetails { storage, path, failure, disk, obstacle, stalled, medium, work_reserve, drain: _ } = wire;
     v1::VolumeDetails {
@@ -113,55 +113,55 @@ fn volume_details(wire: &v1::VolumeDetails) -> v1::VolumeDetails {
 
 fn local_socket(wire: v1::LocalSocket) -> Result<v1::LocalSocket, WireError> {
     if wire.boot.len() != 16 {
-        return Err(wrong("LocalSocket.boot", "does not have 16 bytes"));
+        return Err(invalid_field("LocalSocket.boot", "does not have 16 bytes"));
     }
     if wire.path.first() != Some(&b'/') || wire.path.len() > MAX_SOCKET_PATH {
-        return Err(wrong("LocalSocket.path", "is not absolute, or too long"));
+        return Err(invalid_field("LocalSocket.path", "is not absolute, or too long"));
     }
     Ok(wire)
 }
 
-/// A replica by its names.
+/// Identifies one generation of a block on one volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Replica {
+pub(crate) struct ReportedReplica {
     pub(crate) storage: StorageId,
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
 }
 
-/// What became of a task.
+/// The result of an order, as its datanode reports it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum TaskOutcome {
     Deleted {
-        replica: Replica,
+        replica: ReportedReplica,
         due: Timestamp,
         error: Option<String>,
     },
     Copied {
-        replica: Replica,
+        replica: ReportedReplica,
         error: Option<String>,
         bad_sources: Vec<StorageId>,
-        /// The replica that it was made in place of, if it is to be moved.
+        /// For a move, the replica that the copy replaces.
         instead_of: Option<StorageId>,
     },
     Gathered {
-        replica: Replica,
-        /// A checksum over what was made, or why it was not.
+        replica: ReportedReplica,
+        /// The checksum of the new replica, or the reason for the failure.
         made: Result<u32, String>,
-        /// Sources that did not have what they should.
-        bad: Vec<Replica>,
+        /// The sources that were damaged or missing.
+        bad: Vec<ReportedReplica>,
     },
-    /// The code says what is wrong with the replica, or why it cannot be told.
+    /// A replica was verified. The code gives its defect, or the reason why it could not be read.
     Checked {
-        replica: Replica,
+        replica: ReportedReplica,
         error: Option<Code>,
     },
     Offered {
-        replica: Replica,
-        offered: Result<Offered, String>,
+        replica: ReportedReplica,
+        offered: Result<RecoveryOffer, String>,
     },
     Ended {
-        replica: Replica,
+        replica: ReportedReplica,
         length: ByteSize,
         /// Present for a write journal.
         tail: Option<JournalTail>,
@@ -169,24 +169,24 @@ pub(crate) enum TaskOutcome {
     },
     /// A stripe was encoded or checked.
     Coded {
-        replica: Replica,
+        replica: ReportedReplica,
         is_check: bool,
         /// The checksums of the parity that was written.
         outcome: Result<Vec<u32>, StripeFailure>,
-        bad: Vec<Replica>,
+        bad: Vec<ReportedReplica>,
     },
-    /// The description of a stripe was to be stored beside this parity.
+    /// The result of storing the description of a stripe beside this parity block.
     Described {
-        replica: Replica,
+        replica: ReportedReplica,
         error: Option<String>,
     },
-    /// The descriptions on a volume were to be listed, from a block on.
+    /// The result of listing the descriptions on a volume, after a given block.
     Listed {
         storage: StorageId,
         after: BlockId,
         page: Result<DescriptionPage, String>,
     },
-    /// The node has begun a pass of its scrubber.
+    /// The datanode has started a scrub pass.
     Scrubs {
         pass: u64,
     },
@@ -199,9 +199,9 @@ pub(crate) struct StripeFailure {
     pub(crate) is_mismatch: bool,
 }
 
-/// What a replica without a writer holds.
+/// The state of a replica that its datanode offers for recovery.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Offered {
+pub(crate) struct RecoveryOffer {
     pub(crate) length: ByteSize,
     pub(crate) intact: bool,
     pub(crate) reaches_sync_mark: bool,
@@ -212,7 +212,7 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
     use v1::task::Kind;
     let code = wire.error.as_ref().map(v1::Error::typed_code);
     let error = wire.error.map(|error| error.message);
-    match wire.task.and_then(|task| task.kind).ok_or(wrong("TaskResult.task", "is missing"))? {
+    match wire.task.and_then(|task| task.kind).ok_or(invalid_field("TaskResult.task", "is missing"))? {
         Kind::Delete(delete) => Ok(TaskOutcome::Deleted {
             replica: replica(&delete.storage, delete.block, delete.generation, "DeleteReplica")?,
             due: Timestamp::from_nanos(delete.due),
@@ -228,7 +228,8 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             },
         }),
         Kind::Gather(gather) => {
-            let v1::Gathered { checksum, bad } = wire.gathered.ok_or(wrong("TaskResult.gathered", "is missing"))?;
+            let v1::Gathered { checksum, bad } =
+                wire.gathered.ok_or(invalid_field("TaskResult.gathered", "is missing"))?;
             Ok(TaskOutcome::Gathered {
                 replica: replica(&gather.storage, gather.block, gather.generation, "GatherReplica")?,
                 made: error.map_or(Ok(checksum), Err),
@@ -244,9 +245,9 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
             offered: match (error, wire.offered) {
                 (Some(error), _) => Err(error),
                 (None, Some(v1::Offered { length, intact, reaches_sync_mark, has_all_syncs })) => {
-                    Ok(Offered { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
+                    Ok(RecoveryOffer { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
                 }
-                (None, None) => return Err(wrong("TaskResult.offered", "is missing")),
+                (None, None) => return Err(invalid_field("TaskResult.offered", "is missing")),
             },
         }),
         Kind::End(end) => Ok(TaskOutcome::Ended {
@@ -275,7 +276,7 @@ pub(crate) fn task_outcome(wire: v1::TaskResult) -> Result<TaskOutcome, WireErro
 }
 
 fn coded(
-    replica: Replica,
+    replica: ReportedReplica,
     is_check: bool,
     wire: Option<v1::StripeOutcome>,
     error: Option<String>,
@@ -289,23 +290,28 @@ fn coded(
     Ok(TaskOutcome::Coded { replica, is_check, outcome, bad })
 }
 
-pub(crate) fn suspect(wire: v1::SuspectReplica) -> Result<Replica, WireError> {
+pub(crate) fn suspect(wire: v1::SuspectReplica) -> Result<ReportedReplica, WireError> {
     replica(&wire.storage, wire.block, wire.generation, "SuspectReplica")
 }
 
-fn bad_replicas(wire: Vec<v1::BadReplica>) -> Result<Vec<Replica>, WireError> {
+fn bad_replicas(wire: Vec<v1::BadReplica>) -> Result<Vec<ReportedReplica>, WireError> {
     if wire.len() > MAX_SOURCES {
-        return Err(wrong("Gathered.bad", "has too many items"));
+        return Err(invalid_field("Gathered.bad", "has too many items"));
     }
     wire.into_iter().map(bad_replica).collect()
 }
 
-pub(crate) fn bad_replica(wire: v1::BadReplica) -> Result<Replica, WireError> {
+pub(crate) fn bad_replica(wire: v1::BadReplica) -> Result<ReportedReplica, WireError> {
     replica(&wire.storage, wire.block, wire.generation, "BadReplica")
 }
 
-fn replica(storage: &[u8], block: Option<v1::BlockId>, stamp: u64, field: &'static str) -> Result<Replica, WireError> {
-    Ok(Replica {
+fn replica(
+    storage: &[u8],
+    block: Option<v1::BlockId>,
+    stamp: u64,
+    field: &'static str,
+) -> Result<ReportedReplica, WireError> {
+    Ok(ReportedReplica {
         storage: proto::storage_id(storage, field)?,
         block: proto::block_id(block, field)?,
         generation: generation(stamp, field)?,
@@ -317,22 +323,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rubbish_about_whether_a_datanode_takes_part_is_refused() {
+    fn invalid_service_state_or_duration_is_refused() {
         let now = Timestamp::from_nanos(5);
-        let read = |wanted: i32, for_ms| {
-            service(&v1::SetServiceRequest { node: 3, service: wanted, for_ms, by: String::new() }, now).ok()
+        let read = |requested: i32, for_ms| {
+            service(&v1::SetServiceRequest { node: 3, service: requested, for_ms, by: String::new() }, now).ok()
         };
-        let leave = v1::Service::Decommissioning.into();
-        let away = v1::Service::Maintenance.into();
+        let decommission = v1::Service::Decommissioning.into();
+        let maintenance = v1::Service::Maintenance.into();
         let until = Timestamp::from_nanos(2_000_005);
-        assert_eq!(read(away, 2), Some((NodeId::new(3), Service::Maintenance { until })));
-        assert_eq!(read(leave, 0), Some((NodeId::new(3), Service::Decommissioning)));
+        assert_eq!(read(maintenance, 2), Some((NodeId::new(3), Service::Maintenance { until })));
+        assert_eq!(read(decommission, 0), Some((NodeId::new(3), Service::Decommissioning)));
         let longest = 30 * 24 * 3_600_000;
-        assert!(read(away, longest).is_some(), "30 days");
-        for (wanted, for_ms) in
-            [(away, 0), (away, longest + 1), (away, u64::MAX), (v1::Service::Decommissioned.into(), 0), (4, 0), (-1, 0)]
-        {
-            assert_eq!(read(wanted, for_ms), None, "{wanted} {for_ms}");
+        assert!(read(maintenance, longest).is_some(), "30 days");
+        for (requested, for_ms) in [
+            (maintenance, 0),
+            (maintenance, longest + 1),
+            (maintenance, u64::MAX),
+            (v1::Service::Decommissioned.into(), 0),
+            (4, 0),
+            (-1, 0),
+        ] {
+            assert_eq!(read(requested, for_ms), None, "{requested} {for_ms}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Delegations and deferred changes, off and on the wire.
+//! Converts delegations and deferred changes to and from their wire form.
 
 use std::sync::Arc;
 
@@ -12,11 +12,11 @@ use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
 use types::{InodeId, Timestamp};
 
-use super::{Answer, ClientRequest, Refused, classes, inode, layout, request, wrong};
+use super::{Answer, ClientRequest, RequestRefusal, classes, inode, invalid_field, layout, request};
 use crate::settings::Settings;
 use crate::wire::attributes;
 
-/// What the audit log records of a deferred change.
+/// The operation and the principal of a deferred change, for the audit log.
 pub(crate) type AuditedChange = (AuditedOperation, Arc<Principal>);
 
 pub(super) fn delegate(wire: v1::Delegate, settings: &Settings) -> Result<Command, WireError> {
@@ -24,25 +24,25 @@ pub(super) fn delegate(wire: v1::Delegate, settings: &Settings) -> Result<Comman
     Ok(Delegate { directory, layout: layout(None, settings)?, inline_max: settings.effective_inline_max() }.into())
 }
 
-/// Reads deferred changes. `authorize` returns the principal of one that names this one, or none.
+/// Decodes a batch of deferred changes. `authorize` resolves the principal that a change claims, or the default one.
 pub(crate) fn commit_deferred(
     wire: v1::CommitDeferred,
     settings: &Settings,
-    authorize: impl Fn(Option<v1::Principal>) -> Result<Arc<Principal>, Refused>,
-) -> Result<(Command, Vec<AuditedChange>), Refused> {
+    authorize: impl Fn(Option<v1::Principal>) -> Result<Arc<Principal>, RequestRefusal>,
+) -> Result<(Command, Vec<AuditedChange>), RequestRefusal> {
     if wire.changes.len().max(wire.returned.len()) > BATCH_CHANGES {
-        return Err(wrong("CommitDeferred", "has more than 512 changes or returned delegations").into());
+        return Err(invalid_field("CommitDeferred", "has more than 512 changes or returned delegations").into());
     }
-    // The limit of the grant counts, which the state machine has.
+    // The state machine enforces the inline limit of the grant, so the configured one must not apply.
     let mut settings = settings.clone();
     settings.files.inline_max = namespace::MAX_INLINE;
     let mut changes = Vec::new();
     let mut audited = Vec::new();
     for change in wire.changes {
-        let op = change.op.ok_or(wrong("DeferredChange.op", "is missing"))?;
+        let op = change.op.ok_or(invalid_field("DeferredChange.op", "is missing"))?;
         // A deferred file gets the layout of the grant.
         if op.kind.as_ref().and_then(classes::requested).is_some() {
-            return Err(wrong("DeferredChange.op", "cannot name a storage class").into());
+            return Err(invalid_field("DeferredChange.op", "cannot name a storage class").into());
         }
         let request = request(op.kind, &settings)?;
         let principal = authorize(op.principal)?;
@@ -52,7 +52,7 @@ pub(crate) fn commit_deferred(
             time: Timestamp::from_signed_nanos(change.time),
             inode: change.inode.map(InodeId::new),
             principal: Principal::clone(&principal),
-            command: deferred(request).ok_or(wrong("DeferredChange.op", "cannot be deferred"))?,
+            command: deferred(request).ok_or(invalid_field("DeferredChange.op", "cannot be deferred"))?,
         });
     }
     let returned = wire.returned.into_iter().map(InodeId::new).collect();
@@ -61,7 +61,7 @@ pub(crate) fn commit_deferred(
 
 fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
     let ClientRequest::Command(command, None) = request else { return None };
-    // The work of each is small, so that a whole batch is a bounded step.
+    // Only commands with little work can be deferred, which bounds the work of a batch.
     Some(match command {
         Command::Mkdir(command) if !command.parents => DeferredCommand::Mkdir(command),
         Command::Rename(command) => DeferredCommand::Rename(command),
@@ -114,7 +114,7 @@ mod tests {
         let changes = vec![v1::DeferredChange { directory: 5, op: Some(op), ..Default::default() }; count];
         let authorize = |named: Option<v1::Principal>| match named {
             Some(named) if named.uid != 0 => Ok(Arc::new(crate::wire::principal(named)?)),
-            _ => Err(Refused { class: Code::NotPermitted.into(), message: String::new() }),
+            _ => Err(RequestRefusal { class: Code::NotPermitted.into(), message: String::new() }),
         };
         let read =
             commit_deferred(v1::CommitDeferred { changes, ..Default::default() }, &Settings::default(), authorize);
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_holds_few_small_changes_of_permitted_principals() {
+    fn batch_holds_few_small_changes_of_permitted_principals() {
         let delete = |recursive| {
             Some(Kind::Delete(v1::Delete { place: Some(v1::Where::default()), recursive, is_directory: None }))
         };

@@ -1,5 +1,5 @@
-//! What a new file has from the directories above it (module `namespace::directory_policy`): where an operation leaves the
-//! number of replicas open, and how they are spread.
+//! Applies directory policies (`namespace::directory_policy`) to the operations that create files: the default
+//! replication and the rack rule.
 
 use namespace::command::{
     Command, CompleteUpload, Content, Create, NewPart, OpenHandle, PartContent, Publish, PutBlocks, PutInline, PutPart,
@@ -11,8 +11,8 @@ use proto::v1::op::Kind;
 
 use super::place;
 
-/// Where the file is to be that an operation makes, if it makes one and that makes sense. What does not is refused with the
-/// operation.
+/// Returns the path of the file that an operation creates. Returns `None` if it creates none, or if the path is
+/// invalid, which decoding reports later.
 pub(crate) fn intended_path(kind: &Kind) -> Option<IntendedPath> {
     let at = |wire: Option<&v1::Where>| Some(IntendedPath::Place(place(wire.cloned(), "place").ok()?));
     let to = |wire: Option<&v1::Destination>| at(wire?.place.as_ref());
@@ -34,12 +34,12 @@ pub(crate) fn intended_path(kind: &Kind) -> Option<IntendedPath> {
     }
 }
 
-/// Whether an operation makes a file that gets its name later.
-pub(crate) const fn is_nameless(kind: Option<&Kind>) -> bool {
+/// Returns whether an operation creates a file that gets its name later.
+pub(crate) const fn is_unnamed(kind: Option<&Kind>) -> bool {
     matches!(kind, Some(Kind::Create(v1::Create { destination: None, .. })))
 }
 
-/// Has an operation ask for the number of replicas that its file inherits, unless it asks for one itself.
+/// Sets the inherited replication in an operation, unless it requests its own.
 pub(crate) fn inherit(kind: &mut Kind, inherited: DirectoryPolicy) {
     use v1::publish::Content as Published;
     use v1::put_part::Content as Part;
@@ -65,7 +65,7 @@ fn fill(replication: &mut u32, inherited: DirectoryPolicy) {
     }
 }
 
-/// Has the file that a command makes spread as it inherits.
+/// Sets the inherited rack rule of the file that a command creates.
 pub(crate) fn spread(command: &mut Command, rule: Option<placement::Policy>) {
     match command {
         Command::Create(Create { layout, .. })
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_makes_a_file_inherits_and_what_it_asks_for_itself_goes_over_it() {
+    fn new_files_inherit_policy_unless_they_override_it() {
         let ownership = || Some(v1::Ownership { mode: 0o644, ..Default::default() });
         let upload = || Some(v1::UploadName { bucket: "bucket".to_owned(), key: b"a/k".to_vec(), id: 7 });
         let source = v1::Source {
@@ -137,9 +137,9 @@ mod tests {
         };
         let bucket = "bucket".to_owned();
         let key = b"a/k".to_vec();
-        let asks = |replication| Some(v1::Layout { replication, ..Default::default() });
-        let meant = v1::intended_path::Kind::Object(v1::ObjectName { bucket: bucket.clone(), key: key.clone() });
-        let meant_for = Some(v1::IntendedPath { kind: Some(meant) });
+        let with_replication = |replication| Some(v1::Layout { replication, ..Default::default() });
+        let intended = v1::intended_path::Kind::Object(v1::ObjectName { bucket: bucket.clone(), key: key.clone() });
+        let meant_for = Some(v1::IntendedPath { kind: Some(intended) });
         let create = v1::Create { ownership: ownership(), meant_for, ..Default::default() };
         let put = v1::PutInline { destination: destination("/a/f"), ownership: ownership(), ..Default::default() };
         let copy = v1::CopyOf { ownership: ownership(), source: Some(source.clone()), ..Default::default() };
@@ -148,7 +148,8 @@ mod tests {
             create: Some(v1::NewOpenFile { ownership: ownership(), ..Default::default() }),
             ..Default::default()
         };
-        let whole = v1::PutBlocks { destination: destination("/a/f"), ownership: ownership(), ..Default::default() };
+        let put_blocks =
+            v1::PutBlocks { destination: destination("/a/f"), ownership: ownership(), ..Default::default() };
         let object = |content| v1::Publish {
             bucket: bucket.clone(),
             key: key.clone(),
@@ -167,7 +168,7 @@ mod tests {
             Kind::Create(create.clone()),
             Kind::Create(v1::Create { destination: destination("/a/f"), ..create }),
             Kind::PutInline(put.clone()),
-            Kind::PutBlocks(whole),
+            Kind::PutBlocks(put_blocks),
             Kind::OpenHandle(open),
             Kind::Publish(object(v1::publish::Content::Inline(put.clone()))),
             Kind::Publish(object(v1::publish::Content::Copied(copy))),
@@ -179,12 +180,12 @@ mod tests {
             let layout = layout_of(kind.clone());
             assert_eq!((layout.replication, layout.spread), (2, Some(placement::Policy::Spread)), "{kind:?}");
         }
-        let layout = layout_of(Kind::PutInline(v1::PutInline { layout: asks(5), ..put.clone() }));
+        let layout = layout_of(Kind::PutInline(v1::PutInline { layout: with_replication(5), ..put.clone() }));
         assert_eq!((layout.replication, layout.spread), (5, Some(placement::Policy::Spread)));
         let long = v1::Where { base: 0, path: vec![b'/'; 1 << 20] };
         let long = Some(v1::Destination { place: Some(long), overwrite: false, parents: false });
-        for nowhere in [None, Some(v1::Destination::default()), long] {
-            assert_eq!(intended_path(&Kind::PutInline(v1::PutInline { destination: nowhere, ..put.clone() })), None);
+        for invalid in [None, Some(v1::Destination::default()), long] {
+            assert_eq!(intended_path(&Kind::PutInline(v1::PutInline { destination: invalid, ..put.clone() })), None);
         }
     }
 }

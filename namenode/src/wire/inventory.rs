@@ -1,54 +1,54 @@
-//! What datanodes tell of their disks.
+//! Decodes the inventory reports of datanodes: changes, digests and pages.
 
 use namespace::inventory::Page;
 use proto::{WireError, v1};
 use types::inventory::{BUCKETS, Bucket, Digest, ReplicaChange, Stored};
 use types::{BlockId, ByteSize, StorageId};
 
-use super::{generation, wrong};
+use super::{generation, invalid_field};
 
-/// Changes in one heartbeat, of all storages together.
+/// The maximum number of changes in one heartbeat, over all storages.
 const MAX_DELTAS: usize = 20_000;
-/// Replicas in one page.
+/// The maximum number of replicas in one page.
 const MAX_PAGE: usize = 2000;
 
-/// What happened to the replicas of one storage, with the number of the first.
+/// Consecutive changes to the replicas of one storage, starting at the sequence number `first`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Deltas {
+pub(crate) struct ReplicaChangeBatch {
     pub(crate) storage: StorageId,
     pub(crate) instance: u64,
     pub(crate) first: u64,
-    /// Nothing in the place of one that only a later version knows.
+    /// The changes, with `None` for each one whose kind only a later version knows.
     pub(crate) deltas: Vec<Option<ReplicaChange>>,
 }
 
-pub(crate) fn deltas(wire: Vec<v1::StorageDeltas>, instance: u64) -> Result<Vec<Deltas>, WireError> {
-    if wire.len() > super::MAX_STORAGES || wire.iter().map(|of| of.deltas.len()).sum::<usize>() > MAX_DELTAS {
-        return Err(wrong("HeartbeatRequest.deltas", "has too many items"));
+pub(crate) fn deltas(wire: Vec<v1::StorageDeltas>, instance: u64) -> Result<Vec<ReplicaChangeBatch>, WireError> {
+    if wire.len() > super::MAX_STORAGES || wire.iter().map(|storage| storage.deltas.len()).sum::<usize>() > MAX_DELTAS {
+        return Err(invalid_field("HeartbeatRequest.deltas", "has too many items"));
     }
-    let of = |wire: v1::StorageDeltas| {
-        // No number that follows may wrap around.
+    let decode = |wire: v1::StorageDeltas| {
+        // The following sequence numbers must not overflow.
         if wire.first > u64::MAX / 2 {
-            return Err(wrong("StorageDeltas.first", "is out of range"));
+            return Err(invalid_field("StorageDeltas.first", "is out of range"));
         }
-        Ok(Deltas {
+        Ok(ReplicaChangeBatch {
             storage: proto::storage_id(&wire.storage, "StorageDeltas.storage")?,
             instance,
             first: wire.first,
             deltas: wire.deltas.into_iter().map(delta).collect::<Result<_, _>>()?,
         })
     };
-    wire.into_iter().map(of).collect()
+    wire.into_iter().map(decode).collect()
 }
 
-/// Nothing for a kind that only a later version knows: the rest of the heartbeat counts all the same.
+/// Decodes a change. Returns `None` for an unknown kind, so that the rest of the heartbeat is still processed.
 fn delta(wire: v1::ReplicaDelta) -> Result<Option<ReplicaChange>, WireError> {
     use v1::replica_delta::Kind;
     let Ok(kind) = Kind::try_from(wire.kind) else { return Ok(None) };
     let block = || proto::block_id(wire.block, "ReplicaDelta.block");
     let generation = || generation(wire.generation, "ReplicaDelta.generation");
     Ok(Some(match kind {
-        Kind::Unspecified => return Err(wrong("ReplicaDelta.kind", "is missing")),
+        Kind::Unspecified => return Err(invalid_field("ReplicaDelta.kind", "is missing")),
         Kind::Stored => ReplicaChange::Stored(Stored {
             block: block()?,
             generation: generation()?,
@@ -62,24 +62,24 @@ fn delta(wire: v1::ReplicaDelta) -> Result<Option<ReplicaChange>, WireError> {
 }
 
 fn bucket(number: u32, field: &'static str) -> Result<Bucket, WireError> {
-    Bucket::new(number).ok_or(wrong(field, "is not a valid bucket"))
+    Bucket::new(number).ok_or(invalid_field(field, "is not a valid bucket"))
 }
 
 pub(crate) fn digests(wire: &v1::StorageDigests) -> Result<(StorageId, Vec<Digest>), WireError> {
     let storage = proto::storage_id(&wire.storage, "StorageDigests.storage")?;
     let (digests, rest) = wire.digests.as_chunks::<8>();
     if digests.len() != BUCKETS || !rest.is_empty() {
-        return Err(wrong("StorageDigests.digests", "does not have one digest for each bucket"));
+        return Err(invalid_field("StorageDigests.digests", "does not have one digest for each bucket"));
     }
     Ok((storage, digests.iter().map(|bytes| Digest::new(u64::from_le_bytes(*bytes))).collect()))
 }
 
-/// The bucket that a page is of, and the page.
+/// Decodes a page and its bucket. Fails unless its replicas are sorted and within its range.
 pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Page), WireError> {
     let storage = proto::storage_id(&wire.storage, "BucketPage.storage")?;
     let bucket = bucket(wire.bucket, "BucketPage.bucket")?;
     if wire.replicas.len() > MAX_PAGE {
-        return Err(wrong("BucketPage.replicas", "has too many items"));
+        return Err(invalid_field("BucketPage.replicas", "has too many items"));
     }
     let end = |block: Option<v1::BlockId>, field| block.map(|block| proto::block_id(Some(block), field)).transpose();
     let after = end(wire.after, "BucketPage.after")?;
@@ -92,12 +92,12 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Page), 
     };
     let in_order = stored.is_sorted_by(|one, next| one.block < next.block);
     if !in_order || !stored.iter().all(|stored| within(stored.block)) {
-        return Err(wrong("BucketPage.replicas", "is out of order, or outside the page"));
+        return Err(invalid_field("BucketPage.replicas", "is out of order, or outside the page"));
     }
     if let (Some(after), Some(until)) = (after, until)
         && until <= after
     {
-        return Err(wrong("BucketPage.until", "is not after the start of the page"));
+        return Err(invalid_field("BucketPage.until", "is not after the start of the page"));
     }
     Ok(((storage, bucket), Page { after, stored, until }))
 }
@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_that_claims_what_it_cannot_know_is_refused() {
+    fn unsorted_or_out_of_range_page_is_refused() {
         assert_eq!(read(&[2, 3], Some(1), Some(3), 0), Ok(2));
         assert_eq!(read(&[], None, None, 1023), Ok(0));
         for (replicas, after, until, bucket) in [
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_for_digests_and_changes_is_refused() {
+    fn invalid_digests_and_changes_are_refused() {
         let digest = |length| digests(&v1::StorageDigests { storage: vec![1; 16], digests: vec![0; length] });
         assert_eq!(digest(8 * BUCKETS).map(|(_, digests)| digests.len()), Ok(BUCKETS));
         for length in [0, 8, 8 * BUCKETS - 1, 8 * BUCKETS + 8] {

@@ -6,7 +6,7 @@ use proto::{WireError, v1};
 use types::Timestamp;
 use types::journal::MAX_UNCOMMITTED;
 
-use super::{ClientRequest, Refused, Targets, content, few, inode, place, wrong};
+use super::{ClientRequest, RequestRefusal, TargetConstraints, content, inode, invalid_field, place, short_list};
 use crate::settings::Settings;
 
 /// The records that a datanode has found behind the checkpoint of a journal.
@@ -18,15 +18,15 @@ pub(crate) struct JournalTail {
 }
 
 pub(super) fn open(wire: v1::OpenJournal) -> Result<ClientRequest, WireError> {
-    let exclude = few(wire.exclude, "OpenJournal.exclude")?;
+    let exclude = short_list(wire.exclude, "OpenJournal.exclude")?;
     let command = OpenJournal { inode: inode(wire.inode, "OpenJournal.inode")?, targets: Vec::new() };
     Ok(ClientRequest::Command(
         command.into(),
-        Some(Targets { exclude, only_node: None, client_host: wire.client_host, spread: None, class: None }),
+        Some(TargetConstraints { exclude, only_node: None, client_host: wire.client_host, spread: None, class: None }),
     ))
 }
 
-pub(super) fn checkpoint(wire: v1::CheckpointJournal, settings: &Settings) -> Result<Command, Refused> {
+pub(super) fn checkpoint(wire: v1::CheckpointJournal, settings: &Settings) -> Result<Command, RequestRefusal> {
     let block = proto::block_id(wire.block, "CheckpointJournal.block")?;
     let write = wire.write.map(|write| content::write(write, settings)).transpose()?;
     Ok(CheckpointJournal { block, checkpoint: wire.checkpoint, write }.into())
@@ -43,7 +43,7 @@ pub(super) fn accept_loss(wire: v1::AcceptJournalLoss) -> Result<Command, WireEr
 pub(super) fn tail(wire: v1::JournalRecords) -> Result<JournalTail, WireError> {
     let v1::JournalRecords { offsets, lengths, mtime } = wire;
     if offsets.len() != lengths.len() || offsets.len() > MAX_UNCOMMITTED {
-        return Err(wrong("TaskResult.records", "has too many records, or not one length for each offset"));
+        return Err(invalid_field("TaskResult.records", "has too many records, or not one length for each offset"));
     }
     let records = offsets.into_iter().zip(lengths).map(|(offset, length)| JournalRecord { offset, length }).collect();
     Ok(JournalTail { records, mtime: Timestamp::from_signed_nanos(mtime) })

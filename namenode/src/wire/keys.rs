@@ -1,4 +1,4 @@
-//! Objects at keys, buckets and access keys, between RPC messages and what the state machine speaks.
+//! Converts objects, buckets and access keys to and from their wire form.
 
 use namespace::access_key::AccessKeyRow;
 use namespace::bucket::BucketSetting;
@@ -17,23 +17,24 @@ use types::{Code, SnapshotId, Timestamp, lifecycle};
 
 use super::fields::{condition, key, label};
 use super::{
-    FEW, MAX_XATTR, Refused, block_done, inline_content, inode, layout, ownership, place, principal, wrong, xattr_name,
+    MAX_SHORT_LIST, MAX_XATTR, RequestRefusal, block_done, inline_content, inode, invalid_field, layout, ownership,
+    place, principal, xattr_name,
 };
 use super::{fit_page, trash, versions};
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 use crate::settings::Settings;
 use crate::wire::attributes::{attributes, opened_parts};
 
 type Answer = v1::reply::Result;
 
-/// Of attributes that come with an object, in all.
+/// The maximum total size of the attributes of an object, in bytes.
 const MAX_ATTRIBUTES: usize = 64 << 10;
-/// Of an access key's sealed secret.
+/// The maximum size of an access key's sealed secret, in bytes.
 const MAX_SEALED: usize = 1024;
 
-pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command, Refused> {
+pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command, RequestRefusal> {
     use v1::publish::Content as Wire;
-    let content = match wire.content.ok_or(wrong("Publish.content", "is missing"))? {
+    let content = match wire.content.ok_or(invalid_field("Publish.content", "is missing"))? {
         Wire::Inline(put) => Content::Inline {
             ownership: ownership(put.ownership)?,
             layout: layout(put.layout, settings)?,
@@ -52,7 +53,7 @@ pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command,
         },
         Wire::Directory(wire) => Content::Directory { ownership: ownership(Some(wire))? },
     };
-    let attributes = kept(&wire.properties, wire.attributes)?;
+    let attributes = object_attributes(&wire.properties, wire.attributes)?;
     let publication = Publication {
         bucket: label(wire.bucket, "Publish.bucket")?,
         key: key(wire.key, "Publish.key")?,
@@ -66,19 +67,22 @@ pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command,
     Ok(Command::Publish(Publish { publication }))
 }
 
-/// The attributes that come with an object, if they and what else is kept with it are not too long.
-pub(super) fn kept(properties: &[u8], attributes: Vec<v1::Attribute>) -> Result<Vec<Attribute>, Refused> {
+/// Decodes the attributes of an object. Fails if they or its properties are too large.
+pub(super) fn object_attributes(
+    properties: &[u8],
+    attributes: Vec<v1::Attribute>,
+) -> Result<Vec<Attribute>, RequestRefusal> {
     let size: usize = attributes.iter().map(|attribute| attribute.name.len() + attribute.value.len()).sum();
-    if properties.len() > MAX_XATTR || attributes.len() > FEW || size > MAX_ATTRIBUTES {
-        return Err(too_long());
+    if properties.len() > MAX_XATTR || attributes.len() > MAX_SHORT_LIST || size > MAX_ATTRIBUTES {
+        return Err(metadata_too_large());
     }
     let attribute = |wire: v1::Attribute| Ok(Attribute { name: xattr_name(wire.name)?, value: wire.value });
     Ok(attributes.into_iter().map(attribute).collect::<Result<_, WireError>>()?)
 }
 
-pub(super) fn too_long() -> Refused {
+pub(super) fn metadata_too_large() -> RequestRefusal {
     let message = "the object metadata is larger than 64 KiB".to_owned();
-    Refused { class: Code::TooLarge.into(), message }
+    RequestRefusal { class: Code::TooLarge.into(), message }
 }
 
 pub(super) fn delete_key(wire: v1::DeleteKey, settings: &Settings) -> Result<Command, WireError> {
@@ -113,17 +117,17 @@ pub(super) fn delete_bucket(wire: v1::DeleteBucket) -> Result<Command, WireError
     Ok(Command::DeleteBucket(DeleteBucket { bucket: label(wire.bucket, "DeleteBucket.bucket")? }))
 }
 
-pub(super) fn set_bucket_setting(wire: v1::SetBucketSetting) -> Result<Command, Refused> {
+pub(super) fn set_bucket_setting(wire: v1::SetBucketSetting) -> Result<Command, RequestRefusal> {
     use v1::BucketSettingKind as Kind;
     let setting = match wire.kind() {
-        Kind::Unspecified => return Err(wrong("SetBucketSetting.kind", "is missing or unknown").into()),
+        Kind::Unspecified => return Err(invalid_field("SetBucketSetting.kind", "is missing or unknown").into()),
         Kind::Policy => BucketSetting::Policy,
         Kind::PublicAccessBlock => BucketSetting::PublicAccessBlock,
         Kind::Cors => BucketSetting::Cors,
     };
     if wire.value.as_ref().is_some_and(|value| value.len() > MAX_XATTR) {
         let message = "the bucket setting is larger than 64 KiB".to_owned();
-        return Err(Refused { class: Code::TooLarge.into(), message });
+        return Err(RequestRefusal { class: Code::TooLarge.into(), message });
     }
     Ok(Command::SetBucketSetting(SetBucketSetting {
         bucket: label(wire.bucket, "SetBucketSetting.bucket")?,
@@ -133,14 +137,14 @@ pub(super) fn set_bucket_setting(wire: v1::SetBucketSetting) -> Result<Command, 
 }
 
 pub(super) fn put_access_key(wire: v1::PutAccessKey) -> Result<Command, WireError> {
-    let wire = wire.key.ok_or(wrong("PutAccessKey.key", "is missing"))?;
+    let wire = wire.key.ok_or(invalid_field("PutAccessKey.key", "is missing"))?;
     if wire.sealed.len() > MAX_SEALED {
-        return Err(wrong("AccessKey.sealed", "is too long"));
+        return Err(invalid_field("AccessKey.sealed", "is too long"));
     }
     let user = Some(label(wire.user, "AccessKey.user")?).filter(|user| !user.is_empty());
-    // That of a user is filled in by the command.
+    // For a key that follows a user, the state machine fills in the principal.
     let named = wire.principal.or_else(|| user.as_ref().map(|_| v1::Principal::default()));
-    let principal = principal(named.ok_or(wrong("AccessKey.principal", "is missing"))?)?;
+    let principal = principal(named.ok_or(invalid_field("AccessKey.principal", "is missing"))?)?;
     let key_pair = key_pair(&wire.public_key, wire.acts_for)?;
     let row = AccessKeyRow { principal, sealed: wire.sealed, created: Timestamp::EPOCH, user, key_pair };
     Ok(Command::PutAccessKey(PutAccessKey { id: label(wire.id, "AccessKey.id")?, row }))
@@ -150,9 +154,9 @@ fn key_pair(public: &[u8], acts_for: Vec<v1::UidRange>) -> Result<Option<UserKey
     if public.is_empty() && acts_for.is_empty() {
         return Ok(None);
     }
-    let public = public.try_into().map_err(|_| wrong("AccessKey.public_key", "does not have 32 bytes"))?;
-    if acts_for.len() > FEW {
-        return Err(wrong("AccessKey.acts_for", "is too long"));
+    let public = public.try_into().map_err(|_| invalid_field("AccessKey.public_key", "does not have 32 bytes"))?;
+    if acts_for.len() > MAX_SHORT_LIST {
+        return Err(invalid_field("AccessKey.acts_for", "is too long"));
     }
     let acts_for = acts_for.into_iter().map(|v1::UidRange { first, last }| UidRange { first, last }).collect();
     Ok(Some(UserKeyPair { public: PublicKey::from_bytes(public), acts_for }))
@@ -168,7 +172,7 @@ pub(super) fn object(row: &Attributes, etag: String, version: Option<ObjectVersi
     Answer::Object(Box::new(v1::Object { attributes, etag, version, as_given: true, ..Default::default() }))
 }
 
-pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &Datanodes) -> Answer {
+pub(crate) fn opened_object(found: OpenedVersion, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> Answer {
     let version = found.version.map(versions::version);
     let Some(OpenedObject { opened, etag, as_given, properties, tags, part_list }) = found.object else {
         return Answer::Object(Box::new(v1::Object { version, ..Default::default() }));
@@ -244,7 +248,7 @@ pub(crate) fn access_keys(found: Vec<(String, FoundKey)>) -> Answer {
 }
 
 pub(crate) fn source(wire: Option<v1::Source>) -> Result<Source, WireError> {
-    let wire = wire.ok_or(wrong("Source", "is missing"))?;
+    let wire = wire.ok_or(invalid_field("Source", "is missing"))?;
     Ok(Source {
         bucket: label(wire.bucket, "Source.bucket")?,
         key: key(wire.key, "Source.key")?,
@@ -261,7 +265,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rubbish_about_keys_is_refused_before_the_log() {
+    fn invalid_key_operations_are_refused() {
         let settings = Settings::default();
         let wire = |content| v1::Publish { bucket: "b".to_owned(), key: b"k".to_vec(), content, ..Default::default() };
         assert!(publish(wire(None), &settings).is_err());
@@ -269,26 +273,26 @@ mod tests {
         assert!(publish(wire(owner()), &settings).is_ok());
         let long = v1::Publish { properties: vec![0; MAX_XATTR + 1], ..wire(owner()) };
         assert_eq!(publish(long, &settings).expect_err("too long").class.code(), Code::TooLarge);
-        let many = v1::Publish { attributes: vec![v1::Attribute::default(); FEW + 1], ..wire(owner()) };
+        let many = v1::Publish { attributes: vec![v1::Attribute::default(); MAX_SHORT_LIST + 1], ..wire(owner()) };
         assert_eq!(publish(many, &settings).expect_err("too many").class.code(), Code::TooLarge);
-        let matches = v1::condition::Kind::Matches(v1::Etags { etags: vec![String::new(); FEW + 1] });
+        let matches = v1::condition::Kind::Matches(v1::Etags { etags: vec![String::new(); MAX_SHORT_LIST + 1] });
         assert!(condition(v1::Condition { kind: Some(matches) }).is_err());
         assert!(condition(v1::Condition { kind: None }).is_err());
         let too_long = v1::DeleteKey { key: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
         assert!(delete_key(too_long, &Settings::default()).is_err());
-        let far = v1::RenameKey { to: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
+        let long_target = v1::RenameKey { to: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
         let empty = v1::Condition { kind: None };
-        let both = v1::RenameKey::default();
-        assert!(rename_key(far).is_err() && rename_key(both.clone()).is_ok());
-        assert!(rename_key(v1::RenameKey { to_condition: Some(empty), ..both }).is_err());
+        let valid = v1::RenameKey::default();
+        assert!(rename_key(long_target).is_err() && rename_key(valid.clone()).is_ok());
+        assert!(rename_key(v1::RenameKey { to_condition: Some(empty), ..valid }).is_err());
         assert!(put_access_key(v1::PutAccessKey { key: Some(v1::AccessKey::default()) }).is_err());
         let range = v1::UidRange { first: 0, last: 9 };
-        for (length, ranges, is_good) in
-            [(0, 0, true), (32, 0, true), (32, 9, true), (31, 0, false), (0, 1, false), (32, FEW + 1, false)]
+        for (length, ranges, is_valid) in
+            [(0, 0, true), (32, 0, true), (32, 9, true), (31, 0, false), (0, 1, false), (32, MAX_SHORT_LIST + 1, false)]
         {
-            let found = key_pair(&vec![7; length], vec![range; ranges]);
-            assert_eq!(found.is_ok(), is_good, "{length} bytes, {ranges} ranges");
-            assert_eq!(found.is_ok_and(|pair| pair.is_some()), is_good && length > 0);
+            let result = key_pair(&vec![7; length], vec![range; ranges]);
+            assert_eq!(result.is_ok(), is_valid, "{length} bytes, {ranges} ranges");
+            assert_eq!(result.is_ok_and(|pair| pair.is_some()), is_valid && length > 0);
         }
         let set = |kind, length| v1::SetBucketSetting { bucket: "b".to_owned(), kind, value: Some(vec![0; length]) };
         assert!(set_bucket_setting(set(1, MAX_XATTR)).is_ok());

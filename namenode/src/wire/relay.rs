@@ -8,7 +8,7 @@ use proto::{WireError, v1};
 use types::{ClusterLevel, InodeId, Timestamp};
 
 use super::attributes::attributes;
-use super::fields::wrong;
+use super::fields::invalid_field;
 use crate::MAX_LABEL;
 
 /// Reads the relay of a command.
@@ -22,7 +22,7 @@ pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> 
             | Command::TakeLease(_)
     );
     if wire.writer.is_some() && !takes_writer {
-        return Err(wrong("Relay.writer", "is not allowed for this operation"));
+        return Err(invalid_field("Relay.writer", "is not allowed for this operation"));
     }
     let call = wire.call.map(|call| call_id(Some(call))).transpose()?;
     // Below that level no lease has a grant, so each one counts as unwritten.
@@ -32,12 +32,16 @@ pub(crate) fn relay(wire: v1::Relay, command: &Command, level: ClusterLevel) -> 
 }
 
 pub(crate) fn writer_name(name: String) -> Result<String, WireError> {
-    if (1..=MAX_LABEL).contains(&name.len()) { Ok(name) } else { Err(wrong("writer", "must have 1 to 255 bytes")) }
+    if (1..=MAX_LABEL).contains(&name.len()) {
+        Ok(name)
+    } else {
+        Err(invalid_field("writer", "must have 1 to 255 bytes"))
+    }
 }
 
 pub(crate) fn call_id(wire: Option<v1::CallId>) -> Result<CallId, WireError> {
-    let v1::CallId { client, number } = wire.ok_or(wrong("CallId", "is missing"))?;
-    Ok(CallId { client: client.try_into().map_err(|_| wrong("CallId.client", "must have 16 bytes"))?, number })
+    let v1::CallId { client, number } = wire.ok_or(invalid_field("CallId", "is missing"))?;
+    Ok(CallId { client: client.try_into().map_err(|_| invalid_field("CallId.client", "must have 16 bytes"))?, number })
 }
 
 pub(super) fn record_call(wire: v1::RecordCall) -> Result<Command, WireError> {

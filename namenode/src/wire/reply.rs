@@ -1,4 +1,4 @@
-//! Answers for the wire.
+//! Encodes the results of commands and queries as replies.
 
 use namespace::class::ClassTable;
 use namespace::command::{NewBlock, Reply};
@@ -9,18 +9,18 @@ use proto::v1;
 use types::token::Right;
 use types::{BlockId, ByteSize, Code, GenStamp, InodeId, StorageId};
 
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 use crate::wire::attributes::{attributes, class_name, opened_parts, sign, spread_of};
 
 type Answer = v1::reply::Result;
 
-/// Nothing to tell but success.
+/// Returns a successful reply without data.
 pub(crate) const fn done() -> Answer {
     Answer::Done(v1::Done {})
 }
 
-/// What a command answered.
-pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datanodes) -> Answer {
+/// Encodes the result of a command.
+pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &DatanodeRegistry) -> Answer {
     let classes = &*datanodes.classes();
     match outcome {
         Ok(Reply::Done) => done(),
@@ -32,7 +32,7 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         }),
         Ok(Reply::Block { block }) => Answer::Block(new_block(&block, datanodes)),
         Ok(Reply::Generation { generation }) => {
-            // Of which block only the question says: see `renewed`.
+            // Only the request names the block, so `with_write_token` adds the token.
             Answer::Generation(v1::Generation { generation: generation.get(), ..Default::default() })
         }
         Ok(Reply::Blocks { blocks }) => Answer::Blocks(allocated(&blocks, datanodes)),
@@ -42,9 +42,9 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
         Ok(Reply::Lease { recovering }) => Answer::Lease(v1::Lease { recovering }),
         Ok(Reply::Trashed { item, due }) => Answer::Trashed(v1::Trashed { item: item.get(), due: due.nanos() }),
         Ok(Reply::Emptied { more }) => Answer::Emptied(v1::Emptied { more }),
-        // A session that is closed: what is too much for one step the leader goes on with by itself.
+        // The reply to closing a session. The leader finishes any work beyond the first step.
         Ok(Reply::Step { .. }) => done(),
-        // The leader's own commands answer these, and what operators ask for; no client does.
+        // Only commands of the leader and of operators have these replies.
         Ok(Reply::Node { .. } | Reply::Job { .. } | Reply::Expired { .. }) => {
             Answer::Error(proto::error(Code::Incompatible, "the reply is not meant for a client"))
         }
@@ -55,8 +55,8 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
             Answer::Object(Box::new(v1::Object { version, ..Default::default() }))
         }
         Ok(Reply::Snapshot { snapshot }) => Answer::Snapshot(super::snapshots::snapshot(snapshot)),
-        Ok(Reply::Upload { id, initiated }) => super::uploads::begun(id, initiated),
-        Ok(Reply::Part { inode, length, modified }) => super::uploads::stored(inode, length, modified),
+        Ok(Reply::Upload { id, initiated }) => super::uploads::upload_created(id, initiated),
+        Ok(Reply::Part { inode, length, modified }) => super::uploads::part_stored(inode, length, modified),
         Ok(Reply::Granted { grant }) => super::delegations::grant(*grant, classes),
         Ok(Reply::Committed { applied, refusal: error, recalled, reservation }) => Answer::Committed(v1::Committed {
             applied,
@@ -68,9 +68,14 @@ pub(crate) fn reply(outcome: Result<Reply, namespace::Error>, datanodes: &Datano
     }
 }
 
-/// The answer to a writer that asked for the next generation of a block: with the right to write on in it.
-pub(crate) fn renewed(answer: Answer, block: BlockId, survivors: &[StorageId], datanodes: &Datanodes) -> Answer {
-    match answer {
+/// Completes the reply to `NextGeneration` with a write token for the new generation. Other replies pass unchanged.
+pub(crate) fn with_write_token(
+    reply: Answer,
+    block: BlockId,
+    survivors: &[StorageId],
+    datanodes: &DatanodeRegistry,
+) -> Answer {
+    match reply {
         Answer::Generation(v1::Generation { generation, .. }) => {
             let survivors = datanodes.located(survivors);
             let token = sign(datanodes, (block, GenStamp::new(generation)), Right::Write, &survivors);
@@ -82,7 +87,7 @@ pub(crate) fn renewed(answer: Answer, block: BlockId, survivors: &[StorageId], d
     }
 }
 
-/// A refusal, and what its reader needs to go on.
+/// Encodes an error, with the details that the client needs to continue, such as a symlink's target.
 pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
     let symlink = if let namespace::Error::SymlinkOnTheWay { place, names, target } = error {
         let base = place.base.get();
@@ -98,7 +103,7 @@ pub(crate) fn refusal(error: &namespace::Error) -> v1::Error {
     v1::Error { symlink, known_classes, ..error.rejection().into() }
 }
 
-fn new_block(block: &NewBlock, datanodes: &Datanodes) -> v1::NewBlock {
+fn new_block(block: &NewBlock, datanodes: &DatanodeRegistry) -> v1::NewBlock {
     v1::NewBlock {
         block: Some(block.block.into()),
         generation: block.generation.get(),
@@ -108,8 +113,9 @@ fn new_block(block: &NewBlock, datanodes: &Datanodes) -> v1::NewBlock {
     }
 }
 
-/// A test write allocates one block on one datanode, and reads it back although it is in no file.
-fn allocated(blocks: &[NewBlock], datanodes: &Datanodes) -> v1::NewBlocks {
+/// Encodes preallocated blocks. A single block on a single datanode also gets a read token, because a test write reads
+/// it back without a file.
+fn allocated(blocks: &[NewBlock], datanodes: &DatanodeRegistry) -> v1::NewBlocks {
     let wire = |block: &NewBlock| {
         let is_test = blocks.len() == 1 && block.targets.len() == 1;
         let read_token =
@@ -119,8 +125,8 @@ fn allocated(blocks: &[NewBlock], datanodes: &Datanodes) -> v1::NewBlocks {
     v1::NewBlocks { blocks: blocks.iter().map(wire).collect() }
 }
 
-/// What `stat` answers.
-pub(crate) fn stated(row: &row::Attributes, classes: &ClassTable) -> Answer {
+/// Encodes the reply to `Stat`.
+pub(crate) fn stat_reply(row: &row::Attributes, classes: &ClassTable) -> Answer {
     Answer::Attributes(attributes(row, classes))
 }
 
@@ -149,7 +155,7 @@ pub(crate) fn listing(listing: Listing, classes: &ClassTable) -> Answer {
     Answer::Listing(v1::Listing { entries, more: listing.more || is_cut })
 }
 
-pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &Datanodes) -> Answer {
+pub(crate) fn opened(opened: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> Answer {
     Answer::Opened(opened_parts(opened, reader, datanodes))
 }
 

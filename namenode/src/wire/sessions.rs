@@ -1,4 +1,4 @@
-//! What a session holds, off and on the wire: locks and open files; and what it is told of changes.
+//! Converts locks, open files and watch notifications to and from their wire form.
 
 use namespace::changes::{ChangeKind, InodeChange};
 use namespace::command::{
@@ -9,36 +9,36 @@ use namespace::lock::{HeldLock, LockFamily, LockKind, LockRange, LockRequest};
 use proto::{WireError, v1};
 use types::{InodeId, Timestamp};
 
-use super::{Answer, ClientRequest, Refused, inode, layout, ownership, place, wrong};
+use super::{Answer, ClientRequest, RequestRefusal, inode, invalid_field, layout, ownership, place};
 use crate::clients::watches::WatchEvent;
 use crate::settings::Settings;
 
-/// Files that one message closes.
-const CLOSED: usize = 1000;
-const NOTED: usize = 1000;
+/// The maximum number of files that one message closes.
+const MAX_CLOSED_FILES: usize = 1000;
+const MAX_NOTED_READS: usize = 1000;
 
-pub(super) fn set_lock(set: v1::SetLock) -> Result<ClientRequest, Refused> {
+pub(super) fn set_lock(set: v1::SetLock) -> Result<ClientRequest, RequestRefusal> {
     let inode = inode(set.inode, "SetLock.inode")?;
-    let wish = lock_request(set.wish)?;
-    Ok(match wish.kind {
-        Some(kind) if set.wait => ClientRequest::WaitForLock { inode, wish, kind },
-        _ => ClientRequest::Command(Command::SetLock(SetLock { inode, wish, wait: false }), None),
+    let lock = lock_request(set.wish)?;
+    Ok(match lock.kind {
+        Some(kind) if set.wait => ClientRequest::WaitForLock { inode, lock, kind },
+        _ => ClientRequest::Command(Command::SetLock(SetLock { inode, wish: lock, wait: false }), None),
     })
 }
 
-/// What a client wants to lock, or to unlock.
+/// Decodes a request to lock or unlock.
 pub(crate) fn lock_request(wire: Option<v1::LockWish>) -> Result<LockRequest, WireError> {
-    let wire = wire.ok_or(wrong("SetLock.wish", "is missing"))?;
+    let wire = wire.ok_or(invalid_field("SetLock.wish", "is missing"))?;
     let family = match v1::LockFamily::try_from(wire.family) {
         Ok(v1::LockFamily::Ranges) => LockFamily::Ranges,
         Ok(v1::LockFamily::Whole) => LockFamily::Whole,
-        Err(_) => return Err(wrong("LockWish.family", "is unknown")),
+        Err(_) => return Err(invalid_field("LockWish.family", "is unknown")),
     };
     let kind = match v1::LockKind::try_from(wire.kind) {
         Ok(v1::LockKind::None) => None,
         Ok(v1::LockKind::Read) => Some(LockKind::Read),
         Ok(v1::LockKind::Write) => Some(LockKind::Write),
-        Err(_) => return Err(wrong("LockWish.kind", "is unknown")),
+        Err(_) => return Err(invalid_field("LockWish.kind", "is unknown")),
     };
     let range = match family {
         LockFamily::Ranges => LockRange { first: wire.first, last: wire.last },
@@ -51,7 +51,7 @@ pub(super) fn release(release: &v1::ReleaseLocks) -> Result<Command, WireError> 
     Ok(Command::ReleaseLocks(ReleaseLocks { inode: inode(release.inode, "ReleaseLocks.inode")?, owner: release.owner }))
 }
 
-pub(super) fn cancel(cancel: &v1::CancelLocks) -> Result<ClientRequest, Refused> {
+pub(super) fn cancel(cancel: &v1::CancelLocks) -> Result<ClientRequest, RequestRefusal> {
     Ok(ClientRequest::CancelLocks { inode: inode(cancel.inode, "CancelLocks.inode")?, owner: cancel.owner })
 }
 
@@ -74,8 +74,8 @@ pub(super) fn open(open: v1::OpenHandle, settings: &Settings) -> Result<Command,
 }
 
 pub(super) fn close(close: v1::CloseHandles) -> Result<Command, WireError> {
-    if close.closed.len() > CLOSED {
-        return Err(wrong("CloseHandles.closed", "has more than 1000 files"));
+    if close.closed.len() > MAX_CLOSED_FILES {
+        return Err(invalid_field("CloseHandles.closed", "has more than 1000 files"));
     }
     let closed = |wire: v1::ClosedHandles| {
         let inode = inode(wire.inode, "ClosedHandles.inode")?;
@@ -87,8 +87,8 @@ pub(super) fn close(close: v1::CloseHandles) -> Result<Command, WireError> {
 }
 
 pub(super) fn note_reads(note: v1::NoteReads) -> Result<Command, WireError> {
-    if note.reads.len() > NOTED {
-        return Err(wrong("NoteReads.reads", "has more than 1000 reads"));
+    if note.reads.len() > MAX_NOTED_READS {
+        return Err(invalid_field("NoteReads.reads", "has more than 1000 reads"));
     }
     let read = |wire: v1::NotedRead| {
         let inode = inode(wire.inode, "NotedRead.inode")?;
@@ -97,7 +97,7 @@ pub(super) fn note_reads(note: v1::NoteReads) -> Result<Command, WireError> {
     Ok(Command::NoteReads(NoteReads { reads: note.reads.into_iter().map(read).collect::<Result<_, WireError>>()? }))
 }
 
-/// What stands in the way of a lock, if anything does.
+/// Encodes the conflicting lock, if there is one.
 pub(crate) fn lock_holder(held: Option<HeldLock>) -> Answer {
     let held = held.map(|held| v1::HeldLock {
         session: held.owner.session.get(),
@@ -113,8 +113,8 @@ pub(crate) fn lock_holder(held: Option<HeldLock>) -> Answer {
     Answer::LockHolder(v1::LockHolder { held })
 }
 
-/// What of that which a client watches has changed.
-pub(crate) fn changes(told: WatchEvent) -> v1::Changes {
+/// Encodes a watch notification.
+pub(crate) fn changes(event: WatchEvent) -> v1::Changes {
     let change = |InodeChange { inode, what }: InodeChange| v1::Change {
         inode: inode.get(),
         what: Some(match what {
@@ -126,7 +126,7 @@ pub(crate) fn changes(told: WatchEvent) -> v1::Changes {
             }
         }),
     };
-    match told {
+    match event {
         WatchEvent::Everything => v1::Changes { everything: true, ..Default::default() },
         WatchEvent::Requests { recalled, wanted } => {
             let [recalled, wanted] = [recalled, wanted].map(|inodes| inodes.into_iter().map(InodeId::get).collect());

@@ -8,7 +8,7 @@ use proto::{WireError, v1};
 use types::{InodeId, SnapshotId, Timestamp};
 
 use super::attributes::attributes;
-use super::fields::{inode, place, wrong};
+use super::fields::{inode, invalid_field, place};
 use crate::MAX_LABEL;
 
 pub(super) fn allow(wire: v1::AllowSnapshots) -> Result<Command, WireError> {
@@ -52,7 +52,7 @@ fn origin(wire: v1::SnapshotOrigin) -> Result<SnapshotOrigin, WireError> {
 }
 
 pub(crate) fn reference(wire: Option<v1::SnapshotRef>) -> Result<(InodeId, SnapshotId), WireError> {
-    let wire = wire.ok_or(wrong("SnapshotRef", "is missing"))?;
+    let wire = wire.ok_or(invalid_field("SnapshotRef", "is missing"))?;
     Ok((inode(wire.directory, "SnapshotRef.directory")?, SnapshotId::new(wire.snapshot)))
 }
 

@@ -9,7 +9,7 @@ use types::token::Right;
 use types::{BlockId, ClusterLevel, GenStamp, NodeId};
 
 use crate::clock::wall_clock;
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 
 pub(crate) fn margin(Margin { hosts, racks }: Margin) -> v1::Margin {
     v1::Margin { hosts: hosts.into(), racks: racks.into() }
@@ -18,7 +18,7 @@ pub(crate) fn margin(Margin { hosts, racks }: Margin) -> v1::Margin {
 /// Returns the layout without tokens, because an order may wait longer than they last.
 ///
 /// The sources of a block are its good replicas, the decoders if it is a member without any, and at last its damaged replicas.
-pub(crate) fn stripe_layout(stripe: &Stripe, facts: &Facts, datanodes: &Datanodes) -> v1::StripeLayout {
+pub(crate) fn stripe_layout(stripe: &Stripe, facts: &Facts, datanodes: &DatanodeRegistry) -> v1::StripeLayout {
     let good = |location: BlockLocation| {
         let silent = facts.live(&location).is_some_and(|member| member.liveness == Liveness::Suspect)
             || facts.hung_volumes.contains(&location.storage);
@@ -58,7 +58,7 @@ pub(crate) fn encode_order(
     stripe: &Stripe,
     targets: &[(usize, BlockLocation)],
     rate: u64,
-    (facts, datanodes): (&Facts, &Datanodes),
+    (facts, datanodes): (&Facts, &DatanodeRegistry),
 ) -> v1::task::Kind {
     let locations: Vec<BlockLocation> = targets.iter().map(|(_, location)| *location).collect();
     let target = |((index, _), location): (&(usize, BlockLocation), v1::Location)| v1::ParityTarget {
@@ -83,7 +83,7 @@ pub(crate) fn check_order(
     stripe: &Stripe,
     checker: BlockLocation,
     rate: u64,
-    (facts, datanodes): (&Facts, &Datanodes),
+    (facts, datanodes): (&Facts, &DatanodeRegistry),
 ) -> v1::task::Kind {
     let (block, row) = &stripe.parity()[0].blocks[0];
     v1::task::Kind::CheckStripe(v1::CheckStripe {
@@ -96,7 +96,7 @@ pub(crate) fn check_order(
 }
 
 /// Adds the tokens with which a datanode reads all blocks of a stripe.
-pub(crate) fn sign_layout(layout: &mut v1::StripeLayout, datanodes: &Datanodes) {
+pub(crate) fn sign_layout(layout: &mut v1::StripeLayout, datanodes: &DatanodeRegistry) {
     for block in layout.data.iter_mut().flat_map(|column| &mut column.blocks).chain(&mut layout.parity) {
         let sources = block.sources.iter().map(|location| NodeId::new(location.node));
         block.token = token_subject(block).and_then(|block| datanodes.sign(block, Right::Copy, sources, wall_clock()));
@@ -104,7 +104,7 @@ pub(crate) fn sign_layout(layout: &mut v1::StripeLayout, datanodes: &Datanodes) 
 }
 
 /// Adds the tokens with which a datanode reads the data and writes the parity.
-pub(crate) fn sign_encoding(task: &mut v1::EncodeStripe, datanodes: &Datanodes, level: ClusterLevel) {
+pub(crate) fn sign_encoding(task: &mut v1::EncodeStripe, datanodes: &DatanodeRegistry, level: ClusterLevel) {
     let Some(layout) = &mut task.layout else { return };
     sign_layout(layout, datanodes);
     for target in &mut task.targets {

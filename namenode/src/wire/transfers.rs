@@ -8,7 +8,7 @@ use proto::{WireError, v1};
 use types::{Timestamp, VersionId};
 
 use super::attributes::{attributes, file_version};
-use super::fields::{inode, key, place, wrong};
+use super::fields::{inode, invalid_field, key, place};
 
 pub(super) fn set_standby(wire: v1::SetStandby) -> Result<Command, WireError> {
     let v1::SetStandby { is_standby, has_classes, has_own_quota, .. } = wire;
@@ -32,7 +32,7 @@ pub(super) fn import(wire: v1::ImportVersion) -> Result<Command, WireError> {
     Ok(Command::ImportVersion(ImportVersion {
         bucket: inode(wire.bucket, "ImportVersion.bucket")?,
         key: key(wire.key, "ImportVersion.key")?,
-        original: version(wire.original.ok_or(wrong("ImportVersion.original", "is missing"))?)?,
+        original: version(wire.original.ok_or(invalid_field("ImportVersion.original", "is missing"))?)?,
         since: Timestamp::from_nanos(wire.since.min(i64::MAX as u64)),
         marker_uid: wire.marker_uid,
         content: wire.content.map(|content| place(Some(content), "ImportVersion.content")).transpose()?,

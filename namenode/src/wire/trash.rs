@@ -1,4 +1,4 @@
-//! The trash, off and on the wire.
+//! Converts trash operations and listings to and from their wire form.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use super::{Answer, fit_page, place};
 use crate::settings::Settings;
 use crate::wire::attributes::attributes;
 
-/// Items that one command removes for good.
-const STEP: u32 = 1000;
+/// The maximum number of items that one command purges.
+const PURGE_LIMIT: u32 = 1000;
 
-/// A removal for good, which the superuser can undo while the replicas would stay on the disks anyhow.
+/// Decodes a deletion as a soft delete, which the superuser can undo during the grace period of its replicas.
 pub(super) fn soft_delete(wire: v1::Delete, settings: &Settings) -> Result<Command, WireError> {
     let keep_nanos = nanos(settings.removal.delete_grace);
     Ok(Command::SoftDelete(SoftDelete {
@@ -47,7 +47,7 @@ pub(super) fn restore(wire: v1::RestoreTrash) -> Result<Command, WireError> {
 
 pub(super) fn empty(wire: &v1::EmptyTrash) -> Command {
     let item = (wire.item != 0).then_some(TrashId::new(wire.item));
-    Command::EmptyTrash(EmptyTrash { uid: wire.uid, item, limit: STEP })
+    Command::EmptyTrash(EmptyTrash { uid: wire.uid, item, limit: PURGE_LIMIT })
 }
 
 pub(crate) fn trash_page((items, more): (Vec<TrashItem>, bool), classes: &ClassTable) -> Answer {

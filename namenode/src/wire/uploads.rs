@@ -1,4 +1,4 @@
-//! Multipart uploads, between RPC messages and what the state machine speaks.
+//! Converts multipart uploads to and from their wire form.
 
 use namespace::class::ClassTable;
 use namespace::command::{
@@ -11,21 +11,21 @@ use types::{ByteSize, InodeId, Timestamp};
 use super::attributes::class_name;
 use super::fields::condition;
 use super::fields::{key, label, part_number, upload_name};
-use super::keys::{kept, too_long};
-use super::{MAX_XATTR, Refused, block_done, inode, layout, ownership, wrong};
+use super::keys::{metadata_too_large, object_attributes};
+use super::{MAX_XATTR, RequestRefusal, block_done, inode, invalid_field, layout, ownership};
 use crate::settings::Settings;
 use crate::wire::keys::source;
 
 type Answer = v1::reply::Result;
 
-/// Parts of one object.
+/// The maximum number of parts of one object.
 const MAX_PARTS: usize = 10_000;
-/// Of what is kept about the parts of an object.
+/// The maximum size of the stored part list of an object, in bytes.
 const MAX_PART_LIST: usize = 1 << 20;
 
-pub(super) fn create(wire: v1::CreateUpload) -> Result<Command, Refused> {
+pub(super) fn create(wire: v1::CreateUpload) -> Result<Command, RequestRefusal> {
     if wire.properties.len() > MAX_XATTR {
-        return Err(too_long());
+        return Err(metadata_too_large());
     }
     Ok(Command::CreateUpload(CreateUpload {
         bucket: label(wire.bucket, "CreateUpload.bucket")?,
@@ -35,12 +35,12 @@ pub(super) fn create(wire: v1::CreateUpload) -> Result<Command, Refused> {
     }))
 }
 
-pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command, Refused> {
+pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command, RequestRefusal> {
     use v1::put_part::Content;
     if wire.properties.len() > MAX_XATTR {
-        return Err(too_long());
+        return Err(metadata_too_large());
     }
-    let content = match wire.content.ok_or(wrong("PutPart.content", "is missing"))? {
+    let content = match wire.content.ok_or(invalid_field("PutPart.content", "is missing"))? {
         Content::Written(complete) => PartContent::Written {
             inode: inode(complete.inode, "PutPart.written")?,
             last: complete.last.map(|wire| block_done(wire, "PutPart.written")).transpose()?,
@@ -56,12 +56,12 @@ pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command
     Ok(Command::PutPart(PutPart { upload: upload_name(wire.upload)?, number: part_number(wire.number)?, part }))
 }
 
-pub(super) fn complete(wire: v1::CompleteUpload, settings: &Settings) -> Result<Command, Refused> {
+pub(super) fn complete(wire: v1::CompleteUpload, settings: &Settings) -> Result<Command, RequestRefusal> {
     if wire.parts.len() > MAX_PARTS {
-        return Err(wrong("CompleteUpload.parts", "has more than 10000 items").into());
+        return Err(invalid_field("CompleteUpload.parts", "has more than 10000 items").into());
     }
     if wire.part_list.len() > MAX_PART_LIST {
-        return Err(too_long());
+        return Err(metadata_too_large());
     }
     let part = |part: v1::PartName| {
         Ok(PartName { number: part_number(part.number)?, inode: inode(part.inode, "PartName.inode")? })
@@ -72,7 +72,7 @@ pub(super) fn complete(wire: v1::CompleteUpload, settings: &Settings) -> Result<
         ownership: ownership(wire.ownership)?,
         layout: layout(wire.layout, settings)?,
         etag: label(wire.etag, "CompleteUpload.etag")?,
-        attributes: kept(&wire.properties, wire.attributes)?,
+        attributes: object_attributes(&wire.properties, wire.attributes)?,
         properties: wire.properties,
         condition: wire.condition.map(condition).transpose()?,
         part_list: wire.part_list,
@@ -86,11 +86,11 @@ pub(super) fn abort(wire: v1::AbortUpload) -> Result<Command, WireError> {
     Ok(Command::AbortUpload(AbortUpload { upload: upload_name(wire.upload)? }))
 }
 
-pub(super) fn begun(id: InodeId, initiated: Timestamp) -> Answer {
+pub(super) fn upload_created(id: InodeId, initiated: Timestamp) -> Answer {
     Answer::Upload(v1::Upload { id: id.get(), initiated: initiated.nanos(), ..Default::default() })
 }
 
-pub(super) fn stored(inode: InodeId, length: ByteSize, modified: Timestamp) -> Answer {
+pub(super) fn part_stored(inode: InodeId, length: ByteSize, modified: Timestamp) -> Answer {
     let inode = inode.get();
     let length = length.get();
     let modified = modified.nanos();
@@ -139,14 +139,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rubbish_about_uploads_is_refused_before_the_log() {
+    fn invalid_upload_operations_are_refused() {
         let settings = Settings::default();
         let named = || Some(v1::UploadName { bucket: "b".to_owned(), key: b"k".to_vec(), id: 9 });
         let long = v1::CreateUpload { properties: vec![0; MAX_XATTR + 1], ..Default::default() };
         assert_eq!(create(long).expect_err("too long").class.code(), Code::TooLarge);
         assert!(abort(v1::AbortUpload { upload: None }).is_err());
-        let nothing = v1::UploadName { id: 0, ..named().expect("some") };
-        assert!(abort(v1::AbortUpload { upload: Some(nothing) }).is_err());
+        let zero_id = v1::UploadName { id: 0, ..named().expect("some") };
+        assert!(abort(v1::AbortUpload { upload: Some(zero_id) }).is_err());
         assert!(abort(v1::AbortUpload { upload: named() }).is_ok());
         let written = |number| v1::PutPart {
             upload: named(),
@@ -159,15 +159,18 @@ mod tests {
         assert!(put_part(v1::PutPart { content: None, ..written(1) }, &settings).is_err());
         let shared = v1::put_part::Content::Shared(v1::put_part::Range::default());
         assert!(put_part(v1::PutPart { content: Some(shared), ..written(1) }, &settings).is_err());
-        let whole = |parts, part_list| v1::CompleteUpload {
+        let completion = |parts, part_list| v1::CompleteUpload {
             upload: named(),
             parts: vec![v1::PartName { number: 1, inode: 1 }; parts],
             ownership: Some(v1::Ownership::default()),
             part_list: vec![0; part_list],
             ..Default::default()
         };
-        assert!(complete(whole(MAX_PARTS, 0), &settings).is_ok());
-        assert!(complete(whole(MAX_PARTS + 1, 0), &settings).is_err());
-        assert_eq!(complete(whole(1, MAX_PART_LIST + 1), &settings).expect_err("long").class.code(), Code::TooLarge);
+        assert!(complete(completion(MAX_PARTS, 0), &settings).is_ok());
+        assert!(complete(completion(MAX_PARTS + 1, 0), &settings).is_err());
+        assert_eq!(
+            complete(completion(1, MAX_PART_LIST + 1), &settings).expect_err("long").class.code(),
+            Code::TooLarge
+        );
     }
 }

@@ -1,22 +1,22 @@
-//! Users, between RPC messages and what the state machine speaks.
+//! Converts users to and from their wire form.
 
 use namespace::command::{Command, User};
 use namespace::user::{UserOrder, UserRow};
 use proto::{WireError, v1};
 
 use super::fields::label;
-use super::{MAX_GROUPS, fit_page, principal, wrong};
+use super::{MAX_GROUPS, fit_page, invalid_field, principal};
 
 type Answer = v1::reply::Result;
 
 pub(super) fn change(wire: v1::ChangeUser) -> Result<Command, WireError> {
     use v1::change_user::Order;
-    let order = match wire.order.ok_or(wrong("ChangeUser.order", "is missing"))? {
+    let order = match wire.order.ok_or(invalid_field("ChangeUser.order", "is missing"))? {
         Order::Add(named) => UserOrder::Add { principal: principal(named)? },
         Order::Change(v1::change_user::Change { uid, gid, groups, disabled }) => {
             let groups = groups.map(|wire| wire.groups);
             if groups.as_ref().is_some_and(|groups| groups.len() > MAX_GROUPS) {
-                return Err(wrong("ChangeUser.groups", "has more than 1024 items"));
+                return Err(invalid_field("ChangeUser.groups", "has more than 1024 items"));
             }
             UserOrder::Change { uid, gid, groups, disabled }
         }
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rubbish_about_users_is_refused_before_the_log() {
+    fn invalid_user_changes_are_refused() {
         let wire = |name: &str, order| v1::ChangeUser { name: name.to_owned(), order };
         let groups = |count| {
             Some(Order::Change(Change { groups: Some(Groups { groups: vec![1; count] }), ..Change::default() }))

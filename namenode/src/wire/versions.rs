@@ -7,24 +7,24 @@ use proto::{WireError, v1};
 use types::{Code, VersionId, lifecycle};
 
 use super::attributes::class_name;
-use super::fields::{condition, key, label, wrong};
-use super::{Refused, trash};
+use super::fields::{condition, invalid_field, key, label};
+use super::{RequestRefusal, trash};
 use crate::settings::Settings;
 
 pub(super) fn set_versioning(wire: v1::SetVersioning) -> Result<Command, WireError> {
-    let versioning = wire.versioning.ok_or(wrong("SetVersioning.versioning", "is missing"))?.try_into()?;
+    let versioning = wire.versioning.ok_or(invalid_field("SetVersioning.versioning", "is missing"))?.try_into()?;
     Ok(SetVersioning { bucket: label(wire.bucket, "SetVersioning.bucket")?, versioning }.into())
 }
 
-pub(super) fn set_lifecycle(wire: v1::SetLifecycle) -> Result<Command, Refused> {
+pub(super) fn set_lifecycle(wire: v1::SetLifecycle) -> Result<Command, RequestRefusal> {
     let rules = lifecycle::decode(&wire.rules)
-        .map_err(|error| Refused { class: Code::InvalidArgument.into(), message: error.to_string() })?;
+        .map_err(|error| RequestRefusal { class: Code::InvalidArgument.into(), message: error.to_string() })?;
     Ok(SetLifecycle { bucket: label(wire.bucket, "SetLifecycle.bucket")?, rules }.into())
 }
 
 pub(super) fn set_lock(wire: v1::SetObjectLock) -> Result<Command, WireError> {
     use v1::set_object_lock::{Change, RetentionChange};
-    let change = match wire.change.ok_or(wrong("SetObjectLock.change", "is missing"))? {
+    let change = match wire.change.ok_or(invalid_field("SetObjectLock.change", "is missing"))? {
         Change::LegalHold(is_on) => LockChange::LegalHold { is_on },
         Change::Retention(RetentionChange { retention, bypass_governance }) => {
             LockChange::Retention { retention: retention.map(TryInto::try_into).transpose()?, bypass_governance }

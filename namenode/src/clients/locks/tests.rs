@@ -1,4 +1,4 @@
-//! The queue over a state in memory: proposals are applied when the test says so.
+//! Tests of the lock queue on an in-memory state. Each test controls when proposals are applied.
 
 use namespace::Effect;
 use namespace::command::{
@@ -11,24 +11,24 @@ use types::{ByteSize, ClusterId, Sequence, Timestamp};
 
 use super::*;
 
-type Proposed = (Request, Box<dyn FnOnce(Result<Answers, Refusal>) + Send>);
+type Proposed = (Request, Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>);
 
-/// Which wait ended, and how.
+/// The label of a completed wait, and its outcome.
 type EndedWait = (u32, String);
 
 /// Proposals that wait to be applied, in order.
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<Proposed>>>);
+struct ProposalLog(Arc<Mutex<Vec<Proposed>>>);
 
-impl Propose for Log {
-    fn propose(&self, request: Request, answered: Box<dyn FnOnce(Result<Answers, Refusal>) + Send>) {
-        self.0.lock().push((request, answered));
+impl Propose for ProposalLog {
+    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>) {
+        self.0.lock().push((request, on_complete));
     }
 }
 
 struct Fixture {
     state: MemoryView,
-    log: Log,
+    log: ProposalLog,
     queue: Arc<LockQueue>,
     thread: LockThread,
     ended: (crossbeam_channel::Sender<EndedWait>, crossbeam_channel::Receiver<EndedWait>),
@@ -37,14 +37,14 @@ struct Fixture {
 const ONE: SessionId = SessionId::new(1);
 const TWO: SessionId = SessionId::new(2);
 
-fn wish(owner: u64, (first, last): (u64, u64), kind: Option<LockKind>) -> LockRequest {
+fn range_lock(owner: u64, (first, last): (u64, u64), kind: Option<LockKind>) -> LockRequest {
     LockRequest { owner, family: LockFamily::Ranges, range: LockRange { first, last }, kind, pid: 1 }
 }
 
 impl Fixture {
-    /// Two sessions with streams 10 and 20, and the files 2 and 3.
+    /// Creates two sessions, on streams 10 and 20, and two files, with inodes 2 and 3.
     fn new() -> Self {
-        let log = Log::default();
+        let log = ProposalLog::default();
         let (queue, thread) = LockQueue::new(&Arc::default());
         queue.connect(log.clone());
         let mut fixture = Self { state: MemoryView::new(), log, queue, thread, ended: crossbeam_channel::unbounded() };
@@ -89,50 +89,50 @@ impl Fixture {
         applied.reply
     }
 
-    fn set(&mut self, session: SessionId, inode: u64, wish: LockRequest) {
-        self.apply(Some(session), Command::SetLock(SetLock { inode: InodeId::new(inode), wish, wait: false }))
+    fn set(&mut self, session: SessionId, inode: u64, lock: LockRequest) {
+        self.apply(Some(session), Command::SetLock(SetLock { inode: InodeId::new(inode), wish: lock, wait: false }))
             .expect("free");
     }
 
-    /// A wait with a name for the test.
-    fn ask(&self, name: u32, (session, stream): (SessionId, u64), inode: u64, wish: LockRequest) {
+    /// Submits a blocking request, which `name` identifies in the results.
+    fn acquire(&self, name: u32, (session, stream): (SessionId, u64), inode: u64, lock: LockRequest) {
         let inode = InodeId::new(inode);
-        let kind = wish.kind.expect("a lock");
+        let kind = lock.kind.expect("a lock");
         let origin = Some(Origin { session, sequence: Sequence::new(0) });
         let request =
-            Request { time: Timestamp::EPOCH, origin, command: command(inode, wish), principal: None, relay: None };
+            Request { time: Timestamp::EPOCH, origin, command: command(inode, lock), principal: None, relay: None };
         let ended = self.ended.0.clone();
-        let answered = Box::new(move |end| {
+        let on_complete = Box::new(move |end| {
             let text = match end {
-                Ended::Proposal(Ok(Answers { outcomes, .. })) => {
+                LockWaitOutcome::Proposal(Ok(ProposalResults { outcomes, .. })) => {
                     format!("{:?}", outcomes[0].as_ref().expect("granted"))
                 }
-                Ended::Proposal(Err(refusal)) => format!("{refusal:?}"),
-                Ended::Refused(code, _) => format!("{code:?}"),
+                LockWaitOutcome::Proposal(Err(refusal)) => format!("{refusal:?}"),
+                LockWaitOutcome::Refused(code, _) => format!("{code:?}"),
             };
             ended.send((name, text)).expect("the test waits");
         });
-        self.queue.ask(Wait { stream, session, inode, wish, kind, request, answered });
+        self.queue.acquire(LockWait { stream, session, inode, lock, kind, request, on_complete });
     }
 
-    /// Applies what is proposed and hands over what comes out, until nothing happens. Who is answered, in order.
+    /// Applies proposals and delivers their results until the queue is idle. Returns the completed waits in order.
     fn settle(&mut self) -> Vec<EndedWait> {
         loop {
             let proposed = std::mem::take(&mut *self.log.0.lock());
             let idle = proposed.is_empty();
-            for (request, answered) in proposed {
+            for (request, on_complete) in proposed {
                 let outcomes = vec![self.run(&request)];
-                answered(Ok(Answers { applied: 1, outcomes }));
+                on_complete(Ok(ProposalResults { applied: 1, outcomes }));
             }
             let mut messages = 0;
             while let Ok(message) = self.thread.messages.try_recv() {
                 messages += 1;
                 match message {
-                    Message::Stop => {}
-                    Message::Outcome(place, outcome) => {
-                        self.queue.outcome(&self.state, place, outcome).expect("readable");
+                    LockMessage::Stop => {}
+                    LockMessage::Outcome(key, outcome) => {
+                        self.queue.handle_outcome(&self.state, key, outcome).expect("readable");
                     }
-                    Message::Released => self.queue.look(&self.state).expect("readable"),
+                    LockMessage::Released => self.queue.retry_waiters(&self.state).expect("readable"),
                 }
             }
             if idle && messages == 0 {
@@ -153,22 +153,22 @@ fn refused(name: u32, code: Code) -> Vec<EndedWait> {
     vec![(name, format!("{code:?}"))]
 }
 
-/// Invariant 1: readers together, writers one after the other, in the order of coming.
+/// Invariant 1: readers are granted together and writers one at a time, in arrival order.
 #[test]
-fn waits_are_granted_in_order_as_far_as_they_do_not_conflict() {
+fn compatible_waits_are_granted_in_order() {
     let mut queue = Fixture::new();
-    queue.set(ONE, 2, wish(1, (0, 99), WRITE));
-    queue.ask(1, (TWO, 20), 2, wish(1, (0, 9), READ));
-    queue.ask(2, (TWO, 20), 2, wish(2, (5, 9), WRITE));
-    queue.ask(3, (TWO, 20), 2, wish(3, (0, 4), READ));
-    queue.ask(4, (TWO, 20), 2, wish(4, (50, 50), WRITE));
+    queue.set(ONE, 2, range_lock(1, (0, 99), WRITE));
+    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), READ));
+    queue.acquire(2, (TWO, 20), 2, range_lock(2, (5, 9), WRITE));
+    queue.acquire(3, (TWO, 20), 2, range_lock(3, (0, 4), READ));
+    queue.acquire(4, (TWO, 20), 2, range_lock(4, (50, 50), WRITE));
     assert_eq!(queue.settle(), vec![]);
-    queue.set(ONE, 2, wish(1, (0, 9), None));
+    queue.set(ONE, 2, range_lock(1, (0, 9), None));
     assert_eq!(queue.settle(), granted(&[1, 3]));
     queue.apply(Some(TWO), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 1 })).expect("released");
     assert_eq!(queue.settle(), granted(&[2]));
-    // A downgrade does not help a writer, a session's end does.
-    queue.set(ONE, 2, wish(1, (10, 99), READ));
+    // A downgrade does not unblock the writer, but the expiry of the holder's session does.
+    queue.set(ONE, 2, range_lock(1, (10, 99), READ));
     assert_eq!(queue.settle(), vec![]);
     queue.apply(None, Command::ExpireSession(ExpireSession { session: ONE, limit: 9 })).expect("over");
     assert_eq!(queue.settle(), granted(&[4]));
@@ -176,102 +176,102 @@ fn waits_are_granted_in_order_as_far_as_they_do_not_conflict() {
     assert!(queue.queue.interest().waited_for.is_empty());
 }
 
-/// Invariant 2: between the refusal and its arrival here, the lock was released.
+/// Invariant 2: the lock is released after the conflict is detected, but before the queue receives that result.
 #[test]
-fn a_release_that_overtakes_the_refusal_is_not_missed() {
+fn release_that_overtakes_conflict_is_not_missed() {
     let mut queue = Fixture::new();
-    queue.set(ONE, 2, wish(1, (0, 9), WRITE));
-    queue.ask(1, (TWO, 20), 2, wish(1, (0, 9), WRITE));
-    let (request, answered) = queue.log.0.lock().pop().expect("proposed");
+    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
+    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), WRITE));
+    let (request, on_complete) = queue.log.0.lock().pop().expect("proposed");
     let outcomes = vec![queue.run(&request)];
     assert!(outcomes[0].is_err());
-    queue.set(ONE, 2, wish(1, (0, 9), None));
-    let Ok(Message::Released) = queue.thread.messages.try_recv() else { panic!("it is told") };
-    queue.queue.look(&queue.state).expect("readable");
-    answered(Ok(Answers { applied: 1, outcomes }));
+    queue.set(ONE, 2, range_lock(1, (0, 9), None));
+    let Ok(LockMessage::Released) = queue.thread.messages.try_recv() else { panic!("it is told") };
+    queue.queue.retry_waiters(&queue.state).expect("readable");
+    on_complete(Ok(ProposalResults { applied: 1, outcomes }));
     assert_eq!(queue.settle(), granted(&[1]));
 }
 
-/// Invariant 4.
+/// Checks invariant 4.
 #[test]
-fn a_circle_of_waits_is_refused_to_the_one_that_closes_it() {
+fn wait_that_closes_cycle_fails_with_deadlock() {
     let mut queue = Fixture::new();
-    queue.set(ONE, 2, wish(1, (0, 9), WRITE));
-    queue.set(TWO, 3, wish(2, (0, 9), WRITE));
-    queue.set(TWO, 2, wish(3, (20, 29), WRITE));
-    queue.ask(1, (ONE, 10), 3, wish(1, (0, 0), READ));
-    queue.ask(2, (TWO, 20), 2, wish(3, (0, 0), READ));
+    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
+    queue.set(TWO, 3, range_lock(2, (0, 9), WRITE));
+    queue.set(TWO, 2, range_lock(3, (20, 29), WRITE));
+    queue.acquire(1, (ONE, 10), 3, range_lock(1, (0, 0), READ));
+    queue.acquire(2, (TWO, 20), 2, range_lock(3, (0, 0), READ));
     assert_eq!(queue.settle(), vec![], "a chain is no circle");
-    queue.ask(3, (TWO, 20), 2, wish(2, (20, 25), READ));
+    queue.acquire(3, (TWO, 20), 2, range_lock(2, (20, 25), READ));
     assert_eq!(queue.settle(), refused(3, Code::Deadlock), "2 waits for 3, 3 for 1, and 1 for 2");
-    queue.set(TWO, 3, wish(2, (0, 9), None));
+    queue.set(TWO, 3, range_lock(2, (0, 9), None));
     assert_eq!(queue.settle(), granted(&[1]));
 }
 
 #[test]
-fn two_who_upgrade_a_shared_lock_do_not_wait_forever() {
+fn concurrent_upgrades_report_deadlock() {
     let mut queue = Fixture::new();
-    queue.set(ONE, 2, wish(1, (0, 9), READ));
-    queue.set(TWO, 2, wish(1, (0, 9), READ));
-    queue.ask(1, (ONE, 10), 2, wish(1, (0, 9), WRITE));
-    queue.ask(2, (TWO, 20), 2, wish(1, (5, 5), WRITE));
+    queue.set(ONE, 2, range_lock(1, (0, 9), READ));
+    queue.set(TWO, 2, range_lock(1, (0, 9), READ));
+    queue.acquire(1, (ONE, 10), 2, range_lock(1, (0, 9), WRITE));
+    queue.acquire(2, (TWO, 20), 2, range_lock(1, (5, 5), WRITE));
     assert_eq!(queue.settle(), refused(2, Code::Deadlock));
 }
 
 #[test]
-fn a_wait_that_is_given_up_is_over_unless_it_is_just_granted() {
+fn cancel_interrupts_wait_unless_grant_is_in_flight() {
     let mut queue = Fixture::new();
     let inode = InodeId::new(2);
     let owner = LockOwner { session: TWO, owner: 1 };
-    queue.set(ONE, 2, wish(1, (0, 9), WRITE));
-    queue.ask(1, (TWO, 20), 2, wish(1, (0, 9), READ));
-    queue.ask(2, (TWO, 20), 2, wish(2, (0, 9), READ));
+    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
+    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), READ));
+    queue.acquire(2, (TWO, 20), 2, range_lock(2, (0, 9), READ));
     assert_eq!(queue.settle(), vec![]);
     queue.queue.cancel(owner, inode);
     assert_eq!(queue.settle(), refused(1, Code::Interrupted));
-    queue.set(ONE, 2, wish(1, (0, 9), None));
+    queue.set(ONE, 2, range_lock(1, (0, 9), None));
     assert_eq!(queue.settle(), granted(&[2]));
 
-    queue.ask(3, (TWO, 20), 2, wish(1, (0, 9), READ));
+    queue.acquire(3, (TWO, 20), 2, range_lock(1, (0, 9), READ));
     queue.queue.cancel(owner, inode);
     assert_eq!(queue.settle(), granted(&[3]), "the proposal was on its way");
-    queue.ask(4, (ONE, 10), 2, wish(1, (0, 9), WRITE));
+    queue.acquire(4, (ONE, 10), 2, range_lock(1, (0, 9), WRITE));
     queue.queue.cancel(LockOwner { session: ONE, owner: 1 }, inode);
     assert_eq!(queue.settle(), refused(4, Code::Interrupted), "on its way, and refused");
 }
 
-/// Invariant 3.
+/// Checks invariant 3.
 #[test]
-fn what_an_older_stream_asked_for_is_not_proposed_any_more() {
+fn waits_of_older_stream_are_dropped() {
     let mut queue = Fixture::new();
-    queue.set(ONE, 2, wish(1, (0, 9), WRITE));
-    queue.ask(1, (TWO, 20), 2, wish(1, (0, 9), WRITE));
+    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
+    queue.acquire(1, (TWO, 20), 2, range_lock(1, (0, 9), WRITE));
     assert_eq!(queue.settle(), vec![]);
     queue.queue.adopt(TWO, 21);
-    queue.ask(2, (TWO, 20), 2, wish(1, (0, 9), WRITE));
+    queue.acquire(2, (TWO, 20), 2, range_lock(1, (0, 9), WRITE));
     assert_eq!(queue.settle(), refused(2, Code::Busy));
-    queue.ask(3, (TWO, 21), 2, wish(2, (0, 9), WRITE));
-    queue.set(ONE, 2, wish(1, (0, 9), None));
+    queue.acquire(3, (TWO, 21), 2, range_lock(2, (0, 9), WRITE));
+    queue.set(ONE, 2, range_lock(1, (0, 9), None));
     assert_eq!(queue.settle(), granted(&[3]));
     queue.queue.stream_ended(20);
-    queue.ask(4, (TWO, 21), 2, wish(3, (0, 9), WRITE));
+    queue.acquire(4, (TWO, 21), 2, range_lock(3, (0, 9), WRITE));
     assert_eq!(queue.settle(), vec![]);
     queue.queue.stream_ended(21);
     queue.apply(Some(TWO), Command::ReleaseLocks(ReleaseLocks { inode: InodeId::new(2), owner: 2 })).expect("released");
     assert_eq!(queue.settle(), vec![]);
-    queue.set(ONE, 2, wish(1, (0, 9), WRITE));
+    queue.set(ONE, 2, range_lock(1, (0, 9), WRITE));
 }
 
 #[test]
-fn a_session_waits_for_so_many_locks_and_no_more() {
+fn waits_per_session_are_limited() {
     let mut queue = Fixture::new();
-    queue.set(ONE, 2, wish(1, (0, 0), WRITE));
-    let limit = u32::try_from(WAITS).expect("few");
+    queue.set(ONE, 2, range_lock(1, (0, 0), WRITE));
+    let limit = u32::try_from(MAX_WAITS_PER_SESSION).expect("few");
     for name in 0..limit {
-        queue.ask(name, (TWO, 20), 2, wish(u64::from(name), (0, 0), READ));
+        queue.acquire(name, (TWO, 20), 2, range_lock(u64::from(name), (0, 0), READ));
     }
-    queue.ask(limit, (TWO, 20), 2, wish(9999, (0, 0), READ));
+    queue.acquire(limit, (TWO, 20), 2, range_lock(9999, (0, 0), READ));
     assert_eq!(queue.settle(), refused(limit, Code::NoLocks));
-    queue.set(ONE, 2, wish(1, (0, 0), None));
-    assert_eq!(queue.settle().len(), WAITS);
+    queue.set(ONE, 2, range_lock(1, (0, 0), None));
+    assert_eq!(queue.settle().len(), MAX_WAITS_PER_SESSION);
 }

@@ -17,9 +17,9 @@ fn stream(watches: &Watches, number: u64, session: u64) {
     watches.adopt(SessionId::new(session), number);
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
-fn a_change_goes_to_those_who_watch_its_inode_and_did_not_make_it() {
+fn change_reaches_all_watchers_except_its_origin() {
     let watches = Watches::default();
     for (number, session) in [(1, 10), (2, 20), (3, 30)] {
         stream(&watches, number, session);
@@ -37,31 +37,31 @@ fn a_change_goes_to_those_who_watch_its_inode_and_did_not_make_it() {
     assert_eq!([1, 2].map(|number| watches.take(number)), [Some(WatchEvent::Changes(vec![name("c")])), None]);
 }
 
-/// Invariant 3.
+/// Checks invariant 3.
 #[test]
-fn a_slow_client_is_told_in_parts_and_past_the_bound_that_all_may_have_changed() {
+fn backlog_is_batched_and_overflow_invalidates_everything() {
     let watches = Watches::default();
     stream(&watches, 1, 10);
     watches.watch(1, DIRECTORY);
     let many = |count: usize| (0..count).map(|number| name(&format!("{number:05}"))).collect::<Vec<_>>();
-    watches.changed(None, many(PENDING));
-    let mut told = Vec::new();
-    while let Some(part) = watches.take(1) {
-        let WatchEvent::Changes(part) = part else { panic!("no more than may wait") };
-        assert!(part.len() <= TOLD);
-        told.extend(part);
+    watches.changed(None, many(MAX_PENDING_CHANGES));
+    let mut received = Vec::new();
+    while let Some(batch) = watches.take(1) {
+        let WatchEvent::Changes(batch) = batch else { panic!("no more than may wait") };
+        assert!(batch.len() <= MAX_CHANGES_PER_EVENT);
+        received.extend(batch);
     }
-    assert_eq!(told, many(PENDING));
-    watches.changed(None, many(PENDING + 1));
+    assert_eq!(received, many(MAX_PENDING_CHANGES));
+    watches.changed(None, many(MAX_PENDING_CHANGES + 1));
     watches.changed(None, vec![name("late")]);
     assert_eq!([watches.take(1), watches.take(1)], [Some(WatchEvent::Everything), None]);
     watches.changed(None, vec![name("after")]);
     assert_eq!(watches.take(1), Some(WatchEvent::Changes(vec![name("after")])));
 }
 
-/// Invariant 4.
+/// Checks invariant 4.
 #[test]
-fn what_is_watched_is_counted_and_goes_with_its_stream() {
+fn watches_are_counted_and_end_with_their_stream() {
     let watches = Watches::default();
     stream(&watches, 1, 10);
     stream(&watches, 2, 20);
@@ -79,10 +79,10 @@ fn what_is_watched_is_counted_and_goes_with_its_stream() {
 }
 
 #[test]
-fn a_stream_watches_so_many_inodes_and_no_more() {
+fn watches_per_stream_are_limited() {
     let watches = Watches::default();
     stream(&watches, 1, 10);
-    assert!((0..WATCHES as u64).all(|inode| watches.watch(1, InodeId::new(inode))));
-    assert!(!watches.watch(1, InodeId::new(WATCHES as u64)));
+    assert!((0..MAX_WATCHES_PER_STREAM as u64).all(|inode| watches.watch(1, InodeId::new(inode))));
+    assert!(!watches.watch(1, InodeId::new(MAX_WATCHES_PER_STREAM as u64)));
     assert!(watches.watch(1, InodeId::new(0)), "watched already");
 }

@@ -1,18 +1,18 @@
-//! Which node may report the result of an order.
+//! Checks that a result comes from the datanode that received the order.
 
 use proto::v1::task::Kind;
 use types::NodeId;
 
 use super::DatanodeOrders;
-use crate::wire::{Replica, TaskOutcome};
+use crate::wire::{ReportedReplica, TaskOutcome};
 
 impl DatanodeOrders {
-    /// Whether a result is of an order for this node. A result that anybody could report would add replicas that do not exist,
-    /// and have the good ones deleted.
+    /// Returns whether a result matches an order of this datanode. Without this check, a false result could list
+    /// replicas that do not exist and cause good ones to be deleted.
     pub(crate) fn is_assigned(&self, node: NodeId, outcome: &TaskOutcome) -> bool {
-        let key = |replica: &Replica| (replica.storage, replica.block, replica.generation);
+        let key = |replica: &ReportedReplica| (replica.storage, replica.block, replica.generation);
         let tasks = self.tasks();
-        let step = |replica: &Replica| tasks.steps.get(node, &(replica.block, replica.storage));
+        let step = |replica: &ReportedReplica| tasks.steps.get(node, &(replica.block, replica.storage));
         match outcome {
             TaskOutcome::Deleted { replica, due, .. } => tasks.deletions.get(node, &key(replica)) == Some(due),
             TaskOutcome::Copied { replica, instead_of, .. } => {
@@ -24,7 +24,7 @@ impl DatanodeOrders {
                         && copy.task.instead_of == instead_of
                 })
             }
-            // Nothing else finds damage to its bytes. Whose disk it is was checked when it was received.
+            // Only the datanode itself can detect damage. Its ownership of the volume was checked on receipt.
             TaskOutcome::Checked { .. } => true,
             TaskOutcome::Gathered { replica, .. }
             | TaskOutcome::Offered { replica, .. }

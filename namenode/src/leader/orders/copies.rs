@@ -14,11 +14,11 @@ use types::{BlockId, ByteSize, NodeId, StorageId};
 /// A copy without a result for this long is sent again. A writer may be waiting for it.
 pub(super) const COPY_RETRY: Duration = Duration::from_secs(10);
 
-/// The work that a datanode may have at a time.
+/// The limits on the concurrent copies of one datanode.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CopyBudget {
     pub(crate) copies: u32,
-    /// As a target, and once more as a source.
+    /// The limit on bytes in flight. It applies separately as a target and as a source.
     pub(crate) bytes: ByteSize,
     /// An order without a result for this long is abandoned.
     pub(crate) timeout: Duration,
@@ -92,7 +92,7 @@ impl CopyQueues {
         }
     }
 
-    /// Returns the budget of a running copy to its target and its source.
+    /// Releases the budget that a running copy uses on its target and its source.
     pub(super) fn free_slot(&mut self, block: BlockId) {
         let Some(copy) = self.copies.get(&block) else { return };
         let running = self.targets.entry(copy.target.node).or_default().running.get_mut(&block);

@@ -8,9 +8,9 @@ fn block(inode: u64) -> BlockId {
 }
 
 const BUDGET: CopyBudget = CopyBudget { copies: 9, bytes: ByteSize::new(100), timeout: Duration::from_secs(3600) };
-const NOTHING_WAITS: CopyBudget = CopyBudget { timeout: Duration::ZERO, ..BUDGET };
+const ZERO_TIMEOUT: CopyBudget = CopyBudget { timeout: Duration::ZERO, ..BUDGET };
 
-/// A copy of so many bytes onto the node of `LOCATION`.
+/// Orders a copy of `length` bytes to `LOCATION`.
 fn copy(orders: &DatanodeOrders, inode: u64, length: u64, live: usize, sources: &[u64]) {
     let location = |node: &u64| v1::Location { node: *node, ..Default::default() };
     let sources: Vec<_> = sources.iter().map(location).collect();
@@ -26,7 +26,7 @@ fn planned(target: BlockLocation, live: usize, task: v1::CopyReplica) -> Planned
     PlannedCopy { target, urgency: urgency(live), good_sources: task.sources.len(), reads: 1, task }
 }
 
-fn begun(orders: &DatanodeOrders) -> Vec<(u64, u64)> {
+fn start_copies(orders: &DatanodeOrders) -> Vec<(u64, u64)> {
     let tasks = orders.hand_out(NodeId::new(1), BUDGET);
     let source = |task: &v1::Task| match &task.kind {
         Some(v1::task::Kind::Copy(copy)) => copy.sources[0].node,
@@ -36,22 +36,22 @@ fn begun(orders: &DatanodeOrders) -> Vec<(u64, u64)> {
 }
 
 #[test]
-fn copies_are_spread_over_their_sources_and_keep_within_the_bytes() {
+fn copies_spread_over_sources_within_byte_budget() {
     let orders = DatanodeOrders::default();
     for inode in 1..=4 {
         copy(&orders, inode, 30, 2, &[7, 8]);
     }
-    assert_eq!(begun(&orders), [(1, 7), (2, 8), (3, 7)], "the fourth would be more than 100 bytes");
-    orders.copied(block(2));
-    assert_eq!(begun(&orders), [(4, 8)]);
-    assert_eq!(begun(&orders), []);
+    assert_eq!(start_copies(&orders), [(1, 7), (2, 8), (3, 7)], "the fourth would be more than 100 bytes");
+    orders.finish_copy(block(2));
+    assert_eq!(start_copies(&orders), [(4, 8)]);
+    assert_eq!(start_copies(&orders), []);
 }
 
 #[test]
-fn a_busy_source_is_waited_for_unless_it_has_the_last_copy() {
+fn only_last_replica_may_exceed_source_budget() {
     let orders = DatanodeOrders::default();
     copy(&orders, 1, 90, 2, &[7]);
-    assert_eq!(begun(&orders), [(1, 7)]);
+    assert_eq!(start_copies(&orders), [(1, 7)]);
     let other = BlockLocation { node: NodeId::new(2), storage: StorageId::from_bytes([8; 16]) };
     for (inode, live) in [(2, 2), (3, 1)] {
         let sources = vec![v1::Location { node: 7, ..Default::default() }];
@@ -59,26 +59,26 @@ fn a_busy_source_is_waited_for_unless_it_has_the_last_copy() {
         orders.copy(block(inode), planned(other, live, task));
     }
     assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(2), BUDGET)), [3]);
-    orders.copied(block(1));
+    orders.finish_copy(block(1));
     assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(2), BUDGET)), [2]);
 }
 
 #[test]
-fn a_copy_larger_than_the_budget_goes_alone() {
+fn copy_larger_than_budget_runs_alone() {
     let orders = DatanodeOrders::default();
     copy(&orders, 1, 500, 1, &[7]);
     copy(&orders, 2, 1, 2, &[8]);
-    assert_eq!(begun(&orders), [(1, 7)]);
-    orders.copied(block(1));
-    assert_eq!(begun(&orders), [(2, 8)]);
+    assert_eq!(start_copies(&orders), [(1, 7)]);
+    orders.finish_copy(block(1));
+    assert_eq!(start_copies(&orders), [(2, 8)]);
 }
 
 #[test]
-fn a_copy_is_repeated_until_it_has_a_result() {
+fn copy_is_resent_until_it_has_a_result() {
     let orders = DatanodeOrders::default();
     copy(&orders, 1, 90, 1, &[7]);
     copy(&orders, 2, 90, 2, &[7]);
-    assert_eq!(begun(&orders), [(1, 7)]);
+    assert_eq!(start_copies(&orders), [(1, 7)]);
     let start = Instant::now();
     let after = |retries, node| {
         copied_blocks(&orders.tasks().copies.hand_out(NodeId::new(node), BUDGET, start + COPY_RETRY * retries))
@@ -87,8 +87,8 @@ fn a_copy_is_repeated_until_it_has_a_result() {
         assert!(after(retries - 1, 1).is_empty() && after(retries, 2).is_empty());
         assert_eq!(after(retries, 1), [1], "the other one still waits for the budget");
     }
-    orders.copied(block(1));
-    assert_eq!(begun(&orders), [(2, 7)]);
+    orders.finish_copy(block(1));
+    assert_eq!(start_copies(&orders), [(2, 7)]);
 }
 
 fn copied_blocks(tasks: &[v1::Task]) -> Vec<u64> {
@@ -100,7 +100,7 @@ fn copied_blocks(tasks: &[v1::Task]) -> Vec<u64> {
 }
 
 #[test]
-fn a_node_copies_the_most_urgent_first_and_few_at_a_time() {
+fn copies_start_by_urgency_up_to_the_limit() {
     let orders = DatanodeOrders::default();
     for (inode, live) in [(1, 2), (2, 1), (3, 1)] {
         copy(&orders, inode, 1, live, &[7]);
@@ -109,29 +109,29 @@ fn a_node_copies_the_most_urgent_first_and_few_at_a_time() {
     assert!(orders.hand_out(NodeId::new(2), two).is_empty());
     assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(1), two)), [2, 3]);
     assert!(orders.hand_out(NodeId::new(1), two).is_empty());
-    orders.copied(block(2));
+    orders.finish_copy(block(2));
     assert_eq!(copied_blocks(&orders.hand_out(NodeId::new(1), two)), [1]);
     assert_eq!(orders.tasks().copies.abandon(Instant::now() + two.timeout, |_| true), [block(1), block(3)]);
     assert_eq!(orders.copies(), 0, "copies that take too long are forgotten");
 }
 
 #[test]
-fn a_deletion_is_handed_out_once() {
+fn deletion_is_sent_once() {
     let orders = DatanodeOrders::default();
     let due = |inode| DeletedReplica { due: Timestamp::EPOCH, block: block(inode), generation: GenStamp::FIRST };
     orders.offer_deletions(LOCATION, &[due(1), due(2)], 1);
-    assert_eq!(orders.hand_out(NodeId::new(1), NOTHING_WAITS).len(), 1);
+    assert_eq!(orders.hand_out(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
     orders.offer_deletions(LOCATION, &[due(1), due(2)], 9);
-    assert_eq!(orders.hand_out(NodeId::new(1), NOTHING_WAITS).len(), 1);
+    assert_eq!(orders.hand_out(NodeId::new(1), ZERO_TIMEOUT).len(), 1);
     assert_eq!(orders.deletion_room(LOCATION.storage, 5), 3);
     orders.deleted(LOCATION.storage, &[due(1), due(2)]);
     assert_eq!(orders.deletion_room(LOCATION.storage, 5), 5);
 }
 
 #[test]
-fn a_node_is_told_to_scrub_until_it_has_begun_that_pass() {
+fn scrub_order_stays_until_its_pass_starts() {
     let orders = DatanodeOrders::default();
-    let hand_out = |node| orders.hand_out(NodeId::new(node), NOTHING_WAITS);
+    let hand_out = |node| orders.hand_out(NodeId::new(node), ZERO_TIMEOUT);
     let order = |pass, cancel| vec![v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub { pass, cancel })) }];
     let scrub = |pass| order(pass, false);
     orders.scrub(&[NodeId::new(1), NodeId::new(2)], 7);
@@ -146,9 +146,9 @@ fn a_node_is_told_to_scrub_until_it_has_begun_that_pass() {
 }
 
 #[test]
-fn a_step_of_a_recovery_is_handed_out_until_it_has_a_result() {
+fn recovery_step_stays_until_finished_or_withdrawn() {
     let orders = DatanodeOrders::default();
-    let hand_out = || orders.hand_out(NodeId::new(1), NOTHING_WAITS);
+    let hand_out = || orders.hand_out(NodeId::new(1), ZERO_TIMEOUT);
     let offer = |generation| v1::task::Kind::Offer(v1::OfferReplica { generation, ..Default::default() });
     orders.order(block(1), LOCATION, offer(2));
     assert_eq!(hand_out(), [v1::Task { kind: Some(offer(2)) }]);
@@ -157,7 +157,7 @@ fn a_step_of_a_recovery_is_handed_out_until_it_has_a_result() {
     assert_eq!(hand_out(), [v1::Task { kind: Some(offer(3)) }], "a later one takes its place");
     orders.order(block(1), LOCATION, offer(4));
     orders.order(block(2), LOCATION, offer(5));
-    orders.ordered(block(1), LOCATION.storage);
+    orders.finish_step(block(1), LOCATION.storage);
     assert_eq!(hand_out(), [v1::Task { kind: Some(offer(5)) }]);
     orders.order(block(2), LOCATION, offer(6));
     orders.withdraw(block(2));
@@ -171,10 +171,10 @@ fn description_beyond_the_limit_is_ordered_once_another_has_ended() {
         orders.describe(block(inode), LOCATION, || v1::task::Kind::DescribeStripe(Default::default()));
         orders.tasks().steps.get(LOCATION.node, &(block(inode), LOCATION.storage)).is_some()
     };
-    let limit = DESCRIPTIONS as u64;
+    let limit = DESCRIPTION_LIMIT as u64;
     assert!((1..=limit).all(describe));
     assert!(!describe(limit + 1));
-    orders.ordered(block(1), LOCATION.storage);
+    orders.finish_step(block(1), LOCATION.storage);
     assert!(describe(limit + 1));
 }
 
@@ -182,12 +182,12 @@ fn description_beyond_the_limit_is_ordered_once_another_has_ended() {
 fn result_frees_the_budget_before_it_is_recorded() {
     let orders = DatanodeOrders::default();
     (1..=3).for_each(|inode| copy(&orders, inode, 90, 2, &[7]));
-    assert_eq!(begun(&orders), [(1, 7)]);
+    assert_eq!(start_copies(&orders), [(1, 7)]);
     orders.tasks().copies.free_slot(block(1));
-    assert_eq!(begun(&orders), [(2, 7)]);
+    assert_eq!(start_copies(&orders), [(2, 7)]);
     assert!(orders.is_copying(block(1)));
-    orders.copied(block(1));
-    assert_eq!(begun(&orders), [], "the budget is returned only once");
+    orders.finish_copy(block(1));
+    assert_eq!(start_copies(&orders), [], "the budget is returned only once");
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn waiting_copy_moves_ahead_when_its_block_loses_another_replica() {
     let orders = DatanodeOrders::default();
     (1..=3).for_each(|inode| copy(&orders, inode, 90, 2, &[7]));
     orders.expedite(block(3), urgency(1));
-    assert_eq!(begun(&orders), [(3, 7)]);
+    assert_eq!(start_copies(&orders), [(3, 7)]);
 }
 
 #[test]

@@ -4,30 +4,30 @@ use namespace::command::ExpireCalls;
 use namespace::relay;
 use namespace::view::ViewError;
 
-use super::{LOOK, Next, Task, Timer};
+use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
 const RESULTS_PER_COMMAND: u32 = 1000;
 
 pub(super) struct CallExpiry {
-    timer: Timer,
+    timer: IntervalTimer,
     /// The last key that was removed in this term.
     after: Vec<u8>,
     is_busy: bool,
 }
 
 impl CallExpiry {
-    pub(super) const fn new(timer: Timer) -> Self {
+    pub(super) const fn new(timer: IntervalTimer) -> Self {
         Self { timer, after: Vec::new(), is_busy: false }
     }
 }
 
-impl Task for CallExpiry {
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
-        if !std::mem::take(&mut self.is_busy) && !self.timer.is_due(LOOK) {
-            return Ok(Next::Wait);
+impl LeaderTask for CallExpiry {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
+        if !std::mem::take(&mut self.is_busy) && !self.timer.is_due(POLL_INTERVAL) {
+            return Ok(NextStep::Wait);
         }
         let last = relay::expired(&ctx.store.state().snapshot(), wall_clock(), &self.after, RESULTS_PER_COMMAND)?.pop();
         let command = ExpireCalls { after: self.after.clone(), limit: RESULTS_PER_COMMAND };
@@ -36,6 +36,6 @@ impl Task for CallExpiry {
         {
             (self.after, self.is_busy) = (last, true);
         }
-        Ok(Next::now_if(self.is_busy))
+        Ok(NextStep::now_if(self.is_busy))
     }
 }

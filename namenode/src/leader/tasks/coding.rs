@@ -26,21 +26,21 @@ use tracing::{debug, error, info, warn};
 use types::{StripeId, Timestamp};
 
 use super::repair::order_descriptions;
-use super::{BackgroundTask, LOOK, Next, STEP_TIME, Task, Timer};
+use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL, STEP_TIME};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::{Events, StripeResult};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::{RoundEvents, StripeResult};
 use crate::leader::session::LeaderSession;
 use crate::wire::{self, StripeFailure};
-use pass::Pass;
+use pass::CodingPass;
 use replacement::{Replacement, ReplacementId, ReplacementState};
 
 /// Passes over all blocks take at most this part of the time. The passes between them read only candidates.
-const SHARE: u32 = 20;
+const IDLE_FACTOR: u32 = 20;
 /// Stripes in progress in a small cluster. A larger one has one for every few volumes.
 const MIN_RUNNING: usize = 4;
 const VOLUMES_PER_STRIPE: usize = 4;
-/// Their parity must fit into the pending blocks of one session.
+/// The maximum number of stripes in progress. Their parity must fit into the pending blocks of one session.
 const MAX_RUNNING: usize = namespace::MAX_PENDING / types::storage_class::ErasureCode::MAX_PARITY;
 /// After this time, the check of a new stripe no longer vouches for the replicas at its homes.
 const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -49,7 +49,7 @@ const DESCRIPTION_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Coding {
     due: Instant,
     full_pass_due: Instant,
-    pass: Option<Pass>,
+    pass: Option<CodingPass>,
     planned: VecDeque<(StripePlan, Option<ReplacementId>)>,
     session: LeaderSession,
     running: BTreeMap<StripeId, Conversion>,
@@ -57,11 +57,11 @@ pub(super) struct Coding {
     next_replacement: ReplacementId,
     /// Committed stripes whose surplus replicas are removed once their parity is described, with the time at which repair takes over.
     untrimmed: BTreeMap<StripeId, Instant>,
-    /// Those of them that have got a description.
+    /// The stripes in `untrimmed` that have received a description.
     described: BTreeSet<StripeId>,
     /// The results of datanodes that wait for their turn.
     results: BTreeMap<StripeId, StripeResult>,
-    poll: Timer,
+    poll: IntervalTimer,
 }
 
 /// A stripe that is not committed yet. It is being encoded while it has no checksums, and checked afterwards.
@@ -74,7 +74,7 @@ struct Conversion {
     deadline: Instant,
 }
 
-impl Task for Coding {
+impl LeaderTask for Coding {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Coding)
     }
@@ -83,21 +83,21 @@ impl Task for Coding {
         true
     }
 
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         // After a restore, blocks may still be found to have a stripe.
         if ctx.is_held(self.kind()) || ctx.status.restore.is_reconciling() {
             self.stop(ctx);
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         self.trim_described(ctx, events)?;
         if self.pass.is_none() && Instant::now() >= self.due {
             // The pass computes the ages of blocks from the same time.
             let candidates = ctx.status.candidates.take_blocks(ctx.datanodes.health_facts().now);
-            self.pass = Some(Pass::new((Instant::now() < self.full_pass_due).then_some(candidates)));
+            self.pass = Some(CodingPass::new((Instant::now() < self.full_pass_due).then_some(candidates)));
         }
         let offered = if self.has_room() { replacement::take_offers(ctx) } else { Vec::new() };
         if self.pass.is_none() && self.is_idle() && offered.is_empty() {
-            return Ok(Next::now_if(!self.described.is_empty()));
+            return Ok(NextStep::now_if(!self.described.is_empty()));
         }
         let facts = ctx.datanodes.health_facts();
         if let Some((replacement, plans)) = Replacement::plan(ctx, offered, &facts, events)? {
@@ -118,7 +118,7 @@ impl Task for Coding {
             self.end_pass(ctx, pass);
         }
         self.report(ctx);
-        Ok(Next::now_if(is_scanning || can_begin || !self.results.is_empty() || !self.described.is_empty()))
+        Ok(NextStep::now_if(is_scanning || can_begin || !self.results.is_empty() || !self.described.is_empty()))
     }
 }
 
@@ -138,13 +138,13 @@ impl Coding {
             untrimmed: BTreeMap::new(),
             described: BTreeSet::new(),
             results: BTreeMap::new(),
-            poll: Timer(Instant::now()),
+            poll: IntervalTimer(Instant::now()),
         }
     }
 
-    fn end_pass(&mut self, ctx: &Context, pass: Pass) {
+    fn end_pass(&mut self, ctx: &LeaderContext, pass: CodingPass) {
         let now = Instant::now();
-        let rested = now + pass.work_time().saturating_mul(SHARE);
+        let rested = now + pass.work_time().saturating_mul(IDLE_FACTOR);
         let blocks = pass.leftovers.iter().map(|block| (Timestamp::EPOCH, *block)).collect();
         ctx.status.candidates.add(WorkCandidates { blocks, ..WorkCandidates::default() });
         self.due = now + ctx.settings.coding.coding_interval;
@@ -163,12 +163,12 @@ impl Coding {
         self.replacements.is_empty() || (self.planned.is_empty() && self.replacements.len() < replacement::MAX_RUNNING)
     }
 
-    fn report(&self, ctx: &Context) {
+    fn report(&self, ctx: &LeaderContext) {
         ctx.status.stripes.set_has_queue(self.planned.iter().any(|(_, replacement)| replacement.is_none()));
         ctx.status.counters.left(BackgroundTask::Coding, self.planned.len() + self.running.len());
     }
 
-    fn stop(&mut self, ctx: &Context) {
+    fn stop(&mut self, ctx: &LeaderContext) {
         self.running.keys().for_each(|stripe| ctx.status.orders.withdraw(stripe.parity_block(0)));
         ctx.status.successions.clear();
         // Otherwise the session expires, since safe mode refuses all commands.
@@ -180,7 +180,7 @@ impl Coding {
     }
 
     /// Continues the pass by one page unless enough stripes are planned. Returns whether it did.
-    fn scan(&mut self, ctx: &Context, facts: &Facts) -> Result<bool, ViewError> {
+    fn scan(&mut self, ctx: &LeaderContext, facts: &Facts) -> Result<bool, ViewError> {
         let Some(pass) = self.pass.as_mut().filter(|pass| !pass.is_complete() && self.planned.len() < MAX_RUNNING)
         else {
             return Ok(false);
@@ -191,7 +191,7 @@ impl Coding {
     }
 
     /// Begins planned stripes while there is room. Returns whether it has stopped only for lack of time.
-    fn begin_planned(&mut self, ctx: &Context, facts: &Facts) -> Result<bool, ViewError> {
+    fn begin_planned(&mut self, ctx: &LeaderContext, facts: &Facts) -> Result<bool, ViewError> {
         let started = Instant::now();
         while self.running.len() < most_running(facts)
             && let Some((plan, replacement)) = self.planned.pop_front()
@@ -206,7 +206,7 @@ impl Coding {
         Ok(false)
     }
 
-    fn take_results(&mut self, ctx: &Context, events: &mut Events, facts: &Facts) -> Result<(), ViewError> {
+    fn take_results(&mut self, ctx: &LeaderContext, events: &mut RoundEvents, facts: &Facts) -> Result<(), ViewError> {
         for result in events.stripes.extract_if(.., |result| self.running.contains_key(&result.stripe())) {
             let id = result.stripe();
             if self.running[&id].worker.storage == result.replica.storage {
@@ -227,7 +227,7 @@ impl Coding {
     /// Allocates the parity of a stripe and orders its encoding. Returns whether that was possible.
     fn begin(
         &mut self,
-        ctx: &Context,
+        ctx: &LeaderContext,
         plan: &StripePlan,
         replacement: Option<ReplacementId>,
         facts: &Facts,
@@ -268,7 +268,7 @@ impl Coding {
     }
 
     /// Orders the check after the encoding, and commits the stripe after the check.
-    fn advance(&mut self, ctx: &Context, result: StripeResult, facts: &Facts) -> Result<(), ViewError> {
+    fn advance(&mut self, ctx: &LeaderContext, result: StripeResult, facts: &Facts) -> Result<(), ViewError> {
         let id = result.stripe();
         let Some(conversion) = self.running.get_mut(&id) else {
             return Ok(());
@@ -296,7 +296,7 @@ impl Coding {
     }
 
     /// Commits a checked stripe, or keeps it for its replacement.
-    fn accept(&mut self, ctx: &Context, id: StripeId) -> Result<(), ViewError> {
+    fn accept(&mut self, ctx: &LeaderContext, id: StripeId) -> Result<(), ViewError> {
         let Some(Conversion { stripe, replacement, .. }) = self.running.remove(&id) else { return Ok(()) };
         match replacement.and_then(|id| self.replacements.get_mut(&id)) {
             Some(replacement) => replacement.add_checked(ctx, stripe),
@@ -306,7 +306,7 @@ impl Coding {
     }
 
     /// Returns whether the command was accepted. Otherwise it frees the parity.
-    fn commit(&mut self, ctx: &Context, stripes: &[Stripe], retire: &[StripeId]) -> Result<bool, ViewError> {
+    fn commit(&mut self, ctx: &LeaderContext, stripes: &[Stripe], retire: &[StripeId]) -> Result<bool, ViewError> {
         let add = stripes.iter().map(|stripe| (stripe.id, stripe.row())).collect();
         if let Err(reason) = self.session.propose(ctx, CommitStripes { add, retire: retire.to_vec() }.into()) {
             stripes.iter().for_each(|stripe| self.discard(ctx, stripe, &reason));
@@ -321,7 +321,7 @@ impl Coding {
     }
 
     /// Continues with the new stripes that have just got a description.
-    fn trim_described(&mut self, ctx: &Context, events: &Events) -> Result<(), ViewError> {
+    fn trim_described(&mut self, ctx: &LeaderContext, events: &RoundEvents) -> Result<(), ViewError> {
         self.untrimmed.retain(|_, until| Instant::now() < *until);
         let changed = events.changed.iter().map(|block| StripeId::new(block.inode().get()));
         self.described.extend(changed.filter(|id| self.untrimmed.contains_key(id)));
@@ -338,7 +338,7 @@ impl Coding {
 
     /// Removes the surplus replicas of a new stripe once its parity describes it. Repair would read the homes once more, although they have
     /// just been read.
-    fn describe_or_trim(&mut self, ctx: &Context, id: StripeId) -> Result<(), ViewError> {
+    fn describe_or_trim(&mut self, ctx: &LeaderContext, id: StripeId) -> Result<(), ViewError> {
         let Some(stripe) = Stripe::load(&ctx.store.state().snapshot(), id)? else { return Ok(()) };
         let facts = ctx.stripe_facts();
         if facts.describes && stripe.undescribed().next().is_some() {
@@ -353,8 +353,13 @@ impl Coding {
     }
 
     /// Commits the replacements that are complete, and gives up those that have failed.
-    fn end_replacements(&mut self, ctx: &Context, facts: &Facts, events: &mut Events) -> Result<(), ViewError> {
-        if !self.poll.is_due(LOOK) {
+    fn end_replacements(
+        &mut self,
+        ctx: &LeaderContext,
+        facts: &Facts,
+        events: &mut RoundEvents,
+    ) -> Result<(), ViewError> {
+        if !self.poll.is_due(POLL_INTERVAL) {
             return Ok(());
         }
         for (id, replacement) in std::mem::take(&mut self.replacements) {
@@ -379,7 +384,7 @@ impl Coding {
         Ok(())
     }
 
-    fn expire(&mut self, ctx: &Context, facts: &Facts) {
+    fn expire(&mut self, ctx: &LeaderContext, facts: &Facts) {
         let now = Instant::now();
         let is_over = |conversion: &Conversion| now >= conversion.deadline || facts.live(&conversion.worker).is_none();
         let over: Vec<StripeId> =
@@ -389,7 +394,7 @@ impl Coding {
         }
     }
 
-    fn fail(&mut self, ctx: &Context, id: StripeId, reason: &str) {
+    fn fail(&mut self, ctx: &LeaderContext, id: StripeId, reason: &str) {
         let Some(Conversion { stripe, replacement, .. }) = self.running.remove(&id) else { return };
         self.discard(ctx, &stripe, reason);
         self.abandon(replacement);
@@ -403,7 +408,7 @@ impl Coding {
         }
     }
 
-    fn discard(&mut self, ctx: &Context, Stripe { id, code, .. }: &Stripe, reason: &str) {
+    fn discard(&mut self, ctx: &LeaderContext, Stripe { id, code, .. }: &Stripe, reason: &str) {
         warn!(%id, reason, "coding of a stripe failed; its blocks keep their protection");
         ctx.status.orders.withdraw(id.parity_block(0));
         ctx.metrics.task_failed("encode");
@@ -447,14 +452,14 @@ pub(super) fn checker(stripe: &Stripe) -> BlockLocation {
 }
 
 /// Counts wrong parity and pauses the task (invariant 2). If the parity belongs to a committed stripe, repair retires that.
-pub(super) fn pause_for_wrong_parity(ctx: &Context, committed: Option<StripeId>) {
+pub(super) fn pause_for_wrong_parity(ctx: &LeaderContext, committed: Option<StripeId>) {
     ctx.status.stripes.record_mismatch(committed);
     let by = "the leader, because of wrong parity".to_owned();
     ctx.propose(vec![PauseTask { task: BackgroundTask::Coding, paused: true, by }.into()]);
 }
 
 /// Returns the time at which an order is given up. Its datanode may share the rate among several stripes.
-pub(super) fn deadline(ctx: &Context, stripe: &Stripe) -> Instant {
+pub(super) fn deadline(ctx: &LeaderContext, stripe: &Stripe) -> Instant {
     let bytes = MIN_RUNNING as u64 * stripe.code.width() as u64 * stripe.column_length.get();
     let paced = Duration::from_secs(bytes.checked_div(ctx.settings.coding.coding_rate.get()).unwrap_or(0));
     Instant::now() + ctx.settings.repair.copy_timeout + paced

@@ -1,13 +1,14 @@
 //! Joins the short extents of files that were written in small pieces, and frees blocks that are largely unused.
 //!
-//! A pass over the extents finds runs that are worth it (`namespace::compaction`). For each, a block is allocated in advance by a
-//! session of the leader's own, and every datanode that is to have a replica of it gathers the bytes for itself. When they are
-//! there, `JoinExtents` puts the block in the place of what the file still holds of the run.
+//! A pass over the extents finds runs that are worth rewriting (`namespace::compaction`). For each run, the leader's
+//! own session preallocates a block, and each target datanode gathers the bytes independently. `JoinExtents` then
+//! replaces the part of the run that the file still holds with that block.
 //!
-//! 1. What is under way is known to this leader only. With it goes its session, and with that the blocks that are in no file.
-//! 2. A block is put into a file only if all its replicas came out alike: each was made of bytes that were checked, and what
-//!    one alone got wrong after that is seen here.
-//! 3. A few runs are under way at once. The pass waits for them, so nothing grows.
+//! 1. Only this leader knows the work in progress. If it is lost, its session expires, which frees the blocks that no
+//!    file refers to.
+//! 2. A block is added to a file only if all its replicas have the same checksum. Their sources were verified, so this
+//!    catches corruption on a single target afterwards.
+//! 3. Only a few runs are in progress at a time. The pass waits for them, which bounds memory.
 
 mod pass;
 
@@ -26,43 +27,43 @@ use proto::v1;
 use tracing::{debug, error, info, warn};
 use types::{BlockId, GenStamp, StorageId};
 
-use super::{BackgroundTask, Next, STEP_TIME, Task};
+use super::{BackgroundTask, LeaderTask, NextStep, STEP_TIME};
 use crate::clock::wall_clock;
 use crate::datanodes::PlacementRequest;
-use crate::leader::context::Context;
-use crate::leader::events::{Events, GatheredReplica};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::{GatheredReplica, RoundEvents};
 use crate::leader::session::LeaderSession;
-use pass::{Pass, RunKind};
+use pass::{CompactionPass, RunKind};
 
 /// A file counts as being overwritten until it has been unchanged for this many intervals.
 const QUIET_INTERVALS: u32 = 5;
-/// Runs in progress in a small cluster. A larger one has one for every few datanodes.
+/// The limit on concurrent runs in a small cluster. A larger one allows one per [`VOLUMES_PER_RUN`] volumes.
 const MIN_RUNNING: usize = 4;
 const VOLUMES_PER_RUN: usize = 64;
-/// Runs that are found ahead of their turn.
-const WAITING: usize = 64;
-/// Replicas that are named as sources of one piece.
-const SOURCES: usize = 3;
-/// What stands for the leader among the clients.
-const CLIENT: &str = "compaction of the leading namenode";
+/// The number of queued runs at which the pass pauses.
+const MAX_QUEUED_RUNS: usize = 64;
+/// The maximum number of source replicas listed for one piece.
+const MAX_SOURCES: usize = 3;
+/// The client name of the leader's compaction session.
+const CLIENT_NAME: &str = "compaction of the leading namenode";
 
-/// The compaction of one term.
+/// The background task that compacts extents.
 pub(super) struct Compaction {
     due: Instant,
-    /// Until then, passes read only the files that have changed.
+    /// The time of the next full pass. Earlier passes read only the files that have changed.
     full_pass_due: Instant,
-    pass: Option<Pass>,
+    pass: Option<CompactionPass>,
     waiting: VecDeque<(RunKind, ExtentRun)>,
     session: LeaderSession,
-    running: BTreeMap<BlockId, Gathering>,
+    running: BTreeMap<BlockId, RunningJoin>,
 }
 
-struct Gathering {
+struct RunningJoin {
     run: ExtentRun,
     generation: GenStamp,
     least: u8,
-    given_up_at: Instant,
-    /// What each of the replicas became; not known yet.
+    deadline: Instant,
+    /// The checksum or error of each replica; `None` while its result is pending.
     replicas: BTreeMap<StorageId, Option<Result<u32, String>>>,
 }
 
@@ -73,7 +74,7 @@ impl Compaction {
             full_pass_due: now,
             pass: None,
             waiting: VecDeque::new(),
-            session: LeaderSession::new(CLIENT),
+            session: LeaderSession::new(CLIENT_NAME),
             running: BTreeMap::new(),
         }
     }
@@ -83,7 +84,7 @@ impl Compaction {
     }
 }
 
-impl Task for Compaction {
+impl LeaderTask for Compaction {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Compaction)
     }
@@ -92,58 +93,59 @@ impl Task for Compaction {
         true
     }
 
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if ctx.is_held(self.kind()) || ctx.status.restore.is_reconciling() {
             ctx.status.grace.set_compacted(ctx.status.grace.reclaimed());
             for block in std::mem::take(&mut self.running).into_keys() {
                 ctx.status.orders.withdraw(block);
             }
             self.session.abandon();
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         for GatheredReplica { block, storage, checksum } in std::mem::take(&mut events.gathered) {
-            ctx.status.orders.ordered(block, storage);
-            if let Some(Gathering { replicas, .. }) = self.running.get_mut(&block)
+            ctx.status.orders.finish_step(block, storage);
+            if let Some(RunningJoin { replicas, .. }) = self.running.get_mut(&block)
                 && let Some(result) = replicas.get_mut(&storage)
             {
                 *result = Some(checksum);
             }
         }
         let can_finish = self.finish_joins(ctx);
-        self.look_for_runs(ctx)?;
-        let most_running = || {
+        self.find_runs(ctx)?;
+        let max_running = || {
             (ctx.datanodes.repair_facts().members.len() / VOLUMES_PER_RUN)
                 .clamp(MIN_RUNNING, namespace::MAX_PENDING / 2)
         };
         let started = Instant::now();
         while !self.waiting.is_empty()
             && started.elapsed() < STEP_TIME
-            && self.running.len() < most_running()
+            && self.running.len() < max_running()
             && let Some((kind, run)) = self.waiting.pop_front()
         {
             self.begin_join(ctx, kind, run)?;
         }
-        let can_begin = !self.waiting.is_empty() && self.running.len() < most_running();
+        let can_begin = !self.waiting.is_empty() && self.running.len() < max_running();
         let is_idle = self.is_idle();
         self.session.maintain(ctx, is_idle);
         ctx.status.counters.left(BackgroundTask::Compaction, self.waiting.len() + self.running.len());
-        let can_scan = self.pass.as_ref().is_some_and(Pass::is_scanning) && self.waiting.len() < WAITING;
-        Ok(Next::now_if(can_finish || can_begin || can_scan))
+        let can_scan =
+            self.pass.as_ref().is_some_and(CompactionPass::is_scanning) && self.waiting.len() < MAX_QUEUED_RUNS;
+        Ok(NextStep::now_if(can_finish || can_begin || can_scan))
     }
 }
 
 impl Compaction {
     /// Continues the pass by one page. It ends when its runs are rewritten.
-    fn look_for_runs(&mut self, ctx: &Context) -> Result<(), ViewError> {
+    fn find_runs(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
         let now = Instant::now();
         let reclaimed = ctx.status.grace.reclaimed();
         let is_requested = reclaimed > ctx.status.grace.compacted();
         if self.is_idle() && (now >= self.due || is_requested) {
             let files = ctx.status.candidates.take_files();
             let is_full = is_requested || now >= self.full_pass_due;
-            self.pass = Some(Pass::new(now, reclaimed, (!is_full).then_some(files)));
+            self.pass = Some(CompactionPass::new(now, reclaimed, (!is_full).then_some(files)));
         }
-        let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < WAITING) else { return Ok(()) };
+        let Some(pass) = self.pass.as_mut().filter(|_| self.waiting.len() < MAX_QUEUED_RUNS) else { return Ok(()) };
         if pass.is_scanning() {
             let runs = pass.advance(&ctx.store.state().snapshot_for_scan())?;
             // A run may have to wait for its writer, so the next pass looks again.
@@ -168,7 +170,12 @@ impl Compaction {
     }
 
     /// Returns the part of a run that one block takes now. The rest of a sparse run waits again.
-    fn select(&mut self, ctx: &Context, (kind, mut run): (RunKind, ExtentRun), file: &Attributes) -> Option<ExtentRun> {
+    fn select(
+        &mut self,
+        ctx: &LeaderContext,
+        (kind, mut run): (RunKind, ExtentRun),
+        file: &Attributes,
+    ) -> Option<ExtentRun> {
         if kind == RunKind::Sparse {
             if let Some(rest) = run.split_off(file.block_size) {
                 self.waiting.push_front((kind, rest));
@@ -180,11 +187,12 @@ impl Compaction {
         run.that_fits(file.block_size).filter(|run| !(is_busy && run.is_mostly_remnants()))
     }
 
-    /// Has a run gathered. One that cannot be is found again by a later pass.
-    fn begin_join(&mut self, ctx: &Context, kind: RunKind, run: ExtentRun) -> Result<(), ViewError> {
+    /// Allocates a block for a run and orders its targets to gather it. A run that is skipped is found again by a later
+    /// pass.
+    fn begin_join(&mut self, ctx: &LeaderContext, kind: RunKind, run: ExtentRun) -> Result<(), ViewError> {
         let place = namespace::command::Where { base: run.inode, path: Vec::new() };
-        let held = ctx.store.state();
-        let state = held.snapshot();
+        let guard = ctx.store.state();
+        let state = guard.snapshot();
         let file = match query::stat(&state, Caller::SYSTEM, &place) {
             // A writer with a lease keeps all others from changing the file.
             Ok(file) if file.kind == Kind::File && !file.writing => file,
@@ -198,7 +206,7 @@ impl Compaction {
             return Ok(());
         };
         drop(state);
-        drop(held);
+        drop(guard);
         let least = ctx.settings.min_replicas_of(file.replication);
         let Some(targets) = targets(ctx, (kind, &run), (&file, &sources), &facts) else { return Ok(()) };
         let allocated =
@@ -217,14 +225,14 @@ impl Compaction {
             ctx.status.orders.order(block, *target, v1::task::Kind::Gather(task));
         }
         let paced = Duration::from_secs(MIN_RUNNING as u64 * run.bytes().get().checked_div(rate).unwrap_or(0));
-        let given_up_at = Instant::now() + ctx.settings.repair.copy_timeout + paced;
+        let deadline = Instant::now() + ctx.settings.repair.copy_timeout + paced;
         let replicas = targets.iter().map(|target| (target.storage, None)).collect();
-        self.running.insert(block, Gathering { run, generation, least, given_up_at, replicas });
+        self.running.insert(block, RunningJoin { run, generation, least, deadline, replicas });
         Ok(())
     }
 
-    /// Ends the joins of which all is known, or whose time is over. Returns whether it has stopped for lack of time.
-    fn finish_joins(&mut self, ctx: &Context) -> bool {
+    /// Finishes the joins that have all results or have timed out. Returns whether it ran out of time for this step.
+    fn finish_joins(&mut self, ctx: &LeaderContext) -> bool {
         if self.running.is_empty() {
             return false;
         }
@@ -237,11 +245,11 @@ impl Compaction {
                 *result = Some(Err("its datanode is lost".to_owned()));
             }
         }
-        let is_over =
-            |gathering: &Gathering| now >= gathering.given_up_at || gathering.replicas.values().all(Option::is_some);
-        let over: Vec<BlockId> =
-            self.running.iter().filter(|(_, gathering)| is_over(gathering)).map(|(block, _)| *block).collect();
-        for block in over {
+        let is_finished =
+            |gathering: &RunningJoin| now >= gathering.deadline || gathering.replicas.values().all(Option::is_some);
+        let finished: Vec<BlockId> =
+            self.running.iter().filter(|(_, gathering)| is_finished(gathering)).map(|(block, _)| *block).collect();
+        for block in finished {
             ctx.status.orders.withdraw(block);
             let Some(gathering) = self.running.remove(&block) else { continue };
             let inode = gathering.run.inode;
@@ -263,7 +271,7 @@ impl Compaction {
 
 /// Returns the volumes for the new block, unless they would give it a lower margin than its sources have.
 fn targets(
-    ctx: &Context,
+    ctx: &LeaderContext,
     (kind, run): (RunKind, &ExtentRun),
     (file, sources): (&Attributes, &[BlockRow]),
     facts: &Facts,
@@ -299,8 +307,8 @@ fn targets(
 /// The pieces that a datanode gathers, and the rows of their blocks.
 type Pieces = (Vec<v1::GatherPiece>, Vec<BlockRow>);
 
-/// Returns what is to be read where, or `None` if some of it cannot be read.
-fn pieces(ctx: &Context, state: &impl View, run: &ExtentRun, facts: &Facts) -> Result<Option<Pieces>, ViewError> {
+/// Returns the pieces of a run with their sources, or `None` if any piece is unreadable.
+fn pieces(ctx: &LeaderContext, state: &impl View, run: &ExtentRun, facts: &Facts) -> Result<Option<Pieces>, ViewError> {
     let mut rows = Vec::with_capacity(run.pieces.len());
     let mut pieces = Vec::with_capacity(run.pieces.len());
     for piece in &run.pieces {
@@ -313,7 +321,7 @@ fn pieces(ctx: &Context, state: &impl View, run: &ExtentRun, facts: &Facts) -> R
             .filter(|(liveness, _)| *liveness != Liveness::Dead)
             .collect();
         sources.sort_by_key(|(liveness, _)| *liveness);
-        let sources: Vec<BlockLocation> = sources.into_iter().map(|(_, location)| location).take(SOURCES).collect();
+        let sources: Vec<BlockLocation> = sources.into_iter().map(|(_, location)| location).take(MAX_SOURCES).collect();
         if sources.is_empty() {
             return Ok(None);
         }
@@ -330,25 +338,30 @@ fn pieces(ctx: &Context, state: &impl View, run: &ExtentRun, facts: &Facts) -> R
     Ok(Some((pieces, rows)))
 }
 
-fn finish_join(ctx: &Context, own: &mut LeaderSession, block: BlockId, gathering: Gathering) -> Result<(), String> {
-    let Gathering { run, generation, least, replicas, .. } = gathering;
-    let (made, failed) = sort(replicas);
+fn finish_join(
+    ctx: &LeaderContext,
+    session: &mut LeaderSession,
+    block: BlockId,
+    gathering: RunningJoin,
+) -> Result<(), String> {
+    let RunningJoin { run, generation, least, replicas, .. } = gathering;
+    let (written, failed) = partition_results(replicas);
     for (storage, reason) in &failed {
         ctx.metrics.task_failed("gather");
         warn!(%block, %storage, reason, "compaction of a replica failed");
     }
-    let mut sums: Vec<u32> = made.iter().map(|(_, sum)| *sum).collect();
+    let mut sums: Vec<u32> = written.iter().map(|(_, sum)| *sum).collect();
     sums.sort_unstable();
     sums.dedup();
-    // Invariant 2.
+    // All replicas must be identical (invariant 2).
     if sums.len() > 1 {
-        error!(%block, inode = %run.inode, ?made, "compacted replicas of the same data differ");
+        error!(%block, inode = %run.inode, made = ?written, "compacted replicas of the same data differ");
         return Err("replicas of the same data differ".to_owned());
     }
-    if made.len() < usize::from(least) {
-        return Err(format!("{} replicas were written, but {least} are needed", made.len()));
+    if written.len() < usize::from(least) {
+        return Err(format!("{} replicas were written, but {least} are needed", written.len()));
     }
-    let replicas = made.into_iter().map(|(storage, _)| storage).collect();
+    let replicas = written.into_iter().map(|(storage, _)| storage).collect();
     let join = Command::JoinExtents(JoinExtents {
         inode: run.inode,
         block: BlockDone { block, generation, length: run.bytes(), replicas },
@@ -356,21 +369,21 @@ fn finish_join(ctx: &Context, own: &mut LeaderSession, block: BlockId, gathering
         grace_nanos: ctx.delete_grace(),
         pieces: run.pieces,
     });
-    own.propose(ctx, join).map(drop)
+    session.propose(ctx, join).map(drop)
 }
 
-/// Replicas that were made, with their checksums, and those that were not, with the reason.
+/// The written replicas with their checksums, and the failed ones with their errors.
 type GatherResults = (Vec<(StorageId, u32)>, Vec<(StorageId, String)>);
 
-fn sort(replicas: BTreeMap<StorageId, Option<Result<u32, String>>>) -> GatherResults {
-    let mut made = Vec::new();
+fn partition_results(replicas: BTreeMap<StorageId, Option<Result<u32, String>>>) -> GatherResults {
+    let mut written = Vec::new();
     let mut failed = Vec::new();
     for (storage, result) in replicas {
         match result {
-            Some(Ok(sum)) => made.push((storage, sum)),
+            Some(Ok(sum)) => written.push((storage, sum)),
             Some(Err(reason)) => failed.push((storage, reason)),
             None => failed.push((storage, "its datanode did not reply in time".to_owned())),
         }
     }
-    (made, failed)
+    (written, failed)
 }

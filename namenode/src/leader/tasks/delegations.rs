@@ -12,14 +12,14 @@ use tracing::warn;
 use types::deferred::SILENCE;
 use types::{ByteSize, InodeId, Timestamp};
 
-use super::{Next, Task};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{LeaderTask, NextStep};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
-/// The time that a holder has which is not silent.
-const LONGEST: Duration = Duration::from_secs(30);
-/// Sessions or journals in one proposal.
-const AT_ONCE: usize = 64;
+/// How long a responsive holder may take to return a delegation.
+const RECALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// The maximum number of sessions or journals in one proposal.
+const BATCH_SIZE: usize = 64;
 
 #[derive(Default)]
 pub(super) struct Delegations {
@@ -29,8 +29,8 @@ pub(super) struct Delegations {
 
 impl Delegations {
     /// Returns the time until which grants may have an outdated layout, once after each change.
-    fn outdated_until(&mut self, ctx: &Context) -> Result<Option<Timestamp>, ViewError> {
-        let settings = ctx.effective.now();
+    fn outdated_until(&mut self, ctx: &LeaderContext) -> Result<Option<Timestamp>, ViewError> {
+        let settings = ctx.effective.current();
         let layout = (settings.files.replication, settings.files.block_size);
         match self.layout.replace(layout) {
             Some(before) if before == layout => Ok(None),
@@ -45,13 +45,13 @@ impl Delegations {
     }
 }
 
-impl Task for Delegations {
-    /// Readers wait for it.
+impl LeaderTask for Delegations {
+    /// Returns `true`, because readers are blocked until delegations are returned.
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let recalls = &ctx.status.recalls;
         let now = ctx.sessions.clock.now();
         if ctx.safe_mode {
@@ -71,7 +71,7 @@ impl Task for Delegations {
             };
             if holder != Some(recalled.session) {
                 recalls.ended(recalled);
-            } else if age >= LONGEST || age.min(ctx.sessions.silence(recalled.session)) >= SILENCE {
+            } else if age >= RECALL_TIMEOUT || age.min(ctx.sessions.silence(recalled.session)) >= SILENCE {
                 match journal {
                     Some(journal) => journals.push(journal.block),
                     None => drop(overdue.insert(recalled.session)),
@@ -82,12 +82,12 @@ impl Task for Delegations {
             warn!(%block, "a client does not close a write journal; recovering it");
             CloseJournal { block, replay: true }.into()
         };
-        ctx.propose(journals.into_iter().take(AT_ONCE).map(recover).collect());
+        ctx.propose(journals.into_iter().take(BATCH_SIZE).map(recover).collect());
         let revoke = |session| {
             warn!(%session, "a client does not return a delegation; revoking it discards its uncommitted changes");
             RevokeDelegations { session }.into()
         };
-        ctx.propose(overdue.into_iter().take(AT_ONCE).map(revoke).collect());
-        Ok(Next::Wait)
+        ctx.propose(overdue.into_iter().take(BATCH_SIZE).map(revoke).collect());
+        Ok(NextStep::Wait)
     }
 }

@@ -1,4 +1,4 @@
-//! Has datanodes delete the replicas whose time has come, and the oldest others of a volume that is nearly full.
+//! Orders the deletion of replicas that are due, and of the oldest pending ones on a volume that is nearly full.
 
 use std::time::{Duration, Instant};
 
@@ -8,9 +8,9 @@ use namespace::repair::Facts;
 use namespace::view::ViewError;
 use types::StorageId;
 
-use super::{BackgroundTask, LOOK, Next, Task};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{BackgroundTask, LeaderTask, NextStep, POLL_INTERVAL};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 use crate::leader::grace::time;
 
 /// The pending deletions in the whole cluster from which each volume gets only its share, within the two limits.
@@ -41,7 +41,7 @@ impl Deletion {
     }
 }
 
-impl Task for Deletion {
+impl LeaderTask for Deletion {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Deletion)
     }
@@ -50,28 +50,29 @@ impl Task for Deletion {
         true
     }
 
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if ctx.is_held(self.kind()) {
-            ctx.status.orders.take_back_deletions();
-            return Ok(Next::Wait);
+            ctx.status.orders.withdraw_deletions();
+            return Ok(NextStep::Wait);
         }
         let started = Instant::now();
         if !ctx.may_delete() || started < self.due {
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
-        let period = ctx.effective.now().removal.delete_grace;
-        let held = ctx.store.state();
-        let state = held.snapshot();
+        let period = ctx.effective.current().removal.delete_grace;
+        let guard = ctx.store.state();
+        let state = guard.snapshot();
         let due = ctx.status.grace.due(period, time(&state)?, BackupsRow::load(&state)?, Instant::now());
         let orders = &ctx.status.orders;
         let facts = ctx.datanodes.health_facts();
-        let block_size = ctx.effective.now().files.block_size.get();
+        let block_size = ctx.effective.current().files.block_size.get();
         for _ in 0..STEP {
             self.pass.after = query::next_volume_with_removals(&state, self.pass.after)?;
             let Some(storage) = self.pass.after else {
                 let DeletionPass { work_time, has_ordered, .. } = std::mem::take(&mut self.pass);
-                self.due = started + if has_ordered { LOOK } else { LOOK.max(work_time * IDLE_SHARE) };
-                return Ok(Next::Wait);
+                self.due =
+                    started + if has_ordered { POLL_INTERVAL } else { POLL_INTERVAL.max(work_time * IDLE_SHARE) };
+                return Ok(NextStep::Wait);
             };
             let most = limit_for_volume(orders.pending_deletions(), facts.members.len());
             let room = orders.deletion_room(storage, most);
@@ -86,7 +87,7 @@ impl Task for Deletion {
             }
         }
         self.pass.work_time += started.elapsed();
-        Ok(Next::Now)
+        Ok(NextStep::Now)
     }
 }
 

@@ -7,9 +7,9 @@ use namespace::replica_index;
 use namespace::view::ViewError;
 use tracing::info;
 
-use super::{Next, Task};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{LeaderTask, NextStep};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
 /// The blocks of one command.
 const STEP: u32 = 2000;
@@ -20,11 +20,11 @@ pub(super) struct Indexing {
     paused_until: Option<Instant>,
 }
 
-impl Task for Indexing {
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+impl LeaderTask for Indexing {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let started = Instant::now();
         if self.is_complete || ctx.level < replica_index::SINCE || Some(started) < self.paused_until {
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         self.is_complete = replica_index::is_complete(&*ctx.store)?;
         if !self.is_complete
@@ -34,6 +34,6 @@ impl Task for Indexing {
         }
         // Clients keep at least half of the time of the apply thread.
         self.paused_until = Some(Instant::now() + started.elapsed());
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }

@@ -1,11 +1,11 @@
-//! Compares what the disks hold with what the state says they hold.
+//! Compares the replicas on the disks with those that the state lists.
 //!
-//! A storage is due when its datanode or the leader is new to the other, when a change was missed, and every
-//! `digest_interval`. Then its digests are compared with those of a pass over its blocks. Of the buckets that differ,
-//! another pass collects what the state says, a bounded number at a time, and the datanode lists them page by page. Each
-//! difference is decided on the row as it is then (`namespace::inventory`).
+//! A storage is due after a restart of its datanode, a change of leader or a missed change, and every
+//! `digest_interval`. Its digests are then compared with those computed in a pass over its blocks. For a bounded number
+//! of differing buckets at a time, a second pass collects the expected replicas, and the datanode lists the actual ones
+//! page by page. Each difference is judged against the current row (`namespace::inventory`).
 //!
-//! The passes take a page of blocks in each round, from a snapshot of their own each: nothing waits for them.
+//! A pass reads one page of blocks per round, each from a new snapshot, so it blocks no other work.
 
 mod passes;
 
@@ -25,70 +25,71 @@ use types::inventory::{Digest, ReplicaChange, Stored};
 use types::{BlockId, StorageId};
 
 use super::repair::{CopyOrder, order_copy};
-use super::{LOOK, Next, Task, Timer};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 use crate::leader::inventories::InventoryBucket;
-use passes::{Collected, Collecting, Summing};
+use passes::{CollectionPass, DigestPass, ExpectedBucket};
 
-/// Rows looked at in one go.
+/// The number of rows read per step.
 const PAGE: usize = 1000;
-/// Replicas that the state says are in the buckets of one pass; at least one bucket is always taken.
-const COLLECTED: u64 = 200_000;
-/// A bucket whose next page does not come for so long is left for the next comparison.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// A pass begins when no more digests have arrived for this time, or after the longer one.
+/// The maximum number of expected replicas that one pass collects. A pass always takes at least one bucket.
+const MAX_COLLECTED: u64 = 200_000;
+/// How long to wait for the next page of a bucket before leaving it to the next comparison.
+const LISTING_TIMEOUT: Duration = Duration::from_secs(60);
+/// A pass starts once no digest has arrived for this long, or [`MAX_SETTLE`] after the first one.
 const SETTLE: Duration = Duration::from_millis(200);
 const MAX_SETTLE: Duration = Duration::from_secs(10);
-/// Replicas in one command.
-const DROPPED: usize = 1000;
-/// A comparison that found more to do than it could is made again after so long.
-const AGAIN: Duration = Duration::from_secs(5);
-/// Regular comparisons take at most this part of the time.
-const SHARE: u32 = 10;
+/// The maximum number of replicas dropped or adopted in one proposal.
+const BATCH_SIZE: usize = 1000;
+/// The delay before repeating a comparison that left work undone.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// The inverse of the share of time that periodic comparisons may take.
+const IDLE_FACTOR: u32 = 10;
 /// A block that is found through the replica index costs about as much as this many in a scan of all blocks, for each of three replicas.
 const INDEX_COST: usize = 12;
 /// No more digests are compared while this many buckets wait to be listed.
 const MAX_WAITING: usize = 100_000;
-/// Buckets whose difference is remembered as harmless. Others are listed at each comparison.
+/// The maximum number of buckets whose difference is remembered as harmless. Others are listed in every comparison.
 const MAX_SETTLED: usize = 1_000_000;
-/// Unexpected replicas that wait for the end of a copy of their block. The next comparison finds others.
+/// The maximum number of unexpected replicas that wait for a copy of their block to end. The next comparison finds the
+/// rest.
 const MAX_POSTPONED: usize = 10_000;
 
-/// The comparison of one term.
-pub(super) struct Inventory {
+/// The background task that compares inventories.
+pub(super) struct InventoryComparison {
     /// When every storage is due again.
     due: Instant,
     /// No regular comparison begins before this time, which each step of a pass postpones.
-    rested: Instant,
-    step: Step,
-    /// Buckets that differ and are not looked at yet.
-    waiting: BTreeMap<InventoryBucket, Waiting>,
-    /// Buckets that differ for good reasons, as long as the difference of their digests stays.
+    not_before: Instant,
+    step: ComparisonPhase,
+    /// The differing buckets that have not been listed yet.
+    waiting: BTreeMap<InventoryBucket, DifferingBucket>,
+    /// The buckets with a harmless difference. They are skipped while the difference of their digests is unchanged.
     settled: BTreeMap<InventoryBucket, Digest>,
     /// A finished pass with differences that are not among the waiting ones yet.
-    summed: Option<Summing>,
+    summed: Option<DigestPass>,
     postponed: Vec<(BlockLocation, Stored)>,
-    poll: Timer,
-    /// Something was found that could not be done yet.
+    poll: IntervalTimer,
+    /// Whether a difference was found that could not be handled yet.
     unfinished: bool,
-    /// The same, not counting deletions: the state does not describe the disks yet.
+    /// Like `unfinished`, but ignoring deletions: the state does not describe the disks yet.
     deferred: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Waiting {
-    /// About how many replicas the state says are in it.
+struct DifferingBucket {
+    /// The estimated number of replicas that the state lists in the bucket.
     replicas: u64,
     /// The digest of the disk minus that of the state, if they were compared.
     difference: Option<Digest>,
 }
 
-enum Step {
+enum ComparisonPhase {
     Idle { ready: Option<DigestArrivals> },
-    Summing(Summing),
-    Collecting(Collecting),
-    Listing(Listing),
+    DigestPass(DigestPass),
+    CollectionPass(CollectionPass),
+    BucketListings(BucketListings),
 }
 
 /// The digests that wait for a pass.
@@ -107,107 +108,107 @@ impl DigestArrivals {
     }
 }
 
-struct Listing {
-    open: BTreeMap<InventoryBucket, Open>,
+struct BucketListings {
+    open: BTreeMap<InventoryBucket, BucketListing>,
 }
 
 /// A bucket that is being listed.
-struct Open {
-    collected: Collected,
+struct BucketListing {
+    collected: ExpectedBucket,
     since: Instant,
     acted: bool,
 }
 
-impl Inventory {
+impl InventoryComparison {
     pub(super) fn new(now: Instant, interval: Duration) -> Self {
         Self {
             due: now + interval,
-            rested: now,
-            step: Step::Idle { ready: None },
+            not_before: now,
+            step: ComparisonPhase::Idle { ready: None },
             waiting: BTreeMap::new(),
             settled: BTreeMap::new(),
             summed: None,
             postponed: Vec::new(),
-            poll: Timer(now),
+            poll: IntervalTimer(now),
             unfinished: false,
             deferred: false,
         }
     }
 }
 
-/// What disks have beside what the state lists, by storage.
+/// The unlisted replicas found in one step, grouped by the action that they need.
 #[derive(Default)]
-struct Orphans {
-    /// To be dropped.
+struct OrphanActions {
+    /// The replicas to delete, by storage.
     drops: BTreeMap<StorageId, (BlockLocation, Vec<OrphanReplica>)>,
-    /// Of inodes that were never handed out: the first, and how many.
-    strangers: BTreeMap<StorageId, (BlockId, u64)>,
-    /// To be listed without a copy order, in safe mode and after a restore.
+    /// Per storage, the first block and the number of replicas whose inode was never allocated.
+    foreign: BTreeMap<StorageId, (BlockId, u64)>,
+    /// The commands that list replicas without a copy order, in safe mode and after a restore.
     adoptions: Vec<Command>,
-    /// Their blocks are being copied.
+    /// The replicas whose blocks are being copied.
     postponed: Vec<(BlockLocation, Stored)>,
-    /// There is no room for the order that a replica needs.
+    /// Whether an order was skipped because the queue was full.
     deferred: bool,
 }
 
-impl Task for Inventory {
+impl LeaderTask for InventoryComparison {
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let facts = ctx.datanodes.repair_facts();
-        let mut found = Orphans::default();
-        if self.poll.is_due(LOOK) {
+        let mut orphans = OrphanActions::default();
+        if self.poll.is_due(POLL_INTERVAL) {
             for (location, stored) in std::mem::take(&mut self.postponed) {
-                decide(ctx, location, &Difference::Unexpected(stored), &facts, &mut found)?;
+                decide(ctx, location, &Difference::Unexpected(stored), &facts, &mut orphans)?;
             }
         }
         for (location, delta) in std::mem::take(&mut events.changes) {
-            self.changed(ctx, location, &delta, &facts, &mut found)?;
+            self.handle_change(ctx, location, &delta, &facts, &mut orphans)?;
         }
-        for (place, page) in std::mem::take(&mut events.pages) {
-            self.listed(ctx, place, &page, &facts, &mut found)?;
+        for (key, page) in std::mem::take(&mut events.pages) {
+            self.handle_page(ctx, key, &page, &facts, &mut orphans)?;
         }
-        for (storage, (first, replicas)) in found.strangers {
+        for (storage, (first, replicas)) in orphans.foreign {
             warn!(
                 %storage, replicas, %first,
                 "keeping replicas of inodes that were never allocated; does the disk belong to another state?"
             );
         }
-        for commands in found.adoptions.chunks(DROPPED) {
+        for commands in orphans.adoptions.chunks(BATCH_SIZE) {
             for error in ctx.propose(commands.to_vec()).into_iter().filter_map(Result::err) {
                 debug!(%error, "cannot add a discovered replica");
             }
         }
-        self.postponed.extend(found.postponed.into_iter().take(MAX_POSTPONED - self.postponed.len()));
-        self.deferred |= found.deferred;
+        self.postponed.extend(orphans.postponed.into_iter().take(MAX_POSTPONED - self.postponed.len()));
+        self.deferred |= orphans.deferred;
         // A volume that has just returned may hold parity that is still to be adopted.
         let may_drop =
             |storage: &StorageId, _: &mut _| ctx.may_delete() && !ctx.status.restore.is_unreconciled(*storage);
-        drop_orphans(ctx, found.drops.extract_if(.., may_drop).collect());
-        self.unfinished |= found.deferred || !found.drops.is_empty();
+        drop_orphans(ctx, orphans.drops.extract_if(.., may_drop).collect());
+        self.unfinished |= orphans.deferred || !orphans.drops.is_empty();
         let started = Instant::now();
-        let is_scanning = matches!(self.step, Step::Summing(_) | Step::Collecting(_));
+        let is_scanning = matches!(self.step, ComparisonPhase::DigestPass(_) | ComparisonPhase::CollectionPass(_));
         self.compare(ctx, &facts)?;
         if is_scanning {
-            self.rested = self.rested.max(started) + started.elapsed() * SHARE;
+            self.not_before = self.not_before.max(started) + started.elapsed() * IDLE_FACTOR;
         }
-        Ok(Next::now_if(matches!(self.step, Step::Summing(_) | Step::Collecting(_))))
+        Ok(NextStep::now_if(matches!(self.step, ComparisonPhase::DigestPass(_) | ComparisonPhase::CollectionPass(_))))
     }
 }
 
-impl Inventory {
-    /// Goes on with the comparison.
-    fn compare(&mut self, ctx: &Context, facts: &Facts) -> Result<(), ViewError> {
+impl InventoryComparison {
+    /// Advances the comparison by one step.
+    fn compare(&mut self, ctx: &LeaderContext, facts: &Facts) -> Result<(), ViewError> {
         match &mut self.step {
-            Step::Idle { ready } => {
+            ComparisonPhase::Idle { ready } => {
                 let now = Instant::now();
                 // A reconciliation waits for the end of all comparisons, which regular ones could postpone for ever.
-                if now >= self.due.max(self.rested) && (self.deferred || !ctx.status.restore.is_reconciling()) {
+                if now >= self.due.max(self.not_before) && (self.deferred || !ctx.status.restore.is_reconciling()) {
                     self.due = now + ctx.settings.repair.digest_interval;
                     self.deferred = false;
-                    ctx.status.inventories.all_due();
+                    ctx.status.inventories.mark_all_due();
                 }
                 let count = ctx.status.inventories.count_ready();
                 let has_room = self.waiting.len() < MAX_WAITING;
@@ -217,13 +218,13 @@ impl Inventory {
                     if ready.get_or_insert(DigestArrivals { count, first: now, last: now }).have_ended(count, now) {
                         let disks = ctx.status.inventories.take_due();
                         let cursor = cursor_over(ctx, disks.keys().copied().collect(), facts)?;
-                        self.step = Step::Summing(Summing::new(disks, cursor));
+                        self.step = ComparisonPhase::DigestPass(DigestPass::new(disks, cursor));
                     }
                 } else if !self.waiting.is_empty() {
                     self.step = collect(ctx, &mut self.waiting, facts)?;
                 } else {
                     if std::mem::take(&mut self.unfinished) {
-                        self.due = self.due.min(now + AGAIN);
+                        self.due = self.due.min(now + RETRY_DELAY);
                     }
                     if !self.deferred {
                         ctx.status.inventories.end_comparison();
@@ -231,104 +232,110 @@ impl Inventory {
                 }
                 Ok(())
             }
-            Step::Summing(summing) => {
+            ComparisonPhase::DigestPass(summing) => {
                 if summing.page(&ctx.store.state().snapshot_for_scan())?
-                    && let Step::Summing(summed) = std::mem::replace(&mut self.step, Step::Idle { ready: None })
+                    && let ComparisonPhase::DigestPass(summed) =
+                        std::mem::replace(&mut self.step, ComparisonPhase::Idle { ready: None })
                 {
                     self.summed = Some(summed);
                 }
                 Ok(())
             }
-            Step::Collecting(collecting) => {
+            ComparisonPhase::CollectionPass(collecting) => {
                 if collecting.page(&ctx.store.state().snapshot_for_scan())? {
                     let expected = std::mem::take(&mut collecting.expected);
                     self.step = list(ctx, expected);
                 }
                 Ok(())
             }
-            Step::Listing(listing) => {
-                listing.open.retain(|place, open| {
-                    let waits = open.since.elapsed() < PATIENCE;
-                    if !waits {
-                        warn!(storage = %place.0, bucket = place.1.number(), "inventory request unanswered");
-                        ctx.status.inventories.ask_no_more(place);
+            ComparisonPhase::BucketListings(listing) => {
+                listing.open.retain(|key, open| {
+                    let is_pending = open.since.elapsed() < LISTING_TIMEOUT;
+                    if !is_pending {
+                        warn!(storage = %key.0, bucket = key.1.number(), "inventory request unanswered");
+                        ctx.status.inventories.cancel_page_request(key);
                         self.deferred = true;
                         self.unfinished = true;
                     }
-                    waits
+                    is_pending
                 });
                 if listing.open.is_empty() {
-                    self.step = Step::Idle { ready: None };
+                    self.step = ComparisonPhase::Idle { ready: None };
                 }
                 Ok(())
             }
         }
     }
 
-    /// A datanode said what happened to a replica.
-    fn changed(
+    /// Handles a change of a replica that its datanode has reported.
+    fn handle_change(
         &mut self,
-        ctx: &Context,
+        ctx: &LeaderContext,
         location: BlockLocation,
         delta: &ReplicaChange,
         facts: &Facts,
-        found: &mut Orphans,
+        orphans: &mut OrphanActions,
     ) -> Result<(), ViewError> {
         let difference = match delta {
             ReplicaChange::Stored(stored) => Difference::Unexpected(*stored),
             ReplicaChange::Deleted { block, .. } => Difference::Missing(*block),
             ReplicaChange::Left { block, generation } => Difference::Left { block: *block, generation: *generation },
             ReplicaChange::BucketMismatch(bucket) => {
-                let waiting = Waiting { replicas: PAGE as u64, difference: None };
+                let waiting = DifferingBucket { replicas: PAGE as u64, difference: None };
                 self.waiting.entry((location.storage, *bucket)).or_insert(waiting);
                 return Ok(());
             }
-            // It is recorded already.
+            // The task for replica reports has already recorded the damage.
             ReplicaChange::Bad { .. } => return Ok(()),
         };
-        decide(ctx, location, &difference, facts, found).map(drop)
+        decide(ctx, location, &difference, facts, orphans).map(drop)
     }
 
-    fn listed(
+    /// Compares a received page with the expected replicas, and requests the next page if there is one.
+    fn handle_page(
         &mut self,
-        ctx: &Context,
-        place: InventoryBucket,
+        ctx: &LeaderContext,
+        key: InventoryBucket,
         page: &Page,
         facts: &Facts,
-        found: &mut Orphans,
+        orphans: &mut OrphanActions,
     ) -> Result<(), ViewError> {
-        let Step::Listing(listing) = &mut self.step else { return Ok(()) };
-        let Some(open) = listing.open.get_mut(&place) else { return Ok(()) };
-        let Some(node) = ctx.status.inventories.node_of(place.0) else { return Ok(()) };
-        if !ctx.status.inventories.is_answered(&place, page) {
+        let ComparisonPhase::BucketListings(listing) = &mut self.step else { return Ok(()) };
+        let Some(open) = listing.open.get_mut(&key) else { return Ok(()) };
+        let Some(node) = ctx.status.inventories.node_of(key.0) else { return Ok(()) };
+        if !ctx.status.inventories.accept_page(&key, page) {
             return Ok(());
         }
-        let location = BlockLocation { node, storage: place.0 };
+        let location = BlockLocation { node, storage: key.0 };
         for difference in inventory::compare(&open.collected.expected, page) {
-            open.acted |= decide(ctx, location, &difference, facts, found)?;
+            open.acted |= decide(ctx, location, &difference, facts, orphans)?;
         }
         open.since = Instant::now();
         match page.until {
-            Some(until) => ctx.status.inventories.ask(place, Some(until)),
+            Some(until) => ctx.status.inventories.request_page(key, Some(until)),
             None => {
                 if let (false, Some(difference)) = (open.acted, open.collected.difference)
                     && self.settled.len() < MAX_SETTLED
                 {
-                    self.settled.insert(place, difference);
+                    self.settled.insert(key, difference);
                 }
-                listing.open.remove(&place);
+                listing.open.remove(&key);
             }
         }
         Ok(())
     }
 }
 
-/// Takes as many buckets as one pass may collect.
-fn collect(ctx: &Context, waiting: &mut BTreeMap<InventoryBucket, Waiting>, facts: &Facts) -> Result<Step, ViewError> {
+/// Starts a collection pass over as many waiting buckets as fit in [`MAX_COLLECTED`].
+fn collect(
+    ctx: &LeaderContext,
+    waiting: &mut BTreeMap<InventoryBucket, DifferingBucket>,
+    facts: &Facts,
+) -> Result<ComparisonPhase, ViewError> {
     let mut expected = BTreeMap::new();
-    let mut room = COLLECTED;
-    while let Some((place, Waiting { replicas, difference })) = waiting.pop_first() {
-        expected.insert(place, Collected { difference, expected: BTreeMap::new() });
+    let mut room = MAX_COLLECTED;
+    while let Some((key, DifferingBucket { replicas, difference })) = waiting.pop_first() {
+        expected.insert(key, ExpectedBucket { difference, expected: BTreeMap::new() });
         room = room.saturating_sub(replicas);
         if waiting.first_key_value().is_none_or(|(_, next)| next.replicas > room) {
             break;
@@ -337,37 +344,37 @@ fn collect(ctx: &Context, waiting: &mut BTreeMap<InventoryBucket, Waiting>, fact
     let storages: BTreeSet<StorageId> = expected.keys().map(|(storage, _)| *storage).collect();
     let removals = Vec::from_iter(storages);
     let cursor = cursor_over(ctx, removals.clone(), facts)?;
-    Ok(Step::Collecting(Collecting { cursor, expected, removals, last_removal: None }))
+    Ok(ComparisonPhase::CollectionPass(CollectionPass { cursor, expected, removals, last_removal: None }))
 }
 
 /// Returns the cheaper of the two cursors that cover the blocks of some volumes.
-fn cursor_over(ctx: &Context, volumes: Vec<StorageId>, facts: &Facts) -> Result<BlockCursor, ViewError> {
+fn cursor_over(ctx: &LeaderContext, volumes: Vec<StorageId>, facts: &Facts) -> Result<BlockCursor, ViewError> {
     match volumes.len() * INDEX_COST > facts.members.len() {
         true => Ok(BlockCursor::all()),
         false => BlockCursor::on_volumes(&*ctx.store, volumes),
     }
 }
 
-/// Has the datanodes list the buckets.
-fn list(ctx: &Context, collected: BTreeMap<InventoryBucket, Collected>) -> Step {
+/// Requests the first page of each bucket from its datanode.
+fn list(ctx: &LeaderContext, collected: BTreeMap<InventoryBucket, ExpectedBucket>) -> ComparisonPhase {
     let since = Instant::now();
     let mut open = BTreeMap::new();
-    for (place, collected) in collected {
-        if ctx.status.inventories.node_of(place.0).is_some() {
-            ctx.status.inventories.ask(place, None);
-            open.insert(place, Open { collected, since, acted: false });
+    for (key, collected) in collected {
+        if ctx.status.inventories.node_of(key.0).is_some() {
+            ctx.status.inventories.request_page(key, None);
+            open.insert(key, BucketListing { collected, since, acted: false });
         }
     }
-    Step::Listing(Listing { open })
+    ComparisonPhase::BucketListings(BucketListings { open })
 }
 
-/// Decides about a difference on the row as it is now. True: something is to be done.
+/// Judges a difference against the current row, and acts on it. Returns `false` if the difference is harmless.
 fn decide(
-    ctx: &Context,
+    ctx: &LeaderContext,
     location: BlockLocation,
     difference: &Difference,
     facts: &Facts,
-    found: &mut Orphans,
+    orphans: &mut OrphanActions,
 ) -> Result<bool, ViewError> {
     let block = match difference {
         Difference::Missing(block) | Difference::Unexpected(Stored { block, .. }) | Difference::Left { block, .. } => {
@@ -376,23 +383,23 @@ fn decide(
     };
     if ctx.status.orders.is_copying(block) {
         if let Difference::Unexpected(stored) = difference {
-            found.postponed.push((location, *stored));
+            orphans.postponed.push((location, *stored));
         }
         return Ok(true);
     }
-    let held = ctx.store.state();
-    let state = held.snapshot();
+    let guard = ctx.store.state();
+    let state = guard.snapshot();
     let row = query::block(&state, block)?;
-    let known = match &row {
+    let expected = match &row {
         Some(row) if restore::is_restored(&state, row)? => ExpectedReplica::Restored(row),
         Some(row) => ExpectedReplica::Row(row),
         None if query::was_handed_out(&state, block.inode())? => ExpectedReplica::Removed,
         None => ExpectedReplica::NeverHandedOut,
     };
-    match (inventory::judge(known, location.storage, difference, facts), &row, difference) {
+    match (inventory::judge(expected, location.storage, difference, facts), &row, difference) {
         (Verdict::Leave, None, Difference::Unexpected(_)) => {
-            let (_, strangers) = found.strangers.entry(location.storage).or_insert((block, 0));
-            *strangers += 1;
+            let (_, foreign) = orphans.foreign.entry(location.storage).or_insert((block, 0));
+            *foreign += 1;
             return Ok(false);
         }
         (Verdict::Leave, ..) => return Ok(false),
@@ -400,20 +407,20 @@ fn decide(
         (Verdict::Wait, ..) => return Ok(true),
         (Verdict::Check { generation, length }, ..) => {
             info!(%block, storage = %location.storage, "replica differs from its metadata; verification ordered");
-            found.deferred |= !ctx.status.orders.check(location, block, generation, length);
+            orphans.deferred |= !ctx.status.orders.check(location, block, generation, length);
         }
         // After a restore, the operator judges the loss in safe mode. Readers verify the replica, and so does repair before it relies on it.
         (Verdict::Adopt, Some(row), _) if ctx.safe_mode || ctx.status.restore.is_reconciling() => {
-            found.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
+            orphans.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
         }
-        (Verdict::Adopt, Some(row), _) if !ctx.may_copy(adoption_urgency(row, facts)) => found.deferred = true,
+        (Verdict::Adopt, Some(row), _) if !ctx.may_copy(adoption_urgency(row, facts)) => orphans.deferred = true,
         (Verdict::Adopt, Some(row), _) => {
             info!(%block, storage = %location.storage, "adopting an orphan replica");
             adopt(ctx, block, row, location, facts);
         }
         (Verdict::Drop, _, Difference::Unexpected(Stored { generation, .. }) | Difference::Left { generation, .. }) => {
             debug!(%block, %generation, storage = %location.storage, "replica is not needed");
-            let (_, replicas) = found.drops.entry(location.storage).or_insert_with(|| (location, Vec::new()));
+            let (_, replicas) = orphans.drops.entry(location.storage).or_insert_with(|| (location, Vec::new()));
             replicas.push(OrphanReplica { block, generation: *generation });
         }
         (Verdict::Adopt, None, _) | (Verdict::Drop, _, Difference::Missing(_)) => {
@@ -423,11 +430,11 @@ fn decide(
     Ok(true)
 }
 
-fn drop_orphans(ctx: &Context, drops: BTreeMap<StorageId, (BlockLocation, Vec<OrphanReplica>)>) {
+fn drop_orphans(ctx: &LeaderContext, drops: BTreeMap<StorageId, (BlockLocation, Vec<OrphanReplica>)>) {
     let grace_nanos = ctx.delete_grace();
     for (location, replicas) in drops.into_values() {
         info!(storage = %location.storage, replicas = replicas.len(), "replicas are not needed");
-        for replicas in replicas.chunks(DROPPED) {
+        for replicas in replicas.chunks(BATCH_SIZE) {
             let command = Command::DropUnlisted(DropUnlisted { location, replicas: replicas.to_vec(), grace_nanos });
             for outcome in ctx.propose(vec![command]) {
                 if let Err(error) = outcome {
@@ -438,8 +445,8 @@ fn drop_orphans(ctx: &Context, drops: BTreeMap<StorageId, (BlockLocation, Vec<Or
     }
 }
 
-/// Has the datanode read the replica, as if it had copied it there: then it is listed.
-fn adopt(ctx: &Context, block: BlockId, row: &BlockRow, location: BlockLocation, facts: &Facts) {
+/// Adopts an orphan replica through a copy order to its own volume: the datanode verifies it, and the result lists it.
+fn adopt(ctx: &LeaderContext, block: BlockId, row: &BlockRow, location: BlockLocation, facts: &Facts) {
     let urgency = adoption_urgency(row, facts);
     let others: Vec<BlockLocation> =
         row.replicas.iter().filter(|other| facts.members.contains_key(&other.storage)).copied().collect();

@@ -9,10 +9,10 @@ use namespace::version::LifecycleWalk;
 use namespace::view::ViewError;
 use tracing::{debug, info, warn};
 
-use super::{BackgroundTask, Next, Task};
+use super::{BackgroundTask, LeaderTask, NextStep};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
 /// The pause after a walk is at least this many times as long as the walk, and at least `SHORTEST_PAUSE`.
 const PAUSE_FACTOR: u32 = 10;
@@ -38,7 +38,7 @@ impl Lifecycle {
         Self { start, walk: LifecycleWalk::default(), waiting: None, removed: 0, refused: 0, blocked: BTreeSet::new() }
     }
 
-    fn expire(&mut self, ctx: &Context, command: ExpireObjects) {
+    fn expire(&mut self, ctx: &LeaderContext, command: ExpireObjects) {
         match ctx.propose(vec![command.clone().into()]).pop() {
             Some(Ok(Reply::Expired { removed, refused })) => {
                 (self.removed, self.refused) = (self.removed + u64::from(removed), self.refused + u64::from(refused));
@@ -55,7 +55,7 @@ impl Lifecycle {
         }
     }
 
-    fn finish(&mut self, ctx: &Context) {
+    fn finish(&mut self, ctx: &LeaderContext) {
         let took = self.start.elapsed();
         if self.removed > 0 {
             info!(count = self.removed, ?took, "lifecycle rules removed objects or changed their class");
@@ -71,30 +71,30 @@ impl Lifecycle {
     }
 }
 
-impl Task for Lifecycle {
+impl LeaderTask for Lifecycle {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Lifecycle)
     }
 
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if let Some(waiting) = self.waiting.take() {
             self.expire(ctx, waiting);
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         if self.walk == LifecycleWalk::default() {
             if Instant::now() < self.start {
-                return Ok(Next::Wait);
+                return Ok(NextStep::Wait);
             }
             self.start = Instant::now();
         }
         let page = self.walk.step(&ctx.store.state().snapshot(), wall_clock())?;
         let Some((bucket, objects)) = page else {
             self.finish(ctx);
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         };
         if !objects.is_empty() {
             self.expire(ctx, ExpireObjects { bucket, objects, keep_nanos: ctx.delete_grace() });
         }
-        Ok(Next::Now)
+        Ok(NextStep::Now)
     }
 }

@@ -1,4 +1,4 @@
-//! The tasks, one file each, in the order in which they run.
+//! The background tasks, one per file, and the order in which they run.
 
 pub(super) mod balance;
 mod calls;
@@ -30,53 +30,55 @@ use std::time::{Duration, Instant};
 use namespace::background_task::BackgroundTask;
 use namespace::view::ViewError;
 
-use super::context::Context;
-use super::events::Events;
+use super::context::LeaderContext;
+use super::events::RoundEvents;
 use crate::settings::Settings;
 
-/// Between two looks at what changes by the passing of time alone.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval at which tasks check conditions that no event announces, such as timeouts.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A task that waits for a proposal for each item takes no further item in a step after this time.
 const STEP_TIME: Duration = Duration::from_millis(20);
 
-/// Background work of the leader. It begins with a term and is dropped with it.
-pub(super) trait Task {
-    /// Under which name operators see and pause it. None: it always runs and is not listed.
+/// A unit of the leader's background work. It is created at the start of a term and dropped at its end.
+pub(super) trait LeaderTask {
+    /// Returns the name under which operators see and pause the task, or `None` if it is not listed and cannot be
+    /// paused.
     fn kind(&self) -> Option<BackgroundTask> {
         None
     }
 
-    /// Whether it also runs in safe mode and while it is paused. Such a task sees itself to what it may change then.
+    /// Returns whether the task also runs in safe mode and while paused. Such a task must restrict its own changes
+    /// then.
     fn runs_while_held(&self) -> bool {
         false
     }
 
     /// Does a bounded part of the work. An error means that the state cannot be read, and ends the namenode.
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError>;
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError>;
 }
 
 /// When a task wants its next step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Next {
-    /// At once: there is work that waits for nobody.
+pub(super) enum NextStep {
+    /// Immediately, because more work is ready.
     Now,
     /// With the next event, or after a pause.
     Wait,
 }
 
-impl Next {
+impl NextStep {
     const fn now_if(busy: bool) -> Self {
         if busy { Self::Now } else { Self::Wait }
     }
 }
 
-/// Is due at intervals.
+/// A periodic timer, which holds its next deadline.
 #[derive(Debug, Clone, Copy)]
-struct Timer(Instant);
+struct IntervalTimer(Instant);
 
-impl Timer {
-    /// Whether it is due now; then it is due again after `interval`.
+impl IntervalTimer {
+    /// Returns whether the deadline has passed, and if so sets the next one to `interval` from now.
     fn is_due(&mut self, interval: Duration) -> bool {
         let now = Instant::now();
         let due = now >= self.0;
@@ -88,7 +90,7 @@ impl Timer {
 }
 
 /// A task with its name in the metrics.
-pub(super) type NamedTask = (&'static str, Box<dyn Task>);
+pub(super) type NamedTask = (&'static str, Box<dyn LeaderTask>);
 
 /// A group of tasks that share a thread.
 #[derive(Debug, Clone, Copy)]
@@ -108,33 +110,33 @@ impl Lane {
 
     /// Returns the tasks of a term that begins `now`.
     pub(super) fn tasks(self, now: Instant, settings: &Settings) -> Vec<NamedTask> {
-        let look = Timer(now);
+        let poll = IntervalTimer(now);
         match self {
             Self::Urgent => vec![
                 ("reports", Box::new(replicas::ReplicaReports)),
-                ("node_keys", Box::new(node_keys::NodeKeys { look, is_done: false })),
-                ("token_keys", Box::new(token_keys::TokenKeys { look })),
-                ("sessions", Box::new(sessions::Sessions { look })),
+                ("node_keys", Box::new(node_keys::NodeKeys { poll, is_done: false })),
+                ("token_keys", Box::new(token_keys::TokenKeys { poll })),
+                ("sessions", Box::new(sessions::SessionExpiry { poll })),
                 ("delegations", Box::new(delegations::Delegations::default())),
                 ("recovery", Box::new(recovery::Recovery::new(now))),
             ],
             Self::Bulk => vec![
                 ("reports", Box::new(replicas::ReplicaReports)),
                 ("reconciliation", Box::new(reconciliation::Reconciliation::default())),
-                ("calls", Box::new(calls::CallExpiry::new(look))),
-                ("uploads", Box::new(uploads::Uploads::new(now))),
+                ("calls", Box::new(calls::CallExpiry::new(poll))),
+                ("uploads", Box::new(uploads::UploadExpiry::new(now))),
                 ("deletion", Box::new(deletion::Deletion::new(now))),
                 ("compaction", Box::new(compaction::Compaction::new(now, settings.compaction.compaction_interval))),
                 ("coding", Box::new(coding::Coding::new(now + settings.coding.coding_interval))),
-                ("ttl", Box::new(ttl::Ttl::new(now))),
+                ("ttl", Box::new(ttl::TtlExpiry::new(now))),
                 ("lifecycle", Box::new(lifecycle::Lifecycle::new(now))),
-                ("sealing", Box::new(sealing::Sealing::new(look))),
-                ("snapshots", Box::new(snapshots::SnapshotSchedules::new(look))),
-                ("trash", Box::new(trash::Trash { look, pending: false })),
-                ("garbage", Box::new(garbage::Garbage { look, pending: true })),
+                ("sealing", Box::new(sealing::Sealing::new(poll))),
+                ("snapshots", Box::new(snapshots::SnapshotSchedules::new(poll))),
+                ("trash", Box::new(trash::TrashExpiry { poll, pending: false })),
+                ("garbage", Box::new(garbage::GarbageCollection { poll, pending: true })),
                 ("indexing", Box::new(indexing::Indexing::default())),
-                ("jobs", Box::new(jobs::Jobs::new(now))),
-                ("inventory", Box::new(inventory::Inventory::new(now, settings.repair.digest_interval))),
+                ("jobs", Box::new(jobs::JobRunner::new(now))),
+                ("inventory", Box::new(inventory::InventoryComparison::new(now, settings.repair.digest_interval))),
                 ("repair", Box::new(repair::Repair::new(now))),
             ],
         }

@@ -6,30 +6,30 @@ use namespace::query;
 use namespace::view::ViewError;
 use tracing::{info, warn};
 
-use super::{LOOK, Next, Task, Timer};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
 pub(super) struct NodeKeys {
-    pub(super) look: Timer,
+    pub(super) poll: IntervalTimer,
     pub(super) is_done: bool,
 }
 
-impl Task for NodeKeys {
+impl LeaderTask for NodeKeys {
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
-        if !self.is_done && self.look.is_due(LOOK) {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
+        if !self.is_done && self.poll.is_due(POLL_INTERVAL) {
             self.is_done = adopt(ctx)?;
         }
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }
 
-/// Returns whether there is nothing left to try.
-fn adopt(ctx: &Context) -> Result<bool, ViewError> {
+/// Proposes the configured keys if the state has none. Returns `false` if the proposal must be retried.
+fn adopt(ctx: &LeaderContext) -> Result<bool, ViewError> {
     let listed = ctx.settings.access.node_keys.iter().flatten();
     let nodes: Vec<_> =
         listed.map(|(name, key)| NodeKey { name: name.clone(), key: PublicKey::from_bytes(*key.as_bytes()) }).collect();

@@ -17,14 +17,14 @@ use proto::v1;
 use tracing::{debug, info, warn};
 use types::{BlockId, InodeId, StorageId};
 
-use super::{Next, Task};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{LeaderTask, NextStep};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 use crate::wire::DescriptionPage;
 
-/// Precedes every parity block.
+/// A block id that precedes every parity block.
 const START: BlockId = BlockId::new(InodeId::ROOT, 0);
-/// Removals that are read at a time.
+/// The number of pending deletions read per query.
 const PAGE: usize = 10_000;
 
 #[derive(Default)]
@@ -33,35 +33,35 @@ pub(super) struct Reconciliation {
     /// The version of the topology in which no volume was pending.
     idle_version: Option<u64>,
     /// One volume of a datanode at a time, because the pages travel in its heartbeats.
-    listings: BTreeMap<StorageId, Listing>,
+    listings: BTreeMap<StorageId, DescriptionListing>,
     listed: BTreeSet<StorageId>,
     /// Set once a comparison of all disks was requested after the last listing.
     is_comparing: bool,
 }
 
-struct Listing {
+struct DescriptionListing {
     location: BlockLocation,
     after: BlockId,
     /// The stripes whose parity on this volume is scheduled for deletion. The state has retired them, and must not adopt them again.
     retired: BTreeSet<InodeId>,
 }
 
-impl Task for Reconciliation {
+impl LeaderTask for Reconciliation {
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if !self.is_loaded && ctx.level >= margin::SINCE {
             load(ctx)?;
             self.is_loaded = true;
         }
         if !ctx.status.restore.is_restored() {
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         let topology = ctx.datanodes.topology();
         if self.idle_version == Some(topology.version) {
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         let pending = pending_volumes(ctx, &topology.health);
         self.idle_version = pending.is_empty().then_some(topology.version);
@@ -70,14 +70,14 @@ impl Task for Reconciliation {
             self.continue_listing(ctx, storage, page);
         }
         for (storage, listing) in self.listings.extract_if(.., |storage, _| !pending.contains_key(storage)) {
-            ctx.status.orders.ordered(listing.after, storage);
+            ctx.status.orders.finish_step(listing.after, storage);
         }
         let mut busy: BTreeSet<_> = self.listings.values().map(|listing| listing.location.node).collect();
         for location in pending.values().filter(|location| !self.listed.contains(&location.storage)) {
             self.is_comparing = false;
             if busy.insert(location.node) {
                 let retired = scheduled_inodes(&ctx.store.state().snapshot(), location.storage)?;
-                let listing = Listing { location: *location, after: START, retired };
+                let listing = DescriptionListing { location: *location, after: START, retired };
                 listing.order(ctx);
                 self.listings.insert(location.storage, listing);
             }
@@ -85,15 +85,15 @@ impl Task for Reconciliation {
         if !pending.is_empty() && self.listings.is_empty() {
             self.compare(ctx, pending.into_keys().collect())?;
         }
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }
 
 impl Reconciliation {
     /// Adopts the stripes of a page, and orders the next one. A page whose stripes were not all decided is requested again.
-    fn continue_listing(&mut self, ctx: &Context, storage: StorageId, page: Result<DescriptionPage, String>) {
+    fn continue_listing(&mut self, ctx: &LeaderContext, storage: StorageId, page: Result<DescriptionPage, String>) {
         let Some(listing) = self.listings.get_mut(&storage) else { return };
-        ctx.status.orders.ordered(listing.after, storage);
+        ctx.status.orders.finish_step(listing.after, storage);
         let DescriptionPage { mut descriptions, until } = page.unwrap_or_else(|error| {
             warn!(%storage, error, "cannot list the stripes of a volume; the other volumes with their parity describe them too");
             DescriptionPage { descriptions: Vec::new(), until: None }
@@ -116,9 +116,9 @@ impl Reconciliation {
         listing.order(ctx);
     }
 
-    fn compare(&mut self, ctx: &Context, volumes: BTreeSet<StorageId>) -> Result<(), ViewError> {
+    fn compare(&mut self, ctx: &LeaderContext, volumes: BTreeSet<StorageId>) -> Result<(), ViewError> {
         if !std::mem::replace(&mut self.is_comparing, true) {
-            ctx.status.inventories.all_due();
+            ctx.status.inventories.mark_all_due();
         } else if ctx.status.inventories.are_compared(&volumes) && !ctx.status.orders.is_checking(&volumes) {
             info!(volumes = volumes.len(), "volumes are reconciled with the restored state");
             ctx.propose(vec![Command::from(ReconcileVolumes { volumes: volumes.into_iter().collect() })]);
@@ -129,21 +129,21 @@ impl Reconciliation {
     }
 }
 
-impl Listing {
-    fn order(&self, ctx: &Context) {
+impl DescriptionListing {
+    fn order(&self, ctx: &LeaderContext) {
         let task =
             v1::ListDescriptions { storage: self.location.storage.as_bytes().to_vec(), after: Some(self.after.into()) };
         ctx.status.orders.order(self.after, self.location, v1::task::Kind::ListDescriptions(task));
     }
 }
 
-fn load(ctx: &Context) -> Result<(), ViewError> {
+fn load(ctx: &LeaderContext) -> Result<(), ViewError> {
     ctx.status.restore.set_reconciled(restore::reconciled_volumes(&ctx.store.state().snapshot())?);
     Ok(())
 }
 
 /// Returns the unreconciled volumes that are running or may be about to. Dead and hung ones are reconciled when they return.
-fn pending_volumes(ctx: &Context, facts: &Facts) -> BTreeMap<StorageId, BlockLocation> {
+fn pending_volumes(ctx: &LeaderContext, facts: &Facts) -> BTreeMap<StorageId, BlockLocation> {
     let is_pending = |location: &BlockLocation| {
         ctx.status.restore.is_unreconciled(location.storage)
             && facts.live(location).is_some()

@@ -1,11 +1,13 @@
-//! Ends the blocks whose writers are lost. Each attempt has its own generation, which fences the attempts before it and the
-//! writer. It goes in two steps: the datanodes stop older writers and offer what they can vouch for; those that have
-//! enough end their replicas at the length that follows from the offers ([`namespace::recovery`]). Then the block is
-//! committed with the replicas that have ended.
+//! Recovers the open blocks of lost writers. Each attempt has its own generation, which fences the writer and earlier
+//! attempts.
 //!
-//! 1. An attempt begins with the knowledge of its own term only: after a change of leaders another begins anew.
-//! 2. A datanode that does not answer is waited for, but not for ever. Only where readers were shown bytes that nobody who
-//!    answers has, or where nothing is left and somebody may still have it, the file waits until that changes.
+//! An attempt has two phases. First, the datanodes stop older writers and offer the length that they can verify. Then
+//! those with enough data finalize their replicas at the length chosen from the offers ([`namespace::recovery`]). The
+//! block is committed with the finalized replicas.
+//!
+//! 1. An attempt uses only results from its own term. A new leader starts a new attempt.
+//! 2. The wait for an unresponsive datanode is limited, with two exceptions: no responding datanode has all the bytes
+//!    that were visible to readers, or no replica survives and a silent datanode may still have one.
 //! 3. A write journal waits for a replica with all syncs. It is also recovered in safe mode, because its file cannot be read before.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,29 +26,29 @@ use proto::v1::task::Kind as Order;
 use tracing::{debug, info, warn};
 use types::{BlockId, ByteSize, GenStamp, StorageId};
 
-use super::{BackgroundTask, LOOK, Next, Task, Timer};
-use crate::leader::context::Context;
-use crate::leader::events::{Events, StepOutcome, StepResult};
-use crate::wire::{JournalTail, Offered, Replica};
+use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::{RoundEvents, StepOutcome, StepResult};
+use crate::wire::{JournalTail, RecoveryOffer, ReportedReplica};
 
-/// A recovery that takes so many times its patience is told of.
-const OVERDUE: u32 = 2;
-/// Files that are recovered at a time; more wait for their turn.
-const AT_ONCE: usize = 256;
+/// The multiple of `recovery_patience` after which a recovery is reported as stalled.
+const STALL_FACTOR: u32 = 2;
+/// The maximum number of files recovered concurrently.
+const MAX_CONCURRENT: usize = 256;
 
-/// The recoveries of a term.
+/// The background task that recovers blocks.
 #[derive(Debug)]
 pub(super) struct Recovery {
-    look: Timer,
-    attempts: BTreeMap<BlockId, Attempt>,
-    /// When this leader saw a block first that waits to be recovered.
-    first: BTreeMap<BlockId, Instant>,
-    /// Blocks that can only end at what was visible, because a quota forbids more.
+    poll: IntervalTimer,
+    attempts: BTreeMap<BlockId, RecoveryAttempt>,
+    /// When this leader first saw each block that needs recovery.
+    first_seen: BTreeMap<BlockId, Instant>,
+    /// The blocks that must end at their visible length, because a quota forbids more.
     only_visible: BTreeSet<BlockId>,
 }
 
 #[derive(Debug)]
-struct Attempt {
+struct RecoveryAttempt {
     generation: GenStamp,
     bounds: Bounds,
     kept_inline: ByteSize,
@@ -55,27 +57,27 @@ struct Attempt {
     tail: JournalTail,
     replicas: Vec<BlockLocation>,
     since: Instant,
-    /// Storages that have not answered in this step.
+    /// The storages that have not replied in the current phase.
     silent: BTreeSet<StorageId>,
-    step: Step,
+    phase: RecoveryPhase,
 }
 
 #[derive(Debug)]
-enum Step {
+enum RecoveryPhase {
     Offering(Vec<Offer>),
     Ending(Ending, Vec<StorageId>),
-    /// It came to nothing; another attempt begins after a pause.
+    /// The attempt has failed. A new one starts after a delay.
     Failed,
 }
 
-/// What is to be done for an attempt.
-enum Advance {
+/// The next action for an attempt.
+enum RecoveryAction {
     Wait,
     Commit(BlockDone),
     Restart,
 }
 
-impl Task for Recovery {
+impl LeaderTask for Recovery {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Recovery)
     }
@@ -84,40 +86,40 @@ impl Task for Recovery {
         true
     }
 
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if ctx.is_paused(BackgroundTask::Recovery) {
-            // Their results are not taken in, so other attempts begin afterwards.
+            // Results are ignored during the pause, so new attempts must start afterwards.
             for block in std::mem::take(&mut self.attempts).into_keys() {
                 ctx.status.orders.withdraw(block);
             }
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         if ctx.safe_mode {
             for (block, _) in self.attempts.extract_if(.., |_, attempt| attempt.journal.is_none()) {
                 ctx.status.orders.withdraw(block);
             }
         }
-        if self.look.is_due(LOOK) {
-            self.look(ctx)?;
+        if self.poll.is_due(POLL_INTERVAL) {
+            self.start_attempts(ctx)?;
         }
         self.advance(ctx, std::mem::take(&mut events.recovery));
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }
 
 impl Recovery {
     pub(super) fn new(now: Instant) -> Self {
         let attempts = BTreeMap::new();
-        let first = BTreeMap::new();
+        let first_seen = BTreeMap::new();
         let only_visible = BTreeSet::new();
-        Self { look: Timer(now), attempts, first, only_visible }
+        Self { poll: IntervalTimer(now), attempts, first_seen, only_visible }
     }
 
-    /// Begins the recovery of blocks that wait for it, and forgets those that do not.
-    fn look(&mut self, ctx: &Context) -> Result<(), ViewError> {
-        let mut waiting = query::recovering_journals(&ctx.store.state().snapshot(), AT_ONCE)?;
+    /// Starts attempts for the blocks that need recovery, and drops those that are obsolete.
+    fn start_attempts(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
+        let mut waiting = query::recovering_journals(&ctx.store.state().snapshot(), MAX_CONCURRENT)?;
         if !ctx.safe_mode {
-            waiting.extend(query::recovering(&ctx.store.state().snapshot(), None, AT_ONCE)?);
+            waiting.extend(query::recovering(&ctx.store.state().snapshot(), None, MAX_CONCURRENT)?);
         }
         let blocks: BTreeSet<BlockId> = waiting.iter().map(|file| file.block).collect();
         for (block, _) in self.attempts.extract_if(.., |block, _| !blocks.contains(block)) {
@@ -138,26 +140,26 @@ impl Recovery {
         Ok(())
     }
 
-    /// Reports what should have ended long ago.
-    fn report_stalled(&mut self, ctx: &Context, waiting: &[UnclosedFile]) {
+    /// Publishes the recoveries that are overdue.
+    fn report_stalled(&mut self, ctx: &LeaderContext, waiting: &[UnclosedFile]) {
         if waiting.is_empty() {
-            self.first.clear();
+            self.first_seen.clear();
             return ctx.status.stalled.clear();
         }
         let now = Instant::now();
-        self.first.retain(|block, _| waiting.iter().any(|file| file.block == *block));
+        self.first_seen.retain(|block, _| waiting.iter().any(|file| file.block == *block));
         let facts = ctx.datanodes.health_facts();
         let is_dead = |location: &&BlockLocation| {
             facts.members.get(&location.storage).is_none_or(|member| member.liveness == Liveness::Dead)
         };
         let mut stuck = Vec::new();
         for file in waiting {
-            let since = now - *self.first.entry(file.block).or_insert(now);
-            if since < ctx.settings.sessions.recovery_patience * OVERDUE {
+            let since = now - *self.first_seen.entry(file.block).or_insert(now);
+            if since < ctx.settings.sessions.recovery_patience * STALL_FACTOR {
                 continue;
             }
             let inode = file.block.inode();
-            let told = v1::StuckFile {
+            let report = v1::StuckFile {
                 inode: inode.get(),
                 silent_ms: u64::try_from(since.as_millis()).unwrap_or(u64::MAX),
                 recovering: true,
@@ -165,12 +167,12 @@ impl Recovery {
                 nodes: file.row.replicas.iter().filter(is_dead).map(|location| location.node.get()).collect(),
                 ..Default::default()
             };
-            stuck.push((inode, told));
+            stuck.push((inode, report));
         }
         ctx.status.stalled.set(stuck);
     }
 
-    fn begin_attempt(&mut self, ctx: &Context, file: UnclosedFile, generation: GenStamp) {
+    fn begin_attempt(&mut self, ctx: &LeaderContext, file: UnclosedFile, generation: GenStamp) {
         let UnclosedFile { block, row, block_size, kept_inline, journal } = file;
         info!(%block, %generation, visible = %row.length, "block recovery started");
         let only_visible = self.only_visible.contains(&block);
@@ -182,7 +184,7 @@ impl Recovery {
             };
             ctx.status.orders.order(block, *location, Order::Offer(offer));
         }
-        let attempt = Attempt {
+        let attempt = RecoveryAttempt {
             generation,
             bounds: Bounds { visible: row.length, block_size, only_visible },
             kept_inline,
@@ -191,30 +193,30 @@ impl Recovery {
             silent: row.replicas.iter().map(|location| location.storage).collect(),
             replicas: row.replicas,
             since: Instant::now(),
-            step: Step::Offering(Vec::new()),
+            phase: RecoveryPhase::Offering(Vec::new()),
         };
         self.attempts.insert(block, attempt);
     }
 
-    /// Takes in results, and goes on with every attempt that can.
-    fn advance(&mut self, ctx: &Context, results: Vec<StepResult>) {
+    /// Records the results of orders, advances all attempts, and commits the finished ones.
+    fn advance(&mut self, ctx: &LeaderContext, results: Vec<StepResult>) {
         for StepResult { replica, outcome } in results {
             if let Some(attempt) = self.attempts.get_mut(&replica.block)
-                && attempt.take(&replica, outcome)
+                && attempt.record_result(&replica, outcome)
             {
-                ctx.status.orders.ordered(replica.block, replica.storage);
+                ctx.status.orders.finish_step(replica.block, replica.storage);
             }
         }
         let mut commits = Vec::new();
-        let mut again = Vec::new();
+        let mut restarts = Vec::new();
         for (block, attempt) in &mut self.attempts {
             match attempt.advance(ctx, *block) {
-                Advance::Wait => {}
-                Advance::Commit(recovered) => commits.push(recovered),
-                Advance::Restart => again.push(*block),
+                RecoveryAction::Wait => {}
+                RecoveryAction::Commit(recovered) => commits.push(recovered),
+                RecoveryAction::Restart => restarts.push(*block),
             }
         }
-        for block in again {
+        for block in restarts {
             ctx.status.orders.withdraw(block);
             self.attempts.remove(&block);
         }
@@ -240,27 +242,27 @@ impl Recovery {
     }
 }
 
-impl Attempt {
-    /// Goes on with it if everybody has answered, or the time is over.
-    fn advance(&mut self, ctx: &Context, block: BlockId) -> Advance {
-        let late = self.since.elapsed() >= ctx.settings.sessions.recovery_patience;
-        if !self.silent.is_empty() && !late {
-            return Advance::Wait;
+impl RecoveryAttempt {
+    /// Moves to the next phase once all replicas have replied or the current phase has timed out.
+    fn advance(&mut self, ctx: &LeaderContext, block: BlockId) -> RecoveryAction {
+        let timed_out = self.since.elapsed() >= ctx.settings.sessions.recovery_patience;
+        if !self.silent.is_empty() && !timed_out {
+            return RecoveryAction::Wait;
         }
         let generation = self.generation;
-        let commit = |length, replicas| Advance::Commit(BlockDone { block, generation, length, replicas });
-        match &self.step {
-            Step::Offering(offers) => match self.ending(offers) {
-                // Somebody who is only silent may have what the others lack.
-                Some(Ending { survivors, .. }) if survivors.is_empty() && is_anybody_alive(ctx, &self.silent) => {
-                    Advance::Wait
+        let commit = |length, replicas| RecoveryAction::Commit(BlockDone { block, generation, length, replicas });
+        match &self.phase {
+            RecoveryPhase::Offering(offers) => match self.ending(offers) {
+                // A datanode that is silent but not dead may have the data that the others lack.
+                Some(Ending { survivors, .. }) if survivors.is_empty() && is_any_alive(ctx, &self.silent) => {
+                    RecoveryAction::Wait
                 }
                 Some(Ending { length, survivors }) if survivors.is_empty() || length <= self.kept_inline => {
                     commit(length, Vec::new())
                 }
                 Some(ending) => {
                     self.order_end(ctx, block, ending);
-                    Advance::Wait
+                    RecoveryAction::Wait
                 }
                 None => {
                     warn!(
@@ -268,16 +270,16 @@ impl Attempt {
                         "no responding datanode has all bytes that were visible or synced; recovery is waiting for the others"
                     );
                     self.fail();
-                    Advance::Wait
+                    RecoveryAction::Wait
                 }
             },
-            Step::Ending(_, ended) if ended.is_empty() => {
+            RecoveryPhase::Ending(_, ended) if ended.is_empty() => {
                 self.fail();
-                Advance::Wait
+                RecoveryAction::Wait
             }
-            Step::Ending(ending, ended) => commit(ending.length, ended.clone()),
-            Step::Failed if late => Advance::Restart,
-            Step::Failed => Advance::Wait,
+            RecoveryPhase::Ending(ending, ended) => commit(ending.length, ended.clone()),
+            RecoveryPhase::Failed if timed_out => RecoveryAction::Restart,
+            RecoveryPhase::Failed => RecoveryAction::Wait,
         }
     }
 
@@ -289,17 +291,17 @@ impl Attempt {
     }
 
     /// Returns the command that commits the result of the attempt.
-    fn command(&self, ctx: &Context, recovered: &BlockDone) -> Command {
+    fn command(&self, ctx: &LeaderContext, recovered: &BlockDone) -> Command {
         let recovered = recovered.clone();
         if self.journal.is_none() {
             return CommitRecovery { recovered }.into();
         }
         let JournalTail { records, mtime } = self.tail.clone();
-        let grace_nanos = u64::try_from(ctx.effective.now().removal.delete_grace.as_nanos()).unwrap_or(u64::MAX);
+        let grace_nanos = u64::try_from(ctx.effective.current().removal.delete_grace.as_nanos()).unwrap_or(u64::MAX);
         ReplayJournal { recovered, records, mtime, grace_nanos }.into()
     }
 
-    fn order_end(&mut self, ctx: &Context, block: BlockId, ending: Ending) {
+    fn order_end(&mut self, ctx: &LeaderContext, block: BlockId, ending: Ending) {
         ctx.status.orders.withdraw(block);
         let survives = |location: &&BlockLocation| ending.survivors.contains(&location.storage);
         for location in self.replicas.iter().filter(survives) {
@@ -314,22 +316,23 @@ impl Attempt {
         }
         self.silent = ending.survivors.iter().copied().collect();
         self.since = Instant::now();
-        self.step = Step::Ending(ending, Vec::new());
+        self.phase = RecoveryPhase::Ending(ending, Vec::new());
     }
 
-    /// Takes in a result; false if it is of no use, and the step still has none.
-    fn take(&mut self, replica: &Replica, outcome: Result<StepOutcome, String>) -> bool {
-        let Replica { storage, block, generation } = *replica;
+    /// Records the result of one replica. Returns `false` if it is a duplicate or does not match this attempt and
+    /// phase.
+    fn record_result(&mut self, replica: &ReportedReplica, outcome: Result<StepOutcome, String>) -> bool {
+        let ReportedReplica { storage, block, generation } = *replica;
         if generation != self.generation || !self.silent.contains(&storage) {
             return false;
         }
-        match (outcome, &mut self.step) {
-            (Ok(StepOutcome::Offered(offered)), Step::Offering(offers)) => {
-                let Offered { length, intact, reaches_sync_mark, has_all_syncs } = offered;
+        match (outcome, &mut self.phase) {
+            (Ok(StepOutcome::Offered(offered)), RecoveryPhase::Offering(offers)) => {
+                let RecoveryOffer { length, intact, reaches_sync_mark, has_all_syncs } = offered;
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
                 offers.push(Offer { storage, length, intact, reaches_sync_mark, has_all_syncs });
             }
-            (Ok(StepOutcome::Ended(length, tail)), Step::Ending(ending, ended))
+            (Ok(StepOutcome::Ended(length, tail)), RecoveryPhase::Ending(ending, ended))
                 if length == ending.length && tail.is_some() == self.journal.is_some() =>
             {
                 if ended.is_empty() {
@@ -337,23 +340,25 @@ impl Attempt {
                 }
                 ended.push(storage);
             }
-            (Err(error), Step::Offering(_) | Step::Ending(..)) => {
+            (Err(error), RecoveryPhase::Offering(_) | RecoveryPhase::Ending(..)) => {
                 info!(%block, %storage, error, "replica unusable for recovery");
             }
-            (Ok(StepOutcome::Offered(_) | StepOutcome::Ended(..)), _) | (Err(_), Step::Failed) => return false,
+            (Ok(StepOutcome::Offered(_) | StepOutcome::Ended(..)), _) | (Err(_), RecoveryPhase::Failed) => {
+                return false;
+            }
         }
         self.silent.remove(&storage)
     }
 
-    /// Leaves it; another attempt follows when the time for the step is over.
+    /// Marks the attempt as failed. It restarts after `recovery_patience`.
     fn fail(&mut self) {
         self.since = Instant::now();
         self.silent.clear();
-        self.step = Step::Failed;
+        self.phase = RecoveryPhase::Failed;
     }
 }
 
-fn is_anybody_alive(ctx: &Context, storages: &BTreeSet<StorageId>) -> bool {
+fn is_any_alive(ctx: &LeaderContext, storages: &BTreeSet<StorageId>) -> bool {
     let facts = ctx.datanodes.health_facts();
     let alive = |storage| facts.members.get(storage).is_some_and(|member| member.liveness != Liveness::Dead);
     storages.iter().any(alive)
@@ -369,8 +374,8 @@ mod tests {
         StorageId::from_bytes([number; 16])
     }
 
-    fn attempt() -> Attempt {
-        Attempt {
+    fn attempt() -> RecoveryAttempt {
+        RecoveryAttempt {
             generation: GenStamp::new(5),
             bounds: Bounds { visible: ByteSize::ZERO, block_size: ByteSize::mib(1), only_visible: false },
             kept_inline: ByteSize::ZERO,
@@ -379,31 +384,37 @@ mod tests {
             replicas: Vec::new(),
             since: Instant::now(),
             silent: BTreeSet::from([storage(1), storage(2)]),
-            step: Step::Offering(Vec::new()),
+            phase: RecoveryPhase::Offering(Vec::new()),
         }
     }
 
     #[test]
-    fn a_result_of_another_attempt_step_or_length_does_not_count() {
+    fn stale_or_mismatched_results_are_ignored() {
         let mut attempt = attempt();
         let block = BlockId::new(InodeId::new(2), 0);
-        let replica =
-            |number, generation| Replica { storage: storage(number), block, generation: GenStamp::new(generation) };
+        let replica = |number, generation| ReportedReplica {
+            storage: storage(number),
+            block,
+            generation: GenStamp::new(generation),
+        };
         let offered = || {
-            Ok(StepOutcome::Offered(Offered {
+            Ok(StepOutcome::Offered(RecoveryOffer {
                 length: ByteSize::new(7),
                 intact: true,
                 reaches_sync_mark: false,
                 has_all_syncs: false,
             }))
         };
-        assert!(!attempt.take(&replica(1, 4), offered()), "of an attempt before");
-        assert!(!attempt.take(&replica(3, 5), offered()), "of a stranger");
-        assert!(!attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))), "of another step");
-        assert!(attempt.take(&replica(1, 5), offered()));
-        assert!(!attempt.take(&replica(1, 5), offered()), "twice");
-        assert!(attempt.take(&replica(2, 5), Err("gone".to_owned())));
-        let Step::Offering(offers) = &attempt.step else { panic!("{:?}", attempt.step) };
+        assert!(!attempt.record_result(&replica(1, 4), offered()), "of an attempt before");
+        assert!(!attempt.record_result(&replica(3, 5), offered()), "of a stranger");
+        assert!(
+            !attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))),
+            "of another step"
+        );
+        assert!(attempt.record_result(&replica(1, 5), offered()));
+        assert!(!attempt.record_result(&replica(1, 5), offered()), "twice");
+        assert!(attempt.record_result(&replica(2, 5), Err("gone".to_owned())));
+        let RecoveryPhase::Offering(offers) = &attempt.phase else { panic!("{:?}", attempt.phase) };
         assert_eq!(
             offers,
             &[Offer {
@@ -417,9 +428,10 @@ mod tests {
         assert!(attempt.silent.is_empty());
 
         attempt.silent = BTreeSet::from([storage(1)]);
-        attempt.step = Step::Ending(Ending { length: ByteSize::new(7), survivors: vec![storage(1)] }, Vec::new());
-        assert!(!attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(8), None))));
-        assert!(attempt.take(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))));
-        assert!(matches!(&attempt.step, Step::Ending(_, ended) if ended == &[storage(1)]));
+        attempt.phase =
+            RecoveryPhase::Ending(Ending { length: ByteSize::new(7), survivors: vec![storage(1)] }, Vec::new());
+        assert!(!attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(8), None))));
+        assert!(attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))));
+        assert!(matches!(&attempt.phase, RecoveryPhase::Ending(_, ended) if ended == &[storage(1)]));
     }
 }

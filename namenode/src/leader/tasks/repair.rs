@@ -26,22 +26,22 @@ use namespace::view::{View, ViewError};
 use tracing::{debug, info};
 use types::{NodeId, StorageId};
 
-use super::{BackgroundTask, LOOK, Next, Task, Timer};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 use crate::leader::stripe_status::StripeCounts;
 use conditions::{ConditionMonitor, ScanConditions};
 pub(super) use copies::{CopyOrder, order_copy};
-use planner::{RepairPlanner, Round};
+use planner::{RepairPlanner, RepairRound};
 use scan::{Scan, ScanKind};
 use schedule::ScanSchedule;
 pub(super) use stripes::order_descriptions;
 
-/// The repair of one term.
+/// The background task that repairs blocks and stripes.
 pub(super) struct Repair {
     started: Instant,
     planner: RepairPlanner,
-    poll: Timer,
+    poll: IntervalTimer,
     monitor: ConditionMonitor,
     conditions: ScanConditions,
     audit: ScanSchedule,
@@ -54,30 +54,30 @@ pub(super) struct Repair {
     newly_lost: BTreeSet<StorageId>,
 }
 
-impl Task for Repair {
+impl LeaderTask for Repair {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Repair)
     }
 
-    /// While it is held, blocks are only counted.
+    /// Returns `true`, because blocks are still counted while repair is held.
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let is_held = ctx.is_held(self.kind());
         if is_held {
-            ctx.status.orders.take_back_copies();
+            ctx.status.orders.withdraw_copies();
         }
         let now = Instant::now();
         let is_survey_due = self.conditions.cluster.has_index && self.survey.is_due(now);
-        if self.poll.is_due(LOOK) || self.audit.is_due(now) || is_survey_due {
+        if self.poll.is_due(POLL_INTERVAL) || self.audit.is_due(now) || is_survey_due {
             events.short.extend(self.planner.expire(ctx));
             self.update_conditions(ctx)?;
             self.begin_scans(ctx)?;
         }
         let is_braked = self.conditions.volumes.is_braked;
-        let mut round = Round {
+        let mut round = RepairRound {
             ctx,
             facts: ctx.stripe_facts(),
             is_held,
@@ -106,7 +106,7 @@ impl Task for Repair {
                 Err(error) => debug!(%error, "command of the repair refused"),
             }
         }
-        Ok(Next::now_if(has_backlog || self.survey.running.is_some() || self.audit.running.is_some()))
+        Ok(NextStep::now_if(has_backlog || self.survey.running.is_some() || self.audit.running.is_some()))
     }
 }
 
@@ -115,7 +115,7 @@ impl Repair {
         Self {
             started: now,
             planner: RepairPlanner::default(),
-            poll: Timer(now),
+            poll: IntervalTimer(now),
             monitor: ConditionMonitor::default(),
             conditions: ScanConditions::default(),
             audit: ScanSchedule::new(now),
@@ -126,12 +126,12 @@ impl Repair {
         }
     }
 
-    fn pending(&self, ctx: &Context) -> usize {
+    fn pending(&self, ctx: &LeaderContext) -> usize {
         ctx.status.orders.copies() + self.planner.backlog.len()
     }
 
     /// Serves the backlog and continues the scans. Returns whether more of the backlog can be ordered at once.
-    fn plan(&mut self, round: &mut Round<'_>, state: &impl View) -> Result<bool, ViewError> {
+    fn plan(&mut self, round: &mut RepairRound<'_>, state: &impl View) -> Result<bool, ViewError> {
         let has_backlog = self.planner.serve_backlog(round, state)?;
         for scan in [&mut self.survey.running, &mut self.audit.running].into_iter().flatten() {
             scan.advance(round, &mut self.planner, state, &self.surveyed)?;
@@ -143,7 +143,7 @@ impl Repair {
         Ok(has_backlog)
     }
 
-    fn update_conditions(&mut self, ctx: &Context) -> Result<(), ViewError> {
+    fn update_conditions(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
         let leaving = end_maintenance(ctx);
         let current = self.monitor.poll(ctx, &ctx.store.state().snapshot(), leaving)?;
         let old = std::mem::replace(&mut self.conditions, current);
@@ -163,12 +163,12 @@ impl Repair {
         Ok(())
     }
 
-    fn report_counting(&self, ctx: &Context) {
+    fn report_counting(&self, ctx: &LeaderContext) {
         let ScanConditions { cluster, volumes, .. } = &self.conditions;
         ctx.status.redundancy.set_counting(cluster.is_large && !volumes.affected.is_subset(&self.counted));
     }
 
-    fn begin_scans(&mut self, ctx: &Context) -> Result<(), ViewError> {
+    fn begin_scans(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
         let now = Instant::now();
         if self.conditions.cluster.has_index && self.survey.is_due(now) {
             // The counts must not lag behind the end of a drain.
@@ -183,7 +183,7 @@ impl Repair {
         let awaits_heartbeats =
             now - self.started < ctx.settings.datanodes.suspect_after && !self.conditions.outages.nodes.is_empty();
         if self.audit.is_due(now) && self.conditions.cluster.is_large && awaits_heartbeats {
-            self.audit = ScanSchedule::new(now + LOOK);
+            self.audit = ScanSchedule::new(now + POLL_INTERVAL);
         }
         if self.audit.is_due(now) {
             self.monitor.refresh();
@@ -193,7 +193,7 @@ impl Repair {
         Ok(())
     }
 
-    fn end_survey(&mut self, ctx: &Context, scan: Scan) {
+    fn end_survey(&mut self, ctx: &LeaderContext, scan: Scan) {
         let Scan {
             conditions: ScanConditions { cluster, volumes, .. },
             work_time,
@@ -217,7 +217,7 @@ impl Repair {
         self.survey.end_survey(Instant::now(), work_time, ctx.settings.repair.scan_interval, self.pending(ctx) > 0);
     }
 
-    fn end_audit(&mut self, ctx: &Context, scan: Scan) {
+    fn end_audit(&mut self, ctx: &LeaderContext, scan: Scan) {
         self.audit.is_requested |= scan.is_provisional;
         let Scan { conditions: ScanConditions { cluster, volumes, .. }, work_time, blocks, stripes, nodes, .. } = scan;
         debug!(?blocks, took = ?work_time, "block scan finished");
@@ -234,14 +234,14 @@ impl Repair {
     }
 }
 
-/// Puts datanodes whose maintenance is over in service again. Returns those that are to leave.
-fn end_maintenance(ctx: &Context) -> BTreeSet<NodeId> {
-    let (leaving, over) = ctx.datanodes.services();
+/// Returns datanodes to service when their maintenance has expired. The result is the set of decommissioning datanodes.
+fn end_maintenance(ctx: &LeaderContext) -> BTreeSet<NodeId> {
+    let (leaving, expired) = ctx.datanodes.services();
     let end = |(node, service)| {
         info!(%node, "datanode maintenance ended");
         Command::SetService(SetService { node, service: Service::InService, only_if: Some(service), by: None })
     };
-    for outcome in ctx.propose(over.into_iter().map(end).collect()) {
+    for outcome in ctx.propose(expired.into_iter().map(end).collect()) {
         if let Err(error) = outcome {
             debug!(%error, "cannot end datanode maintenance");
         }
@@ -250,7 +250,7 @@ fn end_maintenance(ctx: &Context) -> BTreeSet<NodeId> {
 }
 
 /// Records that datanodes are drained.
-fn release(ctx: &Context, nodes: Vec<NodeId>) {
+fn release(ctx: &LeaderContext, nodes: Vec<NodeId>) {
     let leave = |node| {
         info!(%node, "datanode drained");
         let only_if = Some(Service::Decommissioning);

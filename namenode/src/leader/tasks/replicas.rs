@@ -1,4 +1,5 @@
-//! Records what datanodes report of replicas: copied, deleted, damaged. It goes on in safe mode and is never paused.
+//! Records the reports of datanodes on copied, deleted and damaged replicas. This task runs in safe mode and cannot be
+//! paused.
 
 use std::collections::BTreeMap;
 
@@ -12,81 +13,81 @@ use namespace::{margin, query, restore};
 use tracing::{debug, info, warn};
 use types::{Code, ErrorKind, NodeId, StorageId};
 
-use super::{BackgroundTask, Next, Task};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{BackgroundTask, LeaderTask, NextStep};
+use crate::leader::context::LeaderContext;
 use crate::leader::events::GatheredReplica;
 use crate::leader::events::MovedReplica;
+use crate::leader::events::RoundEvents;
 use crate::leader::events::{StepOutcome, StepResult, StripeResult};
-use crate::wire::{Replica, TaskOutcome};
+use crate::wire::{ReportedReplica, TaskOutcome};
 
 pub(super) struct ReplicaReports;
 
-/// What is to be proposed of one round.
+/// The commands that result from the reports of one round.
 #[derive(Default)]
-struct Reported {
+struct ReportBatch {
     commands: Vec<Command>,
     deleted: BTreeMap<StorageId, Vec<DeletedReplica>>,
 }
 
-impl Task for ReplicaReports {
+impl LeaderTask for ReplicaReports {
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    fn step(&mut self, ctx: &Context, events: &mut Events) -> Result<Next, ViewError> {
-        let mut reported = Reported::default();
+    fn step(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<NextStep, ViewError> {
+        let mut batch = ReportBatch::default();
         for replica in std::mem::take(&mut events.bad) {
             warn!(block = %replica.block, storage = %replica.storage, "replica is damaged");
-            reported.bad(replica);
+            batch.report_bad(replica);
         }
         for (node, outcome) in std::mem::take(&mut events.outcomes) {
-            reported.take(ctx, node, outcome, events)?;
+            batch.handle_outcome(ctx, node, outcome, events)?;
         }
-        for replica in std::mem::take(&mut events.doubted) {
-            check_doubted(ctx, &replica)?;
+        for replica in std::mem::take(&mut events.suspected) {
+            verify_suspected(ctx, &replica)?;
         }
-        reported.propose(ctx);
-        Ok(Next::Wait)
+        batch.propose(ctx);
+        Ok(NextStep::Wait)
     }
 }
 
-impl Reported {
-    fn bad(&mut self, Replica { storage, block, generation }: Replica) {
+impl ReportBatch {
+    fn report_bad(&mut self, ReportedReplica { storage, block, generation }: ReportedReplica) {
         self.commands.push(Command::ReportBadReplica(ReportBadReplica { block, generation, storage }));
     }
 
-    fn take(
+    fn handle_outcome(
         &mut self,
-        ctx: &Context,
+        ctx: &LeaderContext,
         node: NodeId,
         outcome: TaskOutcome,
-        events: &mut Events,
+        events: &mut RoundEvents,
     ) -> Result<(), ViewError> {
         let orders = &ctx.status.orders;
         if !orders.is_assigned(node, &outcome) {
-            // Also of an order that an earlier leader gave: the comparison of disks finds what was done.
+            // This includes orders of an earlier leader. The inventory comparison finds their effects.
             debug!(%node, ?outcome, "ignoring the result of an unknown order");
             return Ok(());
         }
         match outcome {
             TaskOutcome::Deleted { replica, due, error: None } => {
-                let Replica { storage, block, generation } = replica;
+                let ReportedReplica { storage, block, generation } = replica;
                 events.changed.insert(block);
                 self.deleted.entry(storage).or_default().push(DeletedReplica { due, block, generation });
             }
             TaskOutcome::Deleted { replica, error: Some(error), .. } => {
-                // It is ordered again when its time has passed.
+                // The deletion is ordered again after its timeout.
                 ctx.metrics.task_failed("delete");
                 warn!(%node, block = %replica.block, error, "replica deletion failed");
             }
             TaskOutcome::Checked { replica, error } => {
-                let Replica { storage, block, generation } = replica;
+                let ReportedReplica { storage, block, generation } = replica;
                 orders.checked(storage, block, generation, error);
-                self.checked(ctx, replica, error)?;
+                self.handle_verification(ctx, replica, error)?;
             }
-            TaskOutcome::Described { replica: Replica { storage, block, generation }, error } => {
-                orders.ordered(block, storage);
+            TaskOutcome::Described { replica: ReportedReplica { storage, block, generation }, error } => {
+                orders.finish_step(block, storage);
                 if let Some(error) = error {
                     ctx.metrics.task_failed("describe");
                     warn!(%node, %block, error, "cannot store the description of a stripe; will retry");
@@ -104,23 +105,23 @@ impl Reported {
                 let outcome = error.map_or(Ok(StepOutcome::Ended(length, tail)), Err);
                 events.recovery.push(StepResult { replica, outcome });
             }
-            TaskOutcome::Gathered { replica: Replica { storage, block, .. }, made, bad } => {
+            TaskOutcome::Gathered { replica: ReportedReplica { storage, block, .. }, made: checksum, bad } => {
                 for source in &bad {
                     warn!(block = %source.block, storage = %source.storage, "compaction could not use a replica");
                 }
-                events.doubted.extend(bad);
-                events.gathered.push(GatheredReplica { block, storage, checksum: made });
+                events.suspected.extend(bad);
+                events.gathered.push(GatheredReplica { block, storage, checksum });
             }
             TaskOutcome::Coded { replica, is_check, outcome, bad } => {
-                events.doubted.extend(bad);
+                events.suspected.extend(bad);
                 events.stripes.push(StripeResult { replica, is_check, outcome });
             }
             TaskOutcome::Copied { replica, error, bad_sources, instead_of } => {
-                let Replica { storage, block, generation } = replica;
-                orders.copied(block);
+                let ReportedReplica { storage, block, generation } = replica;
+                orders.finish_copy(block);
                 for source in bad_sources {
                     warn!(%block, storage = %source, "replica copy could not use its source");
-                    events.doubted.push(Replica { storage: source, block, generation });
+                    events.suspected.push(ReportedReplica { storage: source, block, generation });
                 }
                 let location = BlockLocation { node, storage };
                 match (error, instead_of) {
@@ -147,10 +148,15 @@ impl Reported {
     }
 
     /// Records the result of a verification: a replica is lost, was deleted before a restore, or counts again.
-    fn checked(&mut self, ctx: &Context, replica: Replica, error: Option<Code>) -> Result<(), ViewError> {
-        let Replica { storage, block, generation } = replica;
-        let held = ctx.store.state();
-        let state = held.snapshot();
+    fn handle_verification(
+        &mut self,
+        ctx: &LeaderContext,
+        replica: ReportedReplica,
+        error: Option<Code>,
+    ) -> Result<(), ViewError> {
+        let ReportedReplica { storage, block, generation } = replica;
+        let guard = ctx.store.state();
+        let state = guard.snapshot();
         let Some(row) = query::block(&state, block)? else { return Ok(()) };
         let is_outdated = ctx.status.restore.is_unreconciled(storage) && restore::is_restored(&state, &row)?;
         match error.map(Code::kind) {
@@ -159,7 +165,7 @@ impl Reported {
             }
             Some(kind @ (ErrorKind::Corrupt | ErrorKind::NotFound)) => {
                 warn!(%block, %storage, ?kind, "replica is lost");
-                self.bad(replica);
+                self.report_bad(replica);
             }
             None if ctx.level >= margin::SINCE && row.bad.iter().any(|location| location.storage == storage) => {
                 info!(%block, %storage, "a replica that was marked as damaged is intact");
@@ -170,7 +176,7 @@ impl Reported {
         Ok(())
     }
 
-    fn propose(self, ctx: &Context) {
+    fn propose(self, ctx: &LeaderContext) {
         let Self { mut commands, deleted } = self;
         for (storage, replicas) in deleted {
             commands.push(Command::ReplicasDeleted(ReplicasDeleted { storage, replicas }));
@@ -188,9 +194,9 @@ impl Reported {
     }
 }
 
-/// Has its own datanode read a replica that somebody else could not use (invariant 5).
-fn check_doubted(ctx: &Context, replica: &Replica) -> Result<(), ViewError> {
-    let Replica { storage, block, generation } = *replica;
+/// Orders a datanode to verify its replica after a reader has failed on it (invariant 5).
+fn verify_suspected(ctx: &LeaderContext, replica: &ReportedReplica) -> Result<(), ViewError> {
+    let ReportedReplica { storage, block, generation } = *replica;
     let Some(row) = query::block(&ctx.store.state().snapshot(), block)? else { return Ok(()) };
     let location = row.replicas.iter().find(|location| location.storage == storage);
     if let Some(location) = location.filter(|_| row.state == BlockState::Committed && row.generation == generation) {

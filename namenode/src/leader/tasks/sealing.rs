@@ -6,26 +6,26 @@ use namespace::command::{Reply, SealObjects};
 use namespace::version;
 use namespace::view::ViewError;
 
-use super::{Next, Task, Timer};
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use super::{IntervalTimer, LeaderTask, NextStep};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(super) struct Sealing {
-    poll: Timer,
+    poll: IntervalTimer,
     /// The buckets in which objects remain to be sealed.
     buckets: Vec<String>,
 }
 
 impl Sealing {
-    pub(super) const fn new(poll: Timer) -> Self {
+    pub(super) const fn new(poll: IntervalTimer) -> Self {
         Self { poll, buckets: Vec::new() }
     }
 }
 
-impl Task for Sealing {
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+impl LeaderTask for Sealing {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if self.poll.is_due(POLL_INTERVAL) {
             self.buckets = version::unsealed_buckets(&ctx.store.state().snapshot())?;
         }
@@ -34,6 +34,6 @@ impl Task for Sealing {
             let reply = ctx.propose(vec![SealObjects { bucket: bucket.clone() }.into()]).pop();
             matches!(reply, Some(Ok(Reply::Step { more: true })))
         });
-        Ok(Next::now_if(!self.buckets.is_empty()))
+        Ok(NextStep::now_if(!self.buckets.is_empty()))
     }
 }

@@ -1,4 +1,5 @@
-//! Ends sessions that are silent for their whole time-out with this leader (invariant 4), and leases whose hard limit has passed.
+//! Expires sessions that have been inactive for their full timeout under this leader (invariant 4), and leases past
+//! their hard limit.
 
 use namespace::command::{Command, ExpireSession, Holder, RecoverLease, Where};
 use namespace::query;
@@ -6,34 +7,34 @@ use namespace::view::ViewError;
 use tracing::{debug, info};
 use types::{InodeId, SessionId};
 
-use super::{LOOK, Next, Task, Timer};
+use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
-/// Sessions read at a time.
+/// The number of sessions read per query.
 const PAGE: usize = 1000;
-/// Leases that one command ends.
-const LEASES: u32 = 1000;
-/// Commands in one proposal. What does not fit is still silent at the next look.
-const AT_ONCE: usize = 512;
+/// The maximum number of leases that one command releases.
+const MAX_LEASES: u32 = 1000;
+/// The maximum number of commands in one proposal. The next poll finds the rest.
+const BATCH_SIZE: usize = 512;
 
-pub(super) struct Sessions {
-    pub(super) look: Timer,
+pub(super) struct SessionExpiry {
+    pub(super) poll: IntervalTimer,
 }
 
-impl Task for Sessions {
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
-        if self.look.is_due(LOOK) {
+impl LeaderTask for SessionExpiry {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
+        if self.poll.is_due(POLL_INTERVAL) {
             expire(ctx)?;
         }
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }
 
-fn expire(ctx: &Context) -> Result<(), ViewError> {
-    let held = ctx.store.state();
-    let state = held.snapshot();
+fn expire(ctx: &LeaderContext) -> Result<(), ViewError> {
+    let guard = ctx.store.state();
+    let state = guard.snapshot();
     let mut existing = Vec::new();
     let mut silent = Vec::new();
     let mut overdue = Vec::new();
@@ -57,17 +58,17 @@ fn expire(ctx: &Context) -> Result<(), ViewError> {
     overdue.retain(|session| silent.binary_search(session).is_err());
     let mut leases = Vec::new();
     for session in overdue {
-        let files = query::open_files(&state, session, None, LEASES as usize)?;
+        let files = query::open_files(&state, session, None, MAX_LEASES as usize)?;
         leases.extend(files.into_iter().map(|inode| (session, inode)));
     }
     drop(state);
-    drop(held);
+    drop(guard);
     ctx.sessions.retain(&existing);
     end_leases(ctx, leases);
-    silent.truncate(AT_ONCE);
+    silent.truncate(BATCH_SIZE);
     let expire = |session| {
         info!(%session, "session expired");
-        Command::ExpireSession(ExpireSession { session, limit: LEASES })
+        Command::ExpireSession(ExpireSession { session, limit: MAX_LEASES })
     };
     for outcome in ctx.propose(silent.into_iter().map(expire).collect()) {
         if let Err(error) = outcome {
@@ -77,9 +78,9 @@ fn expire(ctx: &Context) -> Result<(), ViewError> {
     Ok(())
 }
 
-/// Takes files from sessions whose hard limit has passed. Those without a name go with the session.
-fn end_leases(ctx: &Context, mut leases: Vec<(SessionId, InodeId)>) {
-    leases.truncate(AT_ONCE);
+/// Recovers the leases that are past their hard limit. Unlinked files are released with their session instead.
+fn end_leases(ctx: &LeaderContext, mut leases: Vec<(SessionId, InodeId)>) {
+    leases.truncate(BATCH_SIZE);
     let soft_limit = wall_clock();
     let end = |(session, inode)| {
         Command::RecoverLease(RecoverLease {

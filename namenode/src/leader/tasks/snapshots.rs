@@ -8,16 +8,16 @@ use namespace::{Error, query};
 use tracing::{debug, warn};
 use types::InodeId;
 
-use super::{BackgroundTask, LOOK, Next, Task, Timer};
+use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
-/// Runs in one proposal.
+/// The maximum number of schedule runs in one proposal.
 const BATCH: usize = 64;
 
 pub(super) struct SnapshotSchedules {
-    look: Timer,
+    poll: IntervalTimer,
     /// The runs that wait for the return of delegations.
     waiting: Vec<RunSnapshotSchedule>,
     /// The schedules whose last run was refused, so that the log has one line for each.
@@ -25,19 +25,19 @@ pub(super) struct SnapshotSchedules {
 }
 
 impl SnapshotSchedules {
-    pub(super) const fn new(look: Timer) -> Self {
-        Self { look, waiting: Vec::new(), failing: BTreeSet::new() }
+    pub(super) const fn new(poll: IntervalTimer) -> Self {
+        Self { poll, waiting: Vec::new(), failing: BTreeSet::new() }
     }
 }
 
-impl Task for SnapshotSchedules {
+impl LeaderTask for SnapshotSchedules {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Snapshots)
     }
 
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let mut runs = std::mem::take(&mut self.waiting);
-        if self.look.is_due(LOOK) {
+        if self.poll.is_due(POLL_INTERVAL) {
             runs = query::due_snapshots(&ctx.store.state().snapshot(), wall_clock())?
                 .into_iter()
                 .map(|(directory, every_nanos)| RunSnapshotSchedule { directory, every_nanos })
@@ -73,6 +73,6 @@ impl Task for SnapshotSchedules {
             }
         }
         ctx.status.counters.left(BackgroundTask::Snapshots, self.failing.len() + self.waiting.len());
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }

@@ -13,12 +13,12 @@ use tracing::{error, warn};
 use types::{BlockId, ByteSize, JobId, StripeId, count};
 
 use super::coding::{checker, deadline, most_running, pause_for_wrong_parity};
-use crate::leader::context::Context;
-use crate::leader::events::{Events, StripeResult};
+use crate::leader::context::LeaderContext;
+use crate::leader::events::{RoundEvents, StripeResult};
 use crate::leader::job_progress::{JobOutcome, JobProgress};
 use crate::wire::{self, StripeFailure};
 
-/// Rows that are read at a time.
+/// The number of rows read per step.
 const PAGE: usize = 1000;
 
 #[derive(Debug)]
@@ -48,8 +48,8 @@ impl StripeScrub {
         Self { job, after: None, is_scanned: false, queued, running, bytes: 0, good: 0, wrong: 0, unchecked: 0 }
     }
 
-    /// Takes in results and orders further checks. Returns whether it can continue without waiting.
-    pub(super) fn advance(&mut self, ctx: &Context, events: &mut Events) -> Result<bool, ViewError> {
+    /// Records results and orders further checks. Returns whether it can continue without waiting.
+    pub(super) fn advance(&mut self, ctx: &LeaderContext, events: &mut RoundEvents) -> Result<bool, ViewError> {
         let is_own = |result: &mut StripeResult| result.is_check && self.running.contains_key(&result.stripe());
         for result in events.stripes.extract_if(.., is_own).collect::<Vec<_>>() {
             self.finish(ctx, result.stripe(), result.outcome.map(drop))?;
@@ -79,7 +79,7 @@ impl StripeScrub {
         Ok(self.queued.is_empty() && !self.is_scanned)
     }
 
-    fn begin(&mut self, ctx: &Context, stripe: &Stripe, facts: &Facts) {
+    fn begin(&mut self, ctx: &LeaderContext, stripe: &Stripe, facts: &Facts) {
         let (live, dead) = stripe.live_and_dead_bytes();
         let erasures = Erasures::of(stripe, facts);
         let checker = checker(stripe);
@@ -94,9 +94,14 @@ impl StripeScrub {
         self.running.insert(stripe.id, RunningCheck { checker, bytes, deadline: deadline(ctx, stripe) });
     }
 
-    fn finish(&mut self, ctx: &Context, id: StripeId, outcome: Result<(), StripeFailure>) -> Result<(), ViewError> {
+    fn finish(
+        &mut self,
+        ctx: &LeaderContext,
+        id: StripeId,
+        outcome: Result<(), StripeFailure>,
+    ) -> Result<(), ViewError> {
         let Some(RunningCheck { checker, bytes, .. }) = self.running.remove(&id) else { return Ok(()) };
-        ctx.status.orders.ordered(id.parity_block(0), checker.storage);
+        ctx.status.orders.finish_step(id.parity_block(0), checker.storage);
         self.bytes += bytes;
         let exists = query::block(&ctx.store.state().snapshot(), id.parity_block(0))?.is_some();
         match outcome {
@@ -116,7 +121,7 @@ impl StripeScrub {
         Ok(())
     }
 
-    pub(super) fn outcome(&self, ctx: &Context) -> JobOutcome {
+    pub(super) fn outcome(&self, ctx: &LeaderContext) -> JobOutcome {
         let Self { bytes, good, wrong, unchecked, .. } = *self;
         let mut note = format!("{} with correct parity, {wrong} with wrong parity", count(good, "stripe", "stripes"));
         if unchecked > 0 {
@@ -137,9 +142,9 @@ impl StripeScrub {
         }
     }
 
-    pub(super) fn stop(self, ctx: &Context) {
+    pub(super) fn stop(self, ctx: &LeaderContext) {
         self.running
             .iter()
-            .for_each(|(id, check)| ctx.status.orders.ordered(id.parity_block(0), check.checker.storage));
+            .for_each(|(id, check)| ctx.status.orders.finish_step(id.parity_block(0), check.checker.storage));
     }
 }

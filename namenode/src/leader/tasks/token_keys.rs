@@ -1,36 +1,36 @@
-//! Adds a key of block tokens when the newest is old, or when there is none.
+//! Rotates the key that signs block tokens, and creates the first one.
 
 use namespace::command::{AddTokenKey, Command};
 use namespace::view::ViewError;
 use tracing::{debug, error, info};
 use types::token::Secret;
 
-use super::{LOOK, Next, Task, Timer};
+use super::{IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 use crate::tokens;
 
 pub(super) struct TokenKeys {
-    pub(super) look: Timer,
+    pub(super) poll: IntervalTimer,
 }
 
-impl Task for TokenKeys {
+impl LeaderTask for TokenKeys {
     fn runs_while_held(&self) -> bool {
         true
     }
 
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
-        if self.look.is_due(LOOK)
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
+        if self.poll.is_due(POLL_INTERVAL)
             && let Some(due) = ctx.datanodes.tokens.due(wall_clock())
         {
             renew(ctx, due);
         }
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }
 
-fn renew(ctx: &Context, tokens::Due { after, unused_since }: tokens::Due) {
+fn renew(ctx: &LeaderContext, tokens::KeyRotation { after, unused_since }: tokens::KeyRotation) {
     let mut secret = [0; 32];
     if let Err(error) = getrandom::fill(&mut secret) {
         return error!(%error, "cannot generate a block token key: no source of randomness");

@@ -1,4 +1,5 @@
-//! Removes files that are older than their directory allows. What is refused, or lost with its leader, is found by the next walk.
+//! Removes files that are older than the TTL of their directory. The next walk repeats removals that were refused or
+//! lost with a leader.
 
 use std::time::{Duration, Instant};
 
@@ -8,54 +9,54 @@ use namespace::ttl::Walk;
 use namespace::view::ViewError;
 use tracing::{debug, info};
 
-use super::{BackgroundTask, Next, Task};
+use super::{BackgroundTask, LeaderTask, NextStep};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
-/// Entries looked at in one go; one command removes what of them is too old.
+/// The number of entries examined per step. One command removes the expired ones among them.
 const PAGE: usize = 1000;
-/// A walk takes at most this part of the time, however much there is to look at.
-const SHARE: u32 = 10;
-/// Between two walks, whatever the settings say.
-const SHORTEST: Duration = Duration::from_millis(100);
+/// The minimum pause after a walk, as a multiple of its duration.
+const IDLE_FACTOR: u32 = 10;
+/// The minimum pause between walks, regardless of the settings.
+const MIN_INTERVAL: Duration = Duration::from_millis(100);
 
-/// A walk over what can grow old, or the pause after it.
-pub(super) struct Ttl {
+/// The background task that periodically walks the directories with a TTL.
+pub(super) struct TtlExpiry {
     due: Instant,
-    running: Option<Running>,
+    running: Option<RunningWalk>,
     /// A removal that waits for the return of delegations.
     waiting: Option<RemoveAged>,
 }
 
-struct Running {
+struct RunningWalk {
     started: Instant,
     walk: Walk,
     removed: usize,
 }
 
-impl Ttl {
+impl TtlExpiry {
     pub(super) const fn new(now: Instant) -> Self {
         Self { due: now, running: None, waiting: None }
     }
 }
 
-impl Task for Ttl {
+impl LeaderTask for TtlExpiry {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Ttl)
     }
 
-    /// Looks at one more page of what can grow old.
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+    /// Examines the next page of entries, and removes the expired ones.
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         if let Some(waiting) = self.waiting.take() {
             self.waiting = remove(ctx, waiting);
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         let now = Instant::now();
         if self.running.is_none() && now >= self.due {
-            self.running = Some(Running { started: now, walk: Walk::default(), removed: 0 });
+            self.running = Some(RunningWalk { started: now, walk: Walk::default(), removed: 0 });
         }
-        let Some(running) = &mut self.running else { return Ok(Next::Wait) };
+        let Some(running) = &mut self.running else { return Ok(NextStep::Wait) };
         let step = running.walk.step(&ctx.store.state().snapshot(), wall_clock(), PAGE)?;
         if !step.aged.is_empty() {
             running.removed += step.aged.len();
@@ -67,15 +68,16 @@ impl Task for Ttl {
             if running.removed > 0 {
                 info!(count = running.removed, ?took, "expired entries removed");
             }
-            self.due = Instant::now() + ctx.settings.removal.ttl_interval.max(took.saturating_mul(SHARE)).max(SHORTEST);
+            self.due = Instant::now()
+                + ctx.settings.removal.ttl_interval.max(took.saturating_mul(IDLE_FACTOR)).max(MIN_INTERVAL);
             self.running = None;
         }
-        Ok(Next::now_if(self.running.is_some()))
+        Ok(NextStep::now_if(self.running.is_some()))
     }
 }
 
-/// Returns the command if it has to be repeated.
-fn remove(ctx: &Context, command: RemoveAged) -> Option<RemoveAged> {
+/// Proposes a removal. If delegations block it, recalls them and returns the command for a retry.
+fn remove(ctx: &LeaderContext, command: RemoveAged) -> Option<RemoveAged> {
     match ctx.propose(vec![command.clone().into()]).pop()?.err()? {
         Error::Delegated { delegations } => {
             ctx.status.recalls.recall(&delegations, ctx.sessions.clock.now());

@@ -1,5 +1,5 @@
-//! Ends multipart uploads that have no future: nobody went on with them for long, or their bucket is gone. What they hold
-//! fills disks and is seen nowhere.
+//! Aborts multipart uploads that have been inactive for too long or whose bucket is gone. Their parts would otherwise
+//! use space invisibly.
 
 use std::time::{Duration, Instant};
 
@@ -9,56 +9,56 @@ use namespace::view::ViewError;
 use tracing::{debug, info};
 use types::Timestamp;
 
-use super::{BackgroundTask, LOOK, Next, Task};
+use super::{BackgroundTask, LeaderTask, NextStep, POLL_INTERVAL};
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
-/// Uploads looked at in one go.
+/// The number of uploads examined per step.
 const PAGE: usize = 1000;
-/// Uploads that one proposal ends, each with up to ten thousand parts.
-const AT_ONCE: usize = 8;
-/// Between two rounds over all uploads: this part of their time, within these bounds.
-const SHARE: u32 = 64;
-const SHORTEST: Duration = Duration::from_secs(1);
-const LONGEST: Duration = Duration::from_secs(60);
+/// The maximum number of uploads aborted in one proposal. Each has up to 10,000 parts.
+const BATCH_SIZE: usize = 8;
+/// The number of scans per `upload_expiry`. The resulting interval is clamped to the next two constants.
+const SCANS_PER_EXPIRY: u32 = 64;
+const MIN_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_INTERVAL: Duration = Duration::from_secs(60);
 
-/// How far a round over all uploads has come, or when the next is due.
-pub(super) struct Uploads {
+/// The background task that scans for abandoned uploads.
+pub(super) struct UploadExpiry {
     due: Instant,
     after: Option<AbandonedUpload>,
 }
 
-impl Uploads {
+impl UploadExpiry {
     pub(super) fn new(now: Instant) -> Self {
         Self { due: now, after: None }
     }
 }
 
-impl Task for Uploads {
+impl LeaderTask for UploadExpiry {
     fn kind(&self) -> Option<BackgroundTask> {
         Some(BackgroundTask::Uploads)
     }
 
-    /// Looks at one more page of uploads, and ends those whose time has passed.
-    fn step(&mut self, ctx: &Context, _: &mut Events) -> Result<Next, ViewError> {
+    /// Examines the next page of uploads, and aborts the abandoned ones.
+    fn step(&mut self, ctx: &LeaderContext, _: &mut RoundEvents) -> Result<NextStep, ViewError> {
         let now = Instant::now();
         if now < self.due {
-            return Ok(Next::Wait);
+            return Ok(NextStep::Wait);
         }
         let expiry = ctx.settings.removal.upload_expiry;
         let age = u64::try_from(expiry.as_nanos()).unwrap_or(u64::MAX);
         let before = Timestamp::from_nanos(wall_clock().nanos().saturating_sub(age));
         let state = ctx.store.state();
-        let (found, next) = query::abandoned_uploads(&state.snapshot(), self.after.as_ref(), before, PAGE)?;
+        let (abandoned, next) = query::abandoned_uploads(&state.snapshot(), self.after.as_ref(), before, PAGE)?;
         drop(state);
-        for some in found.chunks(AT_ONCE) {
-            let end = |upload: &AbandonedUpload| {
+        for batch in abandoned.chunks(BATCH_SIZE) {
+            let abort = |upload: &AbandonedUpload| {
                 info!(upload = %upload.id, "aborting an abandoned upload");
                 let AbandonedUpload { directory, key, id } = upload.clone();
                 Command::ExpireUpload(ExpireUpload { directory, key, id })
             };
-            for outcome in ctx.propose(some.iter().map(end).collect()) {
+            for outcome in ctx.propose(batch.iter().map(abort).collect()) {
                 match outcome {
                     Ok(_) => ctx.status.counters.done(BackgroundTask::Uploads, 1),
                     Err(error) => {
@@ -68,8 +68,13 @@ impl Task for Uploads {
                 }
             }
         }
-        self.due = now + if next.is_some() { LOOK } else { (expiry / SHARE).clamp(SHORTEST, LONGEST) };
+        self.due = now
+            + if next.is_some() {
+                POLL_INTERVAL
+            } else {
+                (expiry / SCANS_PER_EXPIRY).clamp(MIN_INTERVAL, MAX_INTERVAL)
+            };
         self.after = next;
-        Ok(Next::Wait)
+        Ok(NextStep::Wait)
     }
 }

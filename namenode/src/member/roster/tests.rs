@@ -11,17 +11,18 @@ fn address(port: u16) -> NodeAddress {
     NodeAddress::Ip(([127, 0, 0, 1], port).into())
 }
 
-/// Member 1 of three, of which the third is recorded elsewhere; node 9 was removed.
+/// Returns the roster of member 1 of three. Member 3 has a recorded address that differs from the configured one, and
+/// node 9 was removed.
 fn roster() -> Roster {
     let member =
         |node: u8, address: &str| Member { node: u64::from(node), address: address.to_owned(), disk: Some(disk(node)) };
     let mut group = Group::founding(vec![member(1, "127.0.0.1:1"), member(2, ""), member(3, "127.0.0.1:33")]);
     group.removed = vec![9];
-    let own = LocalMember { cluster: CLUSTER, node: 1, disk: Some(disk(1)), instance: 7, address: address(1) };
-    Roster::new(own, vec![address(1), address(2), address(3)], group)
+    let local = LocalMember { cluster: CLUSTER, node: 1, disk: Some(disk(1)), instance: 7, address: address(1) };
+    Roster::new(local, vec![address(1), address(2), address(3)], group)
 }
 
-fn greeting(from: u8) -> PeerHello {
+fn hello(from: u8) -> PeerHello {
     PeerHello {
         cluster: CLUSTER.as_bytes().to_vec(),
         from: u64::from(from),
@@ -30,73 +31,73 @@ fn greeting(from: u8) -> PeerHello {
         instance: 70,
         address: None,
         persisted: 10,
-        program: Program::default(),
+        program: ProgramVersion::default(),
     }
 }
 
-/// Invariants 1 and 2.
+/// Checks invariants 1 and 2.
 #[test]
 fn only_the_recorded_directory_is_the_member() {
     let roster = roster();
     let now = Instant::now();
-    assert_eq!(roster.admit(&greeting(2), now), Ok(()));
-    assert_eq!(roster.admit(&greeting(4), now), Ok(()), "this one may be behind");
+    assert_eq!(roster.admit(&hello(2), now), Ok(()));
+    assert_eq!(roster.admit(&hello(4), now), Ok(()), "this one may be behind");
     let refusals = [
-        (PeerHello { cluster: vec![2; 16], ..greeting(2) }, Refused::Cluster(CLUSTER), false),
-        (PeerHello { cluster: vec![], ..greeting(2) }, Refused::Cluster(CLUSTER), false),
-        (greeting(1), Refused::SameNumber(1), false),
-        (PeerHello { to: 3, ..greeting(2) }, Refused::Misdirected(1), false),
-        (greeting(9), Refused::Removed(9), true),
+        (PeerHello { cluster: vec![2; 16], ..hello(2) }, PeerRefusal::Cluster(CLUSTER), false),
+        (PeerHello { cluster: vec![], ..hello(2) }, PeerRefusal::Cluster(CLUSTER), false),
+        (hello(1), PeerRefusal::SameNumber(1), false),
+        (PeerHello { to: 3, ..hello(2) }, PeerRefusal::Misdirected(1), false),
+        (hello(9), PeerRefusal::Removed(9), true),
     ];
-    for (greeting, refused, is_final) in refusals {
-        assert_eq!(roster.admit(&greeting, now), Err(refused.clone()));
+    for (hello, refused, is_final) in refusals {
+        assert_eq!(roster.admit(&hello, now), Err(refused.clone()));
         assert_eq!(refused.is_final(), is_final, "{refused}");
     }
-    for told in [Some(disk(5)), None] {
-        let refused = roster.admit(&PeerHello { disk: told, ..greeting(2) }, now).expect_err("another directory");
-        assert!(matches!(refused, Refused::OtherDisk { node: 2, .. }) && refused.is_final(), "{refused}");
+    for reported in [Some(disk(5)), None] {
+        let refused = roster.admit(&PeerHello { disk: reported, ..hello(2) }, now).expect_err("another directory");
+        assert!(matches!(refused, PeerRefusal::OtherDisk { node: 2, .. }) && refused.is_final(), "{refused}");
     }
 }
 
-/// Invariant 3: a copy of a directory waits until nobody hears the first; a restarted process does not.
+/// Invariant 3: a process on a copied directory must wait until the first falls silent; a restarted process need not.
 #[test]
-fn the_second_of_two_processes_is_refused_while_the_first_is_heard() {
+fn second_process_is_refused_while_first_is_active() {
     let roster = roster();
     let now = Instant::now();
-    let copy = PeerHello { instance: 71, ..greeting(2) };
-    assert_eq!(roster.admit(&greeting(2), now), Ok(()));
-    assert_eq!(roster.admit(&copy, now + SILENCE / 2), Err(Refused::SecondProcess(2)));
-    roster.left(2, 71);
-    assert_eq!(roster.admit(&copy, now + SILENCE / 2), Err(Refused::SecondProcess(2)), "it was never in");
-    roster.left(2, 70);
-    assert_eq!(roster.admit(&copy, now + SILENCE / 2), Ok(()));
-    assert_eq!(roster.admit(&greeting(2), now + 2 * SILENCE), Ok(()), "silent for long");
+    let copy = PeerHello { instance: 71, ..hello(2) };
+    assert_eq!(roster.admit(&hello(2), now), Ok(()));
+    assert_eq!(roster.admit(&copy, now + CONTACT_TIMEOUT / 2), Err(PeerRefusal::SecondProcess(2)));
+    roster.record_disconnect(2, 71);
+    assert_eq!(roster.admit(&copy, now + CONTACT_TIMEOUT / 2), Err(PeerRefusal::SecondProcess(2)), "it was never in");
+    roster.record_disconnect(2, 70);
+    assert_eq!(roster.admit(&copy, now + CONTACT_TIMEOUT / 2), Ok(()));
+    assert_eq!(roster.admit(&hello(2), now + 2 * CONTACT_TIMEOUT), Ok(()), "silent for long");
 }
 
-/// Invariant 4.
+/// Checks invariant 4.
 #[test]
-fn a_member_restored_from_an_old_copy_is_refused_for_good() {
+fn member_restored_from_old_copy_is_refused_permanently() {
     let roster = roster();
     let now = Instant::now();
-    assert_eq!(roster.admit(&greeting(2), now), Ok(()));
-    assert_eq!(roster.admit(&PeerHello { persisted: 12, ..greeting(2) }, now), Ok(()));
+    assert_eq!(roster.admit(&hello(2), now), Ok(()));
+    assert_eq!(roster.admit(&PeerHello { persisted: 12, ..hello(2) }, now), Ok(()));
     assert_eq!(roster.persisted(2), 12);
-    roster.left(2, 70);
-    let refused = roster.admit(&PeerHello { instance: 71, persisted: 11, ..greeting(2) }, now);
-    assert_eq!(refused, Err(Refused::WentBack { node: 2, known: 12, told: 11 }));
+    roster.record_disconnect(2, 70);
+    let refused = roster.admit(&PeerHello { instance: 71, persisted: 11, ..hello(2) }, now);
+    assert_eq!(refused, Err(PeerRefusal::WentBack { node: 2, recorded: 12, reported: 11 }));
     assert!(refused.is_err_and(|refused| refused.is_final()));
 }
 
-/// What a member says itself is the latest; what is recorded comes before what was configured once.
+/// A reported address is the most recent, and a configured one the oldest.
 #[test]
-fn members_are_looked_for_where_they_were_heard_recorded_and_configured() {
+fn addresses_are_ordered_reported_recorded_configured() {
     let roster = roster();
     let now = Instant::now();
     assert_eq!(roster.addresses(2), [address(2)]);
     assert_eq!(roster.addresses(3), [address(33), address(3)]);
     assert_eq!(roster.addresses(8), []);
     assert_eq!(roster.unrecorded(), []);
-    let moved = PeerHello { address: Some(address(333)), ..greeting(3) };
+    let moved = PeerHello { address: Some(address(333)), ..hello(3) };
     assert_eq!(roster.admit(&moved, now), Ok(()));
     assert_eq!(roster.addresses(3), [address(333), address(33), address(3)]);
     assert_eq!(roster.unrecorded(), [(3, "127.0.0.1:333".to_owned())]);
@@ -105,15 +106,15 @@ fn members_are_looked_for_where_they_were_heard_recorded_and_configured() {
 }
 
 #[test]
-fn the_reason_of_a_member_that_stopped_is_kept_until_it_is_back() {
+fn stop_reason_is_kept_until_member_returns() {
     let roster = roster();
     let now = Instant::now();
-    roster.stops(2, "never heard", now);
+    roster.record_stop(2, "never heard", now);
     assert_eq!(roster.stopped(now), []);
-    roster.admit(&greeting(2), now).expect("a member");
-    roster.stops(2, &"é".repeat(MAX_REASON), now);
+    roster.admit(&hello(2), now).expect("a member");
+    roster.record_stop(2, &"é".repeat(MAX_REASON), now);
     let later = now + Duration::from_secs(9);
     assert_eq!(roster.stopped(later), [(2, "é".repeat(MAX_REASON / 2), Duration::from_secs(9))]);
-    roster.admit(&greeting(2), later).expect("it is back");
+    roster.admit(&hello(2), later).expect("it is back");
     assert_eq!(roster.stopped(later), []);
 }

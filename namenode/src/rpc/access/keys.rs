@@ -1,4 +1,4 @@
-//! Users and nodes who have proven to have a key, as the replicated state knows them.
+//! Resolves the keys of authenticated users and nodes through the replicated state.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ impl AccessControl {
         self.cluster_key == Some(key) || self.old_key.as_ref().is_some_and(|old| old.public == key)
     }
 
-    /// Decides about the key of a client, before anything else is read from it.
+    /// Accepts or refuses a client's key during the handshake, before any request is read.
     pub(in crate::rpc) fn check_key(&self, key: tls::PublicKey) -> Result<(), tls::Refusal> {
         if self.is_cluster_key(key) {
             return Ok(());
         }
-        match self.identity(&stored(key)) {
+        match self.identity(&to_state_key(key)) {
             Ok(Identity::Node { .. } | Identity::User { .. } | Identity::Invitation { .. }) => Ok(()),
             Ok(Identity::Expired) => Err(tls::Refusal::Expired),
             Ok(Identity::Revoked) => Err(tls::Refusal::Revoked),
@@ -39,16 +39,16 @@ impl AccessControl {
         }
     }
 
-    /// Returns who has a key now: it may have been revoked since the connection was made.
+    /// Returns the current holder of a key. Fails if the key was revoked or has expired since the handshake.
     pub(super) fn holder(&self, key: tls::PublicKey) -> Result<Requester, Status> {
         if self.is_cluster_key(key) {
             return Ok(Requester::Trusted(None));
         }
-        self.identified(stored(key))
+        self.resolve_key(to_state_key(key))
     }
 
-    fn identified(&self, public: PublicKey) -> Result<Requester, Status> {
-        let over = |reason: &str| Err(Status::permission_denied(reason));
+    fn resolve_key(&self, public: PublicKey) -> Result<Requester, Status> {
+        let deny = |reason: &str| Err(Status::permission_denied(reason));
         match self.identity(&public).map_err(|error| Status::internal(error.to_string()))? {
             Identity::Node { name, datanode } => Ok(Requester::Datanode { name: name.into(), node: datanode }),
             Identity::User { access_key, principal, acts_for } => {
@@ -58,23 +58,23 @@ impl AccessControl {
                 Ok(Requester::User(Arc::new(AuthenticatedUser { principal, name, key })))
             }
             Identity::Invitation { name } => Ok(Requester::Invited { name: name.into(), invitation: public }),
-            Identity::Expired => over("the invitation has expired; create another with ashlar admin invite"),
-            Identity::Revoked => over("the key of this client has been revoked; an administrator can create another"),
-            Identity::Unknown => over("the cluster does not know the key of this client"),
+            Identity::Expired => deny("the invitation has expired; create another with ashlar admin invite"),
+            Identity::Revoked => deny("the key of this client has been revoked; an administrator can create another"),
+            Identity::Unknown => deny("the cluster does not know the key of this client"),
         }
     }
 
-    /// Whether a requester is still who it was when its stream began.
+    /// Returns whether a requester still has the identity and the rights with which its stream began.
     pub(in crate::rpc) fn is_current(&self, requester: &Requester) -> bool {
         let Some(key) = requester.user_key() else { return true };
-        self.identified(key.public).is_ok_and(|now| match (&now, requester) {
-            (Requester::User(now), Requester::User(then)) => now == then,
+        self.resolve_key(key.public).is_ok_and(|current| match (&current, requester) {
+            (Requester::User(current), Requester::User(original)) => current == original,
             _ => false,
         })
     }
 }
 
-/// The key as the replicated state has it.
-fn stored(key: tls::PublicKey) -> PublicKey {
+/// Converts a TLS key to the type that the replicated state uses.
+fn to_state_key(key: tls::PublicKey) -> PublicKey {
     PublicKey::from_bytes(*key.as_bytes())
 }

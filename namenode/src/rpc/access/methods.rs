@@ -1,25 +1,25 @@
-//! Who may call each RPC method. A method without a line here is refused for everybody.
+//! The permission that each RPC method requires. A method that is not listed here is always refused.
 
-/// What a caller needs for a method.
+/// The kind of caller that a method requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Permission {
-    /// Nothing yet: each operation of the stream is checked by itself, which gives its error a place to go.
+    /// Any caller. Each operation on the stream is checked separately, so that a denial can be sent as its reply.
     EachOperation,
-    /// To be a user whom the kernel or a key names.
+    /// A user identified by the kernel or by a key.
     User,
-    /// To be uid 0, trusted, or in the supergroup.
+    /// Uid 0, a trusted user, or a member of the supergroup.
     Superuser,
-    /// To be a node or a gateway.
+    /// A node or a gateway.
     Server,
-    /// To be a datanode with a key, or whoever may be a namenode.
+    /// A datanode with its own key, or any caller that qualifies as a namenode.
     Datanode,
-    /// To have the key of the cluster, or to be trusted on this machine.
+    /// A holder of the cluster key, or a trusted local user.
     Namenode,
-    /// To have the key of an invitation.
+    /// A holder of an invitation key.
     Invitation,
 }
 
-/// Returns what a caller needs for a method, which is named as in the request line.
+/// Returns the permission for a method, given as its HTTP path, or `None` if the method is unknown.
 pub(super) fn permission(method: &str) -> Option<Permission> {
     use Permission::{Datanode, EachOperation, Invitation, Namenode, Server, Superuser, User};
     Some(match method.strip_prefix("/ashlar.v1.")? {
@@ -27,7 +27,7 @@ pub(super) fn permission(method: &str) -> Option<Permission> {
 
         "Admin/Status" | "Admin/Report" | "Admin/Policies" | "Admin/Jobs" | "Admin/Describe" | "Admin/Upgrade" => User,
         "Admin/Writable" | "Admin/ReportKeptWrites" | "Admin/ReportLostWrites" | "Admin/Classes" => User,
-        // Only of what belongs to the user: the handler checks that.
+        // The handler restricts users to paths that they own.
         "Admin/Fsck" => User,
         "Admin/Audit" | "Admin/Examine" | "Admin/ExamineNetwork" | "Admin/Backup" => Superuser,
         "Admin/RaftTransfer" | "Admin/RaftAdd" | "Admin/RaftRemove" | "Admin/RaftSnapshot" => Superuser,

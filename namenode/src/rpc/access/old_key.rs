@@ -1,4 +1,4 @@
-//! Tracks who still uses the key of the cluster that is being replaced.
+//! Tracks the peers that still use the old cluster key during a rotation.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -11,10 +11,10 @@ use tls::{Accepted, PublicKey};
 
 use super::{AccessControl, Requester};
 
-/// Past so many, peers without an open connection are forgotten.
+/// The number of peers at which those without an open connection are dropped.
 const MAX_PEERS: usize = 10_000;
 
-/// Held by a connection for as long as it is open.
+/// A token that a connection holds while it is open.
 #[derive(Debug, Clone, Default)]
 pub(in crate::rpc) struct ConnectionGuard(Arc<()>);
 
@@ -24,7 +24,7 @@ impl ConnectionGuard {
     }
 }
 
-/// By the address and the own key of each peer, with the time of its newest connection.
+/// The time of the latest connection of each peer, by address and client key.
 type Peers = BTreeMap<(IpAddr, PublicKey), (Instant, ConnectionGuard)>;
 
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl OldKey {
 }
 
 impl AccessControl {
-    /// Records a connection on which either side has proven the old key.
+    /// Records a connection on which either side authenticated with the old key.
     pub(in crate::rpc) fn track_old_key(&self, host: IpAddr, stream: &Accepted) -> Option<ConnectionGuard> {
         let old = self.old_key.as_ref()?;
         let client = stream.client_key()?;

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_bounded() {
+    fn flood_is_bounded() {
         let refused = RefusedHosts::default();
         let now = Instant::now();
         (0..5000_u32).for_each(|host| refused.record(host.to_be_bytes().into(), None, &"ü".repeat(999), now));

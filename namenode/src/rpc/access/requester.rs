@@ -1,4 +1,4 @@
-//! Who sends a request, and what that one may do.
+//! The authenticated sender of a request, and its rights.
 
 use std::sync::Arc;
 
@@ -10,31 +10,32 @@ use types::{Code, NodeId};
 use super::methods::Permission;
 use super::users::AuthenticatedUser;
 use crate::rpc::access::users::UserKey;
-use crate::wire::Refused;
+use crate::wire::RequestRefusal;
 
-/// Who is at the other end of a connection.
+/// The authenticated peer of a connection.
 #[derive(Debug, Clone)]
 pub(in crate::rpc) enum Requester {
-    /// May act for every user and call every method. The uid is known if it was checked.
+    /// A caller that may act for every user and call every method, with its uid if that was looked up.
     Trusted(Option<u32>),
-    /// Acts for this user, and for those for whom its key does.
+    /// A user, who may also act for the users that its key covers.
     User(Arc<AuthenticatedUser>),
-    /// Is a datanode. Its number is known once it has registered.
+    /// A datanode. Its id is known once it has registered.
     Datanode { name: Arc<str>, node: Option<NodeId> },
-    /// Has the invitation for the node of this name, and registers that node's key.
+    /// The holder of an invitation, who may only register the key of the named node.
     Invited { name: Arc<str>, invitation: PublicKey },
-    /// Nobody who is known; with the reason, and the way out.
+    /// A caller that could not be identified, with the reason and the remedy.
     Unidentified(Arc<str>),
 }
 
 impl Requester {
-    /// Returns who sent a request. A request that has not passed [`Guarded`](super::Guarded) comes from nobody.
+    /// Returns the sender of a request. It is unidentified unless the request has passed
+    /// [`AccessGuard`](super::AccessGuard).
     pub(in crate::rpc) fn of<T>(request: &Request<T>) -> Self {
         let unknown = || Self::Unidentified("the request was not checked".into());
         request.extensions().get().cloned().unwrap_or_else(unknown)
     }
 
-    /// Returns to whom a session belongs that the requester opens, if that is known.
+    /// Returns the owner to record for a session that the requester opens, if it is known.
     pub(in crate::rpc) fn owner(&self) -> Option<SessionOwner> {
         match self {
             Self::Trusted(uid) => uid.map(SessionOwner::User),
@@ -43,7 +44,7 @@ impl Requester {
         }
     }
 
-    /// Whether the requester may continue a session with this owner.
+    /// Returns whether the requester may continue a session with this owner.
     pub(in crate::rpc) fn owns(&self, owner: Option<SessionOwner>) -> bool {
         match self {
             Self::Trusted(_) => true,
@@ -52,7 +53,7 @@ impl Requester {
         }
     }
 
-    /// Whether the requester may report as this datanode.
+    /// Returns whether the requester may report as this datanode.
     pub(in crate::rpc) fn is_datanode(&self, node: NodeId) -> bool {
         match self {
             Self::Trusted(_) => true,
@@ -61,7 +62,7 @@ impl Requester {
         }
     }
 
-    /// Whether the requester has its rights through a key, which may be revoked.
+    /// Returns whether the requester has its rights through a key, which may be revoked.
     pub(in crate::rpc) fn has_key(&self) -> bool {
         self.user_key().is_some()
     }
@@ -71,7 +72,7 @@ impl Requester {
         if let Self::User(user) = self { user.key.as_ref() } else { None }
     }
 
-    /// Returns why the requester may not call a method, if so.
+    /// Checks that the requester has a permission. The error is the message for the caller.
     pub(super) fn check(&self, needed: Permission, supergroup: Option<u32>) -> Result<(), String> {
         match (self, needed) {
             (Self::Trusted(_), _)
@@ -82,79 +83,79 @@ impl Requester {
             (Self::User(user), Permission::Server) if user.principal.uid == 0 => Ok(()),
             (Self::User(user), Permission::Superuser) if user.is_superuser(supergroup) => Ok(()),
             (Self::User(user), Permission::Superuser) => {
-                Err(format!("{user} is not a superuser of the cluster; {}", user.way_out()))
+                Err(format!("{user} is not a superuser of the cluster; {}", user.remedy()))
             }
             (
                 Self::User(user),
                 Permission::Server | Permission::Datanode | Permission::Namenode | Permission::Invitation,
-            ) => Err(format!("{user} may not run a node of the cluster; {}", user.way_out())),
-            (Self::Datanode { .. } | Self::Invited { .. } | Self::Unidentified(_), _) => Err(self.no_user()),
+            ) => Err(format!("{user} may not run a node of the cluster; {}", user.remedy())),
+            (Self::Datanode { .. } | Self::Invited { .. } | Self::Unidentified(_), _) => Err(self.not_a_user_message()),
         }
     }
 
-    /// Refuses who can do nothing with a session, which would only take space in the state.
-    pub(in crate::rpc) fn check_is_client(&self) -> Result<(), Refused> {
+    /// Refuses requesters that cannot use a session, which would only waste space in the state.
+    pub(in crate::rpc) fn check_is_client(&self) -> Result<(), RequestRefusal> {
         match self {
             Self::Trusted(_) | Self::User(_) => Ok(()),
             Self::Datanode { .. } | Self::Invited { .. } | Self::Unidentified(_) => {
-                Err(Self::not_permitted(self.no_user()))
+                Err(Self::not_permitted(self.not_a_user_message()))
             }
         }
     }
 
-    /// Returns the id of the user's key that the requester has proven to have, if any.
+    /// Returns the id of the user key with which the requester authenticated, if any.
     pub(in crate::rpc) fn key_id(&self) -> Option<Arc<str>> {
         self.user_key().map(|key| Arc::clone(&key.id))
     }
 
-    /// Returns why the requester is no user.
-    fn no_user(&self) -> String {
-        let (key, way_out) = match self {
+    /// Returns the error message for a requester that is not a user.
+    fn not_a_user_message(&self) -> String {
+        let (key, remedy) = match self {
             Self::Trusted(_) | Self::User(_) => unreachable!("these are users"),
             Self::Unidentified(reason) => return reason.to_string(),
             Self::Datanode { name, .. } => (format!("the key of the datanode {name}"), "is not for clients"),
             Self::Invited { name, .. } => (format!("an invitation for the node {name}"), "can only register its key"),
         };
-        format!("this is {key}, which {way_out}; use the configuration file of a user")
+        format!("this is {key}, which {remedy}; use the configuration file of a user")
     }
 
-    fn not_permitted(message: String) -> Refused {
-        Refused { class: Code::NotPermitted.into(), message }
+    fn not_permitted(message: String) -> RequestRefusal {
+        RequestRefusal { class: Code::NotPermitted.into(), message }
     }
 
-    /// Returns the principal that a client names, with the groups that it has in truth; an error if the caller may not act
+    /// Returns the claimed principal, restricted to the groups that it really has. Fails if the requester may not act
     /// for that user.
-    pub(in crate::rpc) fn acting_for(&self, named: Principal) -> Result<Principal, Refused> {
+    pub(in crate::rpc) fn acting_for(&self, claimed: Principal) -> Result<Principal, RequestRefusal> {
         let user = match self {
-            Self::Trusted(_) => return Ok(named),
+            Self::Trusted(_) => return Ok(claimed),
             Self::User(user) => user,
             Self::Datanode { .. } | Self::Invited { .. } | Self::Unidentified(_) => {
-                return Err(Self::not_permitted(self.no_user()));
+                return Err(Self::not_permitted(self.not_a_user_message()));
             }
         };
-        if named.uid != user.principal.uid {
-            let uid = named.uid;
-            let other = user.key.as_ref().and_then(|key| key.principal_of(named, user.principal.uid));
-            let way_out = || {
-                let own = user.principal.uid;
+        if claimed.uid != user.principal.uid {
+            let uid = claimed.uid;
+            let other = user.key.as_ref().and_then(|key| key.principal_of(claimed, user.principal.uid));
+            let remedy = || {
+                let own_uid = user.principal.uid;
                 match &user.key {
-                    // As when the user has got another number since the file was made.
+                    // This happens if the user's uid has changed since the configuration file was written.
                     Some(key) if !key.acts_for_others() => format!(
-                        "{user} may not act for uid {uid}; write uid = {own} under [client.user] in the configuration file"
+                        "{user} may not act for uid {uid}; write uid = {own_uid} under [client.user] in the configuration file"
                     ),
-                    _ => format!("{user} may not act for uid {uid}; {}", user.way_out()),
+                    _ => format!("{user} may not act for uid {uid}; {}", user.remedy()),
                 }
             };
-            return other.ok_or_else(|| Self::not_permitted(way_out()));
+            return other.ok_or_else(|| Self::not_permitted(remedy()));
         }
-        // Invariant 2.
-        let Principal { uid, gid: own, groups, .. } = &user.principal;
-        let has = |group: &u32| group == own || groups.contains(group);
-        let gid = if has(&named.gid) { named.gid } else { *own };
+        // Only the user's real groups are granted (invariant 2).
+        let Principal { uid, gid: primary_gid, groups, .. } = &user.principal;
+        let is_member = |group: &u32| group == primary_gid || groups.contains(group);
+        let gid = if is_member(&claimed.gid) { claimed.gid } else { *primary_gid };
         let groups = match user.key {
-            // The file of a client does not follow the changes of its user.
+            // A client's configuration file is not updated when its user's groups change.
             Some(_) => groups.clone(),
-            None => named.groups.into_iter().filter(has).collect(),
+            None => claimed.groups.into_iter().filter(is_member).collect(),
         };
         Ok(Principal { uid: *uid, gid, groups, path_check: None })
     }
@@ -164,13 +165,13 @@ impl Requester {
         self.user_key().map_or(&[], |key| &key.acts_for)
     }
 
-    /// Refuses what nobody may do with the requester's key, whomever it acts for.
-    pub(in crate::rpc) fn check_command(&self, command: &Command) -> Result<(), Refused> {
+    /// Refuses commands that the requester's key may not send on behalf of any user.
+    pub(in crate::rpc) fn check_command(&self, command: &Command) -> Result<(), RequestRefusal> {
         match self {
             Self::User(user) if user.key.as_ref().is_some_and(|key| !key.may_send(command)) => {
                 let text = format!(
                     "{user} acts for other users and therefore may not change users or keys; {}",
-                    user.way_out()
+                    user.remedy()
                 );
                 Err(Self::not_permitted(text))
             }

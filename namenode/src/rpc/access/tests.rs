@@ -17,7 +17,7 @@ fn user(uid: u32, groups: &[u32]) -> Requester {
 
 const KEY: PublicKey = PublicKey::from_bytes([7; 32]);
 
-/// A user with a key that acts for others, if any are given.
+/// Returns a user with a key that also acts for `others`.
 fn keyed(uid: u32, others: &[UidRange]) -> Requester {
     let principal = Principal { uid, gid: uid, groups: Vec::new(), path_check: None };
     let key = Some(UserKey { id: "K".into(), public: KEY, acts_for: others.to_vec(), supergroup: Some(SUPERGROUP) });
@@ -40,12 +40,12 @@ fn allowed(requester: &Requester) -> BTreeSet<String> {
     methods().into_iter().filter(may_call).collect()
 }
 
-/// Invariant 3, and the table in docs/operations/security.md.
+/// Checks invariant 3 and the table in docs/operations/security.md.
 #[test]
 fn each_kind_of_caller_may_call_its_methods_and_no_others() {
     let named =
         |names: &[&str]| -> BTreeSet<String> { names.iter().map(|name| format!("/ashlar.v1.{name}")).collect() };
-    let nobody = Requester::Unidentified("it is gone".into());
+    let unidentified = Requester::Unidentified("it is gone".into());
     let stream = named(&["Metadata/Stream"]);
     let user_methods = named(&[
         "Admin/Classes",
@@ -66,7 +66,7 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
     let node_methods = &(&datanode_methods | &join) | &named(&["Raft/ReadSnapshot", "Raft/Send"]);
 
     assert_eq!(allowed(&Requester::Trusted(None)), methods());
-    assert_eq!(allowed(&nobody), stream);
+    assert_eq!(allowed(&unidentified), stream);
     assert_eq!(allowed(&user(1001, &[])), &stream | &user_methods);
     assert_eq!(allowed(&user(1001, &[SUPERGROUP])), &(&methods() - &node_methods) - &report);
     assert_eq!(allowed(&datanode()), &(&stream | &datanode_methods) | &report);
@@ -78,9 +78,9 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
     assert_eq!(permission("/other.v1.Admin/Status"), None);
 }
 
-/// Invariants 1 and 2.
+/// Checks invariants 1 and 2.
 #[test]
-fn a_user_acts_for_itself_alone_and_in_its_own_groups() {
+fn user_acts_only_as_itself_with_its_own_groups() {
     let root = Principal { uid: 0, gid: 0, groups: Vec::new(), path_check: None };
     let ann = user(1001, &[100, 101]);
     let claimed = Principal { uid: 1001, gid: 0, groups: vec![SUPERGROUP, 101], path_check: None };
@@ -90,14 +90,14 @@ fn a_user_acts_for_itself_alone_and_in_its_own_groups() {
     let refused = ann.acting_for(root.clone()).expect_err("ann is not root");
     assert_eq!(refused.class.code(), Code::NotPermitted);
     assert!(refused.message.contains("user1001") && refused.message.contains("trusted_users"), "{}", refused.message);
-    let nobody = Requester::Unidentified("it is gone".into());
-    assert!(nobody.acting_for(root.clone()).is_err_and(|refused| refused.message.contains("it is gone")));
+    let unidentified = Requester::Unidentified("it is gone".into());
+    assert!(unidentified.acting_for(root.clone()).is_err_and(|refused| refused.message.contains("it is gone")));
     assert_eq!(Requester::Trusted(None).acting_for(root.clone()), Ok(root.clone()));
 }
 
-/// Invariant 5.
+/// Checks invariant 5.
 #[test]
-fn a_key_acts_for_its_users_and_makes_nobody_a_superuser() {
+fn key_acts_for_its_users_but_never_as_superuser() {
     let named = |uid, gid, groups: &[u32]| Principal { uid, gid, groups: groups.to_vec(), path_check: None };
     let mount = keyed(7, &[UidRange { first: 1000, last: 1999 }]);
     assert_eq!(mount.acting_for(named(1500, 100, &[4])), Ok(named(1500, 100, &[4])));
@@ -119,7 +119,7 @@ fn a_key_acts_for_its_users_and_makes_nobody_a_superuser() {
 }
 
 #[test]
-fn nobody_uses_the_session_of_another() {
+fn session_is_usable_only_by_its_owner() {
     let by_key = Some(SessionOwner::Key(KEY));
     let by_process = Some(SessionOwner::User(7));
     assert_eq!((keyed(7, &[]).owner(), user(7, &[]).owner()), (by_key, by_process));

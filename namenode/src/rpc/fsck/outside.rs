@@ -11,7 +11,7 @@ use namespace::stripes::Erasures;
 use namespace::view::{View, ViewError};
 use types::BlockId;
 
-/// Stands in for their path.
+/// The text reported in place of a path for blocks outside the tree.
 const PLACE: &[u8] = b"(a removed file or an upload; ashlar admin reclaim deletes removed files)";
 const DELETED_SNAPSHOT: &[u8] = b"(a snapshot that is being deleted)";
 /// The blocks of snapshots that are named with one search.
@@ -27,7 +27,7 @@ pub(super) struct OutsideBlocks {
 }
 
 impl OutsideBlocks {
-    /// Takes in findings of the walk over the tree.
+    /// Records findings of the walk over the tree.
     pub(super) fn note(&mut self, found: &[PathFinding]) {
         self.reported.extend(found.iter().filter_map(|finding| match &finding.what {
             FindingKind::Block { block, health, .. } if health.missing() => Some(*block),

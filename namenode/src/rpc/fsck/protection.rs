@@ -18,36 +18,36 @@ const MAX_CACHED: usize = 1024;
 
 /// The protection of a committed block.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Protection {
+pub(super) struct BlockProtection {
     pub(super) margin: Margin,
-    /// It has all its replicas or columns, but on a hung volume or in too few racks.
+    /// Whether all replicas or columns exist, but on a hung volume or in too few racks.
     pub(super) is_exposed: bool,
     pub(super) stripe: Option<v1::FsckStripe>,
 }
 
-pub(super) struct Protections<'a, V> {
+pub(super) struct ProtectionCache<'a, V> {
     state: &'a V,
     facts: &'a Facts,
-    cached: BTreeMap<StripeId, (Protection, Erasures)>,
+    cached: BTreeMap<StripeId, (BlockProtection, Erasures)>,
     /// The stripes whose other blocks were returned by [`Self::unreferenced`].
     visited: BTreeSet<StripeId>,
 }
 
-impl<'a, V: View> Protections<'a, V> {
+impl<'a, V: View> ProtectionCache<'a, V> {
     pub(super) const fn new(state: &'a V, facts: &'a Facts) -> Self {
         Self { state, facts, cached: BTreeMap::new(), visited: BTreeSet::new() }
     }
 
-    pub(super) fn of(&mut self, finding: &PathFinding) -> Result<Option<Protection>, ViewError> {
+    pub(super) fn of(&mut self, finding: &PathFinding) -> Result<Option<BlockProtection>, ViewError> {
         let FindingKind::Block { block, row, .. } = &finding.what else { return Ok(None) };
         let margin = availability::margin(row, self.facts);
         match row.stripe {
             _ if row.state != BlockState::Committed || is_unreferenced(*block, row) => Ok(None),
-            None => Ok(Some(Protection { margin, is_exposed: self.is_exposed(row), stripe: None })),
+            None => Ok(Some(BlockProtection { margin, is_exposed: self.is_exposed(row), stripe: None })),
             Some(id) => Ok(self.of_stripe(id)?.map(|(coded, erasures)| {
                 let decodable = erasures.contains(*block) && !erasures.is_lost(*block);
                 let stripe = coded.stripe.map(|stripe| v1::FsckStripe { decodable, ..stripe });
-                Protection { margin: margin.most(coded.margin), stripe, ..*coded }
+                BlockProtection { margin: margin.most(coded.margin), stripe, ..*coded }
             })),
         }
     }
@@ -60,7 +60,7 @@ impl<'a, V: View> Protections<'a, V> {
         has_hung || (is_default_policy && repair::is_crowded(row, self.facts))
     }
 
-    fn of_stripe(&mut self, id: StripeId) -> Result<Option<&(Protection, Erasures)>, ViewError> {
+    fn of_stripe(&mut self, id: StripeId) -> Result<Option<&(BlockProtection, Erasures)>, ViewError> {
         if !self.cached.contains_key(&id) {
             let Some(stripe) = Stripe::load(self.state, id)? else { return Ok(None) };
             if self.cached.len() == MAX_CACHED {
@@ -72,7 +72,7 @@ impl<'a, V: View> Protections<'a, V> {
             let parity = stripe.code.parity() as u32;
             let wire = v1::FsckStripe { id: id.get(), data, parity, margin: margin.hosts.into(), decodable: false };
             let is_exposed = margin.hosts >= full.hosts && margin.racks < full.racks;
-            let protection = Protection { margin, is_exposed, stripe: Some(wire) };
+            let protection = BlockProtection { margin, is_exposed, stripe: Some(wire) };
             self.cached.insert(id, (protection, Erasures::of(&stripe, self.facts)));
         }
         Ok(self.cached.get(&id))

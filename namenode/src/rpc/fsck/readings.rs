@@ -1,6 +1,6 @@
-//! Replicas that datanodes read for a check, and the blocks that wait for what they say.
+//! Orders datanodes to verify replicas for fsck, and collects the results per block.
 //!
-//! At most [`MOST`] replicas are asked for at a time, however large the tree.
+//! The walk pauses at [`MAX_IN_FLIGHT`] outstanding replicas, so memory does not depend on the size of the tree.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -12,106 +12,119 @@ use namespace::row::{BlockLocation, BlockRow};
 use tonic::Status;
 use types::{BlockId, ErrorKind};
 
-use super::{Batches, LOOK, PULSE, Service, batch, lead, send};
-use crate::leader::Verified;
+use super::{BatchSender, POLL_INTERVAL, PROGRESS_INTERVAL, ServiceContext, batch, require_leader, send};
+use crate::leader::VerificationResult;
 
-/// Replicas that are asked for at a time.
-const MOST: usize = 1000;
+/// The number of outstanding verifications at which no more are started.
+const MAX_IN_FLIGHT: usize = 1000;
 
-/// What reading the replicas of a block has shown.
+/// The result of verifying the replicas of one block.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Read {
-    /// Their bytes are not what they should be, or not there.
+pub(super) struct BlockVerdict {
+    /// The replicas that are corrupt or missing.
     pub(super) bad: Vec<BlockLocation>,
-    /// They could not be read just now.
+    /// The replicas that could not be verified.
     pub(super) unknown: Vec<BlockLocation>,
 }
 
 #[derive(Debug)]
-struct Reading {
-    told: PathFinding,
-    asked: Vec<BlockLocation>,
-    read: Read,
+struct PendingVerification {
+    finding: PathFinding,
+    outstanding: Vec<BlockLocation>,
+    verdict: BlockVerdict,
 }
 
 #[derive(Debug)]
-pub(super) struct Readings {
-    waiting: BTreeMap<u64, Reading>,
-    /// A block that several files share is read with each.
+pub(super) struct BlockVerifier {
+    waiting: BTreeMap<u64, PendingVerification>,
+    /// The number of the next check. Checks are not keyed by block, because a shared block is verified once per file.
     next: u64,
-    asked: BTreeMap<u64, (Receiver<Verified>, usize)>,
-    ended: Vec<(PathFinding, Read)>,
+    receivers: BTreeMap<u64, (Receiver<VerificationResult>, usize)>,
+    finished: Vec<(PathFinding, BlockVerdict)>,
 }
 
-impl Readings {
+impl BlockVerifier {
     pub(super) const fn new() -> Self {
-        Self { waiting: BTreeMap::new(), next: 0, asked: BTreeMap::new(), ended: Vec::new() }
+        Self { waiting: BTreeMap::new(), next: 0, receivers: BTreeMap::new(), finished: Vec::new() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.waiting.is_empty()
     }
 
-    pub(super) fn are_many(&self) -> bool {
-        self.waiting.values().map(|reading| reading.asked.len()).sum::<usize>() >= MOST
+    pub(super) fn is_full(&self) -> bool {
+        self.waiting.values().map(|pending| pending.outstanding.len()).sum::<usize>() >= MAX_IN_FLIGHT
     }
 
-    pub(super) fn ended(&mut self) -> Vec<(PathFinding, Read)> {
-        std::mem::take(&mut self.ended)
+    pub(super) fn take_finished(&mut self) -> Vec<(PathFinding, BlockVerdict)> {
+        std::mem::take(&mut self.finished)
     }
 
-    /// Has every good replica of a block read. What does not answer is not asked.
-    pub(super) fn begin(&mut self, service: &Service, facts: &Facts, block: BlockId, row: BlockRow, told: PathFinding) {
-        let (sender, receiver): (Sender<Verified>, _) = unbounded();
+    /// Orders the verification of every good replica of a block. Replicas on dead datanodes count as unverified.
+    pub(super) fn begin(
+        &mut self,
+        service: &ServiceContext,
+        facts: &Facts,
+        block: BlockId,
+        row: BlockRow,
+        finding: PathFinding,
+    ) {
+        let (sender, receiver): (Sender<VerificationResult>, _) = unbounded();
         let is_live = |location: &BlockLocation| {
             facts.members.get(&location.storage).is_some_and(|member| member.liveness != Liveness::Dead)
         };
-        let (asked, unknown): (Vec<_>, Vec<_>) = row.replicas.iter().copied().partition(is_live);
-        for location in &asked {
+        let (outstanding, unknown): (Vec<_>, Vec<_>) = row.replicas.iter().copied().partition(is_live);
+        for location in &outstanding {
             service.leader.orders.verify(*location, block, &row, sender.clone());
         }
-        // One that has become intact counts again. The next check shows that.
+        // A damaged replica that turns out to be intact is reinstated, which the next fsck shows.
         for location in facts.sources(&row.bad) {
             service.leader.orders.check(location, block, row.generation, row.length);
         }
         let number = self.next;
         self.next += 1;
-        self.asked.insert(number, (receiver, asked.len()));
-        self.waiting.insert(number, Reading { told, asked, read: Read { bad: Vec::new(), unknown } });
+        self.receivers.insert(number, (receiver, outstanding.len()));
+        self.waiting.insert(
+            number,
+            PendingVerification { finding, outstanding, verdict: BlockVerdict { bad: Vec::new(), unknown } },
+        );
     }
 
-    /// Waits for the oldest block to be read, or a moment; tells who asked that the check goes on.
+    /// Waits up to [`POLL_INTERVAL`] for a result of the oldest block, and sends a progress message if one is due.
     pub(super) fn wait(
         &mut self,
-        service: &Service,
-        batches: &Batches,
-        looked: FsckProgress,
-        last: &mut Instant,
+        service: &ServiceContext,
+        batches: &BatchSender,
+        progress: FsckProgress,
+        last_sent: &mut Instant,
     ) -> Result<(), Status> {
-        lead(service)?;
-        let Some((number, (receiver, left))) = self.asked.first_key_value() else { return Ok(()) };
+        require_leader(service)?;
+        let Some((number, (receiver, left))) = self.receivers.first_key_value() else { return Ok(()) };
         let number = *number;
         let left = *left;
-        let heard = if left == 0 { Err(RecvTimeoutError::Disconnected) } else { receiver.recv_timeout(LOOK) };
-        match heard {
-            Ok(verified) => self.hear(number, verified),
+        let received =
+            if left == 0 { Err(RecvTimeoutError::Disconnected) } else { receiver.recv_timeout(POLL_INTERVAL) };
+        match received {
+            Ok(verified) => self.record(number, verified),
             Err(RecvTimeoutError::Timeout) => {}
-            Err(RecvTimeoutError::Disconnected) => self.end(number),
+            Err(RecvTimeoutError::Disconnected) => self.finish(number),
         }
-        if last.elapsed() >= PULSE {
-            *last = Instant::now();
-            send(service, batches, batch(Vec::new(), looked, false))?;
+        if last_sent.elapsed() >= PROGRESS_INTERVAL {
+            *last_sent = Instant::now();
+            send(service, batches, batch(Vec::new(), progress, false))?;
         }
         Ok(())
     }
 
-    fn hear(&mut self, number: u64, verified: Verified) {
-        let Some(reading) = self.waiting.get_mut(&number) else { return };
-        let Some(at) = reading.asked.iter().position(|location| location.storage == verified.storage) else { return };
-        let location = reading.asked.swap_remove(at);
+    fn record(&mut self, number: u64, verified: VerificationResult) {
+        let Some(pending) = self.waiting.get_mut(&number) else { return };
+        let Some(at) = pending.outstanding.iter().position(|location| location.storage == verified.storage) else {
+            return;
+        };
+        let location = pending.outstanding.swap_remove(at);
         match verified.error.map(types::Code::kind) {
             None => {}
-            Some(ErrorKind::Corrupt | ErrorKind::NotFound) => reading.read.bad.push(location),
+            Some(ErrorKind::Corrupt | ErrorKind::NotFound) => pending.verdict.bad.push(location),
             Some(
                 ErrorKind::Invalid
                 | ErrorKind::Exists
@@ -119,19 +132,19 @@ impl Readings {
                 | ErrorKind::Retry
                 | ErrorKind::Fenced
                 | ErrorKind::Full,
-            ) => reading.read.unknown.push(location),
+            ) => pending.verdict.unknown.push(location),
         }
-        if reading.asked.is_empty() {
-            self.end(number);
+        if pending.outstanding.is_empty() {
+            self.finish(number);
         }
     }
 
-    /// Nobody says anything more of a block: what was not read is not known.
-    fn end(&mut self, number: u64) {
-        self.asked.remove(&number);
-        if let Some(Reading { told, asked, mut read }) = self.waiting.remove(&number) {
-            read.unknown.extend(asked);
-            self.ended.push((told, read));
+    /// Completes the check of a block. Replicas without a result count as unverified.
+    fn finish(&mut self, number: u64) {
+        self.receivers.remove(&number);
+        if let Some(PendingVerification { finding, outstanding, mut verdict }) = self.waiting.remove(&number) {
+            verdict.unknown.extend(outstanding);
+            self.finished.push((finding, verdict));
         }
     }
 }

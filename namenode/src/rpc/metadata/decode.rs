@@ -3,22 +3,22 @@
 use namespace::audit::AuditedOperation;
 use proto::v1::op::Kind;
 
-use crate::queries::Query;
+use crate::queries::ClientQuery;
 use crate::settings::Settings;
-use crate::wire::{self, ClientRequest, Refused};
+use crate::wire::{self, ClientRequest, RequestRefusal};
 
 /// An operation whose fields are valid.
 #[derive(Debug)]
 #[expect(clippy::large_enum_variant, reason = "a box would cost each command an allocation")]
 pub(super) enum DecodedOp {
-    Query(Query),
+    Query(ClientQuery),
     Request(ClientRequest),
 }
 
 impl DecodedOp {
-    pub(super) fn new(kind: Option<Kind>, settings: &Settings) -> Result<Self, Refused> {
+    pub(super) fn new(kind: Option<Kind>, settings: &Settings) -> Result<Self, RequestRefusal> {
         match kind {
-            Some(kind) if Query::accepts(&kind) => Ok(Self::Query(Query::read(kind)?)),
+            Some(kind) if ClientQuery::accepts(&kind) => Ok(Self::Query(ClientQuery::read(kind)?)),
             other => wire::request(other, settings).map(Self::Request),
         }
     }

@@ -1,4 +1,4 @@
-//! What a stream does about delegations: those that its client asks for, and those that are in its way.
+//! Handles the delegations that a stream requests, and those that block its operations.
 
 use namespace::command::Origin;
 use namespace::delegation::Delegation;
@@ -6,31 +6,32 @@ use namespace::{Error, query};
 use proto::v1;
 use types::{ClusterLevel, Code, InodeId, SessionId};
 
-use super::Client;
-use crate::wire::{self, Refused};
+use super::ClientStream;
+use crate::wire::{self, RequestRefusal};
 
-impl Client {
+impl ClientStream {
     /// Refuses the delegation of a directory that other clients use.
-    pub(super) fn check_uncontended(&self, directory: InodeId, session: SessionId) -> Result<(), Refused> {
+    pub(super) fn check_uncontended(&self, directory: InodeId, session: SessionId) -> Result<(), RequestRefusal> {
         if !self.service.leader.recalls.is_contended(directory, session, self.service.clients.sessions.clock.now()) {
             return Ok(());
         }
         let message = format!("other clients use {directory}; commit each change separately");
-        Err(Refused { class: Code::LeaseHeld.into(), message })
+        Err(RequestRefusal { class: Code::LeaseHeld.into(), message })
     }
 
     /// Refuses a write journal for a file that another client has just needed. A retry gets the stored result.
-    pub(super) fn check_not_recalled(&self, file: InodeId, origin: Origin) -> Result<(), Refused> {
+    pub(super) fn check_not_recalled(&self, file: InodeId, origin: Origin) -> Result<(), RequestRefusal> {
         if !self.service.leader.recalls.is_paused(file, origin.session, self.service.clients.sessions.clock.now())
             || matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
         {
             return Ok(());
         }
         let message = format!("other clients use {file}; commit each write separately");
-        Err(Refused { class: Code::LeaseHeld.into(), message })
+        Err(RequestRefusal { class: Code::LeaseHeld.into(), message })
     }
 
-    /// Recalls a new delegation if somebody began to watch the directory while it was committed. A later watch finds its row.
+    /// Recalls a new delegation if another client started to watch the directory during its commit. A later watch sees
+    /// the delegation's row.
     pub(super) fn granted(&self, directory: InodeId) {
         if let Some(session) = self.identity.session
             && self.service.clients.watches.request_unwatch(directory, session)

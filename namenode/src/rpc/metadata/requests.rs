@@ -1,4 +1,4 @@
-//! From the operations of a batch to proposals, reads and immediate answers.
+//! Turns the operations of a batch into proposals, reads and immediate replies.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,33 +18,33 @@ use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, Reason, Sequence, SessionId, Timestamp};
 
 use super::decode::DecodedOp;
-use super::{Client, Done, End, PendingRequest};
-use crate::clients::locks::{self, Ended, Wait};
-use crate::clients::watches::WATCHES;
+use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
+use crate::clients::locks::{self, LockWait, LockWaitOutcome};
+use crate::clients::watches::MAX_WATCHES_PER_STREAM;
 use crate::clock::wall_clock;
 use crate::datanodes::{NotEnoughDatanodes, PlacementRequest};
-use crate::leader::Event;
-use crate::queries::Query;
+use crate::leader::LeaderEvent;
+use crate::queries::ClientQuery;
 use crate::readers::QueryResults;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::settings::Settings;
-use crate::wire::{self, ClientRequest, Refused, Targets};
+use crate::wire::{self, ClientRequest, RequestRefusal, TargetConstraints};
 
-/// What a batch asks for, sorted by how it is answered.
+/// The operations of a batch, grouped by how they are served.
 #[derive(Default)]
 struct RequestBatch {
     updates: Vec<(u64, Request)>,
-    reads: Vec<(u64, Query, Option<Arc<Principal>>)>,
-    /// Answered at once, refusals mostly.
-    answered: Vec<v1::Reply>,
+    reads: Vec<(u64, ClientQuery, Option<Arc<Principal>>)>,
+    /// The replies that are ready immediately, mostly refusals.
+    replies: Vec<v1::Reply>,
     waits: usize,
-    /// Nothing is to be changed.
-    safe: bool,
+    /// Whether the cluster is in safe mode.
+    safe_mode: bool,
 }
 
-impl Client {
+impl ClientStream {
     /// Starts the operations of one batch.
-    pub(super) async fn take(&mut self, ops: Vec<v1::Op>) -> Result<(), End> {
+    pub(super) async fn handle_batch(&mut self, ops: Vec<v1::Op>) -> Result<(), StreamEnd> {
         if ops.is_empty() {
             return Ok(());
         }
@@ -52,8 +52,9 @@ impl Client {
         if let Some(session) = self.identity.session {
             self.service.clients.sessions.touch(session);
         }
-        let mut sorted = RequestBatch { safe: self.service.member.settings.is_safe(), ..RequestBatch::default() };
-        let settings = self.service.member.settings.now();
+        let mut batch =
+            RequestBatch { safe_mode: self.service.member.settings.is_safe_mode(), ..RequestBatch::default() };
+        let settings = self.service.member.settings.current();
         for op in ops {
             let tag = op.tag;
             let mut kind = op.kind;
@@ -62,7 +63,7 @@ impl Client {
                 Ok(found) => found,
                 Err(refusal) => {
                     let applied = self.service.state.progress.applied.get();
-                    sorted.answered.push(v1::Reply {
+                    batch.replies.push(v1::Reply {
                         tag,
                         applied,
                         result: Some(v1::reply::Result::Error(wire::refusal(&refusal))),
@@ -82,36 +83,36 @@ impl Client {
                 }
                 let operation = request.audit();
                 let principal = self.identity.principal.clone();
-                self.work.pending.insert(tag, PendingRequest { operation, since: Instant::now(), principal });
-                let principal = self.speaks_for(op.principal)?;
+                self.work.pending.insert(tag, PendingOperation { operation, since: Instant::now(), principal });
+                let principal = self.resolve_principal(op.principal)?;
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
                     pending.principal.clone_from(&principal);
                 }
                 if class.is_some() && self.service.state.progress.level.get() < class::SINCE {
                     return Err(refused(Code::NotSupported, NOT_FINALIZED));
                 }
-                self.sort(tag, (op.sequence, op.relay), request, principal, &mut sorted)
+                self.dispatch(tag, (op.sequence, op.relay), request, principal, &mut batch)
             });
-            if let Err(Refused { class, message }) = result {
+            if let Err(RequestRefusal { class, message }) = result {
                 let result = Some(v1::reply::Result::Error(proto::error(class, message)));
-                sorted.answered.push(v1::Reply { tag, applied: self.service.state.progress.applied.get(), result });
+                batch.replies.push(v1::Reply { tag, applied: self.service.state.progress.applied.get(), result });
             }
         }
-        self.work.renewals.extend(sorted.updates.iter().filter_map(|(tag, request)| match &request.command {
+        self.work.renewals.extend(batch.updates.iter().filter_map(|(tag, request)| match &request.command {
             Command::NextGeneration(NextGeneration { block, survivors, .. }) => {
                 Some((*tag, (*block, survivors.clone())))
             }
             _ => None,
         }));
-        self.work.under_way += sorted.updates.len() + sorted.reads.len() + sorted.waits;
-        self.propose(sorted.updates);
-        self.read(sorted.reads);
-        self.reply(sorted.answered).await
+        self.work.in_flight += batch.updates.len() + batch.reads.len() + batch.waits;
+        self.propose(batch.updates);
+        self.read(batch.reads);
+        self.reply(batch.replies).await
     }
 
-    fn decode(&mut self, tag: u64, kind: Option<Kind>, settings: &Settings) -> Result<DecodedOp, Refused> {
+    fn decode(&mut self, tag: u64, kind: Option<Kind>, settings: &Settings) -> Result<DecodedOp, RequestRefusal> {
         let Some(Kind::CommitDeferred(deferred)) = kind else { return DecodedOp::new(kind, settings) };
-        let authorize = |named| self.speaks_for(named)?.ok_or_else(|| self.no_principal());
+        let authorize = |claimed| self.resolve_principal(claimed)?.ok_or_else(|| self.no_principal());
         let (command, changes) = wire::commit_deferred(deferred, settings, authorize)?;
         self.work.deferred.insert(tag, changes);
         Ok(DecodedOp::Request(ClientRequest::Command(command, None)))
@@ -124,89 +125,94 @@ impl Client {
         name.map(|name| wire::classes::resolve(name, &self.service.datanodes.classes())).transpose()
     }
 
-    /// What the file has from the directories above it that an operation makes, if it makes one. As this member's state has
-    /// it: what was set before the operation was sent is in it.
-    fn inherited(&self, kind: Option<&Kind>, named: Option<&v1::Principal>) -> Result<Option<DirectoryPolicy>, Error> {
-        let Some(aim) = kind.and_then(wire::intended_path) else { return Ok(None) };
-        // A principal that makes no sense is refused with the operation.
-        let Ok(Some(principal)) = self.speaks_for(named.cloned()) else { return Ok(None) };
+    /// Returns the directory policy for the file that an operation creates, or `None` if it creates none. The local
+    /// state includes every policy that was set before the operation was sent.
+    fn inherited(
+        &self,
+        kind: Option<&Kind>,
+        claimed: Option<&v1::Principal>,
+    ) -> Result<Option<DirectoryPolicy>, Error> {
+        let Some(path) = kind.and_then(wire::intended_path) else { return Ok(None) };
+        // An invalid principal is reported when the operation itself is checked.
+        let Ok(Some(principal)) = self.resolve_principal(claimed.cloned()) else { return Ok(None) };
         let store = &*self.service.state.store;
         let caller = Caller::of_query(store, Some(&principal)).map_err(QueryError::View);
-        match caller.and_then(|caller| directory_policy::of_new_file(store, caller, &aim)) {
+        match caller.and_then(|caller| directory_policy::of_new_file(store, caller, &path)) {
             Ok(policy) => Ok(Some(policy)),
-            // Without a name nothing else would lead its client to where the file is to be.
-            Err(QueryError::Refused(refusal)) if wire::is_nameless(kind) => Err(refusal),
+            // The command for an unnamed file does not resolve the intended path, so only this check can report the
+            // error.
+            Err(QueryError::Refused(refusal)) if wire::is_unnamed(kind) => Err(refusal),
             Err(QueryError::Refused(_)) => Ok(None),
             Err(QueryError::View(error)) => {
-                // What cannot be read stops the process elsewhere.
+                // An unreadable store is fatal, but other code reports that and stops the process.
                 warn!(%error, "cannot read a directory policy");
                 Ok(None)
             }
         }
     }
 
-    /// On whose behalf an operation is: its own principal's, which only streams of the superuser and of keys that act for others
-    /// may name, or the stream's.
-    fn speaks_for(&self, named: Option<v1::Principal>) -> Result<Option<Arc<Principal>>, Refused> {
-        let Some(named) = named else { return Ok(self.identity.principal.clone()) };
+    /// Returns the principal of an operation: the one that it names, or else that of the stream. Only streams of the
+    /// superuser and of keys that act for others may name another user.
+    fn resolve_principal(&self, claimed: Option<v1::Principal>) -> Result<Option<Arc<Principal>>, RequestRefusal> {
+        let Some(claimed) = claimed else { return Ok(self.identity.principal.clone()) };
         if let Some(refused) = &self.identity.refused {
             return Err(refused.clone());
         }
         // The superuser could do the same in its own name, so it gains nothing.
-        let is_path_checked = named.path_checked
+        let is_path_checked = claimed.path_checked
             && self.identity.principal.as_ref().is_some_and(|own| own.uid == 0)
             && self.service.state.progress.level.get() >= PathCheck::SINCE;
-        let named = wire::principal(named)?;
-        let may_name = self.identity.principal.as_ref().is_some_and(|own| own.uid == 0 || own.uid == named.uid);
+        let claimed = wire::principal(claimed)?;
+        let may_name = self.identity.principal.as_ref().is_some_and(|own| own.uid == 0 || own.uid == claimed.uid);
         if !may_name && self.identity.requester.acts_for().is_empty() {
             return Err(refused(
                 Code::NotPermitted,
                 "only a stream of uid 0 may send requests on behalf of other users",
             ));
         }
-        let principal = self.identity.requester.acting_for(named)?;
+        let principal = self.identity.requester.acting_for(claimed)?;
         Ok(Some(Arc::new(Principal { path_check: is_path_checked.then_some(PathCheck::Kernel), ..principal })))
     }
 
-    fn sort_query(
+    fn dispatch_query(
         &self,
         tag: u64,
-        query: Query,
+        query: ClientQuery,
         principal: Option<Arc<Principal>>,
-        sorted: &mut RequestBatch,
-    ) -> Result<(), Refused> {
+        batch: &mut RequestBatch,
+    ) -> Result<(), RequestRefusal> {
         match &query {
-            Query::KeepAlive(_) => drop(self.needed_session()?),
-            _ => drop(self.needed(principal.as_ref())?),
+            ClientQuery::KeepAlive(_) => drop(self.require_session()?),
+            _ => drop(self.require_principal(principal.as_ref())?),
         }
-        if let Query::RenewLeases(renew) = &query {
-            self.renew(self.needed(principal.as_ref())?.uid, &renew.writer);
+        if let ClientQuery::RenewLeases(renew) = &query {
+            self.renew(self.require_principal(principal.as_ref())?.uid, &renew.writer);
         }
-        // Before the read: what it does not see yet is told.
-        if let Query::Watch(watch) = &query
+        // Register the watch before the read, so that every change that the read misses is notified.
+        if let ClientQuery::Watch(watch) = &query
             && !self.service.clients.watches.watch(self.number, watch.inode)
         {
-            let message = format!("{WATCHES} inodes are already watched; unwatch some");
+            let message = format!("{MAX_WATCHES_PER_STREAM} inodes are already watched; unwatch some");
             return Err(refused(Code::NoSpace, message));
         }
-        sorted.reads.push((tag, query, principal));
+        batch.reads.push((tag, query, principal));
         Ok(())
     }
 
-    fn sort(
+    fn dispatch(
         &self,
         tag: u64,
         (sequence, relay): (u64, Option<v1::Relay>),
         op: DecodedOp,
         principal: Option<Arc<Principal>>,
-        sorted: &mut RequestBatch,
-    ) -> Result<(), Refused> {
+        batch: &mut RequestBatch,
+    ) -> Result<(), RequestRefusal> {
         if self.reads_only && !matches!(&op, DecodedOp::Query(query) if !query.is_for_leader()) {
             let message = "a read-only stream accepts only queries; send updates to the leader on another stream";
             return Err(refused(Code::NotSupported, message));
         }
         let request = match op {
-            DecodedOp::Query(query) => return self.sort_query(tag, query, principal, sorted),
+            DecodedOp::Query(query) => return self.dispatch_query(tag, query, principal, batch),
             DecodedOp::Request(request) => request,
         };
         let time = wall_clock();
@@ -214,43 +220,43 @@ impl Client {
             ClientRequest::Unwatch(inode) => {
                 self.service.clients.watches.unwatch(self.number, inode);
                 let applied = self.service.state.progress.applied.get();
-                sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
+                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
             ClientRequest::WaitForLock { .. } if sequence != 0 => {
                 return Err(refused(Code::InvalidArgument, "a blocking lock request must not have a sequence number"));
             }
-            ClientRequest::WaitForLock { inode, wish, kind } => {
-                self.wait_for_lock(tag, inode, wish, kind, self.needed(principal.as_ref())?.clone())?;
-                sorted.waits += 1;
+            ClientRequest::WaitForLock { inode, lock, kind } => {
+                self.wait_for_lock(tag, inode, lock, kind, self.require_principal(principal.as_ref())?.clone())?;
+                batch.waits += 1;
             }
             ClientRequest::CancelLocks { inode, owner } => {
-                let owner = LockOwner { session: self.needed_session()?, owner };
+                let owner = LockOwner { session: self.require_session()?, owner };
                 self.service.clients.locks.cancel(owner, inode);
                 let applied = self.service.state.progress.applied.get();
-                sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
+                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
-            ClientRequest::Doubt(replica) => {
-                self.needed(principal.as_ref())?;
-                // Without room it is lost: the next reader says it again, and the scrubber finds it.
-                let _ = self.service.events.try_send(Event::Doubted(replica));
+            ClientRequest::ReportSuspect(replica) => {
+                self.require_principal(principal.as_ref())?;
+                // If the queue is full the report is dropped; the next reader or the scrubber finds the damage again.
+                let _ = self.service.events.try_send(LeaderEvent::Suspected(replica));
                 let applied = self.service.state.progress.applied.get();
-                sorted.answered.push(v1::Reply { tag, applied, result: Some(wire::done()) });
+                batch.replies.push(v1::Reply { tag, applied, result: Some(wire::done()) });
             }
             ClientRequest::OpenSession { client } => {
                 self.identity.requester.check_is_client()?;
                 let command = Command::OpenSession(OpenSession { client, owner: self.session_owner() });
-                sorted.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
+                batch.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
             }
             ClientRequest::CloseSession => {
-                let session = self.needed_session()?;
-                // A second close of the same session finds it gone, which is an answer too.
+                let session = self.require_session()?;
+                // No origin is needed: a repeated close finds the session gone, which is also a valid result.
                 let command = Command::CloseSession(CloseSession { session });
-                sorted.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
+                batch.updates.push((tag, Request { time, origin: None, command, principal: None, relay: None }));
             }
             ClientRequest::Command(mut command, targets) => {
                 self.identity.requester.check_command(&command)?;
-                let session = self.needed_session()?;
-                let principal = Principal::clone(self.needed(principal.as_ref())?);
+                let session = self.require_session()?;
+                let principal = Principal::clone(self.require_principal(principal.as_ref())?);
                 let level = self.service.state.progress.level.get();
                 let relay = relay.map(|relay| wire::relay::relay(relay, &command, level)).transpose()?;
                 if relay.as_ref().is_some_and(|relay| relay.since() > level) {
@@ -262,7 +268,7 @@ impl Client {
                 if sequence == 0 {
                     return Err(refused(Code::InvalidArgument, "an update needs a sequence number"));
                 }
-                // Here and not with the proposal, which the other operations of the batch are in, too.
+                // Check the level here, because a refused proposal would also fail the other operations of the batch.
                 if command.since() > level {
                     drop_hints(&mut command);
                     if command.since() > level {
@@ -276,7 +282,7 @@ impl Client {
                     _ => {}
                 }
                 // A retry of a command that was applied before gets its result.
-                if sorted.safe
+                if batch.safe_mode
                     && !is_allowed_in_safe_mode(&command)
                     && !matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
                 {
@@ -288,15 +294,15 @@ impl Client {
                     *holder = self.holder(place, time);
                 }
                 if let Some(targets) = targets
-                    && let Err(too_few) = self.choose(&mut command, &targets)
+                    && let Err(too_few) = self.assign_targets(&mut command, &targets)
                 {
-                    // A retry is answered from what is stored, however few datanodes there are by now.
+                    // A retry gets its stored result, even if there are too few datanodes now.
                     let known = query::known_result(&*self.service.state.store, origin);
                     if !matches!(known, Ok(Some(_))) {
                         return Err(refused(Code::NoDatanodes, too_few));
                     }
                 }
-                sorted
+                batch
                     .updates
                     .push((tag, Request { time, origin: Some(origin), command, principal: Some(principal), relay }));
             }
@@ -317,42 +323,50 @@ impl Client {
         &self,
         tag: u64,
         inode: InodeId,
-        wish: LockRequest,
+        lock: LockRequest,
         kind: LockKind,
         principal: Principal,
-    ) -> Result<(), Refused> {
-        let session = self.needed_session()?;
+    ) -> Result<(), RequestRefusal> {
+        let session = self.require_session()?;
         let origin = Some(Origin { session, sequence: Sequence::new(0) });
         let principal = Some(principal);
         let request =
-            Request { time: wall_clock(), origin, command: locks::command(inode, wish), principal, relay: None };
-        let done = self.channel.done.clone();
+            Request { time: wall_clock(), origin, command: locks::command(inode, lock), principal, relay: None };
+        let completion_tx = self.channel.completion_tx.clone();
         let progress = self.service.state.progress.clone();
-        let answered = Box::new(move |ended| {
-            // A stream that has ended wants no answer.
-            let _ = done.send(match ended {
-                Ended::Proposal(result) => Done::Updates { tags: vec![tag], result },
-                Ended::Refused(code, message) => {
+        let on_complete = Box::new(move |outcome| {
+            // The send fails only if the stream has ended.
+            let _ = completion_tx.send(match outcome {
+                LockWaitOutcome::Proposal(result) => StreamCompletion::Updates { tags: vec![tag], result },
+                LockWaitOutcome::Refused(code, message) => {
                     let result = Some(v1::reply::Result::Error(proto::error(code, message)));
                     let replies = vec![v1::Reply { tag, applied: progress.applied.get(), result }];
-                    Done::Reads(QueryResults { replies, blocked: Vec::new() })
+                    StreamCompletion::Reads(QueryResults { replies, blocked: Vec::new() })
                 }
             });
         });
-        self.service.clients.locks.ask(Wait { stream: self.number, session, inode, wish, kind, request, answered });
+        self.service.clients.locks.acquire(LockWait {
+            stream: self.number,
+            session,
+            inode,
+            lock,
+            kind,
+            request,
+            on_complete,
+        });
         Ok(())
     }
 
-    fn needed<'a>(&self, principal: Option<&'a Arc<Principal>>) -> Result<&'a Principal, Refused> {
+    fn require_principal<'a>(&self, principal: Option<&'a Arc<Principal>>) -> Result<&'a Principal, RequestRefusal> {
         principal.map(Arc::as_ref).ok_or_else(|| self.no_principal())
     }
 
-    fn no_principal(&self) -> Refused {
+    fn no_principal(&self) -> RequestRefusal {
         let missing = || refused(Code::InvalidArgument, "the hello specified no principal; specify one in the request");
         self.identity.refused.clone().unwrap_or_else(missing)
     }
 
-    fn needed_session(&self) -> Result<SessionId, Refused> {
+    fn require_session(&self) -> Result<SessionId, RequestRefusal> {
         self.identity.session.ok_or_else(|| {
             if self.identity.is_foreign {
                 return refused(Code::SessionExpired, "the session has ended, or belongs to another user");
@@ -361,7 +375,7 @@ impl Client {
         })
     }
 
-    /// Who writes the file at a place, and until when nobody may take it from that client.
+    /// Returns the session that holds the lease of a file, and the time until which the lease cannot be taken from it.
     fn holder(&self, place: &Where, time: Timestamp) -> Option<Holder> {
         let state = &*self.service.state.store;
         // The command will not have an earlier time than this: the clock of this machine may be behind that of the cluster.
@@ -369,14 +383,14 @@ impl Client {
             .and_then(|session| Ok((session, query::time(state)?.max(time))));
         let (session, now) = match found {
             Ok((session, now)) => (session?, now),
-            // Refused with the command.
+            // `apply` reports the same error.
             Err(QueryError::Refused(_)) => return None,
             Err(QueryError::View(error)) => {
                 warn!(%error, "cannot read the holder of a lease");
                 return None;
             }
         };
-        let left = self
+        let remaining = self
             .service
             .member
             .config
@@ -384,15 +398,15 @@ impl Client {
             .sessions
             .lease_soft_limit
             .saturating_sub(self.service.clients.sessions.silence(session));
-        Some(Holder { session, soft_limit: now.saturating_add(left) })
+        Some(Holder { session, soft_limit: now.saturating_add(remaining) })
     }
 
-    /// Puts the targets of the blocks to come into a command.
-    fn choose(&self, command: &mut Command, wanted: &Targets) -> Result<(), NotEnoughDatanodes> {
-        let block_size = self.service.member.settings.now().files.block_size;
+    /// Places the blocks that a command allocates, and stores their targets in it.
+    fn assign_targets(&self, command: &mut Command, wanted: &TargetConstraints) -> Result<(), NotEnoughDatanodes> {
+        let block_size = self.service.member.settings.current().files.block_size;
         let mut spread = wanted.spread;
         let mut class = wanted.class;
-        let (replicas, block_size, chains) = match command {
+        let (replicas, block_size, pipelines) = match command {
             Command::Create(Create { layout, targets, .. }) => {
                 (spread, class) = (layout.spread, layout.class);
                 (layout.replication, layout.block_size, std::slice::from_mut(targets))
@@ -410,7 +424,7 @@ impl Client {
                         (spread, class) = (row.spread, row.class);
                         (row.replication, row.block_size, std::slice::from_mut(targets))
                     }
-                    // Refused without targets too, and by the one who decides.
+                    // `apply` refuses the command whether or not it has targets.
                     Err(QueryError::Refused(_)) => return Ok(()),
                     Err(QueryError::View(error)) => {
                         warn!(%inode, %error, "cannot read the layout of a file");
@@ -421,7 +435,7 @@ impl Client {
             _ => return Ok(()),
         };
         let medium = self.service.datanodes.classes().goal_at(class, Duration::ZERO).stage.medium;
-        for targets in chains {
+        for targets in pipelines {
             *targets = self.service.datanodes.targets(&PlacementRequest {
                 replicas,
                 least: self.service.member.config.settings.min_replicas_of(replicas),
@@ -456,8 +470,8 @@ fn drop_hints(command: &mut Command) {
     }
 }
 
-/// Readers need locks and handles. Deferred changes and the records of journals are acknowledged already, and a file is
-/// unreadable until the recovery of its journal ends.
+/// Returns whether a command may run in safe mode. Readers need locks and handles. Deferred changes and journal records
+/// are already acknowledged, and a file is unreadable until its journal is recovered.
 const fn is_allowed_in_safe_mode(command: &Command) -> bool {
     match command {
         Command::OpenHandle(open) => open.create.is_none() && !open.rights.write,
@@ -471,6 +485,6 @@ const fn is_allowed_in_safe_mode(command: &Command) -> bool {
     }
 }
 
-fn refused(class: impl Into<ErrorClass>, message: impl std::fmt::Display) -> Refused {
-    Refused { class: class.into(), message: message.to_string() }
+fn refused(class: impl Into<ErrorClass>, message: impl std::fmt::Display) -> RequestRefusal {
+    RequestRefusal { class: class.into(), message: message.to_string() }
 }

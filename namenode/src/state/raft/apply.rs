@@ -1,74 +1,75 @@
-//! The apply thread: runs committed requests against the state, and the flush thread, which brings the state to disk.
+//! The apply thread, which executes committed requests against the state, and the flush thread, which persists the
+//! state.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use consensus::{AppliedState, Committed, LogStore, Manifest};
-use crossbeam_channel::{Receiver as Nudges, RecvTimeoutError, Sender as Nudge};
+use crossbeam_channel::{Receiver as SignalReceiver, RecvTimeoutError, Sender as SignalSender};
 use namespace::Effect;
 use namespace::class::ClassTable;
 use namespace::overlay::Overlay;
 use tracing::{debug, info};
 
 use super::snapshot::{self, MemberDirectory};
-use super::watchdog::Disk;
-use super::{Answers, Input, Observer, ProposalCallback};
-use crate::member::failure::Failures;
-use crate::member::progress::Progress;
-use crate::metrics::Metrics;
+use super::watchdog::DiskActivity;
+use super::{ProposalCallback, ProposalResults, RaftInput, StateObserver};
+use crate::member::failure::FailureReporter;
+use crate::member::progress::RaftProgress;
+use crate::metrics::NamenodeMetrics;
 use crate::queue::{Receiver, Sender};
-use crate::state::store::{Recent, Store};
+use crate::state::store::{RowCache, StateStore};
 
-/// Tasks that wait; past it the raft thread waits too.
-pub(super) const TASKS: usize = 1024;
-/// Bytes of entries that go into one batch of the store.
+/// The capacity of the apply queue. When it is full, the raft thread blocks.
+pub(super) const QUEUE_CAPACITY: usize = 1024;
+/// The bytes of entries at which a batch of the store is closed.
 const BATCH_BYTES: usize = 4 << 20;
 
 pub(super) enum ApplyTask {
     Entries(Vec<Committed<ProposalCallback>>),
-    /// Install the snapshot that is staged, then tell. Meanwhile nobody writes the log.
+    /// Installs the staged snapshot and then signals `installed`. The log is not written meanwhile.
     Install {
         manifest: Manifest,
-        installed: Nudge<()>,
+        installed: SignalSender<()>,
     },
 }
 
-/// Has the state flushed after so much log.
+/// Requests a flush of the state after a given number of applied log bytes.
 pub(super) struct FlushTrigger {
-    nudge: Nudge<()>,
-    after: u64,
+    requests: SignalSender<()>,
+    threshold: u64,
     unflushed: u64,
 }
 
 impl FlushTrigger {
-    pub(super) const fn new(nudge: Nudge<()>, after: u64) -> Self {
-        Self { nudge, after, unflushed: 0 }
+    pub(super) const fn new(requests: SignalSender<()>, threshold: u64) -> Self {
+        Self { requests, threshold, unflushed: 0 }
     }
 
     fn applied(&mut self, bytes: u64) {
         self.unflushed += bytes;
-        if self.unflushed >= self.after {
+        if self.unflushed >= self.threshold {
             self.unflushed = 0;
-            // One nudge waiting is as good as two.
-            let _ = self.nudge.try_send(());
+            // If the channel is full, a flush is already requested.
+            let _ = self.requests.try_send(());
         }
     }
 }
 
 pub(super) struct Applier {
     pub(super) tasks: Receiver<ApplyTask>,
-    pub(super) store: Arc<Store>,
-    pub(super) progress: Arc<Progress>,
-    pub(super) metrics: Arc<Metrics>,
-    pub(super) wake: Sender<Input>,
+    pub(super) store: Arc<StateStore>,
+    pub(super) progress: Arc<RaftProgress>,
+    pub(super) metrics: Arc<NamenodeMetrics>,
+    pub(super) wake: Sender<RaftInput>,
     pub(super) flush: FlushTrigger,
     pub(super) state: AppliedState,
-    pub(super) observer: Box<dyn Observer>,
+    pub(super) observer: Box<dyn StateObserver>,
     pub(super) home: MemberDirectory,
     pub(super) log: Arc<dyn LogStore>,
-    pub(super) disk: Arc<Disk>,
-    pub(super) failures: Failures,
+    pub(super) disk: Arc<DiskActivity>,
+    pub(super) failures: FailureReporter,
 }
 
 impl Applier {
@@ -105,17 +106,18 @@ impl Applier {
         Ok(())
     }
 
-    /// Applies entries as one batch of the store, then answers who waits.
+    /// Applies entries as one batch of the store, then runs their callbacks.
     fn apply(&mut self, entries: Vec<Committed<ProposalCallback>>) -> Result<(), String> {
         // Only this thread changes the store, and only after the batch.
-        let stored = Recent::new(&*self.store);
+        let stored = RowCache::new(&*self.store);
         let mut overlay = Overlay::new(&stored);
-        // Who begins to watch from now on is answered after this batch, which is committed already, and reads its changes.
-        let any = self.observer.is_watched();
+        // A watch that starts after this point gets its reply after this batch, which is already committed, so its
+        // client reads these changes.
+        let has_watches = self.observer.is_watched();
         let observer = &self.observer;
         let mut changed = Vec::new();
         let executed = consensus::execute_watched(&mut overlay, &mut self.state, entries, |before, request, writes| {
-            if any {
+            if has_watches {
                 let changes =
                     namespace::changes::changes(before, &request.command, writes, |inode| observer.watches(inode))?;
                 if !changes.is_empty() {
@@ -126,7 +128,7 @@ impl Applier {
         });
         let executed = executed.map_err(|error| error.to_string())?;
         let writes = overlay.into_writes();
-        // Before the rows are visible, so that no reader finds a class without a name.
+        // Load the classes before the rows are visible, so that no reader finds a class without a name.
         if let Some(classes) = ClassTable::written_by(&writes).map_err(|error| error.to_string())? {
             self.observer.classes_changed(classes);
         }
@@ -141,11 +143,11 @@ impl Applier {
         }
         self.progress.level.raise(self.state.level);
         self.progress.applied.raise(self.state.index);
-        for (by, changes) in changed {
-            self.observer.changed(by, changes);
+        for (session, changes) in changed {
+            self.observer.changed(session, changes);
         }
         if executed.regrouped {
-            self.observer.regrouped(&self.state.group);
+            self.observer.membership_changed(&self.state.group);
         }
         if executed.nodes_changed {
             let nodes = namespace::query::nodes(&*self.store).map_err(|error| error.to_string())?;
@@ -164,18 +166,18 @@ impl Applier {
                     self.observer.replication_short(*block);
                 }
             }
-            ticket(Ok(Answers { applied: self.state.index, outcomes }));
+            ticket(Ok(ProposalResults { applied: self.state.index, outcomes }));
         }
         self.observe(executed.effects);
         self.observer.stored(&writes).map_err(|error| error.to_string())?;
         if self.progress.wake_on_apply.swap(false, Ordering::AcqRel) {
-            // A full inbox needs no waking.
-            let _ = self.wake.try_send(Input::Wake);
+            // If the inbox is full, the raft thread is awake anyway.
+            let _ = self.wake.try_send(RaftInput::Wake);
         }
         Ok(())
     }
 
-    /// Puts the staged snapshot in the place of the state.
+    /// Replaces the state with the staged snapshot, and reloads everything derived from it.
     fn install(&mut self, manifest: &Manifest) -> Result<(), String> {
         let replaced = self.store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
             Ok(snapshot::install(&self.home, manifest, &*self.log)?)
@@ -202,7 +204,7 @@ impl Applier {
         self.progress.applied.raise(self.state.index);
         self.observer.nodes_changed(nodes, keyed, draining);
         self.observer.keys_changed(keys);
-        self.observer.regrouped(&self.state.group);
+        self.observer.membership_changed(&self.state.group);
         self.metrics.installed_snapshots.inc();
         info!(index = self.state.index, "snapshot installed");
         Ok(())
@@ -214,7 +216,7 @@ impl Applier {
             match effect {
                 Effect::GarbageAdded => garbage = true,
                 Effect::ReplicationShort(block) => self.observer.replication_short(block),
-                // The leader looks for due deletions by the clock.
+                // The leader polls for due deletions.
                 Effect::ReplicasToDelete(_) => {}
                 Effect::LocksReleased(inode) => self.observer.locks_released(inode),
             }
@@ -230,18 +232,18 @@ fn length(entries: &[Committed<ProposalCallback>]) -> usize {
 }
 
 pub(super) struct Flusher {
-    pub(super) nudges: Nudges<()>,
-    pub(super) store: Arc<Store>,
-    pub(super) progress: Arc<Progress>,
+    pub(super) requests: SignalReceiver<()>,
+    pub(super) store: Arc<StateStore>,
+    pub(super) progress: Arc<RaftProgress>,
     pub(super) interval: Duration,
-    pub(super) failures: Failures,
+    pub(super) failures: FailureReporter,
 }
 
 impl Flusher {
-    /// Flushes on a nudge, at every interval, and once more when the apply thread has ended.
+    /// Flushes on request, at every interval, and once more after the apply thread has stopped.
     pub(super) fn run(self) -> Result<(), String> {
         loop {
-            let ended = match self.nudges.recv_timeout(self.interval) {
+            let ended = match self.requests.recv_timeout(self.interval) {
                 Ok(()) | Err(RecvTimeoutError::Timeout) => false,
                 Err(RecvTimeoutError::Disconnected) => true,
             };

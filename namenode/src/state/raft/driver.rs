@@ -1,4 +1,4 @@
-//! The raft thread: feeds the core, and hands what comes of it to the other threads.
+//! The raft thread: feeds inputs to the core, and dispatches its outputs to the other threads.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,56 +14,59 @@ use tracing::{info, warn};
 use types::{ClusterId, ClusterLevel};
 
 use super::apply::ApplyTask;
-use super::snapshot::{Exports, Fetch};
-use super::watchdog::Disk;
+use super::snapshot::{SnapshotExports, SnapshotFetch};
+use super::watchdog::DiskActivity;
 use super::writer::LogTask;
-use super::{ChangeFailure, Changed, Input, Leadership, Membership, Outbox, ProposalCallback, RaftError, Readable};
+use super::{
+    ChangeCallback, ChangeFailure, Leadership, Outbox, ProposalCallback, RaftError, RaftInput, RaftMemberConfig,
+    ReadCallback,
+};
 use crate::clock::wall_clock;
-use crate::member::progress::Progress;
+use crate::member::progress::RaftProgress;
 use crate::member::quarantine::Quarantine;
 use crate::member::roster::Roster;
-use crate::metrics::Metrics;
+use crate::metrics::NamenodeMetrics;
 use crate::queue::{Receiver, Sender};
 
 /// A member keeps a byte of log for this many bytes of state, because a snapshot costs more the larger the state is.
 const STATE_PER_LOG: u64 = 20;
-/// Between two looks at whether members listen elsewhere than is recorded.
-const RECORD: Duration = Duration::from_millis(250);
-/// Inputs taken in before the protocol is stepped on.
-const GATHER: usize = 1024;
+/// The interval at which changed addresses of members are recorded.
+const ADDRESS_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The maximum number of inputs handled before the core advances.
+const MAX_INPUTS_PER_STEP: usize = 1024;
 
-pub(super) struct Channels {
-    pub(super) inputs: Receiver<Input>,
+pub(super) struct DriverChannels {
+    pub(super) inputs: Receiver<RaftInput>,
     pub(super) log: Sender<LogTask>,
     pub(super) apply: Sender<ApplyTask>,
     pub(super) outbox: Arc<Outbox>,
     pub(super) leadership: watch::Sender<Leadership>,
-    pub(super) fetches: watch::Sender<Option<Fetch>>,
+    pub(super) fetches: watch::Sender<Option<SnapshotFetch>>,
     pub(super) roster: Arc<Roster>,
-    pub(super) disk: Arc<Disk>,
+    pub(super) disk: Arc<DiskActivity>,
     pub(super) quarantine: Quarantine,
-    pub(super) metrics: Arc<Metrics>,
+    pub(super) metrics: Arc<NamenodeMetrics>,
 }
 
-pub(super) struct Driver {
-    core: Core<ProposalCallback, Readable>,
-    channels: Channels,
-    progress: Arc<Progress>,
+pub(super) struct RaftDriver {
+    core: Core<ProposalCallback, ReadCallback>,
+    channels: DriverChannels,
+    progress: Arc<RaftProgress>,
     cluster: ClusterId,
-    clock: Clock,
-    next_record: Duration,
+    clock: BootClock,
+    next_address_check: Duration,
     /// The applied index that the core was last given.
     applied: u64,
-    /// Empty between two turns; kept for its memory.
-    outputs: Vec<Output<ProposalCallback, Readable>>,
+    /// A buffer for outputs, empty between iterations and kept to reuse its allocation.
+    outputs: Vec<Output<ProposalCallback, ReadCallback>>,
 }
 
-/// The time of the core.
-struct Clock {
+/// The clock of the core, which counts from the start of the driver.
+struct BootClock {
     started: Duration,
 }
 
-impl Clock {
+impl BootClock {
     fn start() -> Self {
         Self { started: boot_time() }
     }
@@ -73,72 +76,82 @@ impl Clock {
     }
 }
 
-/// It goes on while the machine sleeps: whoever led before must not believe afterwards that no time has passed.
+/// Returns the time since boot, including suspension, so that a leader that resumes knows how much time has passed.
 fn boot_time() -> Duration {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("less than a second"))
 }
 
-impl Driver {
+impl RaftDriver {
     pub(super) fn new(
-        membership: &Membership,
+        membership: &RaftMemberConfig,
         applied: &AppliedState,
         log: &Arc<dyn LogStore>,
-        exports: Arc<Exports>,
-        channels: Channels,
-        progress: Arc<Progress>,
+        exports: Arc<SnapshotExports>,
+        channels: DriverChannels,
+        progress: Arc<RaftProgress>,
     ) -> Result<Self, RaftError> {
         let settings = consensus::Settings {
             node: membership.node,
             tick: membership.tick,
             truncate_entries: membership.truncate_entries,
             log_keep: membership.log_keep,
-            // Members that start at the same time differ in their ids.
+            // The node id distinguishes the seeds of members that start at the same time.
             seed: wall_clock().nanos() ^ membership.node << 48,
         };
         let core = Core::new(settings, Duration::ZERO, applied, log, exports)?;
         let cluster = membership.cluster;
-        let clock = Clock::start();
+        let clock = BootClock::start();
         let outputs = Vec::new();
-        Ok(Self { core, channels, progress, cluster, clock, next_record: RECORD, applied: 0, outputs })
+        Ok(Self {
+            core,
+            channels,
+            progress,
+            cluster,
+            clock,
+            next_address_check: ADDRESS_CHECK_INTERVAL,
+            applied: 0,
+            outputs,
+        })
     }
 
     pub(super) fn run(mut self) -> Result<(), String> {
         let result = self.drive();
         self.core.refuse_all();
-        // The threads that are gone need nothing more, and all others are answered.
-        let _ = self.carry_out();
+        // This delivers the refusals. An error only means that another thread has stopped.
+        let _ = self.dispatch_outputs();
         self.channels.leadership.send_replace(Leadership::default());
         result
     }
 
     fn drive(&mut self) -> Result<(), String> {
-        while self.gather() {
+        while self.receive_inputs() {
             self.advance();
             if self.core.format_due() {
                 self.format();
                 self.advance();
             }
-            self.carry_out()?;
+            self.dispatch_outputs()?;
             self.publish();
         }
         Ok(())
     }
 
-    /// Takes in what has arrived, waiting until the core has a tick if nothing has. False: stop.
-    fn gather(&mut self) -> bool {
+    /// Handles the queued inputs, waiting for the first one until the core's next deadline. Returns `false` if the
+    /// thread must stop.
+    fn receive_inputs(&mut self) -> bool {
         let mut next = match self.channels.inputs.recv_timeout(self.prepare_to_sleep()) {
             Ok(input) => Some(input),
             Err(RecvTimeoutError::Timeout) => None,
             Err(RecvTimeoutError::Disconnected) => return false,
         };
-        let mut taken = 0;
+        let mut count = 0;
         while let Some(input) = next {
-            if !self.take(input) {
+            if !self.handle_input(input) {
                 return false;
             }
-            taken += 1;
-            next = if taken < GATHER { self.channels.inputs.try_recv().ok() } else { None };
+            count += 1;
+            next = if count < MAX_INPUTS_PER_STEP { self.channels.inputs.try_recv().ok() } else { None };
         }
         true
     }
@@ -154,25 +167,25 @@ impl Driver {
         self.core.deadline().saturating_sub(self.clock.now())
     }
 
-    fn take(&mut self, input: Input) -> bool {
+    fn handle_input(&mut self, input: RaftInput) -> bool {
         match input {
-            Input::Messages(messages) => {
+            RaftInput::Messages(messages) => {
                 let now = self.clock.now();
                 messages.iter().for_each(|bytes| self.step(now, bytes));
             }
-            Input::Proposal(proposal) => self.core.take(proposal),
-            Input::Read(readable) => self.core.read(readable),
-            Input::Unreachable(node) => self.core.unreachable(node),
-            Input::Fetched { index, term, whole } => self.core.fetched((index, term), whole),
-            Input::Status(answer) => answer(self.core.status()),
-            Input::Change(change, changed) => self.change(&change, changed),
-            Input::Cut => {
+            RaftInput::Proposal(proposal) => self.core.take(proposal),
+            RaftInput::Read(callback) => self.core.read(callback),
+            RaftInput::Unreachable(node) => self.core.unreachable(node),
+            RaftInput::Fetched { index, term, complete } => self.core.fetched((index, term), complete),
+            RaftInput::Status(callback) => callback(self.core.status()),
+            RaftInput::Change(change, callback) => self.change(&change, callback),
+            RaftInput::Truncate => {
                 let roster = &self.channels.roster;
                 self.core.cut(self.progressed(), |node| roster.persisted(node));
             }
-            Input::Wake => {}
-            Input::Transfer(to) => self.core.transfer(self.clock.now(), to),
-            Input::Stop => return false,
+            RaftInput::Wake => {}
+            RaftInput::Transfer(to) => self.core.transfer(self.clock.now(), to),
+            RaftInput::Stop => return false,
         }
         true
     }
@@ -184,15 +197,15 @@ impl Driver {
         }
     }
 
-    fn change(&mut self, change: &Change, changed: Changed) {
+    fn change(&mut self, change: &Change, callback: ChangeCallback) {
         let now = self.clock.now();
-        let mut changed = Some(changed);
+        let mut callback = Some(callback);
         let proposed = self.core.change(now, change, || {
-            let changed = changed.take().expect("asked for once");
-            Box::new(move |answer| changed(answer.map(drop).map_err(ChangeFailure::Lost)))
+            let callback = callback.take().expect("asked for once");
+            Box::new(move |result| callback(result.map(drop).map_err(ChangeFailure::Lost)))
         });
-        if let Some((changed, error)) = changed.zip(proposed.err()) {
-            changed(Err(ChangeFailure::Refused(error)));
+        if let Some((callback, error)) = callback.zip(proposed.err()) {
+            callback(Err(ChangeFailure::Refused(error)));
         }
     }
 
@@ -213,8 +226,8 @@ impl Driver {
         let now = self.clock.now();
         let roster = &self.channels.roster;
         self.core.stalled(now, self.channels.disk.stalled());
-        if now >= self.next_record {
-            self.next_record = now + RECORD;
+        if now >= self.next_address_check {
+            self.next_address_check = now + ADDRESS_CHECK_INTERVAL;
             self.core.record(now, roster.unrecorded());
         }
         self.core.raise_log_keep(self.progress.state_bytes.get() / STATE_PER_LOG);
@@ -223,7 +236,7 @@ impl Driver {
 
     fn format(&mut self) {
         let cluster = self.cluster;
-        // Who runs the namenode owns the root directory, so that somebody can begin without being uid 0.
+        // The user of this process owns the root directory, so that the cluster is usable without uid 0.
         let owner = (rustix::process::geteuid().as_raw(), rustix::process::getegid().as_raw());
         // A new cluster has no older nodes to wait for.
         let commands: Vec<Command> =
@@ -235,8 +248,8 @@ impl Driver {
         self.core.take(Proposal { requests: requests.collect(), ticket: Box::new(|_| {}) });
     }
 
-    /// Invariant 4 of the core: in their order.
-    fn carry_out(&mut self) -> Result<(), String> {
+    /// Dispatches all outputs in order (invariant 4 of the core).
+    fn dispatch_outputs(&mut self) -> Result<(), String> {
         let mut outputs = std::mem::take(&mut self.outputs);
         loop {
             self.core.take_outputs(&mut outputs);
@@ -244,21 +257,21 @@ impl Driver {
                 break;
             }
             for output in outputs.drain(..) {
-                self.carry_out_one(output)?;
+                self.dispatch(output)?;
             }
         }
         self.outputs = outputs;
         Ok(())
     }
 
-    fn carry_out_one(&mut self, output: Output<ProposalCallback, Readable>) -> Result<(), String> {
+    fn dispatch(&mut self, output: Output<ProposalCallback, ReadCallback>) -> Result<(), String> {
         match output {
             Output::Send(messages) => self.channels.outbox.send(messages),
-            Output::Write(write) => self.hand_to_log(LogTask::Write(write))?,
-            Output::Truncate { index, term } => self.hand_to_log(LogTask::Truncate { index, term })?,
-            Output::Apply(entries) => self.hand_to_apply(ApplyTask::Entries(entries))?,
+            Output::Write(write) => self.send_to_log(LogTask::Write(write))?,
+            Output::Truncate { index, term } => self.send_to_log(LogTask::Truncate { index, term })?,
+            Output::Apply(entries) => self.send_to_apply(ApplyTask::Entries(entries))?,
             Output::Fetch { from, manifest } => {
-                drop(self.channels.fetches.send_replace(Some(Fetch { from, manifest })))
+                drop(self.channels.fetches.send_replace(Some(SnapshotFetch { from, manifest })))
             }
             Output::Install(manifest) => self.install(manifest)?,
             Output::Lost { last, acknowledged } => {
@@ -269,41 +282,41 @@ impl Driver {
                 return Err(text);
             }
             Output::Truncatable(index) => self.progress.truncatable.raise(index),
-            Output::Refused(answered, refusal) => answered(Err(refusal)),
-            Output::Readable(readable, applied) => readable(Ok(applied)),
-            Output::ReadRefused(readable, refusal) => readable(Err(refusal)),
+            Output::Refused(callback, refusal) => callback(Err(refusal)),
+            Output::Readable(callback, applied) => callback(Ok(applied)),
+            Output::ReadRefused(callback, refusal) => callback(Err(refusal)),
         }
         Ok(())
     }
 
-    fn hand_to_log(&self, task: LogTask) -> Result<(), String> {
+    fn send_to_log(&self, task: LogTask) -> Result<(), String> {
         self.channels.log.send(task).map_err(|_| "the log thread has ended".to_owned())
     }
 
-    fn hand_to_apply(&self, task: ApplyTask) -> Result<(), String> {
+    fn send_to_apply(&self, task: ApplyTask) -> Result<(), String> {
         self.channels.apply.send(task).map_err(|_| "the apply thread has ended".to_owned())
     }
 
-    /// Has the snapshot installed, while nothing else happens.
+    /// Waits for the log thread to become idle, then for the apply thread to install the snapshot.
     fn install(&mut self, manifest: Manifest) -> Result<(), String> {
         let (reached, written) = crossbeam_channel::bounded(1);
-        self.hand_to_log(LogTask::Barrier(reached))?;
+        self.send_to_log(LogTask::Barrier(reached))?;
         written.recv().map_err(|_| "the log thread has ended")?;
         let (installed, done) = crossbeam_channel::bounded(1);
-        self.hand_to_apply(ApplyTask::Install { manifest, installed })?;
+        self.send_to_apply(ApplyTask::Install { manifest, installed })?;
         done.recv().map_err(|_| "the apply thread has ended")?;
         self.core.installed();
         Ok(())
     }
 
     fn publish(&self) {
-        let now = self.core.leadership();
-        self.channels.leadership.send_if_modified(|known| {
-            let changed = *known != now;
-            if known.leader != now.leader {
+        let current = self.core.leadership();
+        self.channels.leadership.send_if_modified(|published| {
+            let changed = *published != current;
+            if published.leader != current.leader {
                 self.channels.metrics.leader_changes.inc();
             }
-            *known = now;
+            *published = current;
             changed
         });
     }

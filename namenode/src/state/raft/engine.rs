@@ -1,8 +1,8 @@
-//! The log in TiKV's `raft-engine`.
+//! The Raft log, stored in TiKV's `raft-engine`.
 //!
-//! 1. A torn last record is cut when the log is opened. Damage before it is an error: before the last file the engine
-//!    finds it, in the last file the watermark does.
-//! 2. The entries are contiguous, from the one after the truncated to the last.
+//! 1. A torn last record is discarded when the log is opened. Earlier damage is an error: the engine detects it in
+//!    older files, and the watermark in the last one.
+//! 2. The entries are contiguous from the truncation point to the last index.
 
 use std::path::Path;
 
@@ -13,14 +13,14 @@ use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, R
 
 use super::watermark::WatermarkFile;
 
-/// The engine holds many groups; here there is one.
+/// The id of the only Raft group. The engine could store many.
 const GROUP: u64 = 1;
 const HARD_STATE: &[u8] = b"hard_state";
 const TRUNCATED: &[u8] = b"truncated";
 
 pub(crate) struct EngineLog {
     engine: Engine,
-    /// Written by the log thread only; locked because the log is shared.
+    /// The watermark. Only the log thread writes it, but the shared log needs a lock.
     watermark: Mutex<WatermarkFile>,
 }
 
@@ -30,9 +30,9 @@ impl std::fmt::Debug for EngineLog {
     }
 }
 
-struct Entries;
+struct EntryCodec;
 
-impl MessageExt for Entries {
+impl MessageExt for EntryCodec {
     type Entry = Entry;
 
     fn index(entry: &Entry) -> u64 {
@@ -46,8 +46,8 @@ fn failed(action: &'static str) -> impl FnOnce(raft_engine::Error) -> LogError {
 
 impl EngineLog {
     pub(crate) fn open(dir: &Path) -> Result<Self, LogError> {
-        let make = |error: std::io::Error| LogError::Engine { action: "open", reason: error.to_string() };
-        std::fs::create_dir_all(dir).map_err(make)?;
+        let open_error = |error: std::io::Error| LogError::Engine { action: "open", reason: error.to_string() };
+        std::fs::create_dir_all(dir).map_err(open_error)?;
         let entries = dir.join("entries");
         let not_utf8 = || LogError::Damaged(format!("{} is not UTF-8", entries.display()));
         let config = Config {
@@ -85,7 +85,7 @@ impl LogStore for EngineLog {
         let truncated = self.truncated()?;
         let last = match (self.engine.first_index(GROUP), self.engine.last_index(GROUP)) {
             (Some(first), Some(last)) => {
-                // Invariant 2.
+                // There must be no gap after the truncation point (invariant 2).
                 if first > truncated.0 + 1 || last < truncated.0 {
                     let (cut, _) = truncated;
                     return Err(LogError::Damaged(format!("it holds {first} to {last} and was cut at {cut}")));
@@ -101,7 +101,7 @@ impl LogStore for EngineLog {
             Err(error) => return Err(error),
         };
         let mark = self.watermark().mark();
-        if !mark.holds(&hard_state, last, last_term) {
+        if !mark.is_reached_by(&hard_state, last, last_term) {
             let found = format!("term {}, last entry {last} of term {last_term}", hard_state.term);
             return Err(LogError::Damaged(format!("it has {found}, and was known to have {mark:?}")));
         }
@@ -112,14 +112,14 @@ impl LogStore for EngineLog {
         let mut entries = Vec::new();
         let budget = usize::try_from(budget).unwrap_or(usize::MAX);
         self.engine
-            .fetch_entries_to::<Entries>(GROUP, low, high, Some(budget), &mut entries)
+            .fetch_entries_to::<EntryCodec>(GROUP, low, high, Some(budget), &mut entries)
             .map_err(failed("read"))?;
         Ok(entries)
     }
 
     fn append(&self, append: &Append) -> Result<u64, LogError> {
         let mut batch = LogBatch::with_capacity(2);
-        batch.add_entries::<Entries>(GROUP, &append.entries).map_err(failed("store the entries"))?;
+        batch.add_entries::<EntryCodec>(GROUP, &append.entries).map_err(failed("store the entries"))?;
         if let Some(hard_state) = &append.hard_state {
             batch.put_message(GROUP, HARD_STATE.to_vec(), hard_state).map_err(failed("store the vote"))?;
         }
@@ -142,15 +142,15 @@ impl LogStore for EngineLog {
         let mut batch = LogBatch::with_capacity(4);
         let last = self.engine.last_index(GROUP);
         if last.is_some_and(|last| last >= index) {
-            // The tail after `index` may be of another leader. Appending is what cuts it off; the entry itself goes at
-            // once.
+            // Entries after `index` may be from another leader. Appending a placeholder discards them, and the
+            // compaction below removes the placeholder.
             let entry = Entry { index, term, ..Entry::default() };
-            batch.add_entries::<Entries>(GROUP, &[entry]).map_err(failed("be reset"))?;
+            batch.add_entries::<EntryCodec>(GROUP, &[entry]).map_err(failed("be reset"))?;
         }
         let mut hard_state: HardState =
             self.engine.get_message(GROUP, HARD_STATE).map_err(failed("read"))?.unwrap_or_default();
         if hard_state.term < term {
-            // This member has not voted in that term: its vote would be here.
+            // This member cannot have voted in that term, or the term would be stored.
             (hard_state.term, hard_state.vote) = (term, 0);
         }
         hard_state.commit = hard_state.commit.max(index);
@@ -191,7 +191,7 @@ mod tests {
         let log = EngineLog::open(dir.path()).expect("opens");
         assert_eq!(log.contents(), Ok(Contents::default()));
         append(&log, &[entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")]);
-        // A new leader's entries replace what was there from their first on.
+        // A new leader's entries replace the log from their first index on.
         append(&log, &[entry(2, 3, "B")]);
         drop(log);
         let log = EngineLog::open(dir.path()).expect("opens");
@@ -201,9 +201,9 @@ mod tests {
         assert_eq!(log.entries(1, 3, 1).map(|entries| entries.len()), Ok(1));
     }
 
-    /// The end of the log is before, at or behind the snapshot; a crash repeats the step.
+    /// The log may end before, at or after the snapshot, and a crash may repeat the reset.
     #[test]
-    fn a_reset_log_begins_behind_the_snapshot() {
+    fn reset_log_starts_after_the_snapshot() {
         for index in [3, 5, 9, 40] {
             // The engine keeps the last block it read for each thread, whatever the directory.
             std::thread::spawn(move || reset_at(index)).join().expect("as it should be");
@@ -231,21 +231,21 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_acknowledged_by_a_log_whose_directory_is_gone() {
+    fn append_fails_after_directory_is_moved() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let there = dir.path().join("log");
-        let away = dir.path().join("away");
-        let log = EngineLog::open(&there).expect("opens");
+        let path = dir.path().join("log");
+        let moved = dir.path().join("away");
+        let log = EngineLog::open(&path).expect("opens");
         append(&log, &[entry(1, 1, "a")]);
-        fs::rename(&there, &away).expect("renamed");
-        fs::create_dir(&there).expect("made");
+        fs::rename(&path, &moved).expect("renamed");
+        fs::create_dir(&path).expect("made");
         let refused = log.append(&Append { entries: vec![entry(2, 1, "b")], hard_state: None });
         let reason = refused.expect_err("it would be lost").to_string();
         assert!(reason.contains("was deleted, moved or unmounted"), "{reason}");
     }
 
     #[test]
-    fn a_cut_front_stays_cut() {
+    fn truncation_survives_restart() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let log = EngineLog::open(dir.path()).expect("opens");
         append(&log, &[entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")]);
@@ -257,24 +257,24 @@ mod tests {
         assert_eq!(log.contents().map(|contents| (contents.truncated, contents.last)), Ok(((3, 1), 3)));
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
-    fn a_torn_tail_is_cut() {
+    fn torn_tail_is_discarded() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let log = EngineLog::open(dir.path()).expect("opens");
         append(&log, &[entry(1, 1, "a")]);
         drop(log);
-        let whole = fs::metadata(log_file(dir.path())).expect("there").len();
+        let intact_length = fs::metadata(log_file(dir.path())).expect("there").len();
         let mark = fs::read(dir.path().join("watermark")).expect("there");
         let log = EngineLog::open(dir.path()).expect("opens");
         append(&log, &[entry(2, 1, &"torn".repeat(100))]);
         drop(log);
         let file = OpenOptions::new().write(true).open(log_file(dir.path())).expect("opens");
         let length = file.metadata().expect("there").len();
-        assert!(length > whole, "the second record is in the same file");
+        assert!(length > intact_length, "the second record is in the same file");
         file.set_len(length - 20).expect("cut");
         drop(file);
-        // A record that is torn was never synced, so the watermark does not know of it.
+        // A torn record was never synced, so the watermark does not cover it.
         fs::write(dir.path().join("watermark"), mark).expect("written");
         let log = EngineLog::open(dir.path()).expect("opens");
         assert_eq!(log.contents().map(|contents| contents.last), Ok(1));
@@ -282,19 +282,20 @@ mod tests {
         assert_eq!(log.entries(1, 3, u64::MAX), Ok(vec![entry(1, 1, "a"), entry(2, 3, "again")]));
     }
 
-    /// Invariant 1. In the last file the engine takes damage for a torn tail; in an entry it is found when that is read.
+    /// Invariant 1: the engine mistakes damage in the last file for a torn tail, and detects damage in an entry when
+    /// that is read.
     #[test]
-    fn no_flipped_bit_is_taken_for_the_log_as_it_was() {
+    fn flipped_bit_never_changes_the_log_silently() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let log = EngineLog::open(dir.path()).expect("opens");
         let entries: Vec<Entry> = (1..=9).map(|index| entry(index, 1, &"text".repeat(50))).collect();
-        entries.chunks(2).for_each(|some| append(&log, some));
+        entries.chunks(2).for_each(|chunk| append(&log, chunk));
         drop(log);
         let path = log_file(dir.path());
-        let whole = fs::read(&path).expect("readable");
+        let original = fs::read(&path).expect("readable");
         let mut refused = 0;
-        for at in (0..whole.len()).step_by(29) {
-            let mut bytes = whole.clone();
+        for at in (0..original.len()).step_by(29) {
+            let mut bytes = original.clone();
             bytes[at] ^= 0x04;
             fs::write(&path, bytes).expect("writable");
             let read = EngineLog::open(dir.path()).and_then(|log| {

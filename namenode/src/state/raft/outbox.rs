@@ -1,4 +1,4 @@
-//! Messages on their way to the other members.
+//! The queues of outgoing Raft messages, one per member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,30 +11,31 @@ use raft::eraftpb::Message;
 use tokio::sync::mpsc;
 use tracing::error;
 
-use super::Input;
+use super::RaftInput;
 use crate::queue::Sender;
 
-/// Messages and bytes that wait for one member. Past either, messages are dropped: the protocol sends them again.
-const QUEUE: usize = 4096;
+/// The limits on the messages and the bytes queued for one member. Further messages are dropped, and Raft resends them.
+const QUEUE_CAPACITY: usize = 4096;
 const QUEUE_BYTES: usize = 64 << 20;
 
-/// The end of a member's queue that its connection reads.
+/// The receiving end of a member's queue, which its connection reads.
 #[derive(Debug)]
-pub(crate) struct Queue {
+pub(crate) struct PeerQueue {
     messages: mpsc::Receiver<Vec<u8>>,
     bytes: Arc<AtomicUsize>,
 }
 
-impl Queue {
-    /// Takes at most `limit` messages; none when the queue is closed. Safe to cancel.
-    pub(crate) async fn take(&mut self, taken: &mut Vec<Vec<u8>>, limit: usize) -> usize {
-        let count = self.messages.recv_many(taken, limit).await;
-        let bytes: usize = taken[taken.len() - count..].iter().map(Vec::len).sum();
+impl PeerQueue {
+    /// Waits for messages, appends up to `limit` to `buffer`, and returns their number, or 0 if the queue is closed.
+    /// Cancel-safe.
+    pub(crate) async fn take(&mut self, buffer: &mut Vec<Vec<u8>>, limit: usize) -> usize {
+        let count = self.messages.recv_many(buffer, limit).await;
+        let bytes: usize = buffer[buffer.len() - count..].iter().map(Vec::len).sum();
         self.bytes.fetch_sub(bytes, Ordering::AcqRel);
         count
     }
 
-    /// Drops what waits: it is too old to be of use.
+    /// Discards the queued messages, which are stale after a broken connection.
     pub(crate) fn clear(&mut self) {
         while let Ok(message) = self.messages.try_recv() {
             self.bytes.fetch_sub(message.len(), Ordering::AcqRel);
@@ -42,19 +43,19 @@ impl Queue {
     }
 }
 
-struct Peer {
+struct PeerQueueSender {
     queue: mpsc::Sender<Vec<u8>>,
     bytes: Arc<AtomicUsize>,
 }
 
-/// Queues of members to which there is no connection yet.
-pub(crate) type Opened = mpsc::UnboundedReceiver<(u64, Queue)>;
+/// Yields each new queue with its member's id, so that a connection can be started for it.
+pub(crate) type NewPeerQueues = mpsc::UnboundedReceiver<(u64, PeerQueue)>;
 
 pub(crate) struct Outbox {
-    /// By node. There are as many as members that this one ever had something to say to.
-    peers: Mutex<BTreeMap<u64, Peer>>,
-    opened: mpsc::UnboundedSender<(u64, Queue)>,
-    inputs: Sender<Input>,
+    /// The queue of each member to which a message was ever sent.
+    peers: Mutex<BTreeMap<u64, PeerQueueSender>>,
+    opened: mpsc::UnboundedSender<(u64, PeerQueue)>,
+    inputs: Sender<RaftInput>,
     lost: Counter,
 }
 
@@ -65,22 +66,22 @@ impl std::fmt::Debug for Outbox {
 }
 
 impl Outbox {
-    /// The queue of a member comes out with the first message for it, and again if its reader has let go of it.
-    pub(crate) fn new(inputs: Sender<Input>, lost: Counter) -> (Self, Opened) {
+    /// Creates an outbox. A member's queue is created with its first message, and again if the receiver was dropped.
+    pub(crate) fn new(inputs: Sender<RaftInput>, lost: Counter) -> (Self, NewPeerQueues) {
         let (opened, queues) = mpsc::unbounded_channel();
         (Self { peers: Mutex::default(), opened, inputs, lost }, queues)
     }
 
-    fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, Peer>> {
+    fn peers(&self) -> MutexGuard<'_, BTreeMap<u64, PeerQueueSender>> {
         self.peers.lock()
     }
 
-    fn open(&self, node: u64) -> Peer {
-        let (queue, messages) = mpsc::channel(QUEUE);
+    fn open(&self, node: u64) -> PeerQueueSender {
+        let (queue, messages) = mpsc::channel(QUEUE_CAPACITY);
         let bytes = Arc::new(AtomicUsize::new(0));
-        // Nobody connects any more when the process ends.
-        let _ = self.opened.send((node, Queue { messages, bytes: bytes.clone() }));
-        Peer { queue, bytes }
+        // The send fails only during shutdown.
+        let _ = self.opened.send((node, PeerQueue { messages, bytes: bytes.clone() }));
+        PeerQueueSender { queue, bytes }
     }
 
     pub(super) fn send(&self, messages: Vec<Message>) {
@@ -99,8 +100,8 @@ impl Outbox {
                 }
             };
             let length = bytes.len();
-            let room = peer.bytes.fetch_add(length, Ordering::AcqRel) + length <= QUEUE_BYTES;
-            if !room || peer.queue.try_send(bytes).is_err() {
+            let has_room = peer.bytes.fetch_add(length, Ordering::AcqRel) + length <= QUEUE_BYTES;
+            if !has_room || peer.queue.try_send(bytes).is_err() {
                 peer.bytes.fetch_sub(length, Ordering::AcqRel);
                 self.lost.inc();
                 self.unreachable(node);
@@ -108,8 +109,9 @@ impl Outbox {
         }
     }
 
-    /// Notes that messages to a member are being lost. Never blocks: the raft thread itself may be the caller.
+    /// Reports that messages to a member are being dropped. Never blocks, because the caller may be the raft thread
+    /// itself.
     fn unreachable(&self, node: u64) {
-        let _ = self.inputs.try_send(Input::Unreachable(node));
+        let _ = self.inputs.try_send(RaftInput::Unreachable(node));
     }
 }

@@ -1,15 +1,17 @@
-//! Snapshots: how a member gets the state when the log does not reach back far enough for it.
+//! Raft snapshots, which transfer the state to a member that the log can no longer bring up to date.
 //!
-//! The source makes a checkpoint of its store (`state-snapshot-<index>/`, hard links) and tells in a [`Manifest`] what
-//! is in it. Raft's own message carries the manifest only; the follower pulls the files into `state-incoming/` and steps
-//! the message when it has all of them. Then the state directory is swapped and the log begins anew behind it.
+//! The source creates a checkpoint of its store (`state-snapshot-<index>/`, hard links) and describes it in a
+//! [`Manifest`]. Raft's message carries only the manifest. The follower pulls the files into `state-incoming/`, and
+//! steps the message once it has them all. It then swaps the state directory and resets the log to the snapshot's
+//! index.
 //!
 //! Invariants, cited by tests:
-//! 1. Raft sees a snapshot only when every file of it is on the follower's disk, synced, with the length and checksum
-//!    that the manifest tells.
-//! 2. A pull that broke off goes on where it was; what does not fit the manifest is fetched again, or refused.
-//! 3. An installation that was cut short at any step is finished by the next start, before anything is served.
-//! 4. While a checkpoint is in use, the log is not cut behind it: who has installed it can go on from it.
+//! 1. Raft sees a snapshot only when all its files are synced on the follower, with the lengths and checksums of the
+//!    manifest.
+//! 2. An interrupted pull resumes where it stopped. A file that does not match the manifest is fetched again or
+//!    refused.
+//! 3. An installation that is interrupted at any step is completed by the next start, before anything is served.
+//! 4. While a checkpoint is in use, the log is not truncated past it, so that its receiver can catch up from the log.
 
 mod export;
 mod install;
@@ -19,14 +21,14 @@ mod tests;
 
 use consensus::Manifest;
 
-pub(crate) use export::{Export, Exporter, Exports};
+pub(crate) use export::{SnapshotExport, SnapshotExporter, SnapshotExports};
 pub use install::InstallError;
 pub(crate) use install::{MemberDirectory, finish, install};
-pub(crate) use staging::{Incoming, Staging, StagingError};
+pub(crate) use staging::{IncomingFile, SnapshotStaging, StagingError};
 
-/// A snapshot that is needed, and the member that has it.
+/// A request to pull a snapshot from a member.
 #[derive(Debug, Clone)]
-pub(crate) struct Fetch {
+pub(crate) struct SnapshotFetch {
     pub(crate) from: u64,
     pub(crate) manifest: Manifest,
 }

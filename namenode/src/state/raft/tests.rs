@@ -9,9 +9,9 @@ use super::*;
 use crate::clock::wall_clock;
 use crate::member::roster::LocalMember;
 
-struct Nobody;
+struct NoopObserver;
 
-impl Observer for Nobody {
+impl StateObserver for NoopObserver {
     fn classes_changed(&mut self, _: namespace::class::ClassTable) {}
     fn nodes_changed(&mut self, _: Vec<NodeRow>, _: Vec<namespace::query::KeyedNode>, _: BTreeSet<StorageId>) {}
     fn keys_changed(&mut self, _: Vec<namespace::token_key::TokenKey>) {}
@@ -20,7 +20,7 @@ impl Observer for Nobody {
     }
     fn garbage_added(&mut self) {}
     fn locks_released(&mut self, _: InodeId) {}
-    fn regrouped(&mut self, _: &Group) {}
+    fn membership_changed(&mut self, _: &Group) {}
     fn is_watched(&self) -> bool {
         false
     }
@@ -31,24 +31,24 @@ impl Observer for Nobody {
     fn replication_short(&mut self, _: BlockId) {}
 }
 
-const WAIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
-struct Member {
-    raft: Raft,
-    progress: Arc<Progress>,
+struct RaftFixture {
+    raft: RaftThreads,
+    progress: Arc<RaftProgress>,
 }
 
-impl Member {
+impl RaftFixture {
     fn start(dir: &Path, voters: Vec<u64>) -> Result<Self, RaftError> {
-        Self::cutting(dir, voters, u64::MAX / 2)
+        Self::with_truncation(dir, voters, u64::MAX / 2)
     }
 
-    fn cutting(dir: &Path, voters: Vec<u64>, truncate_entries: u64) -> Result<Self, RaftError> {
-        let store = Arc::new(Store::open(&dir.join("state"), ByteSize::mib(8))?);
-        let progress = Arc::new(Progress::default());
+    fn with_truncation(dir: &Path, voters: Vec<u64>, truncate_entries: u64) -> Result<Self, RaftError> {
+        let store = Arc::new(StateStore::open(&dir.join("state"), ByteSize::mib(8))?);
+        let progress = Arc::new(RaftProgress::default());
         let inbox = Inbox::new(&Arc::default());
         let (outbox, _) = Outbox::new(inbox.sender(), Default::default());
-        let membership = Membership {
+        let membership = RaftMemberConfig {
             cluster: ClusterId::from_bytes([1; 16]),
             node: 1,
             founders: Group::of(&voters),
@@ -58,53 +58,53 @@ impl Member {
             truncate_entries,
             log_keep: u64::MAX,
         };
-        let exports = Exports::new();
+        let exports = SnapshotExports::new();
         let fetches = watch::Sender::new(None);
-        let own = LocalMember {
+        let local = LocalMember {
             cluster: ClusterId::from_bytes([1; 16]),
             node: 1,
             disk: None,
             instance: 1,
             address: "127.0.0.1:1".parse().expect("an address"),
         };
-        let roster = Arc::new(Roster::new(own, vec![], Group::default()));
-        let quarantine = Quarantine::new(dir, &Failures::new());
-        let patience = StallTimeouts { hand_over: WAIT, abort: WAIT };
+        let roster = Arc::new(Roster::new(local, vec![], Group::default()));
+        let quarantine = Quarantine::new(dir, &FailureReporter::new());
+        let stall_timeouts = StallTimeouts { hand_over: TIMEOUT, abort: TIMEOUT };
         let outbox = Arc::new(outbox);
-        let parts = Parts {
+        let parts = RaftDependencies {
             store,
             progress: progress.clone(),
             inbox,
             outbox,
             exports,
             fetches,
-            patience,
+            stall_timeouts,
             roster,
             quarantine,
             metrics: Arc::default(),
         };
         let home = MemberDirectory::new(dir);
         let log = open_log(&home)?;
-        let raft = Raft::start(&home, log, membership, parts, Nobody, &Failures::new())?;
+        let raft = RaftThreads::start(&home, log, membership, parts, NoopObserver, &FailureReporter::new())?;
         Ok(Self { raft, progress })
     }
 
-    fn propose(&self, commands: usize) -> Result<Answers, Refusal> {
+    fn propose(&self, commands: usize) -> Result<ProposalResults, Refusal> {
         let (sender, receiver) = mpsc::channel();
         let request =
             Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
-        self.raft.handle().propose(vec![request; commands], Box::new(move |answer| drop(sender.send(answer))));
-        receiver.recv_timeout(WAIT).expect("every proposal is answered")
+        self.raft.handle().propose(vec![request; commands], Box::new(move |result| drop(sender.send(result))));
+        receiver.recv_timeout(TIMEOUT).expect("every proposal is answered")
     }
 
     fn read(&self) -> Result<u64, Refusal> {
         let (sender, receiver) = mpsc::channel();
-        self.raft.handle().read(Box::new(move |answer| sender.send(answer).expect("awaited")));
-        receiver.recv_timeout(WAIT).expect("every read is answered")
+        self.raft.handle().read(Box::new(move |result| sender.send(result).expect("awaited")));
+        receiver.recv_timeout(TIMEOUT).expect("every read is answered")
     }
 
-    fn until_serving(&self) {
-        let deadline = std::time::Instant::now() + WAIT;
+    fn wait_until_serving(&self) {
+        let deadline = std::time::Instant::now() + TIMEOUT;
         while !self.raft.handle().leadership().serving {
             assert!(std::time::Instant::now() < deadline, "a single member leads");
             std::thread::yield_now();
@@ -112,16 +112,16 @@ impl Member {
     }
 }
 
-/// A single voter works: it campaigns only when nothing is outstanding, and answers reads alone.
+/// A single voter campaigns only when nothing is outstanding, and confirms reads by itself.
 #[test]
-fn a_single_member_leads_and_answers() {
+fn single_member_leads_and_serves() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = Member::start(dir.path(), vec![1]).expect("starts");
-    member.until_serving();
-    let answers = member.propose(3).expect("it leads");
-    assert_eq!(answers.outcomes, vec![Ok(Reply::Done); 3]);
-    assert!(member.read().expect("it leads") >= answers.applied);
-    // Much at once shares entries and syncs.
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    member.wait_until_serving();
+    let results = member.propose(3).expect("it leads");
+    assert_eq!(results.outcomes, vec![Ok(Reply::Done); 3]);
+    assert!(member.read().expect("it leads") >= results.applied);
+    // Concurrent proposals share entries and syncs.
     let (sender, receiver) = mpsc::channel();
     for _ in 0..2000 {
         let sender = sender.clone();
@@ -130,22 +130,22 @@ fn a_single_member_leads_and_answers() {
         member
             .raft
             .handle()
-            .propose(vec![request], Box::new(move |answer| sender.send(answer.is_ok()).expect("awaited")));
+            .propose(vec![request], Box::new(move |result| sender.send(result.is_ok()).expect("awaited")));
     }
-    assert!((0..2000).all(|_| receiver.recv_timeout(WAIT) == Ok(true)));
+    assert!((0..2000).all(|_| receiver.recv_timeout(TIMEOUT) == Ok(true)));
     let entries = member.progress.counters.entries.get();
     assert!(entries < 2000, "{entries} entries");
     member.raft.stop();
 }
 
-/// The stored commit index is behind what is applied, since it is never synced for itself: the start must cope.
+/// The stored commit index can be behind the applied index, because it is never synced on its own.
 #[test]
-fn a_restart_goes_on_where_the_state_is() {
+fn restart_resumes_at_the_applied_index() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let mut last = 0;
     for _ in 0..3 {
-        let member = Member::start(dir.path(), vec![1]).expect("starts");
-        member.until_serving();
+        let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+        member.wait_until_serving();
         let applied = member.propose(1).expect("it leads").applied;
         assert!(applied > last);
         last = applied;
@@ -153,62 +153,65 @@ fn a_restart_goes_on_where_the_state_is() {
     }
 }
 
-/// Invariant 5: what is on disk in the state leaves the log, and a restart needs no more.
+/// Invariant 5 of the core: entries whose effects are persisted leave the log, and a restart does not need them.
 #[test]
-fn the_log_is_cut_behind_the_state_on_disk() {
+fn log_is_truncated_up_to_the_persisted_index() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = Member::cutting(dir.path(), vec![1], 1).expect("starts");
-    member.until_serving();
+    let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("starts");
+    member.wait_until_serving();
     let applied = member.propose(1).expect("it leads").applied;
-    let cut =
+    let truncated =
         || -> Result<u64, LogError> { Ok(engine::EngineLog::open(&dir.path().join("log"))?.contents()?.truncated.0) };
-    let deadline = std::time::Instant::now() + WAIT;
+    let deadline = std::time::Instant::now() + TIMEOUT;
     while member.progress.truncatable.get() < applied {
         assert!(std::time::Instant::now() < deadline, "the state reaches the disk");
         std::thread::yield_now();
     }
     member.raft.stop();
-    assert!(cut().expect("whole") >= applied);
-    let member = Member::cutting(dir.path(), vec![1], 1).expect("starts");
-    member.until_serving();
+    assert!(truncated().expect("whole") >= applied);
+    let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("starts");
+    member.wait_until_serving();
     assert!(member.propose(1).expect("it leads").applied > applied);
     member.raft.stop();
 }
 
-/// Killed before a flush, the state is behind the log: the log is replayed.
+/// After a crash before a flush, the state is behind the log.
 #[test]
-fn a_lost_state_is_replayed_from_the_log() {
+fn lost_state_is_replayed_from_the_log() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = Member::start(dir.path(), vec![1]).expect("starts");
-    member.until_serving();
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    member.wait_until_serving();
     let before = member.propose(1).expect("it leads").applied;
     member.raft.stop();
     std::fs::remove_dir_all(dir.path().join("state")).expect("removed");
-    let member = Member::start(dir.path(), vec![1]).expect("starts");
-    member.until_serving();
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    member.wait_until_serving();
     assert!(member.progress.applied.get() > before);
     assert!(member.progress.formatted.load(Ordering::Acquire), "the format was in the log");
     member.raft.stop();
 }
 
-/// A state that is ahead of its log means that acknowledged entries are lost: refuse to start.
+/// A state that is ahead of its log means that acknowledged entries were lost.
 #[test]
-fn a_log_shorter_than_the_state_is_refused() {
+fn log_shorter_than_the_state_is_refused() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = Member::start(dir.path(), vec![1]).expect("starts");
-    member.until_serving();
+    let member = RaftFixture::start(dir.path(), vec![1]).expect("starts");
+    member.wait_until_serving();
     member.propose(1).expect("it leads");
     member.raft.stop();
     std::fs::remove_dir_all(dir.path().join("log")).expect("removed");
-    assert!(matches!(Member::start(dir.path(), vec![1]), Err(RaftError::Start(StartError::LogShort { last: 0, .. }))));
+    assert!(matches!(
+        RaftFixture::start(dir.path(), vec![1]),
+        Err(RaftError::Start(StartError::LogShort { last: 0, .. }))
+    ));
 }
 
-/// Invariant 2: a member without the lead refuses at once. Other members cannot make it propose either.
+/// Invariant 2 of the core: a follower refuses immediately, and ignores proposals that other members forward.
 #[test]
-fn a_member_that_does_not_lead_refuses() {
+fn follower_refuses_proposals_and_reads() {
     use protobuf::Message as _;
     let dir = tempfile::tempdir().expect("a temporary directory");
-    let member = Member::start(dir.path(), vec![1, 2, 3]).expect("starts");
+    let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("starts");
     assert_eq!(member.propose(1).expect_err("nobody leads"), Refusal::NotLeader);
     assert_eq!(member.read(), Err(Refusal::NotLeader));
     let forwarded = ::raft::eraftpb::Message {
@@ -222,7 +225,7 @@ fn a_member_that_does_not_lead_refuses() {
     assert_eq!(member.propose(1).expect_err("nobody leads"), Refusal::NotLeader);
     assert_eq!(member.progress.applied.get(), 0);
     member.raft.stop();
-    let others = Member::start(dir.path(), vec![1]);
+    let others = RaftFixture::start(dir.path(), vec![1]);
     assert!(others.is_ok(), "nothing was applied, so nobody is bound to the members yet");
     others.expect("just seen").raft.stop();
 }

@@ -1,10 +1,10 @@
-//! Notices a disk that has stalled: it fails nothing, and finishes nothing either.
+//! Detects a stalled disk, on which writes neither fail nor complete.
 //!
 //! Invariants, cited by tests:
-//! 1. A member with a write that is not finished within [`StallTimeouts::hand_over`] is *stalled*: if it leads it gives the
-//!    lead away, and it does not ask for it before a write is finished.
+//! 1. A member is *stalled* if a write takes longer than [`StallTimeouts::hand_over`]. It then gives up leadership, and
+//!    does not campaign until the write has finished.
 //! 2. A write of the log that is not finished within [`StallTimeouts::abort`] ends the process, as a failed one does.
-//! 3. Time in which this process did not run itself is not held against the disk.
+//! 3. Time in which this process was not running does not count towards a stall.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -14,68 +14,69 @@ use std::time::{Duration, Instant};
 use crossbeam_channel::{Receiver, RecvTimeoutError};
 use tracing::{info, warn};
 
-use crate::member::failure::Failures;
+use crate::member::failure::FailureReporter;
 
-/// How long a write may take.
+/// The durations of a write after which a member gives up leadership, and after which it aborts.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct StallTimeouts {
     pub(crate) hand_over: Duration,
     pub(crate) abort: Duration,
 }
 
-/// What the threads that write say of it.
+/// The write activity that the log and apply threads report to the watchdog.
 #[derive(Debug, Default)]
-pub(crate) struct Disk {
-    pub(super) log: Writes,
-    pub(super) state: Writes,
+pub(crate) struct DiskActivity {
+    pub(super) log: WriteCounter,
+    pub(super) state: WriteCounter,
     stalled: AtomicBool,
 }
 
-impl Disk {
-    /// Invariant 1.
+impl DiskActivity {
+    /// Returns whether the disk is stalled (invariant 1).
     pub(crate) fn stalled(&self) -> bool {
         self.stalled.load(Ordering::Acquire)
     }
 }
 
-/// The writes of one thread: odd while one is under way.
+/// A counter of one thread's writes, which is odd while a write is in progress.
 #[derive(Debug, Default)]
-pub(super) struct Writes(AtomicU64);
+pub(super) struct WriteCounter(AtomicU64);
 
-/// A write that is under way, until this is dropped.
-pub(super) struct Write<'a>(&'a Writes);
+/// Marks a write as in progress until it is dropped.
+pub(super) struct DiskWriteGuard<'a>(&'a WriteCounter);
 
-impl Writes {
-    pub(super) fn begin(&self) -> Write<'_> {
+impl WriteCounter {
+    pub(super) fn begin(&self) -> DiskWriteGuard<'_> {
         self.0.fetch_add(1, Ordering::AcqRel);
-        Write(self)
+        DiskWriteGuard(self)
     }
 
-    fn under_way(&self) -> Option<u64> {
+    fn in_progress(&self) -> Option<u64> {
         let number = self.0.load(Ordering::Acquire);
         (!number.is_multiple_of(2)).then_some(number)
     }
 }
 
-impl Drop for Write<'_> {
+impl Drop for DiskWriteGuard<'_> {
     fn drop(&mut self) {
         self.0.0.fetch_add(1, Ordering::AcqRel);
     }
 }
 
-/// How long the write that is under way has been seen to be.
+/// Measures how long the current write has been in progress.
 #[derive(Debug, Default)]
-struct Watched {
+struct WriteAge {
     write: Option<u64>,
     age: Duration,
 }
 
-impl Watched {
-    /// `passed`: since the last look, of which there is one every `interval`.
-    fn look(&mut self, write: Option<u64>, passed: Duration, interval: Duration) -> Duration {
+impl WriteAge {
+    /// Takes a sample and returns the age of the current write. `elapsed` is the time since the previous sample,
+    /// nominally `interval`.
+    fn sample(&mut self, write: Option<u64>, elapsed: Duration, interval: Duration) -> Duration {
         if write.is_some() && write == self.write {
-            // Invariant 3: a look that comes late says that this process was stopped, or has no CPU.
-            self.age += passed.min(2 * interval);
+            // A late sample means that this process was suspended or starved of CPU (invariant 3).
+            self.age += elapsed.min(2 * interval);
         } else {
             *self = Self { write, age: Duration::ZERO };
         }
@@ -83,37 +84,37 @@ impl Watched {
     }
 }
 
-/// The thread that looks at the others.
-pub(super) struct Watchdog {
-    pub(super) disk: Arc<Disk>,
-    pub(super) patience: StallTimeouts,
+/// The thread that samples the writes of the log and apply threads.
+pub(super) struct DiskWatchdog {
+    pub(super) disk: Arc<DiskActivity>,
+    pub(super) stall_timeouts: StallTimeouts,
     pub(super) dir: PathBuf,
-    /// Disconnected when there is nothing to watch any more.
+    /// Disconnected when the watched threads have stopped.
     pub(super) running: Receiver<()>,
-    pub(super) failures: Failures,
+    pub(super) failures: FailureReporter,
 }
 
-impl Watchdog {
+impl DiskWatchdog {
     pub(super) fn run(self) -> Result<(), String> {
-        let interval = (self.patience.hand_over.min(self.patience.abort) / 8).max(Duration::from_millis(1));
-        let mut log = Watched::default();
-        let mut state = Watched::default();
+        let interval = (self.stall_timeouts.hand_over.min(self.stall_timeouts.abort) / 8).max(Duration::from_millis(1));
+        let mut log = WriteAge::default();
+        let mut state = WriteAge::default();
         let mut last = Instant::now();
         while self.running.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
-            let passed = std::mem::replace(&mut last, Instant::now()).elapsed();
-            let log = log.look(self.disk.log.under_way(), passed, interval);
-            let state = state.look(self.disk.state.under_way(), passed, interval);
-            if log >= self.patience.abort {
+            let elapsed = std::mem::replace(&mut last, Instant::now()).elapsed();
+            let log = log.sample(self.disk.log.in_progress(), elapsed, interval);
+            let state = state.sample(self.disk.state.in_progress(), elapsed, interval);
+            if log >= self.stall_timeouts.abort {
                 let reason = format!("{}: a write is not finished after {log:?}", self.dir.display());
                 self.failures.abort("log thread", reason);
             }
-            self.judge(log.max(state));
+            self.update_stalled(log.max(state));
         }
         Ok(())
     }
 
-    fn judge(&self, age: Duration) {
-        let stalled = age >= self.patience.hand_over;
+    fn update_stalled(&self, age: Duration) {
+        let stalled = age >= self.stall_timeouts.hand_over;
         if self.disk.stalled.swap(stalled, Ordering::AcqRel) == stalled {
             return;
         }

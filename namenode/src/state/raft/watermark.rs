@@ -1,11 +1,12 @@
-//! A small file next to the log that says how far the log must reach.
+//! A small file next to the log that records how far the log must reach.
 //!
-//! The log library takes damage anywhere in its last file for a torn tail, and cuts there: acknowledged entries, or a
-//! vote, could vanish without a word. The watermark is written after each sync of the log and not synced itself, so it
-//! never promises more than is durable; after a power cut it may promise less. A log behind it is refused.
+//! The log library mistakes damage anywhere in its last file for a torn tail and truncates there, which could silently
+//! lose acknowledged entries or a vote. The watermark is written after each sync of the log but is not synced itself,
+//! so it is never ahead of the durable log; after a power loss it may be behind. A log that is behind its watermark is
+//! refused.
 //!
-//! It also shows that the log is still where it was opened: files that were deleted, or whose disk was unmounted, take every write
-//! and sync, and are lost with the process.
+//! It also detects that the log has left its path: deleted files and unmounted disks accept every write and sync, but
+//! their data is lost when the process exits.
 //!
 //! ```text
 //! "AWM1" | term | vote | last index | term of the last entry | CRC-32 of all before     (u64s and u32, big-endian)
@@ -29,12 +30,12 @@ pub(super) struct Watermark {
     pub(super) last_term: u64,
 }
 
-/// The file, and what it says.
+/// The open watermark file and its current value.
 #[derive(Debug)]
 pub(super) struct WatermarkFile {
     path: PathBuf,
     file: File,
-    /// Device and inode of the file.
+    /// The device and inode number of the file.
     id: (u64, u64),
     mark: Watermark,
 }
@@ -66,9 +67,9 @@ impl Watermark {
         Some(Self { term: next(), vote: next(), last_index: next(), last_term: next() })
     }
 
-    /// Whether a log with this vote and this last entry holds all that is promised. A later term's entries may have
-    /// replaced more of an older one's, so only within a term does the index count.
-    pub(super) fn holds(&self, hard_state: &HardState, last_index: u64, last_term: u64) -> bool {
+    /// Returns whether a log with this vote and last entry reaches the watermark. Indexes are only compared within a
+    /// term, because a later term may have replaced a longer tail.
+    pub(super) fn is_reached_by(&self, hard_state: &HardState, last_index: u64, last_term: u64) -> bool {
         let vote = (hard_state.term, hard_state.vote);
         let voted = vote.0 > self.term || (vote.0 == self.term && (self.vote == 0 || vote.1 == self.vote));
         voted && (last_term, last_index) >= (self.last_term, self.last_index)
@@ -76,7 +77,7 @@ impl Watermark {
 }
 
 impl WatermarkFile {
-    /// Opens or makes the file. One that a power cut left empty or blank promises nothing.
+    /// Opens or creates the file. An empty or zeroed file, as a power loss may leave, counts as a zero watermark.
     pub(super) fn open(path: &Path) -> Result<Self, LogError> {
         let mut options = OpenOptions::new();
         let opened = options.read(true).write(true).create(true).truncate(false).open(path);
@@ -105,13 +106,13 @@ impl WatermarkFile {
         self.mark
     }
 
-    /// Lowers or raises the mark to a log that begins anew behind `index`.
+    /// Sets the mark, possibly lower, for a log that was reset to `index`.
     pub(super) fn reset(&mut self, index: u64, term: u64, hard_state: &HardState) -> Result<(), LogError> {
         self.mark = Watermark { term: hard_state.term, vote: hard_state.vote, last_index: index, last_term: term };
         self.write()
     }
 
-    /// Raises the mark to what has just become durable.
+    /// Raises the mark to entries and a vote that were just synced.
     pub(super) fn raise(&mut self, entries: &[Entry], hard_state: Option<&HardState>) -> Result<(), LogError> {
         if let Some(hard_state) = hard_state {
             (self.mark.term, self.mark.vote) = (hard_state.term, hard_state.vote);
@@ -132,21 +133,21 @@ mod tests {
     }
 
     #[test]
-    fn a_log_behind_the_mark_is_noticed() {
+    fn log_behind_the_mark_is_detected() {
         let mark = Watermark { term: 5, vote: 2, last_index: 100, last_term: 4 };
-        assert!(mark.holds(&vote(5, 2), 100, 4));
-        assert!(mark.holds(&vote(6, 0), 101, 4));
-        assert!(mark.holds(&vote(6, 1), 90, 6), "a later leader replaced the end");
-        assert!(!mark.holds(&vote(5, 2), 99, 4), "entries are lost");
-        assert!(!mark.holds(&vote(5, 2), 200, 3), "entries are lost");
-        assert!(!mark.holds(&vote(4, 2), 100, 4), "a term is lost");
-        assert!(!mark.holds(&vote(5, 0), 100, 4), "a vote is lost");
-        assert!(Watermark::default().holds(&HardState::default(), 0, 0));
+        assert!(mark.is_reached_by(&vote(5, 2), 100, 4));
+        assert!(mark.is_reached_by(&vote(6, 0), 101, 4));
+        assert!(mark.is_reached_by(&vote(6, 1), 90, 6), "a later leader replaced the end");
+        assert!(!mark.is_reached_by(&vote(5, 2), 99, 4), "entries are lost");
+        assert!(!mark.is_reached_by(&vote(5, 2), 200, 3), "entries are lost");
+        assert!(!mark.is_reached_by(&vote(4, 2), 100, 4), "a term is lost");
+        assert!(!mark.is_reached_by(&vote(5, 0), 100, 4), "a vote is lost");
+        assert!(Watermark::default().is_reached_by(&HardState::default(), 0, 0));
     }
 
-    /// Golden: the file outlives the program.
+    /// Checks the golden bytes, which later versions must still read.
     #[test]
-    fn the_bytes_are_stable_and_damage_is_refused() {
+    fn bytes_are_stable_and_damage_is_refused() {
         let mark = Watermark { term: 1, vote: 2, last_index: 3, last_term: 4 };
         let mut bytes = mark.encode();
         assert_eq!(&bytes[..4], b"AWM1");

@@ -1,21 +1,21 @@
-//! The log thread: makes durable what Raft hands over, many readies to one sync.
+//! The log thread, which persists Raft's writes and merges several into one sync.
 
 use std::sync::Arc;
 use std::time::Instant;
 
 use consensus::{LogStore, Merged, Write};
-use crossbeam_channel::Sender as Notice;
+use crossbeam_channel::Sender as SignalSender;
 
-use super::watchdog::Disk;
-use super::{Input, Outbox};
-use crate::member::failure::Failures;
-use crate::member::progress::Progress;
+use super::watchdog::DiskActivity;
+use super::{Outbox, RaftInput};
+use crate::member::failure::FailureReporter;
+use crate::member::progress::RaftProgress;
 use crate::queue::{Receiver, Sender};
 
-/// Tasks that wait. When so many do, the disk has stalled; the raft thread waits with them, and the other members elect
-/// a leader whose disk has not.
-pub(super) const TASKS: usize = 1024;
-/// Bytes of entries that are merged into one write.
+/// The capacity of the log queue. It fills only if the disk has stalled; the raft thread then blocks, and the other
+/// members elect a new leader.
+pub(super) const QUEUE_CAPACITY: usize = 1024;
+/// The bytes of entries at which no more writes are merged.
 const MERGE_BYTES: usize = 16 << 20;
 
 pub(super) enum LogTask {
@@ -24,21 +24,21 @@ pub(super) enum LogTask {
         index: u64,
         term: u64,
     },
-    /// Tell when all before is done.
-    Barrier(Notice<()>),
+    /// Signals when all earlier tasks are done.
+    Barrier(SignalSender<()>),
 }
 
-pub(super) struct Writer {
+pub(super) struct LogWriter {
     pub(super) tasks: Receiver<LogTask>,
     pub(super) log: Arc<dyn LogStore>,
     pub(super) outbox: Arc<Outbox>,
-    pub(super) progress: Arc<Progress>,
-    pub(super) wake: Sender<Input>,
-    pub(super) disk: Arc<Disk>,
-    pub(super) failures: Failures,
+    pub(super) progress: Arc<RaftProgress>,
+    pub(super) wake: Sender<RaftInput>,
+    pub(super) disk: Arc<DiskActivity>,
+    pub(super) failures: FailureReporter,
 }
 
-impl Writer {
+impl LogWriter {
     pub(super) fn run(self) -> Result<(), String> {
         while let Ok(task) = self.tasks.recv() {
             let mut task = Some(task);
@@ -81,11 +81,11 @@ impl Writer {
         if merged.sync {
             let entries = merged.append.entries.len() as u64;
             let write = self.disk.log.begin();
-            let begun = Instant::now();
+            let started = Instant::now();
             match self.log.append(&merged.append) {
                 Ok(bytes) => {
                     let counters = &self.progress.counters;
-                    counters.seconds.observe(begun.elapsed().as_secs_f64());
+                    counters.seconds.observe(started.elapsed().as_secs_f64());
                     counters.syncs.inc();
                     counters.entries.inc_by(entries);
                     counters.bytes.inc_by(bytes);
@@ -95,9 +95,9 @@ impl Writer {
             drop(write);
         }
         self.progress.written.raise(merged.number);
-        // Invariant 1 of the core: only now.
+        // These messages may only be sent after the sync (invariant 1 of the core).
         self.outbox.send(merged.messages);
-        // A full inbox needs no waking.
-        let _ = self.wake.try_send(Input::Wake);
+        // If the inbox is full, the raft thread is awake anyway.
+        let _ = self.wake.try_send(RaftInput::Wake);
     }
 }

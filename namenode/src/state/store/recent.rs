@@ -1,7 +1,7 @@
 //! A cache of rows that were just read. The queries or commands of one batch resolve the same directories many times.
 //!
-//! 1. It stands before a state that does not change: what was read once stays right.
-//! 2. It has a bound: [`SLOTS`] rows of at most [`KEPT`] bytes each.
+//! 1. The underlying view does not change, so cached rows never become stale.
+//! 2. The cache is bounded: [`SLOTS`] rows of at most [`MAX_ROW_BYTES`] bytes each.
 
 use std::cell::RefCell;
 use std::hash::{DefaultHasher, Hasher};
@@ -9,43 +9,43 @@ use std::hash::{DefaultHasher, Hasher};
 use namespace::view::{Page, Row, View, ViewError};
 
 const SLOTS: usize = 256;
-/// A larger row is a file with content in it, which is hardly asked for twice at a time.
-const KEPT: usize = 512;
+/// The size limit of a cached row. Larger rows hold inline content, which a batch rarely reads twice.
+const MAX_ROW_BYTES: usize = 512;
 
 #[derive(Debug)]
-struct Kept {
+struct CachedRow {
     key: Vec<u8>,
     value: Option<Vec<u8>>,
 }
 
-/// A state, and what was last read of it. A row has one slot by its key, and drives out what was there.
+/// A direct-mapped cache in front of a view. Each key has one slot, and evicts the row that occupies it.
 #[derive(Debug)]
-pub(crate) struct Recent<'a, V> {
+pub(crate) struct RowCache<'a, V> {
     view: &'a V,
-    slots: RefCell<Vec<Option<Kept>>>,
+    slots: RefCell<Vec<Option<CachedRow>>>,
 }
 
-impl<'a, V: View> Recent<'a, V> {
+impl<'a, V: View> RowCache<'a, V> {
     pub(crate) fn new(view: &'a V) -> Self {
         let slots = RefCell::new(std::iter::repeat_with(|| None).take(SLOTS).collect());
         Self { view, slots }
     }
 }
 
-impl<V: View> View for Recent<'_, V> {
+impl<V: View> View for RowCache<'_, V> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         let mut hasher = DefaultHasher::new();
         hasher.write(key);
-        let at = (hasher.finish() % SLOTS as u64) as usize;
-        let slot = &mut self.slots.borrow_mut()[at];
-        if let Some(kept) = slot
-            && kept.key == key
+        let index = (hasher.finish() % SLOTS as u64) as usize;
+        let slot = &mut self.slots.borrow_mut()[index];
+        if let Some(cached) = slot
+            && cached.key == key
         {
-            return Ok(kept.value.clone());
+            return Ok(cached.value.clone());
         }
         let value = self.view.get(key)?;
-        if value.as_ref().is_none_or(|value| value.len() <= KEPT) {
-            *slot = Some(Kept { key: key.to_vec(), value: value.clone() });
+        if value.as_ref().is_none_or(|value| value.len() <= MAX_ROW_BYTES) {
+            *slot = Some(CachedRow { key: key.to_vec(), value: value.clone() });
         }
         Ok(value)
     }
@@ -67,12 +67,12 @@ mod tests {
     use super::*;
 
     #[derive(Default)]
-    struct Counted {
+    struct ReadCountingView {
         rows: BTreeMap<Vec<u8>, Vec<u8>>,
         reads: Cell<usize>,
     }
 
-    impl View for Counted {
+    impl View for ReadCountingView {
         fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
             self.reads.set(self.reads.get() + 1);
             Ok(self.rows.get(key).cloned())
@@ -88,32 +88,38 @@ mod tests {
     }
 
     #[test]
-    fn a_row_and_its_absence_are_read_once() {
-        let state = Counted { rows: BTreeMap::from([(b"there".to_vec(), b"value".to_vec())]), ..Counted::default() };
-        let recent = Recent::new(&state);
+    fn row_and_its_absence_are_read_once() {
+        let state = ReadCountingView {
+            rows: BTreeMap::from([(b"there".to_vec(), b"value".to_vec())]),
+            ..ReadCountingView::default()
+        };
+        let cache = RowCache::new(&state);
         for _ in 0..3 {
-            assert_eq!(recent.get(b"there"), Ok(Some(b"value".to_vec())));
-            assert_eq!(recent.get(b"not there"), Ok(None));
+            assert_eq!(cache.get(b"there"), Ok(Some(b"value".to_vec())));
+            assert_eq!(cache.get(b"not there"), Ok(None));
         }
         assert_eq!(state.reads.get(), 2);
     }
 
     #[test]
-    fn rows_of_one_slot_are_not_taken_for_each_other() {
+    fn colliding_keys_are_not_confused() {
         let row = |number: u32| (number.to_be_bytes().to_vec(), number.to_le_bytes().to_vec());
-        let state = Counted { rows: (0..2000).map(row).collect(), ..Counted::default() };
-        let recent = Recent::new(&state);
+        let state = ReadCountingView { rows: (0..2000).map(row).collect(), ..ReadCountingView::default() };
+        let cache = RowCache::new(&state);
         for (key, value) in (0..2000).chain((0..2000).rev()).map(row) {
-            assert_eq!(recent.get(&key), Ok(Some(value)));
+            assert_eq!(cache.get(&key), Ok(Some(value)));
         }
     }
 
     #[test]
-    fn a_large_row_is_not_kept() {
-        let state = Counted { rows: BTreeMap::from([(b"large".to_vec(), vec![0; KEPT + 1])]), ..Counted::default() };
-        let recent = Recent::new(&state);
+    fn large_row_is_not_cached() {
+        let state = ReadCountingView {
+            rows: BTreeMap::from([(b"large".to_vec(), vec![0; MAX_ROW_BYTES + 1])]),
+            ..ReadCountingView::default()
+        };
+        let cache = RowCache::new(&state);
         for _ in 0..2 {
-            assert_eq!(recent.get(b"large").expect("it is there").map(|value| value.len()), Some(KEPT + 1));
+            assert_eq!(cache.get(b"large").expect("it is there").map(|value| value.len()), Some(MAX_ROW_BYTES + 1));
         }
         assert_eq!(state.reads.get(), 2);
     }

@@ -3,8 +3,8 @@ use tempfile::TempDir;
 
 use super::*;
 
-fn open(dir: &Path) -> Store {
-    Store::open(dir, ByteSize::mib(8)).expect("opens")
+fn open(dir: &Path) -> StateStore {
+    StateStore::open(dir, ByteSize::mib(8)).expect("opens")
 }
 
 fn put(key: &[u8], value: &[u8]) -> Write {
@@ -15,8 +15,8 @@ fn at(index: u64) -> AppliedState {
     AppliedState { index, term: 1, ..AppliedState::new(consensus::Group::of(&[1])) }
 }
 
-/// What a killed process leaves: the files as they are, without what only memory had.
-fn as_if_killed(dir: &Path) -> TempDir {
+/// Copies the files of an open store, which simulates a crash that loses all unflushed data.
+fn crash_copy(dir: &Path) -> TempDir {
     let copy = tempfile::tempdir().expect("a temporary directory");
     for entry in std::fs::read_dir(dir).expect("readable") {
         let entry = entry.expect("readable");
@@ -27,9 +27,9 @@ fn as_if_killed(dir: &Path) -> TempDir {
     copy
 }
 
-/// Invariants 1, 2 and 3.
+/// Checks invariants 1, 2 and 3.
 #[test]
-fn a_kill_between_commit_and_flush_loses_rows_and_index_together() {
+fn crash_before_flush_loses_rows_and_index_together() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
     assert_eq!(store.applied(), Ok(None));
@@ -39,18 +39,18 @@ fn a_kill_between_commit_and_flush_loses_rows_and_index_together() {
     assert_eq!(store.applied(), Ok(Some(at(2))));
     assert_eq!(store.persisted(), Ok(1));
 
-    let killed = as_if_killed(dir.path());
-    let revived = open(killed.path());
-    assert_eq!(revived.applied(), Ok(Some(at(1))));
-    assert_eq!(revived.scan(b"a", b"z", 9), Ok(vec![(b"a".to_vec(), b"1".to_vec())]));
+    let copy = crash_copy(dir.path());
+    let reopened = open(copy.path());
+    assert_eq!(reopened.applied(), Ok(Some(at(1))));
+    assert_eq!(reopened.scan(b"a", b"z", 9), Ok(vec![(b"a".to_vec(), b"1".to_vec())]));
 
     // The replay brings back the rest.
-    revived.commit(&[put(b"a", b"2"), put(b"b", b"2")], &at(2)).expect("stored");
-    assert_eq!(revived.scan(b"a", b"z", 9), store.scan(b"a", b"z", 9));
+    reopened.commit(&[put(b"a", b"2"), put(b"b", b"2")], &at(2)).expect("stored");
+    assert_eq!(reopened.scan(b"a", b"z", 9), store.scan(b"a", b"z", 9));
 }
 
 #[test]
-fn a_snapshot_stays_as_it_was() {
+fn snapshot_ignores_later_commits() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
     store.commit(&[put(b"a", b"1"), put(b"b", b"1")], &at(1)).expect("stored");
@@ -65,7 +65,7 @@ fn a_snapshot_stays_as_it_was() {
 }
 
 #[test]
-fn the_last_row_of_a_range_is_found_on_disk_and_in_memory() {
+fn last_row_of_a_range_is_found_on_disk_and_in_memory() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
     store.commit(&[put(b"a", b"1"), put(b"b", b"1"), put(b"d", b"1")], &at(1)).expect("stored");
@@ -82,9 +82,9 @@ fn the_last_row_of_a_range_is_found_on_disk_and_in_memory() {
     assert_eq!(store.last(b"d", b"a"), Ok(None));
 }
 
-/// Invariant 5.
+/// Checks invariant 5.
 #[test]
-fn a_damaged_file_is_an_error_and_not_a_short_listing() {
+fn damaged_file_is_an_error_and_not_a_short_listing() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
     let rows: Vec<Write> = (0..20_000_u32).map(|n| put(&n.to_be_bytes(), &n.to_le_bytes().repeat(9))).collect();

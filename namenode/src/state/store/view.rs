@@ -1,17 +1,17 @@
-//! The store as the state machine and the queries see it.
+//! Implements the read interface of the state machine and the queries on the store.
 
 use namespace::view::{Page, Row, View, ViewError};
 use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions};
 
-use super::Store;
+use super::StateStore;
 
-/// The state as of one moment.
-pub(crate) struct Snapshot<'a> {
+/// A point-in-time view of the state.
+pub(crate) struct StoreSnapshot<'a> {
     pub(super) rows: rocksdb::Snapshot<'a>,
     pub(super) caches_ranges: bool,
 }
 
-impl std::fmt::Debug for Snapshot<'_> {
+impl std::fmt::Debug for StoreSnapshot<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Snapshot").finish_non_exhaustive()
     }
@@ -21,8 +21,8 @@ fn failed(error: rocksdb::Error) -> ViewError {
     ViewError::Store(error.into_string())
 }
 
-/// The latest state: for the one thread that writes it.
-impl View for Store {
+/// Reads the latest state. Successive reads are only consistent on the thread that writes it.
+impl View for StateStore {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         self.state().db().get(key).map_err(failed)
     }
@@ -38,7 +38,7 @@ impl View for Store {
     }
 }
 
-impl View for Snapshot<'_> {
+impl View for StoreSnapshot<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
         self.rows.get(key).map_err(failed)
     }
@@ -55,7 +55,8 @@ impl View for Snapshot<'_> {
     }
 }
 
-/// Here and in [`last`], the only places where an iterator is used, its status is asked at the end, always (invariant 5).
+/// Returns up to `limit` rows of a range. This function and [`last`] are the only users of iterators, and both check
+/// the final status (invariant 5).
 fn page<'a>(
     from: &[u8],
     to: &[u8],

@@ -8,14 +8,14 @@ use namespace::stripe::Stripe;
 use namespace::view::ViewError;
 use types::StripeId;
 
-use crate::leader::context::Context;
-use crate::leader::tasks::{LOOK, Timer};
+use crate::leader::context::LeaderContext;
+use crate::leader::tasks::{IntervalTimer, POLL_INTERVAL};
 
 /// The columns that have their new homes, and whose blocks are still at the old ones.
 #[derive(Debug, Default)]
 pub(super) struct ColumnMoves {
     running: Vec<(StripeId, Move, Instant)>,
-    poll: Option<Timer>,
+    poll: Option<IntervalTimer>,
 }
 
 impl ColumnMoves {
@@ -24,7 +24,7 @@ impl ColumnMoves {
     }
 
     /// Gives columns their new homes, and returns the number of those that were refused.
-    pub(super) fn begin(&mut self, ctx: &Context, moves: Vec<(StripeId, Move)>) -> u64 {
+    pub(super) fn begin(&mut self, ctx: &LeaderContext, moves: Vec<(StripeId, Move)>) -> u64 {
         let command = |(stripe, step): &(StripeId, Move)| {
             MoveColumn { stripe: *stripe, from: step.source, to: step.target }.into()
         };
@@ -37,13 +37,13 @@ impl ColumnMoves {
     }
 
     /// Returns the moves that have ended, and for each whether it was made.
-    pub(super) fn take_ended(&mut self, ctx: &Context) -> Result<Vec<(Move, bool)>, ViewError> {
+    pub(super) fn take_ended(&mut self, ctx: &LeaderContext) -> Result<Vec<(Move, bool)>, ViewError> {
         let mut ended = Vec::new();
-        if !self.poll.get_or_insert_with(|| Timer(Instant::now())).is_due(LOOK) {
+        if !self.poll.get_or_insert_with(|| IntervalTimer(Instant::now())).is_due(POLL_INTERVAL) {
             return Ok(ended);
         }
-        let held = ctx.store.state();
-        let state = held.snapshot();
+        let guard = ctx.store.state();
+        let state = guard.snapshot();
         for (id, step, began) in std::mem::take(&mut self.running) {
             let stripe = Stripe::load(&state, id)?;
             match stripe.iter().flat_map(|stripe| &stripe.columns).find(|column| column.home == step.target) {

@@ -1,4 +1,4 @@
-//! How fast the moves of a balance may follow each other: the bandwidth of each datanode, less what its clients need.
+//! Rate-limits the moves of a balance to the bandwidth of each datanode, reduced under client load.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -7,72 +7,73 @@ use namespace::balance::Move;
 use namespace::balance::foreground::{self, Foreground, ThrottleReason};
 use types::{ByteSize, NodeId};
 
-/// What may be begun ahead of the bandwidth, so that datanodes need not wait for the leader.
-const AHEAD: Duration = Duration::from_secs(1);
+/// How far moves may be ordered ahead of the rate limit, so that datanodes do not idle waiting for the leader.
+const LOOKAHEAD: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(super) struct Pace {
-    /// Of each datanode, in a second.
+pub(super) struct MovePacer {
+    /// The limit per datanode, in bytes per second.
     bandwidth: ByteSize,
-    /// Until when each datanode has enough to give away and to take in.
-    gives: BTreeMap<NodeId, Instant>,
-    takes: BTreeMap<NodeId, Instant>,
-    /// Datanodes on which clients suffer.
-    pub(super) yielding: BTreeMap<NodeId, Foreground>,
+    /// The time until which the outgoing bandwidth of each datanode is booked.
+    outgoing: BTreeMap<NodeId, Instant>,
+    /// The time until which the incoming bandwidth of each datanode is booked.
+    incoming: BTreeMap<NodeId, Instant>,
+    /// The datanodes that are throttled because their client latency is high.
+    pub(super) throttled: BTreeMap<NodeId, Foreground>,
 }
 
-impl Pace {
+impl MovePacer {
     pub(super) fn new(bandwidth: ByteSize) -> Self {
-        Self { bandwidth, gives: BTreeMap::new(), takes: BTreeMap::new(), yielding: BTreeMap::new() }
+        Self { bandwidth, outgoing: BTreeMap::new(), incoming: BTreeMap::new(), throttled: BTreeMap::new() }
     }
 
-    /// What a move may have of the bandwidth, for the sake of the clients of its two datanodes.
+    /// Returns the rate of a move in bytes per second: the lower share of its source and its target.
     pub(super) fn bandwidth(&self, step: &Move) -> ByteSize {
-        let share = |node| self.yielding.get(&node).map_or(foreground::WHOLE, Foreground::share);
+        let share = |node| self.throttled.get(&node).map_or(foreground::WHOLE, Foreground::share);
         let share = share(step.source.node).min(share(step.target.node));
         ByteSize::new((self.bandwidth.get() / u64::from(foreground::WHOLE)).saturating_mul(share.into()).max(1))
     }
 
-    /// Of the datanodes that these moves are for, the one that holds them back most, with the reason.
-    pub(super) fn held_back<'a>(&self, moves: impl Iterator<Item = &'a Move>) -> String {
+    /// Returns a note on the most throttled datanode that these moves involve, or an empty string if none is throttled.
+    pub(super) fn throttle_note<'a>(&self, moves: impl Iterator<Item = &'a Move>) -> String {
         let nodes: BTreeSet<NodeId> = moves.flat_map(|step| [step.source.node, step.target.node]).collect();
-        let yielding = self.yielding.iter().filter(|(node, _)| nodes.contains(node));
-        let Some((node, foreground)) = yielding.min_by_key(|(_, foreground)| foreground.share()) else {
+        let throttled = self.throttled.iter().filter(|(node, _)| nodes.contains(node));
+        let Some((node, foreground)) = throttled.min_by_key(|(_, foreground)| foreground.share()) else {
             return String::new();
         };
         let percent = foreground.share() * 100 / foreground::WHOLE;
-        let why = foreground.why().map_or_else(String::new, |ThrottleReason { kind, takes, usually }| {
+        let reason = foreground.why().map_or_else(String::new, |ThrottleReason { kind, takes, usually }| {
             let takes = millis(takes);
             let usually = millis(usually);
             format!(": {} on datanode {} take {takes}, {usually} usually", kind.name(), node.get())
         });
-        format!("; at {percent}% of its bandwidth{why}")
+        format!("; at {percent}% of its bandwidth{reason}")
     }
 
-    /// Whether both datanodes of a move may begin it now; then it counts.
+    /// Returns whether a move may start now, and if so books its bandwidth on both datanodes.
     pub(super) fn admit(&mut self, step: &Move, now: Instant) -> bool {
-        let free = |until: Option<&Instant>| until.is_none_or(|until| *until <= now + AHEAD);
+        let free = |until: Option<&Instant>| until.is_none_or(|until| *until <= now + LOOKAHEAD);
         let source = step.source.node;
         let target = step.target.node;
-        if !free(self.gives.get(&source)) || !free(self.takes.get(&target)) {
+        if !free(self.outgoing.get(&source)) || !free(self.incoming.get(&target)) {
             return false;
         }
-        let took = duration(step.length, self.bandwidth(step));
-        for (budget, node) in [(&mut self.gives, source), (&mut self.takes, target)] {
+        let transfer_time = duration(step.length, self.bandwidth(step));
+        for (budget, node) in [(&mut self.outgoing, source), (&mut self.incoming, target)] {
             let until = budget.entry(node).or_insert(now);
-            *until = (*until).max(now) + took;
+            *until = (*until).max(now) + transfer_time;
         }
         true
     }
 }
 
-/// `40 ms`, and below ten with a digit more.
+/// Formats a duration such as `40 ms`, with one decimal below 10 ms.
 fn millis(time: Duration) -> String {
     let millis = time.as_secs_f64() * 1000.0;
     if millis < 10.0 { format!("{millis:.1} ms") } else { format!("{millis:.0} ms") }
 }
 
-/// How long so many bytes take.
+/// Returns the time needed to transfer `length` bytes.
 fn duration(length: ByteSize, bandwidth: ByteSize) -> Duration {
     let nanos = u128::from(length.get()) * 1_000_000_000 / u128::from(bandwidth.get().max(1));
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
@@ -101,8 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn a_datanode_gets_no_more_than_the_bandwidth_allows() {
-        let mut pace = Pace::new(ByteSize::new(1000));
+    fn moves_are_limited_to_the_bandwidth() {
+        let mut pace = MovePacer::new(ByteSize::new(1000));
         let now = Instant::now();
         let admitted = (0..100).filter(|_| pace.admit(&step(100, 1, 2), now)).count();
         assert_eq!(admitted, 11, "one second ahead, and one block");
@@ -115,20 +116,20 @@ mod tests {
     }
 
     #[test]
-    fn clients_that_suffer_on_either_datanode_hold_a_move_back_and_the_job_says_so() {
+    fn client_latency_on_either_end_throttles_a_move() {
         let served = |millis: u64| ClientLoad { requests: 10, took: Duration::from_millis(10 * millis) };
         let mut slow = Foreground::default();
         slow.look(served(5), ClientLoad::default());
         (0..2).for_each(|_| slow.look(served(40), ClientLoad::default()));
-        let mut pace = Pace::new(ByteSize::new(1_000_000));
-        pace.yielding.insert(NodeId::new(3), slow);
-        let of = |pace: &Pace, source, target| pace.bandwidth(&step(1, source, target)).get();
-        assert_eq!([of(&pace, 1, 2), of(&pace, 3, 2), of(&pace, 1, 3)], [1_000_000, 250_000, 250_000]);
+        let mut pace = MovePacer::new(ByteSize::new(1_000_000));
+        pace.throttled.insert(NodeId::new(3), slow);
+        let rate = |pace: &MovePacer, source, target| pace.bandwidth(&step(1, source, target)).get();
+        assert_eq!([rate(&pace, 1, 2), rate(&pace, 3, 2), rate(&pace, 1, 3)], [1_000_000, 250_000, 250_000]);
         let now = Instant::now();
         let admitted = (0..100).filter(|_| pace.admit(&step(100_000, 3, 2), now)).count();
         assert_eq!(admitted, 3, "a second ahead at a quarter of the bandwidth, and one block");
-        let note = pace.held_back([step(1, 1, 3)].iter());
+        let note = pace.throttle_note([step(1, 1, 3)].iter());
         assert_eq!(note, "; at 25% of its bandwidth: reads on datanode 3 take 40 ms, 5.1 ms usually");
-        assert_eq!(pace.held_back([step(1, 1, 2)].iter()), "", "another datanode's clients are no matter");
+        assert_eq!(pace.throttle_note([step(1, 1, 2)].iter()), "", "another datanode's clients are no matter");
     }
 }

@@ -9,7 +9,7 @@ use namespace::stripe::ProtectedData;
 use namespace::view::{View, ViewError};
 use types::{BlockId, StorageId};
 
-use crate::datanodes::Datanodes;
+use crate::datanodes::DatanodeRegistry;
 
 /// The moves of one batch.
 const BATCH: usize = 10_000;
@@ -28,7 +28,7 @@ pub(crate) struct MovePlanner {
     weighing: BlockCursor,
     used: BTreeMap<StorageId, u64>,
     plan: Option<Plan>,
-    /// With their numbers of fruitless turns in a row.
+    /// The sources to search, each with its number of consecutive turns without a move.
     sources: VecDeque<(Option<StorageId>, u32)>,
     positions: SearchPositions,
     is_resumed: bool,
@@ -59,7 +59,7 @@ impl MovePlanner {
     pub(crate) fn step(
         &mut self,
         state: &impl View,
-        datanodes: &Datanodes,
+        datanodes: &DatanodeRegistry,
         threshold_permille: u32,
     ) -> Result<Option<MoveBatch>, ViewError> {
         let Some(plan) = &mut self.plan else {
@@ -114,7 +114,12 @@ impl MovePlanner {
         Some(MoveBatch { plan, moves, later_bytes, positions, is_resumed })
     }
 
-    fn weigh(&mut self, state: &impl View, datanodes: &Datanodes, threshold_permille: u32) -> Result<(), ViewError> {
+    fn weigh(
+        &mut self,
+        state: &impl View,
+        datanodes: &DatanodeRegistry,
+        threshold_permille: u32,
+    ) -> Result<(), ViewError> {
         let indexed = replica_index::volume_bytes(state)?;
         if indexed.is_none() {
             self.weighing.next_blocks(state, PAGE)?.iter().for_each(|(_, row)| balance::weigh(row, &mut self.used));

@@ -15,21 +15,21 @@ use types::storage_class::{ClassId, ErasureCode};
 use crate::clock::wall_clock;
 use crate::leader::stripe_status::Obstacles;
 
-/// Blocks that are read at a time.
+/// The number of blocks read per step.
 const PAGE: usize = 1000;
 /// Blocks with the same goal that are grouped together.
 const WINDOW: usize = 8192;
 /// Blocks that fit into no stripe and are tried again in the next window.
 const CARRIED: usize = WINDOW / 4;
 
-pub(super) struct Pass {
+pub(super) struct CodingPass {
     /// The blocks that are still to be read, unless the pass reads all.
     candidates: Option<BTreeSet<BlockId>>,
     /// Blocks that wait for others to fill a stripe.
     pub(super) leftovers: Vec<BlockId>,
     after: Option<BlockId>,
     is_complete: bool,
-    /// By class, the age of the stage, and the rack policy.
+    /// The open windows, by class, age of the stage and rack rule.
     windows: BTreeMap<(ClassId, Duration, u8), Window>,
     obstacles: Obstacles,
     work_time: Duration,
@@ -41,7 +41,7 @@ struct Window {
     candidates: Vec<CodingCandidate>,
 }
 
-impl Pass {
+impl CodingPass {
     pub(super) const fn new(candidates: Option<BTreeSet<BlockId>>) -> Self {
         Self {
             candidates,

@@ -11,8 +11,8 @@ use namespace::view::{View, ViewError};
 use types::{BlockId, StripeId};
 
 use crate::clock::wall_clock;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 use crate::leader::successions::Succession;
 
 /// The most stripes that one command retires.
@@ -40,7 +40,7 @@ pub(super) enum ReplacementState {
 }
 
 /// Returns the next batch of retiring stripes, if one is due. An operator who reclaims space does not wait for a full batch.
-pub(super) fn take_offers(ctx: &Context) -> Vec<StripeId> {
+pub(super) fn take_offers(ctx: &LeaderContext) -> Vec<StripeId> {
     let interval = ctx.settings.coding.coding_interval;
     let is_awaited = ctx.status.grace.reclaimed().is_some_and(|request| wall_clock().since(request) < interval);
     ctx.status.successions.take(BATCH, if is_awaited { Duration::ZERO } else { interval })
@@ -49,10 +49,10 @@ pub(super) fn take_offers(ctx: &Context) -> Vec<StripeId> {
 impl Replacement {
     /// Plans the successors of offered stripes. Those of which no member gets one are left to repair.
     pub(super) fn plan(
-        ctx: &Context,
+        ctx: &LeaderContext,
         offered: Vec<StripeId>,
         facts: &Facts,
-        events: &mut Events,
+        events: &mut RoundEvents,
     ) -> Result<Option<(Self, Vec<StripePlan>)>, ViewError> {
         let mut stripes = Vec::new();
         for id in offered {
@@ -83,7 +83,7 @@ impl Replacement {
         &self.checked
     }
 
-    pub(super) fn add_checked(&mut self, ctx: &Context, stripe: Stripe) {
+    pub(super) fn add_checked(&mut self, ctx: &LeaderContext, stripe: Stripe) {
         self.checked.push(stripe);
         self.unchecked -= 1;
         if self.unchecked == 0 {
@@ -111,7 +111,7 @@ impl Replacement {
     }
 
     /// Forgets the retired stripes, or leaves them to repair.
-    pub(super) fn end(self, ctx: &Context, is_committed: bool, events: &mut Events) {
+    pub(super) fn end(self, ctx: &LeaderContext, is_committed: bool, events: &mut RoundEvents) {
         for id in self.retiring {
             if is_committed {
                 ctx.status.successions.forget(id);
@@ -123,7 +123,7 @@ impl Replacement {
 }
 
 /// Records the progress of a stripe, and makes repair plan it again in this round.
-fn hand_over(ctx: &Context, stripe: StripeId, succession: Succession, events: &mut Events) {
+fn hand_over(ctx: &LeaderContext, stripe: StripeId, succession: Succession, events: &mut RoundEvents) {
     ctx.status.successions.set(stripe, succession);
     events.changed.insert(stripe.parity_block(0));
 }

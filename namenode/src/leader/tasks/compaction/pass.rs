@@ -10,10 +10,10 @@ use namespace::query;
 use namespace::view::{View, ViewError};
 use types::{InodeId, Timestamp};
 
-/// Extents that are read at a time.
+/// The number of extents read per step.
 const PAGE: usize = 1000;
 /// The pause between two full passes lasts at least this many times as long as the scans of the first.
-const SHARE: u32 = 20;
+const IDLE_FACTOR: u32 = 20;
 
 /// The reason to rewrite a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,7 +28,7 @@ enum Selection {
     Done,
 }
 
-pub(super) struct Pass {
+pub(super) struct CompactionPass {
     started: Instant,
     /// The last request to reclaim space when the pass began.
     pub(super) reclaimed: Option<Timestamp>,
@@ -42,7 +42,7 @@ pub(super) struct Pass {
     has_sought_sparse: bool,
 }
 
-impl Pass {
+impl CompactionPass {
     pub(super) fn new(started: Instant, reclaimed: Option<Timestamp>, files: Option<BTreeSet<InodeId>>) -> Self {
         let selection = Selection::Short(Planner::default());
         Self {
@@ -131,7 +131,7 @@ impl Pass {
 
     /// Returns when the next pass of the same kind may begin, if this one ends at `now`.
     pub(super) fn next_due(&self, now: Instant, interval: Duration) -> Instant {
-        (self.started + interval).max(now + self.scan_time.saturating_mul(SHARE))
+        (self.started + interval).max(now + self.scan_time.saturating_mul(IDLE_FACTOR))
     }
 }
 
@@ -162,7 +162,7 @@ mod tests {
             blocks[0].0.inode()
         });
         let runs = |files| {
-            let mut pass = Pass::new(Instant::now(), None, files);
+            let mut pass = CompactionPass::new(Instant::now(), None, files);
             let pages = std::iter::from_fn(|| pass.is_scanning().then(|| pass.advance(&state).expect("readable")));
             pages.flatten().collect::<Vec<_>>()
         };
@@ -175,7 +175,10 @@ mod tests {
     fn only_scanning_postpones_the_next_pass() {
         let start = Instant::now();
         let next = |scan_seconds, pass_seconds| {
-            let pass = Pass { scan_time: Duration::from_secs(scan_seconds), ..Pass::new(start, None, None) };
+            let pass = CompactionPass {
+                scan_time: Duration::from_secs(scan_seconds),
+                ..CompactionPass::new(start, None, None)
+            };
             (pass.next_due(start + Duration::from_secs(pass_seconds), Duration::from_secs(60)) - start).as_secs()
         };
         assert_eq!([next(0, 0), next(1, 30), next(1, 600), next(100, 100)], [60, 60, 620, 2100]);

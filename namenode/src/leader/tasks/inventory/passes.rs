@@ -13,10 +13,10 @@ use tracing::debug;
 use types::inventory::{BUCKETS, Bucket, Digest, Stored};
 use types::{BlockId, StorageId};
 
-use super::{MAX_WAITING, PAGE, Waiting};
+use super::{DifferingBucket, MAX_WAITING, PAGE};
 use crate::leader::inventories::InventoryBucket;
 
-pub(super) struct Summing {
+pub(super) struct DigestPass {
     started: Instant,
     cursor: BlockCursor,
     volumes: HashMap<StorageId, VolumeDifference>,
@@ -28,31 +28,32 @@ struct VolumeDifference {
     replicas: u64,
 }
 
-pub(super) struct Collecting {
+pub(super) struct CollectionPass {
     pub(super) cursor: BlockCursor,
-    pub(super) expected: BTreeMap<InventoryBucket, Collected>,
-    /// Storages whose removals are still to be read, and the last one read of the first of them.
+    pub(super) expected: BTreeMap<InventoryBucket, ExpectedBucket>,
+    /// The storages whose pending deletions have yet to be read, from the last to the first.
     pub(super) removals: Vec<StorageId>,
+    /// The position in the pending deletions of the current storage.
     pub(super) last_removal: Option<DeletedReplica>,
 }
 
-pub(super) struct Collected {
+pub(super) struct ExpectedBucket {
     pub(super) difference: Option<Digest>,
     pub(super) expected: BTreeMap<BlockId, ExpectedState>,
 }
 
-impl Summing {
+impl DigestPass {
     pub(super) fn new(disks: BTreeMap<StorageId, Vec<Digest>>, cursor: BlockCursor) -> Self {
         let volumes = disks.into_iter().map(|(storage, buckets)| (storage, VolumeDifference { buckets, replicas: 0 }));
         Self { started: Instant::now(), cursor, volumes: volumes.collect() }
     }
 
-    /// True: that was the last page.
+    /// Subtracts one page of blocks from the digests. Returns whether the pass is finished.
     pub(super) fn page(&mut self, state: &impl View) -> Result<bool, ViewError> {
         let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let stored = Stored { block: *block, generation: row.generation, length: row.length };
-            for location in kept(row) {
+            for location in stored_replicas(row) {
                 if let Some(volume) = self.volumes.get_mut(&location.storage) {
                     volume.buckets[Bucket::of(*block).index()].remove(&stored);
                     volume.replicas += 1;
@@ -66,22 +67,20 @@ impl Summing {
     pub(super) fn take_differences(
         &mut self,
         settled: &mut BTreeMap<InventoryBucket, Digest>,
-        waiting: &mut BTreeMap<InventoryBucket, Waiting>,
+        waiting: &mut BTreeMap<InventoryBucket, DifferingBucket>,
     ) -> bool {
         for (storage, VolumeDifference { buckets, replicas }) in self.volumes.extract_if(|_, _| true).take(PAGE) {
             let first = Bucket::all().next().expect("there are buckets");
             let known = settled.range((storage, first)..).take_while(|((of, _), _)| *of == storage);
-            let outdated: Vec<_> = known
-                .filter(|((_, bucket), known)| buckets[bucket.index()] != **known)
-                .map(|(place, _)| *place)
-                .collect();
-            for place in outdated {
-                settled.remove(&place);
+            let outdated: Vec<_> =
+                known.filter(|((_, bucket), known)| buckets[bucket.index()] != **known).map(|(key, _)| *key).collect();
+            for key in outdated {
+                settled.remove(&key);
             }
             for (bucket, difference) in Bucket::all().zip(buckets) {
                 if difference != Digest::default() && !settled.contains_key(&(storage, bucket)) {
                     let replicas = replicas / BUCKETS as u64 + 1;
-                    waiting.insert((storage, bucket), Waiting { replicas, difference: Some(difference) });
+                    waiting.insert((storage, bucket), DifferingBucket { replicas, difference: Some(difference) });
                 }
             }
             if waiting.len() >= MAX_WAITING {
@@ -93,14 +92,14 @@ impl Summing {
     }
 }
 
-/// The complete replicas that a row says are on disks.
-fn kept(row: &BlockRow) -> impl Iterator<Item = &BlockLocation> {
+/// Returns the complete replicas that a row lists, including damaged ones.
+fn stored_replicas(row: &BlockRow) -> impl Iterator<Item = &BlockLocation> {
     let written = row.state == BlockState::Committed;
     row.replicas.iter().chain(&row.bad).filter(move |_| written)
 }
 
-impl Collecting {
-    /// True: that was the last page.
+impl CollectionPass {
+    /// Reads one page of blocks or pending deletions. Returns whether the pass is finished.
     pub(super) fn page(&mut self, state: &impl View) -> Result<bool, ViewError> {
         if !self.cursor.is_finished() {
             self.blocks(state)?;
@@ -114,7 +113,7 @@ impl Collecting {
         let page = self.cursor.next_blocks(state, PAGE)?;
         for (block, row) in &page {
             let bucket = Bucket::of(*block);
-            for location in kept(row) {
+            for location in stored_replicas(row) {
                 let Some(collected) = self.expected.get_mut(&(location.storage, bucket)) else { continue };
                 let generation = row.generation;
                 let length = row.length;
@@ -125,7 +124,8 @@ impl Collecting {
         Ok(())
     }
 
-    /// Read last: what was listed and is scheduled for deletion by now may be gone from the disk.
+    /// Reads one page of pending deletions. This must follow the blocks: a replica that was listed then may since have
+    /// been scheduled for deletion and left the disk.
     fn removals_of(&mut self, state: &impl View, storage: StorageId) -> Result<(), ViewError> {
         let page = query::removals(state, storage, self.last_removal.as_ref(), PAGE)?;
         for removal in &page {
@@ -147,11 +147,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn differences_beyond_the_limit_are_taken_later_unless_they_are_settled() {
+    fn unsettled_differences_beyond_limit_are_taken_later() {
         let volumes = MAX_WAITING / BUCKETS + 3;
         let storage = |number: usize| StorageId::from_bytes([number as u8; 16]);
         let disks = (0..volumes).map(|number| (storage(number), vec![Digest::new(1); BUCKETS]));
-        let mut summing = Summing::new(disks.collect(), BlockCursor::all());
+        let mut summing = DigestPass::new(disks.collect(), BlockCursor::all());
         let mut settled =
             Bucket::all().zip([1, 2]).map(|(bucket, known)| ((storage(0), bucket), Digest::new(known))).collect();
         let mut batches = [BTreeMap::new(), BTreeMap::new()];

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use namespace::repair::Urgency;
 use types::BlockId;
 
-/// About 40 MB.
+/// The maximum number of blocks in the backlog, which take about 40 MB.
 const CAPACITY: usize = if cfg!(test) { 100 } else { 500_000 };
 
 /// Blocks by urgency. A stripe is represented by its first parity block.

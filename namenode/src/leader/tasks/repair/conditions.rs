@@ -9,7 +9,7 @@ use namespace::{query, replica_index};
 use types::{NodeId, StorageId, Timestamp};
 
 use crate::datanodes::Topology;
-use crate::leader::context::Context;
+use crate::leader::context::LeaderContext;
 use crate::leader::tasks::BackgroundTask;
 
 /// Up to this number of blocks, an audit is so quick that it follows every change, and provides all counts.
@@ -73,7 +73,7 @@ impl ConditionMonitor {
 
     pub(super) fn poll(
         &mut self,
-        ctx: &Context,
+        ctx: &LeaderContext,
         state: &impl View,
         mut leaving: BTreeSet<NodeId>,
     ) -> Result<ScanConditions, ViewError> {

@@ -9,7 +9,7 @@ use proto::v1;
 use tracing::{debug, info};
 use types::BlockId;
 
-use crate::leader::context::Context;
+use crate::leader::context::LeaderContext;
 use crate::leader::orders::PlannedCopy;
 
 /// A move begins only while fewer copies than this are pending for each volume of the cluster.
@@ -20,18 +20,18 @@ const MAX_WAITING: usize = 100_000;
 pub(in crate::leader) struct CopyOrder<'a> {
     pub(in crate::leader) block: BlockId,
     pub(in crate::leader) row: &'a BlockRow,
-    /// Best first.
+    /// The sources of the copy, best first.
     pub(in crate::leader) sources: &'a [BlockLocation],
     pub(in crate::leader) target: BlockLocation,
     pub(in crate::leader) urgency: Urgency,
-    /// In bytes per second; 0: no limit.
+    /// The rate limit in bytes per second, or 0 for none.
     pub(in crate::leader) rate: u64,
     /// The bytes that the source reads for each byte of the block.
     pub(in crate::leader) reads: u64,
 }
 
 impl CopyOrder<'_> {
-    fn task(&self, ctx: &Context) -> v1::CopyReplica {
+    fn task(&self, ctx: &LeaderContext) -> v1::CopyReplica {
         v1::CopyReplica {
             storage: self.target.storage.as_bytes().to_vec(),
             block: Some(self.block.into()),
@@ -45,7 +45,7 @@ impl CopyOrder<'_> {
 }
 
 /// Orders a copy from the best of the sources, if there is room for another order.
-pub(in crate::leader) fn order_copy(ctx: &Context, order: &CopyOrder<'_>, facts: &Facts) {
+pub(in crate::leader) fn order_copy(ctx: &LeaderContext, order: &CopyOrder<'_>, facts: &Facts) {
     if !ctx.may_copy(order.urgency) {
         return;
     }
@@ -69,17 +69,17 @@ pub(super) struct MediumMoves {
 
 impl MediumMoves {
     /// Returns the blocks whose turn it is.
-    pub(super) fn advance(&mut self, ctx: &Context) -> Vec<BlockId> {
+    pub(super) fn advance(&mut self, ctx: &LeaderContext) -> Vec<BlockId> {
         let room = self.room(ctx);
         std::iter::from_fn(|| self.waiting.pop_first()).take(room).collect()
     }
 
-    fn room(&self, ctx: &Context) -> usize {
+    fn room(&self, ctx: &LeaderContext) -> usize {
         self.limit.saturating_sub(ctx.status.orders.copies()).min(ctx.status.orders.room(Urgency::LOWEST))
     }
 
     /// Orders a move, or lets it wait. The task of the balance lists the new replica and gives up the old one.
-    pub(super) fn order(&mut self, ctx: &Context, step: &Move, row: &BlockRow, facts: &Facts) {
+    pub(super) fn order(&mut self, ctx: &LeaderContext, step: &Move, row: &BlockRow, facts: &Facts) {
         let Move { block, source, target, .. } = *step;
         self.limit = COPIES_PER_VOLUME * facts.members.len();
         if !ctx.may_delete() {

@@ -7,7 +7,7 @@ use namespace::repair::Facts;
 use namespace::row::BlockRow;
 use types::BlockId;
 
-use crate::leader::context::Context;
+use crate::leader::context::LeaderContext;
 
 /// An attempt is repeated after this many intervals of the scan.
 const RETRY_SCANS: u32 = 60;
@@ -51,7 +51,7 @@ impl LastResort {
 }
 
 /// Orders the verification of the damaged replicas of a block. One that has become intact then counts again.
-pub(super) fn verify_damaged(ctx: &Context, block: BlockId, row: &BlockRow, facts: &Facts) {
+pub(super) fn verify_damaged(ctx: &LeaderContext, block: BlockId, row: &BlockRow, facts: &Facts) {
     for location in facts.sources(&row.bad) {
         ctx.status.orders.check(location, block, row.generation, row.length);
     }

@@ -19,10 +19,10 @@ use super::copies::{CopyOrder, MediumMoves, order_copy};
 use super::last_resort::{LastResort, verify_damaged};
 use super::stripes::{StripeRepair, order_descriptions};
 use super::verification::Verifications;
-use crate::leader::context::Context;
-use crate::leader::events::Events;
+use crate::leader::context::LeaderContext;
+use crate::leader::events::RoundEvents;
 
-/// Spreads the targets of copies; any number does.
+/// The seed for choosing the targets of copies. Its value is arbitrary.
 const SEED: u64 = 0x5ca4_0b1c;
 /// The time for which one round serves the backlog.
 const BACKLOG_TIME: Duration = Duration::from_millis(30);
@@ -33,21 +33,21 @@ const MAX_RETRIES: usize = 100_000;
 const REMOVAL_DELAY: Duration = Duration::from_secs(5);
 
 /// The inputs and the commands of one step.
-pub(super) struct Round<'a> {
-    pub(super) ctx: &'a Context,
+pub(super) struct RepairRound<'a> {
+    pub(super) ctx: &'a LeaderContext,
     pub(super) facts: StripeFacts,
-    /// Blocks are only counted.
+    /// Whether blocks are only counted, and not repaired.
     pub(super) is_held: bool,
-    /// Only last replicas of lost datanodes are copied.
+    /// Whether copies that replace lost datanodes are limited to last replicas.
     pub(super) is_braked: bool,
-    /// Lost replicas are left for a later survey.
+    /// Whether the removal of lost replicas is left to a later survey.
     pub(super) keeps_lost: bool,
     pub(super) commands: Vec<Command>,
     /// The blocks, and the first parity blocks of the stripes, that were planned. Another plan would not see the commands of the first.
     pub(super) planned: BTreeSet<BlockId>,
 }
 
-impl Round<'_> {
+impl RepairRound<'_> {
     fn brake_holds(&self, row: &BlockRow, urgency: Urgency) -> bool {
         self.is_braked && urgency.live > 1 && repair::health(row, &self.facts.facts).unreachable > 0
     }
@@ -72,7 +72,7 @@ impl RepairPlanner {
     }
 
     /// Abandons the orders that are overdue or whose volume is lost, and returns the blocks to plan again.
-    pub(super) fn expire(&mut self, ctx: &Context) -> Vec<BlockId> {
+    pub(super) fn expire(&mut self, ctx: &LeaderContext) -> Vec<BlockId> {
         let facts = ctx.datanodes.repair_facts();
         ctx.status.orders.set_volumes(facts.members.len());
         self.verifications.expire(facts.members.len());
@@ -82,7 +82,11 @@ impl RepairPlanner {
     }
 
     /// Plans the data that has changed or whose turn it is.
-    pub(super) fn plan_events(&mut self, round: &mut Round<'_>, events: &mut Events) -> Result<(), ViewError> {
+    pub(super) fn plan_events(
+        &mut self,
+        round: &mut RepairRound<'_>,
+        events: &mut RoundEvents,
+    ) -> Result<(), ViewError> {
         let now = Instant::now();
         let failed = events.failed_copies.drain(..).take(MAX_RETRIES - self.retries.len());
         self.retries.extend(failed.map(|block| (now + RETRY_DELAY, block)));
@@ -98,7 +102,7 @@ impl RepairPlanner {
     }
 
     /// Orders waiting repairs while there is room. Returns whether it has stopped only for lack of time.
-    pub(super) fn serve_backlog(&mut self, round: &mut Round<'_>, state: &impl View) -> Result<bool, ViewError> {
+    pub(super) fn serve_backlog(&mut self, round: &mut RepairRound<'_>, state: &impl View) -> Result<bool, ViewError> {
         let deadline = Instant::now() + BACKLOG_TIME;
         while let Some(block) = self.backlog.pop_if(|urgency| !round.is_held && round.ctx.may_copy(urgency)) {
             // If it has only just joined the backlog, its plan had no effect.
@@ -113,7 +117,7 @@ impl RepairPlanner {
 
     fn plan_all(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut RepairRound<'_>,
         state: &impl View,
         blocks: impl IntoIterator<Item = BlockId>,
         mut stripes: BTreeSet<StripeId>,
@@ -135,7 +139,7 @@ impl RepairPlanner {
     }
 
     /// Returns whether a repair may be ordered now. Otherwise it joins the backlog.
-    fn admit(&mut self, ctx: &Context, block: BlockId, urgency: Urgency) -> bool {
+    fn admit(&mut self, ctx: &LeaderContext, block: BlockId, urgency: Urgency) -> bool {
         let is_admitted = ctx.may_copy(urgency) && !self.backlog.has_more_urgent(urgency);
         if !is_admitted {
             self.backlog.push(urgency, block);
@@ -144,7 +148,7 @@ impl RepairPlanner {
     }
 
     /// Orders the copy or the move that a replicated block needs, or adds a removal to the round.
-    pub(super) fn plan_block(&mut self, round: &mut Round<'_>, block: BlockId, row: &BlockRow) {
+    pub(super) fn plan_block(&mut self, round: &mut RepairRound<'_>, block: BlockId, row: &BlockRow) {
         let ctx = round.ctx;
         let facts = &round.facts.facts;
         if round.is_held || !round.planned.insert(block) {
@@ -193,7 +197,7 @@ impl RepairPlanner {
         }
     }
 
-    pub(super) fn plan_stripe(&mut self, round: &mut Round<'_>, stripe: &Stripe) -> StripeWork {
+    pub(super) fn plan_stripe(&mut self, round: &mut RepairRound<'_>, stripe: &Stripe) -> StripeWork {
         let work = namespace::stripes::plan(stripe, &round.facts);
         let ctx = round.ctx;
         let facts = &round.facts.facts;

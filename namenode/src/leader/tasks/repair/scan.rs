@@ -12,7 +12,7 @@ use namespace::view::{View, ViewError};
 use types::StorageId;
 
 use super::conditions::{ScanConditions, is_affected};
-use super::planner::{RepairPlanner, Round};
+use super::planner::{RepairPlanner, RepairRound};
 use crate::leader::redundancy::BlockCounts;
 use crate::leader::stripe_status::StripeCounts;
 
@@ -30,7 +30,7 @@ pub(super) enum ScanKind {
 pub(super) struct Scan {
     kind: ScanKind,
     cursor: BlockCursor,
-    /// Those at its start, without the drains that have ended since.
+    /// The conditions at the start of the scan, without the drains that have ended since.
     pub(super) conditions: ScanConditions,
     pub(super) work_time: Duration,
     pub(super) blocks: BlockCounts,
@@ -64,7 +64,7 @@ impl Scan {
     /// Plans and counts one more page.
     pub(super) fn advance(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut RepairRound<'_>,
         planner: &mut RepairPlanner,
         state: &impl View,
         surveyed: &BTreeSet<StorageId>,
@@ -93,7 +93,7 @@ impl Scan {
 
     fn add(
         &mut self,
-        round: &mut Round<'_>,
+        round: &mut RepairRound<'_>,
         planner: &mut RepairPlanner,
         data: &ProtectedData,
         as_intact: bool,

@@ -17,7 +17,7 @@ use types::{BlockId, GenStamp, NodeId, StorageId, StripeId};
 
 use super::copies::{CopyOrder, order_copy};
 use super::verification::Verifications;
-use crate::leader::context::Context;
+use crate::leader::context::LeaderContext;
 use crate::leader::events::StripeResult;
 use crate::leader::successions::Succession;
 use crate::leader::tasks::BackgroundTask;
@@ -34,7 +34,7 @@ const ENCODINGS_PER_NODE: usize = 2;
 
 #[derive(Default)]
 pub(super) struct StripeRepair {
-    /// With the time at which each turn began.
+    /// The stripes that have a turn, with the time at which it began.
     turns: BTreeMap<StripeId, Instant>,
     awaiting_turn: BTreeSet<StripeId>,
     last_turn: StripeId,
@@ -53,8 +53,8 @@ struct ParityRebuild {
 }
 
 impl StripeRepair {
-    /// Takes in rebuilt parity, and returns the stripes to plan again.
-    pub(super) fn advance(&mut self, ctx: &Context, results: Vec<StripeResult>) -> BTreeSet<StripeId> {
+    /// Records rebuilt parity, and returns the stripes to plan again.
+    pub(super) fn advance(&mut self, ctx: &LeaderContext, results: Vec<StripeResult>) -> BTreeSet<StripeId> {
         let mut due = BTreeSet::new();
         let mut rebuilt = Vec::new();
         for result in results {
@@ -83,7 +83,7 @@ impl StripeRepair {
     }
 
     /// Gives up the turns and encodings that take too long, or whose volume is lost.
-    pub(super) fn expire(&mut self, ctx: &Context, facts: &Facts) {
+    pub(super) fn expire(&mut self, ctx: &LeaderContext, facts: &Facts) {
         let timeout = ctx.settings.repair.copy_timeout;
         self.turns.retain(|_, began| began.elapsed() < timeout);
         self.encodings.retain(|block, rebuild| {
@@ -99,7 +99,7 @@ impl StripeRepair {
     }
 
     /// Ends the turn of a stripe that no longer exists.
-    pub(super) fn forget(&mut self, ctx: &Context, stripe: StripeId) {
+    pub(super) fn forget(&mut self, ctx: &LeaderContext, stripe: StripeId) {
         self.turns.remove(&stripe);
         ctx.status.stripes.forget(stripe);
         ctx.status.successions.forget(stripe);
@@ -108,7 +108,7 @@ impl StripeRepair {
     /// Orders the copies that a stripe needs, and returns the commands. With `salvages`, it also tries those from damaged replicas.
     pub(super) fn carry_out(
         &mut self,
-        ctx: &Context,
+        ctx: &LeaderContext,
         verifications: &mut Verifications,
         (stripe, work): (&Stripe, &StripeWork),
         salvages: bool,
@@ -165,7 +165,7 @@ impl StripeRepair {
     /// Returns the steps that may run now.
     fn select<'a>(
         &mut self,
-        ctx: &Context,
+        ctx: &LeaderContext,
         stripe: StripeId,
         work: &'a StripeWork,
         facts: &Facts,
@@ -196,7 +196,7 @@ impl StripeRepair {
     }
 
     /// Returns whether a stripe may be retired or moved now. Otherwise it waits.
-    fn take_turn(&mut self, ctx: &Context, stripe: StripeId, work: &StripeWork, facts: &Facts) -> bool {
+    fn take_turn(&mut self, ctx: &LeaderContext, stripe: StripeId, work: &StripeWork, facts: &Facts) -> bool {
         let most = if work.needs_most_space { 1 } else { MIN_TURNS.max(facts.members.len() / VOLUMES_PER_TURN) };
         // Replicas would pile up if retirements outran the coding of their blocks. A stripe without a margin does not wait for that.
         let may_begin = self.turns.len() < most && (work.urgency.live <= 1 || !ctx.status.stripes.has_queue());
@@ -210,7 +210,7 @@ impl StripeRepair {
         has_turn
     }
 
-    fn encode(&mut self, ctx: &Context, stripe: &Stripe, (index, target): (usize, BlockLocation), facts: &Facts) {
+    fn encode(&mut self, ctx: &LeaderContext, stripe: &Stripe, (index, target): (usize, BlockLocation), facts: &Facts) {
         let (block, row) = &stripe.parity()[index].blocks[0];
         if self.encodings.contains_key(block) {
             return;
@@ -234,14 +234,14 @@ impl StripeRepair {
     }
 
     /// Returns the command that records the parity, if it was rebuilt.
-    fn finish_encoding(&mut self, ctx: &Context, result: &StripeResult) -> Option<Command> {
+    fn finish_encoding(&mut self, ctx: &LeaderContext, result: &StripeResult) -> Option<Command> {
         let block = result.replica.block;
         if result.is_check {
             return None;
         }
         let ParityRebuild { target, generation, checksum, .. } = self.encodings.remove(&block)?;
         *self.encoders.entry(target.node).or_default() -= 1;
-        ctx.status.orders.ordered(block, target.storage);
+        ctx.status.orders.finish_step(block, target.storage);
         match &result.outcome {
             Ok(checksums) if *checksums == [checksum] => {
                 info!(%block, node = %target.node, "parity rebuilt");
@@ -259,14 +259,14 @@ impl StripeRepair {
 }
 
 /// Orders the descriptions that the parity of a stripe lacks.
-pub(in crate::leader) fn order_descriptions(ctx: &Context, stripe: &Stripe, facts: &Facts) {
+pub(in crate::leader) fn order_descriptions(ctx: &LeaderContext, stripe: &Stripe, facts: &Facts) {
     for (parity, home) in stripe.undescribed().filter(|(_, home)| facts.live(home).is_some()) {
         ctx.status.orders.describe(parity, home, || wire::describe_order(stripe, parity, home));
     }
 }
 
 /// Returns the removal of surplus replicas. One that can be read goes only when the replica at the home was just found good.
-fn trim(ctx: &Context, verifications: &mut Verifications, stripe: &Stripe, facts: &Facts) -> Option<Command> {
+fn trim(ctx: &LeaderContext, verifications: &mut Verifications, stripe: &Stripe, facts: &Facts) -> Option<Command> {
     let mut blocks = Vec::new();
     for column in &stripe.columns {
         for (block, row) in column.blocks.iter().filter(|(_, row)| row.surplus() > 0) {

@@ -1,4 +1,4 @@
-//! Has the replicas that stay read, before a surplus one is removed. Damage that no one has read yet would otherwise cost the last good replica.
+//! Verifies the remaining replicas before a surplus one is removed. Undetected damage would otherwise cost the last good replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -7,7 +7,7 @@ use crossbeam_channel::{Receiver, Sender, unbounded};
 use namespace::row::{BlockLocation, BlockRow};
 use types::{BlockId, StorageId};
 
-use crate::leader::orders::{DatanodeOrders, Verified};
+use crate::leader::orders::{DatanodeOrders, VerificationResult};
 
 /// Blocks that are being read at a time in a small cluster. Repairs share the queues of the datanodes with them.
 const MIN_RUNNING: usize = 128;
@@ -23,7 +23,7 @@ pub(super) struct Verifications {
     running: BTreeSet<BlockId>,
     limit: usize,
     waiting: BTreeSet<BlockId>,
-    results: (Sender<Verified>, Receiver<Verified>),
+    results: (Sender<VerificationResult>, Receiver<VerificationResult>),
 }
 
 struct BlockVerification {
@@ -52,10 +52,10 @@ impl Verifications {
         self.running.retain(|block| self.blocks.contains_key(block));
     }
 
-    /// Takes in results, and returns the blocks to plan again: those that are verified, and those whose turn it is.
+    /// Records results, and returns the blocks to plan again: those that are verified, and those whose turn it is.
     pub(super) fn advance(&mut self) -> Vec<BlockId> {
         let mut ready = Vec::new();
-        for Verified { block, storage, error } in self.results.1.try_iter() {
+        for VerificationResult { block, storage, error } in self.results.1.try_iter() {
             let Some(verification) = self.blocks.get_mut(&block) else { continue };
             if error.is_some() {
                 self.blocks.remove(&block);

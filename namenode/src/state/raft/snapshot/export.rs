@@ -1,4 +1,4 @@
-//! The source of snapshots: one checkpoint at a time, made when Raft asks, kept while somebody pulls it.
+//! The source side of Raft snapshots: one checkpoint at a time, created on demand and kept while it is being pulled.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -13,38 +13,38 @@ use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded};
 use nonpoison::{Mutex, MutexGuard};
 use tracing::{info, warn};
 
-use crate::state::store::{self, Store, StoreError};
+use crate::state::store::{self, StateStore, StoreError};
 
 const PREFIX: &str = "state-snapshot-";
-/// A checkpoint that nobody has asked for so long is removed: it holds space that the store has given up, and the log.
+/// The idle time after which a checkpoint is removed. It pins obsolete table files and prevents log truncation.
 const EXPIRY: Duration = Duration::from_secs(20);
-/// Read at a time for checksums.
-const BUFFER: usize = 1 << 20;
+/// The size of the read buffer for checksums, in bytes.
+const BUFFER_SIZE: usize = 1 << 20;
 
-/// A checkpoint on disk. The directory goes when the last user lets go of it.
+/// A checkpoint on disk. Dropping it removes its directory.
 #[derive(Debug)]
-pub(crate) struct Export {
+pub(crate) struct SnapshotExport {
     pub(crate) manifest: Manifest,
     dir: PathBuf,
-    used: Mutex<Instant>,
+    last_used: Mutex<Instant>,
 }
 
-impl Export {
+impl SnapshotExport {
     pub(crate) fn open(&self, file: &ManifestFile) -> io::Result<File> {
         File::open(self.dir.join(&file.name))
     }
 
-    /// Notes that somebody still pulls it.
+    /// Restarts the idle time of the checkpoint.
     pub(crate) fn touch(&self) {
-        *self.used.lock() = Instant::now();
+        *self.last_used.lock() = Instant::now();
     }
 
     pub(crate) fn idle(&self) -> Duration {
-        self.used.lock().elapsed()
+        self.last_used.lock().elapsed()
     }
 }
 
-impl Drop for Export {
+impl Drop for SnapshotExport {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.dir) {
             warn!(dir = %self.dir.display(), %error, "cannot remove a snapshot");
@@ -53,63 +53,64 @@ impl Drop for Export {
 }
 
 #[derive(Debug, Default)]
-enum Current {
+enum ExportState {
     #[default]
     None,
-    /// The log is not cut meanwhile: invariant 4 of the module.
-    Making,
-    Made(Arc<Export>),
+    /// A checkpoint is being created. The log is not truncated meanwhile (invariant 4 of the module).
+    Creating,
+    Ready(Arc<SnapshotExport>),
 }
 
-/// The checkpoint that there is, for everyone who asks.
+/// The current checkpoint, which Raft, snapshot readers and backups share.
 #[derive(Debug)]
-pub(crate) struct Exports {
-    current: Mutex<Current>,
-    /// Nothing when closed.
-    orders: Mutex<Option<Sender<()>>>,
-    /// For the [`Exporter`].
-    taken: Receiver<()>,
+pub(crate) struct SnapshotExports {
+    current: Mutex<ExportState>,
+    /// The channel that requests a new checkpoint; `None` once closed.
+    requests: Mutex<Option<Sender<()>>>,
+    /// The receiving end of `requests`, which the [`SnapshotExporter`] reads.
+    receiver: Receiver<()>,
 }
 
-impl Exports {
+impl SnapshotExports {
     pub(crate) fn new() -> Arc<Self> {
-        let (orders, taken) = bounded(1);
-        Arc::new(Self { current: Mutex::default(), orders: Mutex::new(Some(orders)), taken })
+        let (requests, receiver) = bounded(1);
+        Arc::new(Self { current: Mutex::default(), requests: Mutex::new(Some(requests)), receiver })
     }
 
-    /// Takes no orders any more: the exporter ends.
+    /// Closes the request channel, which stops the exporter.
     pub(crate) fn close(&self) {
-        self.orders.lock().take();
+        self.requests.lock().take();
     }
 
-    fn current(&self) -> MutexGuard<'_, Current> {
+    fn current(&self) -> MutexGuard<'_, ExportState> {
         self.current.lock()
     }
 
-    /// The checkpoint, if it is at `least` or later; else one is ordered.
-    pub(crate) fn export_or_order(&self, least: u64) -> Option<Arc<Export>> {
+    /// Returns the checkpoint if its index is at least `min_index`. Otherwise requests a new one and returns `None`.
+    pub(crate) fn export_or_order(&self, min_index: u64) -> Option<Arc<SnapshotExport>> {
         let mut current = self.current();
         match &*current {
-            Current::Made(export) if export.manifest.index >= least => {
+            ExportState::Ready(export) if export.manifest.index >= min_index => {
                 export.touch();
                 return Some(export.clone());
             }
-            Current::Making => return None,
-            Current::Made(_) | Current::None => {}
+            ExportState::Creating => return None,
+            ExportState::Ready(_) | ExportState::None => {}
         }
-        let orders = self.orders.lock();
-        let ordered = orders.as_ref().is_some_and(|orders| orders.try_send(()).is_ok());
-        // One that is replaced may still be pulled by another member, which keeps its files.
-        let before = if ordered { std::mem::replace(&mut *current, Current::Making) } else { Current::None };
-        drop((orders, current));
-        drop(before);
+        let requests = self.requests.lock();
+        let is_requested = requests.as_ref().is_some_and(|requests| requests.try_send(()).is_ok());
+        // A member that is still pulling the replaced checkpoint holds a reference, which keeps its files.
+        let previous =
+            if is_requested { std::mem::replace(&mut *current, ExportState::Creating) } else { ExportState::None };
+        drop((requests, current));
+        drop(previous);
         None
     }
 
-    /// The checkpoint, if it is the one of `index` and `term`.
-    pub(crate) fn get(&self, index: u64, term: u64) -> Option<Arc<Export>> {
+    /// Returns the current checkpoint if it has this index and term.
+    pub(crate) fn get(&self, index: u64, term: u64) -> Option<Arc<SnapshotExport>> {
         match &*self.current() {
-            Current::Made(export) if export.manifest.at() == (index, term) => {
+            ExportState::Ready(export) if export.manifest.at() == (index, term) => {
                 export.touch();
                 Some(export.clone())
             }
@@ -117,51 +118,51 @@ impl Exports {
         }
     }
 
-    /// Lets go of a checkpoint that nobody has pulled for `idle`.
+    /// Releases the checkpoint if it has been unused for `idle`.
     pub(crate) fn expire(&self, idle: Duration) {
         let mut current = self.current();
-        if matches!(&*current, Current::Made(export) if export.idle() >= idle) {
-            let before = std::mem::take(&mut *current);
+        if matches!(&*current, ExportState::Ready(export) if export.idle() >= idle) {
+            let previous = std::mem::take(&mut *current);
             drop(current);
-            drop(before);
+            drop(previous);
         }
     }
 
-    fn made(&self, export: Option<Export>) {
-        let made = export.map_or(Current::None, |export| Current::Made(Arc::new(export)));
-        let before = std::mem::replace(&mut *self.current(), made);
-        // Removing files takes its time: not under the lock.
-        drop(before);
+    fn publish(&self, export: Option<SnapshotExport>) {
+        let created = export.map_or(ExportState::None, |export| ExportState::Ready(Arc::new(export)));
+        let previous = std::mem::replace(&mut *self.current(), created);
+        // Removing the files is slow, so it happens outside the lock.
+        drop(previous);
     }
 }
 
-impl Snapshots for Exports {
-    fn get_or_order(&self, least: u64) -> Option<Manifest> {
-        self.export_or_order(least).map(|export| export.manifest.clone())
+impl Snapshots for SnapshotExports {
+    fn get_or_order(&self, min_index: u64) -> Option<Manifest> {
+        self.export_or_order(min_index).map(|export| export.manifest.clone())
     }
 
-    /// Invariant 4 of the module.
+    /// Returns the index past which the log must not be truncated (invariant 4 of the module).
     fn hold(&self, truncated: u64) -> Option<u64> {
         match &*self.current() {
-            Current::None => None,
-            Current::Making => Some(truncated),
-            Current::Made(export) => Some(export.manifest.index),
+            ExportState::None => None,
+            ExportState::Creating => Some(truncated),
+            ExportState::Ready(export) => Some(export.manifest.index),
         }
     }
 
     fn idle(&self) -> Option<Duration> {
         match &*self.current() {
-            Current::Made(export) => Some(export.idle()),
+            ExportState::Ready(export) => Some(export.idle()),
             _ => None,
         }
     }
 }
 
-/// The thread that makes checkpoints.
-pub(crate) struct Exporter {
+/// The thread that creates checkpoints.
+pub(crate) struct SnapshotExporter {
     home: PathBuf,
-    store: Arc<Store>,
-    exports: Arc<Exports>,
+    store: Arc<StateStore>,
+    exports: Arc<SnapshotExports>,
     checksums: Mutex<TableChecksums>,
 }
 
@@ -169,9 +170,9 @@ pub(crate) struct Exporter {
 /// names, so the key is the name, the inode and the modification time.
 type TableChecksums = BTreeMap<(String, u64, SystemTime), (u64, u32)>;
 
-impl Exporter {
-    /// Removes what an earlier process left in `home`.
-    pub(crate) fn new(home: &Path, store: Arc<Store>, exports: &Arc<Exports>) -> io::Result<Self> {
+impl SnapshotExporter {
+    /// Creates an exporter, and removes the checkpoints that an earlier process left in `home`.
+    pub(crate) fn new(home: &Path, store: Arc<StateStore>, exports: &Arc<SnapshotExports>) -> io::Result<Self> {
         for entry in fs::read_dir(home)? {
             let entry = entry?;
             if entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()) {
@@ -181,10 +182,10 @@ impl Exporter {
         Ok(Self { home: home.to_owned(), store, exports: exports.clone(), checksums: Mutex::default() })
     }
 
-    /// Until nobody can order any more.
+    /// Creates and expires checkpoints until the request channel is closed.
     pub(crate) fn run(self) -> Result<(), String> {
         loop {
-            match self.exports.taken.recv_timeout(EXPIRY) {
+            match self.exports.receiver.recv_timeout(EXPIRY) {
                 Ok(()) => {}
                 Err(RecvTimeoutError::Timeout) => {
                     self.exports.expire(EXPIRY);
@@ -193,21 +194,21 @@ impl Exporter {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),
             }
             let started = Instant::now();
-            let made = self.make();
-            match &made {
+            let created = self.create_checkpoint();
+            match &created {
                 Ok(export) => {
                     let index = export.manifest.index;
                     let bytes = export.manifest.bytes();
                     info!(index, bytes, took = ?started.elapsed(), "snapshot ready");
                 }
-                // A full disk, say. The protocol asks again.
+                // The disk may be full, for example. Raft repeats its request.
                 Err(error) => warn!(%error, "cannot create a snapshot"),
             }
-            self.exports.made(made.ok());
+            self.exports.publish(created.ok());
         }
     }
 
-    pub(super) fn make(&self) -> Result<Export, StoreError> {
+    pub(super) fn create_checkpoint(&self) -> Result<SnapshotExport, StoreError> {
         let temporary = self.home.join(format!("{PREFIX}new"));
         let io = |source: io::Error| StoreError::Rocks { action: "make a checkpoint", reason: source.to_string() };
         if temporary.exists() {
@@ -218,12 +219,12 @@ impl Exporter {
         let files = list(&temporary, &mut self.checksums.lock()).map_err(io)?;
         let dir = self.home.join(format!("{PREFIX}{}", applied.index));
         if dir.exists() {
-            // Of the same index, and still being pulled; it is as good, but belongs to its own export.
+            // An earlier checkpoint of the same index is still being pulled, and its export owns the directory.
             let reason = format!("{} is in use", dir.display());
             return Err(StoreError::Rocks { action: "make a checkpoint", reason });
         }
         fs::rename(&temporary, &dir).map_err(io)?;
-        Ok(Export { manifest: Manifest::new(applied, files), dir, used: Mutex::new(Instant::now()) })
+        Ok(SnapshotExport { manifest: Manifest::new(applied, files), dir, last_used: Mutex::new(Instant::now()) })
     }
 }
 
@@ -234,7 +235,7 @@ fn list(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFi
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name().into_string().map_err(|_| io::Error::other("a file name is not UTF-8"))?;
-        // The library's own log, and its lock, are no part of the state.
+        // RocksDB's info log and lock file are not part of the state.
         if name == "LOCK" || name.starts_with("LOG") || !entry.file_type()?.is_file() {
             continue;
         }
@@ -248,11 +249,11 @@ fn list(dir: &Path, checksums: &mut TableChecksums) -> io::Result<Vec<ManifestFi
     Ok(files)
 }
 
-/// Length and CRC-32 of a file.
+/// Returns the length and the CRC-32 of a file.
 pub(super) fn checksum(path: &Path) -> io::Result<(u64, u32)> {
     let mut file = File::open(path)?;
     let mut hasher = crc32fast::Hasher::new();
-    let mut buffer = vec![0; BUFFER];
+    let mut buffer = vec![0; BUFFER_SIZE];
     let mut length = 0;
     loop {
         let read = file.read(&mut buffer)?;

@@ -1,4 +1,5 @@
-//! Installing a snapshot that is whole: the marker, the swap of the directories, the log, and the marker's removal.
+//! Installs a complete Raft snapshot crash-safely: writes a marker, swaps the directories, resets the log and removes
+//! the marker.
 //!
 //! ```text
 //!                         state/     state-incoming/   state-replaced/   log          state-install
@@ -6,12 +7,12 @@
 //! 1 marked                old        new               -                 old          manifest
 //! 2 set aside             -          new               old               old          manifest
 //! 3 swapped               new        -                 old               old          manifest
-//! 4 the log begins anew   new        -                 old               begins anew  manifest
-//! 5 done                  new        -                 -                 begins anew  -
+//! 4 log reset             new        -                 old               reset        manifest
+//! 5 done                  new        -                 -                 reset        -
 //! ```
 //!
-//! From step 1 on, [`finish`] goes forward only; each step is harmless when it has been done already. Before it, the
-//! pulled files are just files that the next pull need not fetch.
+//! From step 1 on, [`finish`] only rolls forward, and each step is idempotent. Before step 1, the pulled files merely
+//! save the next pull some work.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write};
@@ -36,7 +37,7 @@ pub enum InstallError {
     Log(#[from] LogError),
 }
 
-/// The directory of a member, as far as an installation changes it.
+/// The paths in a member's directory, and the installation steps that change them.
 #[derive(Debug, Clone)]
 pub(crate) struct MemberDirectory(PathBuf);
 
@@ -69,7 +70,7 @@ impl MemberDirectory {
         File::open(&self.0).and_then(|dir| dir.sync_all()).map_err(failed(&self.0))
     }
 
-    /// Step 1: from here on the installation is finished, now or by the next start.
+    /// Step 1: writes the marker. From here on the installation always completes, at the latest on the next start.
     pub(super) fn mark(&self, manifest: &Manifest) -> Result<(), InstallError> {
         let path = self.path(MARKER);
         let temporary = self.path("state-install.new");
@@ -83,7 +84,7 @@ impl MemberDirectory {
         self.sync()
     }
 
-    fn marked(&self) -> Result<Option<Manifest>, InstallError> {
+    fn read_marker(&self) -> Result<Option<Manifest>, InstallError> {
         let path = self.path(MARKER);
         let bytes = match fs::read(&path) {
             Ok(bytes) => bytes,
@@ -96,12 +97,12 @@ impl MemberDirectory {
         }
     }
 
-    /// Step 2.
+    /// Step 2: renames the old state to `state-replaced`.
     pub(super) fn set_aside(&self) -> Result<(), InstallError> {
         let state = self.state();
         let replaced = self.path(REPLACED);
         if self.path(staging::NAME).exists() && state.exists() {
-            // What an earlier installation could not remove.
+            // An earlier installation may have failed to remove this directory.
             remove(&replaced)?;
             fs::rename(&state, &replaced).map_err(failed(&state))?;
             self.sync()?;
@@ -109,7 +110,7 @@ impl MemberDirectory {
         Ok(())
     }
 
-    /// Step 3.
+    /// Step 3: renames the pulled state to `state`.
     pub(super) fn swap(&self) -> Result<(), InstallError> {
         let state = self.state();
         let incoming = self.path(staging::NAME);
@@ -120,8 +121,8 @@ impl MemberDirectory {
         if state.exists() { Ok(()) } else { Err(InstallError::Lost { home: self.0.clone() }) }
     }
 
-    /// Step 5.
-    pub(super) fn done(&self) -> Result<(), InstallError> {
+    /// Step 5: removes the old state and the marker.
+    pub(super) fn clean_up(&self) -> Result<(), InstallError> {
         remove(&self.path(REPLACED))?;
         let marker = self.path(MARKER);
         match fs::remove_file(&marker) {
@@ -139,29 +140,29 @@ fn remove(dir: &Path) -> Result<(), InstallError> {
     }
 }
 
-/// Installs the snapshot that was pulled. The store must be closed; nobody else writes the log meanwhile.
+/// Installs the pulled snapshot. The store must be closed, and no other thread may write the log.
 pub(crate) fn install(home: &MemberDirectory, manifest: &Manifest, log: &dyn LogStore) -> Result<(), InstallError> {
     home.mark(manifest)?;
-    forward(home, manifest, log)
+    roll_forward(home, manifest, log)
 }
 
-/// Finishes an installation that was cut short (invariant 3 of the module). Before store and log are opened.
+/// Completes an interrupted installation (invariant 3 of the module). Must run before the store and the log are opened.
 pub(crate) fn finish<L: LogStore>(
     home: &MemberDirectory,
     open: impl FnOnce(&Path) -> Result<L, LogError>,
 ) -> Result<(), InstallError> {
-    match home.marked()? {
+    match home.read_marker()? {
         Some(manifest) => {
             tracing::info!(index = manifest.index, "snapshot installation finished");
-            forward(home, &manifest, &open(&home.log())?)
+            roll_forward(home, &manifest, &open(&home.log())?)
         }
         None => Ok(()),
     }
 }
 
-fn forward(home: &MemberDirectory, manifest: &Manifest, log: &dyn LogStore) -> Result<(), InstallError> {
+fn roll_forward(home: &MemberDirectory, manifest: &Manifest, log: &dyn LogStore) -> Result<(), InstallError> {
     home.set_aside()?;
     home.swap()?;
     log.reset(manifest.index, manifest.term)?;
-    home.done()
+    home.clean_up()
 }

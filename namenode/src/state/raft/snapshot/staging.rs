@@ -1,4 +1,4 @@
-//! The files of a snapshot on their way in.
+//! Receives and verifies the files of a Raft snapshot.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -19,22 +19,22 @@ pub(crate) enum StagingError {
     Corrupt { name: String, length: u64, crc: u32 },
     #[error("its state: {0}")]
     Store(#[from] StoreError),
-    #[error("its state is at {found:?}, but the manifest specifies {told:?}")]
-    Index { found: (u64, u64), told: (u64, u64) },
+    #[error("its state is at {found:?}, but the manifest specifies {expected:?}")]
+    Index { found: (u64, u64), expected: (u64, u64) },
 }
 
 /// The directory that a snapshot is pulled into.
 #[derive(Debug)]
-pub(crate) struct Staging {
+pub(crate) struct SnapshotStaging {
     dir: PathBuf,
 }
 
 /// One file that is being received.
 #[derive(Debug)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingFile {
     file: File,
     path: PathBuf,
-    told: ManifestFile,
+    expected: ManifestFile,
     hasher: crc32fast::Hasher,
     length: u64,
 }
@@ -43,15 +43,15 @@ fn failed(path: &Path) -> impl FnOnce(io::Error) -> StagingError {
     move |source| StagingError::Io { path: path.to_owned(), source }
 }
 
-impl Staging {
-    /// Opens the directory for `manifest`: what an earlier pull left stays if the manifest knows its name.
+impl SnapshotStaging {
+    /// Opens the staging directory. Files from an earlier pull are kept if `manifest` lists their names.
     pub(crate) fn open(home: &Path, manifest: &Manifest) -> Result<Self, StagingError> {
         let dir = home.join(NAME);
         fs::create_dir_all(&dir).map_err(failed(&dir))?;
         for entry in fs::read_dir(&dir).map_err(failed(&dir))? {
             let entry = entry.map_err(failed(&dir))?;
-            let known = entry.file_name().to_str().and_then(|name| manifest.file(name)).is_some();
-            if !known {
+            let is_listed = entry.file_name().to_str().and_then(|name| manifest.file(name)).is_some();
+            if !is_listed {
                 let path = entry.path();
                 let removed = if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
                 removed.map_err(failed(&path))?;
@@ -64,71 +64,72 @@ impl Staging {
         &self.dir
     }
 
-    /// Where to go on with a file (invariant 2); nothing when it is there, whole.
-    pub(crate) fn resume(&self, told: &ManifestFile) -> Result<Option<Incoming>, StagingError> {
-        let path = self.dir.join(&told.name);
-        let there = match fs::metadata(&path) {
+    /// Opens a file at the offset where an earlier pull stopped (invariant 2). Returns `None` if it is already
+    /// complete.
+    pub(crate) fn resume(&self, expected: &ManifestFile) -> Result<Option<IncomingFile>, StagingError> {
+        let path = self.dir.join(&expected.name);
+        let existing = match fs::metadata(&path) {
             Ok(metadata) => Some(metadata.len()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(source) => return Err(StagingError::Io { path, source }),
         };
-        match there {
-            Some(length) if length < told.length => {
+        match existing {
+            Some(length) if length < expected.length => {
                 let file = OpenOptions::new().append(true).open(&path).map_err(failed(&path))?;
                 let mut hasher = crc32fast::Hasher::new();
-                io::copy(&mut File::open(&path).map_err(failed(&path))?, &mut HashOnly(&mut hasher))
+                io::copy(&mut File::open(&path).map_err(failed(&path))?, &mut HashWriter(&mut hasher))
                     .map_err(failed(&path))?;
-                Ok(Some(Incoming { file, path, told: told.clone(), hasher, length }))
+                Ok(Some(IncomingFile { file, path, expected: expected.clone(), hasher, length }))
             }
-            Some(_) if checksum(&path).map_err(failed(&path))? == (told.length, told.crc) => {
+            Some(_) if checksum(&path).map_err(failed(&path))? == (expected.length, expected.crc) => {
                 // It may have been written by a process that was killed before it synced it.
                 File::open(&path).and_then(|file| file.sync_all()).map_err(failed(&path))?;
                 Ok(None)
             }
-            // Of an older snapshot, or damaged.
-            Some(_) | None => self.restart(told).map(Some),
+            // The file is missing, damaged, or from another snapshot.
+            Some(_) | None => self.restart(expected).map(Some),
         }
     }
 
-    /// Begins a file anew.
-    pub(crate) fn restart(&self, told: &ManifestFile) -> Result<Incoming, StagingError> {
-        let path = self.dir.join(&told.name);
+    /// Creates or truncates a file, to receive it from the start.
+    pub(crate) fn restart(&self, expected: &ManifestFile) -> Result<IncomingFile, StagingError> {
+        let path = self.dir.join(&expected.name);
         let file = File::create(&path).map_err(failed(&path))?;
-        Ok(Incoming { file, path, told: told.clone(), hasher: crc32fast::Hasher::new(), length: 0 })
+        Ok(IncomingFile { file, path, expected: expected.clone(), hasher: crc32fast::Hasher::new(), length: 0 })
     }
 
-    /// Checks that the files hold the state they should, and makes their names durable (invariant 1).
+    /// Checks that the files hold the state of the manifest, and syncs their directory (invariant 1).
     pub(crate) fn complete(&self, manifest: &Manifest) -> Result<(), StagingError> {
-        for told in &manifest.files {
-            let path = self.dir.join(&told.name);
+        for expected in &manifest.files {
+            let path = self.dir.join(&expected.name);
             let length = fs::metadata(&path).map_err(failed(&path))?.len();
-            if length != told.length {
-                return Err(StagingError::Corrupt { name: told.name.clone(), length, crc: 0 });
+            if length != expected.length {
+                return Err(StagingError::Corrupt { name: expected.name.clone(), length, crc: 0 });
             }
         }
         let found = store::peek(&self.dir)?;
         if (found.index, found.term) != manifest.at() {
-            return Err(StagingError::Index { found: (found.index, found.term), told: manifest.at() });
+            return Err(StagingError::Index { found: (found.index, found.term), expected: manifest.at() });
         }
         File::open(&self.dir).and_then(|dir| dir.sync_all()).map_err(failed(&self.dir))
     }
 }
 
-impl Incoming {
-    /// Where the next bytes belong.
+impl IncomingFile {
+    /// Returns the offset of the next byte to receive.
     pub(crate) fn offset(&self) -> u64 {
         self.length
     }
 
-    /// Bytes that are still missing.
+    /// Returns the number of bytes still to receive.
     pub(crate) fn missing(&self) -> u64 {
-        self.told.length - self.length
+        self.expected.length - self.length
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), StagingError> {
         let length = self.length + bytes.len() as u64;
-        if length > self.told.length {
-            return Err(StagingError::Corrupt { name: self.told.name.clone(), length, crc: 0 });
+        if length > self.expected.length {
+            return Err(StagingError::Corrupt { name: self.expected.name.clone(), length, crc: 0 });
         }
         self.file.write_all(bytes).map_err(failed(&self.path))?;
         self.hasher.update(bytes);
@@ -136,21 +137,21 @@ impl Incoming {
         Ok(())
     }
 
-    /// Compares with the manifest, and makes the file durable. A file that differs is removed.
+    /// Verifies the file against the manifest and syncs it. A file that differs is removed.
     pub(crate) fn finish(self) -> Result<(), StagingError> {
-        let Self { file, path, told, hasher, length } = self;
+        let Self { file, path, expected, hasher, length } = self;
         let crc = hasher.finalize();
-        if (length, crc) != (told.length, told.crc) {
+        if (length, crc) != (expected.length, expected.crc) {
             fs::remove_file(&path).map_err(failed(&path))?;
-            return Err(StagingError::Corrupt { name: told.name, length, crc });
+            return Err(StagingError::Corrupt { name: expected.name, length, crc });
         }
         file.sync_all().map_err(failed(&path))
     }
 }
 
-struct HashOnly<'a>(&'a mut crc32fast::Hasher);
+struct HashWriter<'a>(&'a mut crc32fast::Hasher);
 
-impl Write for HashOnly<'_> {
+impl Write for HashWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.update(bytes);
         Ok(bytes.len())

@@ -12,13 +12,13 @@ use types::ByteSize;
 
 use super::super::engine::EngineLog;
 use super::*;
-use crate::state::store::{Store, peek};
+use crate::state::store::{StateStore, peek};
 
-fn store(dir: &Path) -> Arc<Store> {
-    Arc::new(Store::open(dir, ByteSize::mib(8)).expect("opens"))
+fn store(dir: &Path) -> Arc<StateStore> {
+    Arc::new(StateStore::open(dir, ByteSize::mib(8)).expect("opens"))
 }
 
-fn commit(store: &Store, index: u64, term: u64, value: &[u8]) {
+fn commit(store: &StateStore, index: u64, term: u64, value: &[u8]) {
     let writes: Vec<Write> =
         (0..1000_u32).map(|key| Write { key: key.to_be_bytes().to_vec(), value: Some(value.to_vec()) }).collect();
     store
@@ -26,35 +26,38 @@ fn commit(store: &Store, index: u64, term: u64, value: &[u8]) {
         .expect("stored");
 }
 
-/// The directory of a member whose state is at 70, and its checkpoint. State that came after it is not in it.
-fn source() -> (TempDir, Export) {
+/// Returns a member's directory and its checkpoint at index 70, which excludes a later commit.
+fn source() -> (TempDir, SnapshotExport) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = store(&dir.path().join("state"));
     commit(&store, 70, 5, b"new");
-    let export = Exporter::new(dir.path(), store.clone(), &Exports::new()).expect("starts").make().expect("made");
+    let export = SnapshotExporter::new(dir.path(), store.clone(), &SnapshotExports::new())
+        .expect("starts")
+        .create_checkpoint()
+        .expect("made");
     commit(&store, 71, 5, b"later");
     (dir, export)
 }
 
-/// What a pull does, without a network.
-fn pull(export: &Export, home: &Path) -> Result<u64, StagingError> {
-    let staging = Staging::open(home, &export.manifest)?;
-    let mut moved = 0;
+/// Pulls a snapshot without a network, and returns the number of bytes transferred.
+fn pull(export: &SnapshotExport, home: &Path) -> Result<u64, StagingError> {
+    let staging = SnapshotStaging::open(home, &export.manifest)?;
+    let mut transferred = 0;
     for file in &export.manifest.files {
         let Some(mut incoming) = staging.resume(file)? else { continue };
         let mut source = export.open(file).expect("opens");
         source.seek(SeekFrom::Start(incoming.offset())).expect("seeks");
         let mut bytes = Vec::new();
         source.read_to_end(&mut bytes).expect("readable");
-        moved += bytes.len() as u64;
+        transferred += bytes.len() as u64;
         incoming.write(&bytes)?;
         incoming.finish()?;
     }
     staging.complete(&export.manifest)?;
-    Ok(moved)
+    Ok(transferred)
 }
 
-/// The directory of a member whose state is at 2, with a log from 1 to 4.
+/// Returns the directory of a member whose state is at index 2, with a log from 1 to 4.
 fn laggard() -> (TempDir, MemberDirectory) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let home = MemberDirectory::new(dir.path());
@@ -72,9 +75,9 @@ fn value(dir: &Path) -> Option<Vec<u8>> {
     store(dir).get(&7_u32.to_be_bytes()).expect("readable")
 }
 
-/// Invariant 3: a crash behind each step, and behind each step of the recovery itself.
+/// Invariant 3: simulates a crash after each step of the installation, and of the recovery itself.
 #[test]
-fn an_installation_cut_short_at_any_step_is_finished_by_the_next_start() {
+fn interrupted_install_completes_on_next_start() {
     let (_source, export) = source();
     let manifest = &export.manifest;
     for steps in 0..=5 {
@@ -85,14 +88,14 @@ fn an_installation_cut_short_at_any_step_is_finished_by_the_next_start() {
             2 => home.set_aside(),
             3 => home.swap(),
             4 => Ok(EngineLog::open(&home.log()).expect("opens").reset(manifest.index, manifest.term)?),
-            _ => home.done(),
+            _ => home.clean_up(),
         };
-        for first in 1..=steps {
-            run(first).expect("done");
+        for step in 1..=steps {
+            run(step).expect("done");
         }
-        // The recovery does not know which steps are done; it may be cut short itself.
-        for again in 2..=steps.min(4) {
-            run(again).expect("done again");
+        // The recovery repeats steps that are already done, and may itself be interrupted.
+        for step in 2..=steps.min(4) {
+            run(step).expect("done again");
         }
         for _ in 0..2 {
             finish(&home, EngineLog::open).expect("finished");
@@ -114,9 +117,9 @@ fn an_installation_cut_short_at_any_step_is_finished_by_the_next_start() {
     }
 }
 
-/// The store goes on with what is installed, while the process runs.
+/// The store serves the installed state without a restart.
 #[test]
-fn the_state_is_replaced_under_a_running_store() {
+fn state_is_replaced_under_a_running_store() {
     let (_source, export) = source();
     let (dir, home) = laggard();
     let log = EngineLog::open(&home.log()).expect("opens");
@@ -135,15 +138,15 @@ fn the_state_is_replaced_under_a_running_store() {
     store.flush().expect("flushed");
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
-fn a_pull_that_broke_off_goes_on_where_it_was() {
+fn interrupted_pull_resumes() {
     let (_source, export) = source();
     let manifest = &export.manifest;
     let (dir, _) = laggard();
     let big = manifest.files.iter().max_by_key(|file| file.length).expect("some");
     let half = big.length / 2;
-    let staging = Staging::open(dir.path(), manifest).expect("opens");
+    let staging = SnapshotStaging::open(dir.path(), manifest).expect("opens");
     let mut incoming = staging.resume(big).expect("readable").expect("missing");
     let mut bytes = Vec::new();
     export.open(big).expect("opens").take(half).read_to_end(&mut bytes).expect("readable");
@@ -154,13 +157,13 @@ fn a_pull_that_broke_off_goes_on_where_it_was() {
     assert!(!dir.path().join("state-incoming/000099.sst").exists());
 }
 
-/// Invariants 1 and 2.
+/// Checks invariants 1 and 2.
 #[test]
-fn a_file_that_differs_from_the_manifest_is_refused_and_fetched_again() {
+fn mismatched_file_is_refused_and_fetched_again() {
     let (_source, export) = source();
     let manifest = &export.manifest;
     let (dir, _) = laggard();
-    let staging = Staging::open(dir.path(), manifest).expect("opens");
+    let staging = SnapshotStaging::open(dir.path(), manifest).expect("opens");
     let file = manifest.files.iter().max_by_key(|file| file.length).expect("some");
     let path = dir.path().join("state-incoming").join(&file.name);
     let wrong = vec![0xee; file.length as usize];
@@ -174,18 +177,18 @@ fn a_file_that_differs_from_the_manifest_is_refused_and_fetched_again() {
     fs::write(&path, &wrong).expect("written");
     assert_eq!(pull(&export, dir.path()).expect("whole"), manifest.bytes());
     let other = Manifest { index: 69, ..manifest.clone() };
-    assert!(matches!(staging.complete(&other), Err(StagingError::Index { found: (70, 5), told: (69, 5) })));
+    assert!(matches!(staging.complete(&other), Err(StagingError::Index { found: (70, 5), expected: (69, 5) })));
 }
 
-/// Invariant 4.
+/// Checks invariant 4.
 #[test]
-fn a_checkpoint_is_made_once_and_kept_while_it_is_used() {
+fn checkpoint_is_created_once_and_kept_while_in_use() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = store(&dir.path().join("state"));
     commit(&store, 70, 5, b"new");
     fs::create_dir(dir.path().join("state-snapshot-3")).expect("made");
-    let exports = Exports::new();
-    let exporter = Exporter::new(dir.path(), store, &exports).expect("starts");
+    let exports = SnapshotExports::new();
+    let exporter = SnapshotExporter::new(dir.path(), store, &exports).expect("starts");
     assert!(!dir.path().join("state-snapshot-3").exists(), "of an earlier process");
     assert_eq!(exports.hold(9), None);
     assert!(exports.export_or_order(1).is_none());

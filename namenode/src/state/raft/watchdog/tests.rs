@@ -1,4 +1,4 @@
-//! A disk that a test holds still.
+//! Tests of the watchdog, with a log whose writes block or fail on demand.
 
 use std::process::{Command, Stdio};
 
@@ -7,29 +7,29 @@ use nonpoison::{Condvar, Mutex};
 use raft::eraftpb::Entry;
 
 use super::*;
-use crate::member::progress::Progress;
+use crate::member::progress::RaftProgress;
 use crate::queue::{self, Sender};
-use crate::state::raft::writer::{LogTask, Writer};
+use crate::state::raft::writer::{LogTask, LogWriter};
 use crate::state::raft::{Inbox, Outbox};
 
-const WAIT: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A log whose writes wait until the gate is open, or fail.
 #[derive(Default)]
-struct Gated {
+struct GatedLog {
     open: Mutex<bool>,
     opened: Condvar,
     fails: bool,
 }
 
-impl Gated {
+impl GatedLog {
     fn open(&self) {
         *self.open.lock() = true;
         self.opened.notify_all();
     }
 }
 
-impl LogStore for Gated {
+impl LogStore for GatedLog {
     fn contents(&self) -> Result<Contents, LogError> {
         Ok(Contents::default())
     }
@@ -59,87 +59,88 @@ impl LogStore for Gated {
 }
 
 /// A log thread with one write to do, and its watchdog.
-struct Watching {
-    log: Arc<Gated>,
-    disk: Arc<Disk>,
-    progress: Arc<Progress>,
-    ends: (Sender<LogTask>, crossbeam_channel::Sender<()>),
+struct WatchdogFixture {
+    log: Arc<GatedLog>,
+    disk: Arc<DiskActivity>,
+    progress: Arc<RaftProgress>,
+    senders: (Sender<LogTask>, crossbeam_channel::Sender<()>),
     threads: Vec<std::thread::JoinHandle<Result<(), String>>>,
 }
 
-impl Watching {
-    fn start(log: Gated, patience: StallTimeouts) -> Self {
+impl WatchdogFixture {
+    fn start(log: GatedLog, stall_timeouts: StallTimeouts) -> Self {
         let log = Arc::new(log);
-        let disk = Arc::new(Disk::default());
-        let progress = Arc::new(Progress::default());
+        let disk = Arc::new(DiskActivity::default());
+        let progress = Arc::new(RaftProgress::default());
         let (tasks, received) = queue::bounded(1, &Arc::default());
-        let (watched, running) = crossbeam_channel::bounded(0);
+        let (guard, running) = crossbeam_channel::bounded(0);
         let inbox = Inbox::new(&Arc::default());
         let (outbox, _) = Outbox::new(inbox.sender(), Default::default());
-        let writer = Writer {
+        let writer = LogWriter {
             tasks: received,
             log: log.clone(),
             outbox: Arc::new(outbox),
             progress: progress.clone(),
             wake: inbox.sender(),
             disk: disk.clone(),
-            failures: Failures::new(),
+            failures: FailureReporter::new(),
         };
-        let failures = Failures::new();
-        let watchdog = Watchdog { disk: disk.clone(), patience, dir: "/the/disk".into(), running, failures };
+        let failures = FailureReporter::new();
+        let watchdog = DiskWatchdog { disk: disk.clone(), stall_timeouts, dir: "/the/disk".into(), running, failures };
         let threads = vec![std::thread::spawn(|| writer.run()), std::thread::spawn(|| watchdog.run())];
         let task = LogWrite { number: 1, entries: vec![], hard_state: None, sync: true, messages: vec![] };
         tasks.send(LogTask::Write(task)).expect("the thread runs");
-        Self { log, disk, progress, ends: (tasks, watched), threads }
+        Self { log, disk, progress, senders: (tasks, guard), threads }
     }
 
-    fn until(&self, what: &str, condition: impl Fn(&Self) -> bool) {
+    fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         let start = Instant::now();
         while !condition(self) {
-            assert!(start.elapsed() < WAIT, "{what}");
+            assert!(start.elapsed() < TIMEOUT, "{description}");
             std::thread::yield_now();
         }
     }
 
     fn stop(self) {
-        drop(self.ends);
+        drop(self.senders);
         self.threads.into_iter().for_each(|thread| thread.join().expect("no panic").expect("no failure"));
     }
 }
 
-/// Invariant 1.
+/// Checks invariant 1.
 #[test]
-fn a_write_that_hangs_is_a_stall_until_it_is_finished() {
-    let patience = StallTimeouts { hand_over: Duration::from_millis(20), abort: WAIT };
-    let watching = Watching::start(Gated::default(), patience);
-    watching.until("the stall is noticed", |watching| watching.disk.stalled());
-    assert_eq!(watching.progress.written.get(), 0);
-    watching.log.open();
-    watching.until("it is over", |watching| !watching.disk.stalled());
-    assert_eq!(watching.progress.written.get(), 1);
-    watching.stop();
+fn hung_write_is_a_stall_until_it_finishes() {
+    let stall_timeouts = StallTimeouts { hand_over: Duration::from_millis(20), abort: TIMEOUT };
+    let fixture = WatchdogFixture::start(GatedLog::default(), stall_timeouts);
+    fixture.wait_until("the stall is noticed", |fixture| fixture.disk.stalled());
+    assert_eq!(fixture.progress.written.get(), 0);
+    fixture.log.open();
+    fixture.wait_until("it is over", |fixture| !fixture.disk.stalled());
+    assert_eq!(fixture.progress.written.get(), 1);
+    fixture.stop();
 }
 
-/// Invariant 3, and that every write is a new one.
+/// Checks invariant 3, and that each write starts at age zero.
 #[test]
-fn a_stopped_process_and_many_short_writes_are_no_stall() {
+fn suspension_and_short_writes_are_not_stalls() {
     let interval = Duration::from_millis(250);
     let hour = Duration::from_secs(3600);
-    let mut watched = Watched::default();
-    assert_eq!(watched.look(Some(1), hour, interval), Duration::ZERO, "seen for the first time");
-    assert_eq!(watched.look(Some(1), interval, interval), interval);
-    assert_eq!(watched.look(Some(1), hour, interval), 3 * interval, "stopped for an hour");
-    assert_eq!(watched.look(Some(3), interval, interval), Duration::ZERO, "another write");
-    assert_eq!(watched.look(None, interval, interval), Duration::ZERO);
-    assert_eq!(watched.look(None, interval, interval), Duration::ZERO, "nothing to do is no stall");
+    let mut age = WriteAge::default();
+    assert_eq!(age.sample(Some(1), hour, interval), Duration::ZERO, "seen for the first time");
+    assert_eq!(age.sample(Some(1), interval, interval), interval);
+    assert_eq!(age.sample(Some(1), hour, interval), 3 * interval, "stopped for an hour");
+    assert_eq!(age.sample(Some(3), interval, interval), Duration::ZERO, "another write");
+    assert_eq!(age.sample(None, interval, interval), Duration::ZERO);
+    assert_eq!(age.sample(None, interval, interval), Duration::ZERO, "nothing to do is no stall");
 }
 
-/// Runs a test of this module in a process of its own, which must abort; what it logged.
-fn aborts(test: &str) -> String {
-    let me = std::env::current_exe().expect("a running test has a path");
+/// Runs a test of this module in a child process, asserts that it aborts, and returns its output.
+fn run_aborting_child(test: &str) -> String {
+    let executable = std::env::current_exe().expect("a running test has a path");
     let (_crate, module) = module_path!().split_once("::").expect("a module of the crate");
     let name = format!("{module}::{test}");
-    let child = Command::new(me).args([&name, "--exact", "--nocapture"]).env(CHILD, "1").stdin(Stdio::null()).output();
+    let child =
+        Command::new(executable).args([&name, "--exact", "--nocapture"]).env(CHILD, "1").stdin(Stdio::null()).output();
     let output = child.expect("it can be started");
     let signal = std::os::unix::process::ExitStatusExt::signal(&output.status);
     let text = [output.stdout, output.stderr].concat();
@@ -148,7 +149,7 @@ fn aborts(test: &str) -> String {
     text
 }
 
-/// Set in the processes that are to abort.
+/// The environment variable that marks such a child process.
 const CHILD: &str = "ASHLAR_TEST_ABORTS";
 
 fn is_child() -> bool {
@@ -159,30 +160,30 @@ fn is_child() -> bool {
     child
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
-fn a_write_that_never_ends_ends_the_process() {
+fn endless_write_aborts_the_process() {
     if is_child() {
-        let patience = StallTimeouts { hand_over: Duration::from_millis(10), abort: Duration::from_millis(50) };
-        let watching = Watching::start(Gated::default(), patience);
-        watching.threads.into_iter().for_each(|thread| drop(thread.join()));
+        let stall_timeouts = StallTimeouts { hand_over: Duration::from_millis(10), abort: Duration::from_millis(50) };
+        let fixture = WatchdogFixture::start(GatedLog::default(), stall_timeouts);
+        fixture.threads.into_iter().for_each(|thread| drop(thread.join()));
         return;
     }
-    let said = aborts("a_write_that_never_ends_ends_the_process");
-    let errors: Vec<&str> = said.lines().filter(|line| line.contains("ERROR")).collect();
-    assert!(matches!(errors[..], [error] if error.contains("/the/disk: a write is not finished")), "{said}");
+    let output = run_aborting_child("endless_write_aborts_the_process");
+    let errors: Vec<&str> = output.lines().filter(|line| line.contains("ERROR")).collect();
+    assert!(matches!(errors[..], [error] if error.contains("/the/disk: a write is not finished")), "{output}");
 }
 
-/// Invariant 4 of `raft`: it is not tried again, and nothing counts as written.
+/// Invariant 3 of `raft`: the sync is not retried, and nothing counts as written.
 #[test]
-fn a_failed_sync_ends_the_process() {
+fn failed_sync_aborts_the_process() {
     if is_child() {
-        let patience = StallTimeouts { hand_over: WAIT, abort: WAIT };
-        let watching = Watching::start(Gated { fails: true, ..Gated::default() }, patience);
-        watching.threads.into_iter().for_each(|thread| drop(thread.join()));
+        let stall_timeouts = StallTimeouts { hand_over: TIMEOUT, abort: TIMEOUT };
+        let fixture = WatchdogFixture::start(GatedLog { fails: true, ..GatedLog::default() }, stall_timeouts);
+        fixture.threads.into_iter().for_each(|thread| drop(thread.join()));
         return;
     }
-    let said = aborts("a_failed_sync_ends_the_process");
-    let errors: Vec<&str> = said.lines().filter(|line| line.contains("ERROR")).collect();
-    assert!(matches!(errors[..], [error] if error.contains("Input/output error")), "{said}");
+    let output = run_aborting_child("failed_sync_aborts_the_process");
+    let errors: Vec<&str> = output.lines().filter(|line| line.contains("ERROR")).collect();
+    assert!(matches!(errors[..], [error] if error.contains("Input/output error")), "{output}");
 }
