@@ -14,7 +14,7 @@ use crate::identity::digest::DigestExchange;
 use crate::operations::GatewayState;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::frames::{self, DataRequest};
-use crate::protocol::messages::{BlockClaims, BlockHeader, BlockResponse, DataSaslMessage, Status};
+use crate::protocol::messages::{Block, BlockClaims, BlockHeader, BlockResponse, DataSaslMessage, Status};
 use crate::protocol::reader::{self, FrameReader, FrameWriter};
 
 const SASL_ERROR: u32 = 2;
@@ -84,7 +84,7 @@ impl DataConnection<'_> {
     async fn authorize(&self, header: &BlockHeader) -> Result<(BlockClaims, Relay)> {
         let identity = &self.state.identity;
         let claims = block_token::verify(&identity.key, header.token.as_ref())?;
-        if header.block.id != claims.start || !header.block.pool.ends_with(&format!("-{}", claims.inode)) {
+        if !is_for_block(&claims, &header.block) {
             return Err(ExceptionClass::InvalidToken.with("the block token is for another block"));
         }
         let user = identity.accounts.find(&claims.user).await?.user;
@@ -121,6 +121,26 @@ impl DataConnection<'_> {
                     .await?;
                 Err(error)
             }
+        }
+    }
+}
+
+fn is_for_block(claims: &BlockClaims, block: &Block) -> bool {
+    block.id == claims.start && block.pool.ends_with(&format!("-{}", claims.inode))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn token_covers_one_block_of_one_file() {
+        let claims = BlockClaims { inode: 7, start: 4096, ..BlockClaims::default() };
+        for (pool, id, expected) in
+            [("BP-c-7", 4096, true), ("BP-c-g2-7", 4096, true), ("BP-c-7", 0, false), ("BP-c-17", 4096, false)]
+        {
+            let block = Block { pool: pool.to_owned(), id, ..Block::default() };
+            assert_eq!(is_for_block(&claims, &block), expected, "{block:?}");
         }
     }
 }

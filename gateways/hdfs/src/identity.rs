@@ -13,7 +13,7 @@ use client::Relay;
 
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::settings::Settings;
-use accounts::Accounts;
+use accounts::{AccountLookup, Accounts};
 use kerberos::Kerberos;
 use key::SigningKey;
 
@@ -53,7 +53,7 @@ pub(crate) struct Login {
     pub(crate) method: AuthMethod,
 }
 
-/// Decides which names a client may use.
+/// Authenticates clients by their names, tickets or tokens.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
     pub(crate) settings: Settings,
@@ -64,6 +64,24 @@ pub(crate) struct Authenticator {
 }
 
 impl Authenticator {
+    /// Returns the rules for the names that clients claim.
+    pub(crate) fn names(&self) -> NamePolicy<'_, Accounts> {
+        NamePolicy {
+            settings: &self.settings,
+            accounts: &self.accounts,
+            gateway_uid: rustix::process::geteuid().as_raw(),
+        }
+    }
+}
+
+/// Decides which names a client may use.
+pub(crate) struct NamePolicy<'a, A> {
+    settings: &'a Settings,
+    accounts: &'a A,
+    gateway_uid: u32,
+}
+
+impl<A: AccountLookup> NamePolicy<'_, A> {
     /// Accepts a name without proof, if the socket's owner or the client's network allows it.
     pub(crate) async fn simple(&self, endpoints: &Endpoints, name: &str) -> Result<Login> {
         let name = short_name(name);
@@ -75,19 +93,15 @@ impl Authenticator {
             }
         }
         let Some(uid) = endpoints.owner else {
-            let remedy = if self.kerberos.is_some() { "use Kerberos, or add" } else { "add" };
+            let remedy = if self.settings.kerberos.is_some() { "use Kerberos, or add" } else { "add" };
             let message = format!(
                 "SIMPLE authentication is not enabled for {name} from {ip}; {remedy} a rule to [[hdfs.simple]]"
             );
             return Err(ExceptionClass::AccessControl.with(message));
         };
-        let owner = accounts::local_name(uid).await;
+        let owner = self.accounts.local_name(uid).await;
         // Root and the gateway's own user can read its key.
-        if uid == 0
-            || uid == rustix::process::geteuid().as_raw()
-            || owner == name
-            || self.accounts.find(name).await?.user.uid == uid
-        {
+        if uid == 0 || uid == self.gateway_uid || owner == name || self.accounts.caller_uid(name).await? == uid {
             return Ok(login);
         }
         self.act_for(Login { name: owner, ..login }, name).await
@@ -109,11 +123,95 @@ impl Authenticator {
 
     async fn matches(&self, patterns: &[String], name: &str) -> Result<bool> {
         let has = |wanted: &str| patterns.iter().any(|pattern| pattern == wanted);
-        Ok(has(name) || (has("*") && !self.accounts.find(name).await?.is_superuser))
+        Ok(has(name) || (has("*") && !self.accounts.is_superuser(name).await?))
     }
 }
 
 /// Returns the first component of a Kerberos principal, and any other name unchanged.
 pub(crate) fn short_name(name: &str) -> &str {
     name.split(['/', '@']).next().unwrap_or(name)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::exception::ExceptionClass::{AccessControl, Authorization};
+
+    const GATEWAY: u32 = 500;
+    const ANN: u32 = 1001;
+    const YARN: u32 = 1003;
+    const USERS: [(&str, u32); 6] =
+        [("hdfs", 0), ("ashlar", GATEWAY), ("ann", ANN), ("alias", ANN), ("bob", 1002), ("yarn", YARN)];
+
+    struct FixedAccounts;
+
+    impl AccountLookup for FixedAccounts {
+        async fn caller_uid(&self, name: &str) -> Result<u32> {
+            USERS.iter().find(|user| user.0 == name).map(|user| user.1).ok_or_else(|| AccessControl.with("unknown"))
+        }
+
+        async fn is_superuser(&self, name: &str) -> Result<bool> {
+            Ok(self.caller_uid(name).await? == 0)
+        }
+
+        async fn local_name(&self, uid: u32) -> String {
+            USERS.iter().find(|user| user.1 == uid).expect("a known uid").0.to_owned()
+        }
+    }
+
+    fn settings() -> Settings {
+        let settings = serde_json::json!({
+            "simple": [{"from": ["192.0.2.0/25"], "users": ["*"]}, {"from": ["192.0.2.9"], "users": ["hdfs"]}],
+            "proxy_users": {"yarn": ["*"], "bob": ["hdfs"]},
+        });
+        serde_json::from_value(settings).expect("valid")
+    }
+
+    fn describe(login: Result<Login>) -> Result<String, ExceptionClass> {
+        let Login { name, proxy, .. } = login.map_err(|error| error.class)?;
+        Ok(proxy.map(|proxy| format!("{name} via {proxy}")).unwrap_or(name))
+    }
+
+    #[tokio::test]
+    async fn simple_login_needs_a_rule_or_the_socket_owner() {
+        let policy = NamePolicy { settings: &settings(), accounts: &FixedAccounts, gateway_uid: GATEWAY };
+        for (ip, owner, name, expected) in [
+            ("192.0.2.127", None, "ann", Ok("ann")),
+            ("192.0.2.128", None, "ann", Err(AccessControl)),
+            ("::ffff:192.0.2.1", None, "ann/host@REALM", Ok("ann")),
+            ("192.0.2.1", None, "unknown", Err(AccessControl)),
+            ("192.0.2.1", None, "hdfs", Err(AccessControl)),
+            ("192.0.2.9", None, "hdfs", Ok("hdfs")),
+            ("127.0.0.1", None, "ann", Err(AccessControl)),
+            ("127.0.0.1", Some(ANN), "ann", Ok("ann")),
+            ("127.0.0.1", Some(ANN), "alias", Ok("alias")),
+            ("127.0.0.1", Some(ANN), "bob", Err(Authorization)),
+            ("127.0.0.1", Some(0), "bob", Ok("bob")),
+            ("127.0.0.1", Some(GATEWAY), "hdfs", Ok("hdfs")),
+            ("127.0.0.1", Some(YARN), "ann", Ok("ann via yarn")),
+            ("127.0.0.1", Some(YARN), "hdfs", Err(Authorization)),
+        ] {
+            let client = SocketAddr::new(ip.parse().expect("an address"), 1);
+            let login = policy.simple(&Endpoints { client, gateway: policy.settings.listen, owner }, name).await;
+            assert_eq!(describe(login), expected.map(str::to_owned), "{name} from {ip}, uid {owner:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn proxy_needs_a_rule_and_cannot_use_a_token() {
+        let policy = NamePolicy { settings: &settings(), accounts: &FixedAccounts, gateway_uid: GATEWAY };
+        for (real, method, effective, expected) in [
+            ("yarn", AuthMethod::Kerberos, "ann", Ok("ann via yarn")),
+            ("yarn", AuthMethod::Kerberos, "hdfs@REALM", Err(Authorization)),
+            ("yarn", AuthMethod::Token, "ann", Err(Authorization)),
+            ("yarn", AuthMethod::Token, "yarn@REALM", Ok("yarn")),
+            ("bob", AuthMethod::Simple, "hdfs", Ok("hdfs via bob")),
+            ("bob", AuthMethod::Simple, "ann", Err(Authorization)),
+            ("hdfs", AuthMethod::Kerberos, "ann", Err(Authorization)),
+        ] {
+            let login = policy.act_for(Login { name: real.to_owned(), proxy: None, method }, effective).await;
+            assert!(login.iter().all(|login| login.method == method));
+            assert_eq!(describe(login), expected.map(str::to_owned), "{real} as {effective}");
+        }
+    }
 }

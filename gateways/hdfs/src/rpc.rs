@@ -100,9 +100,7 @@ async fn handle_call(
         };
         let handler;
         (name, handler) = methods::find(&method).ok_or_else(unknown)?;
-        let id = header.client[..].try_into().ok().zip(u32::try_from(header.call).ok());
-        let call =
-            Call::new(state.clone(), endpoints, login, id.map(|(client, number)| CallId { client, number })).await?;
+        let call = Call::new(state.clone(), endpoints, login, call_id(&header)).await?;
         handler(&call, rest).await
     };
     let result = result.await;
@@ -114,6 +112,11 @@ async fn handle_call(
             frames::rpc_reply(&failure(&header, ReplyStatus::Error, error), &[])
         }
     }
+}
+
+/// Returns the id by which the cluster recognizes a repeated call, or `None` if the header has no valid one.
+fn call_id(header: &CallHeader) -> Option<CallId> {
+    Some(CallId { client: header.client[..].try_into().ok()?, number: header.call.try_into().ok()? })
 }
 
 fn success(call: &CallHeader) -> ReplyHeader {
@@ -134,4 +137,33 @@ fn failure(call: &CallHeader, status: ReplyStatus, Exception { class, message }:
     let exception = Some(class.java_name().to_owned());
     let detail = Some(detail.into());
     ReplyHeader { status: status.into(), exception, message: Some(message), detail, ..success(call) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn call_id_needs_a_uuid_and_an_ordinary_call_number() {
+        let id = |length, call| call_id(&CallHeader { call, client: vec![7; length] }).map(|id| (id.client, id.number));
+        assert_eq!(id(16, 3), Some(([7; 16], 3)));
+        assert_eq!([id(0, 3), id(15, 3), id(17, 3), id(16, -1)], [None; 4]);
+    }
+
+    /// The numbers are those of `RpcErrorCodeProto`.
+    #[test]
+    fn failure_has_the_error_code_of_hadoop() {
+        for (class, status, code) in [
+            (ExceptionClass::AccessControl, ReplyStatus::Error, 1),
+            (ExceptionClass::NoSuchMethod, ReplyStatus::Error, 2),
+            (ExceptionClass::NoSuchProtocol, ReplyStatus::Error, 3),
+            (ExceptionClass::Protocol, ReplyStatus::Fatal, 12),
+            (ExceptionClass::VersionMismatch, ReplyStatus::Fatal, 14),
+            (ExceptionClass::AccessControl, ReplyStatus::Fatal, 15),
+        ] {
+            let reply = failure(&CallHeader { call: 7, client: vec![1] }, status, class.with("cause"));
+            assert_eq!((reply.status(), reply.detail, reply.exception()), (status, Some(code), class.java_name()));
+            assert_eq!((reply.call, reply.client), (7, Some(vec![1])));
+        }
+    }
 }

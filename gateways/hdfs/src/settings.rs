@@ -122,3 +122,38 @@ impl Default for Settings {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn check(settings: Value) -> Result<(), String> {
+        serde_json::from_value::<Settings>(settings).expect("well-formed").check()
+    }
+
+    #[test]
+    fn public_address_needs_authentication() {
+        let listen = "0.0.0.0:9820";
+        assert_eq!(check(json!({})), Ok(()));
+        assert!(check(json!({"listen": listen})).is_err());
+        assert_eq!(check(json!({"listen": listen, "simple": [{"from": ["192.0.2.1"], "users": ["*"]}]})), Ok(()));
+        assert_eq!(check(json!({"listen": listen, "kerberos": {"keytab": "k", "principal": "nn/host@R"}})), Ok(()));
+    }
+
+    #[test]
+    fn invalid_setting_is_named() {
+        for (key, value) in [
+            ("connections", json!(0)),
+            ("connections_per_address", json!(0)),
+            ("write_locations", json!(0)),
+            ("peers", json!(["host"])),
+            ("peers", json!(["host:65536"])),
+            ("kerberos", json!({"keytab": "k", "principal": "nn@R"})),
+            ("kerberos", json!({"keytab": "k", "principal": "nn/host"})),
+        ] {
+            assert!(check(json!({key: value})).is_err_and(|message| message.starts_with(key)), "{key} = {value}");
+        }
+    }
+}

@@ -83,7 +83,7 @@ async fn webhdfs(state: Arc<GatewayState>, endpoints: Endpoints, request: Reques
         }
     };
     let login = match query.get("doas") {
-        Some(name) => state.identity.act_for(login, name).await?,
+        Some(name) => state.identity.names().act_for(login, name).await?,
         None => login,
     };
     let call = Call::new(state, endpoints, login, None).await?;
@@ -137,7 +137,7 @@ async fn authenticate(
             );
         }
     };
-    Ok((identity.simple(&endpoints, &name).await?, None))
+    Ok((identity.names().simple(&endpoints, &name).await?, None))
 }
 
 fn error_response(Exception { class, message }: &Exception) -> Response<Body> {
@@ -162,4 +162,27 @@ fn respond(status: StatusCode, media_type: &'static str, content: impl Into<Byte
     let headers = [(CONTENT_TYPE, media_type), (X_CONTENT_TYPE_OPTIONS, "nosniff")];
     response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn exceptions_have_the_status_and_body_of_webhdfs() {
+        for (class, name, status) in [
+            (ExceptionClass::IllegalArgument, "HadoopIllegalArgumentException", 400),
+            (ExceptionClass::InvalidPath, "InvalidPathException", 400),
+            (ExceptionClass::Unsupported, "UnsupportedOperationException", 400),
+            (ExceptionClass::InvalidToken, "InvalidToken", 403),
+            (ExceptionClass::Io, "IOException", 403),
+            (ExceptionClass::FileNotFound, "FileNotFoundException", 404),
+        ] {
+            let response = error_response(&class.with("cause"));
+            assert_eq!(response.status().as_u16(), status, "{name}");
+            let body = response.into_body().collect().await.expect("a body").to_bytes();
+            let exception = json!({"exception": name, "javaClassName": class.java_name(), "message": "cause"});
+            assert_eq!(serde_json::from_slice::<Value>(&body).expect("JSON"), json!({"RemoteException": exception}));
+        }
+    }
 }

@@ -32,14 +32,18 @@ pub(super) struct OpenBlock {
 impl OpenBlock {
     /// Returns the range of the file for a range of the block, which the file must still have.
     fn range(&self, offset: u64, end: u64) -> Result<Range<u64>> {
-        let start = self.claims.start;
-        let length = self.file.attributes().length.get();
-        if offset > end || end > self.claims.length || start + end > length {
-            return Err(ExceptionClass::Io
-                .with(format!("the range {offset}..{end} exceeds the block, or the file was truncated")));
-        }
-        Ok(start + offset..start + end)
+        file_range(&self.claims, self.file.attributes().length.get(), offset, end)
     }
+}
+
+fn file_range(claims: &BlockClaims, file_length: u64, offset: u64, end: u64) -> Result<Range<u64>> {
+    let start = claims.start;
+    if offset > end || end > claims.length || start + end > file_length {
+        return Err(
+            ExceptionClass::Io.with(format!("the range {offset}..{end} exceeds the block, or the file was truncated"))
+        );
+    }
+    Ok(start + offset..start + end)
 }
 
 fn select(file: &mut FileReader, range: Range<u64>) {
@@ -181,5 +185,23 @@ mod tests {
         packets.extend(sender.finish());
         assert_eq!(packets.iter().map(|(_, data)| data.len()).collect::<Vec<_>>(), [4096, 4096, 4096, 4096, 3616, 0]);
         assert_eq!(packets.iter().flat_map(|(_, data)| data.to_vec()).collect::<Vec<_>>(), content);
+    }
+
+    #[test]
+    fn read_stays_within_its_block_and_the_file() {
+        let claims = BlockClaims { start: 100, length: 50, ..BlockClaims::default() };
+        for (file_length, offset, end, expected) in [
+            (150, 10, 50, Some(110..150)),
+            (149, 10, 50, None),
+            (999, 10, 51, None),
+            (999, 11, 10, None),
+            (999, 0, u64::MAX, None),
+        ] {
+            assert_eq!(
+                file_range(&claims, file_length, offset, end).ok(),
+                expected,
+                "{offset}..{end} of {file_length}"
+            );
+        }
     }
 }

@@ -85,6 +85,31 @@ struct PendingAcks {
     is_damaged: bool,
 }
 
+impl PendingAcks {
+    /// Queues the acknowledgement of a packet and validates it. Returns its offset in the file and its data, if any.
+    fn admit(
+        &mut self,
+        DataPacket { header, checksums, data }: DataPacket,
+        checksum: ChunkChecksum,
+        claims: &BlockClaims,
+    ) -> Result<Option<(u64, Bytes)>> {
+        self.sequences.push(header.sequence);
+        self.sync |= header.sync();
+        if data.is_empty() || header.sequence == HEARTBEAT {
+            return Ok(None);
+        }
+        if !checksum::of_chunks(checksum.kind(), checksum.chunk as usize, &data).flatten().eq(checksums) {
+            self.is_damaged = true;
+            return Err(
+                ExceptionClass::Io.with(format!("checksum error in packet {}; check the network", header.sequence))
+            );
+        }
+        let offset = u64::try_from(header.offset).ok().filter(|offset| offset + data.len() as u64 <= claims.length);
+        let offset = offset.ok_or_else(|| ExceptionClass::Protocol.with("a packet exceeds its block"))?;
+        Ok(Some((claims.start.saturating_add(offset), data)))
+    }
+}
+
 impl DataConnection<'_> {
     pub(super) async fn write_block(&mut self, request: WriteBlock) -> Result<()> {
         let state = self.state;
@@ -188,27 +213,15 @@ impl DataConnection<'_> {
 
     async fn store(
         &mut self,
-        DataPacket { header, checksums, data }: DataPacket,
+        packet: DataPacket,
         checksum: ChunkChecksum,
         claims: &BlockClaims,
         tail: &mut FileTail,
         waiting: &mut PendingAcks,
     ) -> Result<()> {
-        waiting.sequences.push(header.sequence);
-        waiting.sync |= header.sync();
-        if data.is_empty() || header.sequence == HEARTBEAT {
-            return Ok(());
-        }
-        if !checksum::of_chunks(checksum.kind(), checksum.chunk as usize, &data).flatten().eq(checksums) {
-            waiting.is_damaged = true;
-            return Err(
-                ExceptionClass::Io.with(format!("checksum error in packet {}; check the network", header.sequence))
-            );
-        }
-        let offset = u64::try_from(header.offset).ok().filter(|offset| offset + data.len() as u64 <= claims.length);
-        let offset = offset.ok_or_else(|| ExceptionClass::Protocol.with("a packet exceeds its block"))?;
+        let Some((offset, data)) = waiting.admit(packet, checksum, claims)? else { return Ok(()) };
         self.state.metrics.written_bytes.inc_by(data.len() as u64);
-        tail.write(claims.start.saturating_add(offset), data).await
+        tail.write(offset, data).await
     }
 
     async fn acknowledge(&mut self, tail: &mut FileTail, waiting: &mut PendingAcks, locations: usize) -> Result<()> {
@@ -218,5 +231,45 @@ impl DataConnection<'_> {
         let acks: Vec<u8> =
             sequences.flat_map(|sequence| prost::Message::encode_length_delimited_to_vec(&ack(sequence))).collect();
         self.writer.send(&acks[..]).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::messages::{ChecksumType, PacketHeader};
+
+    #[test]
+    fn packet_must_be_intact_and_within_its_block() {
+        const CRC: &[u8] = b"\xe3\x06\x92\x83";
+        let claims = BlockClaims { start: 100, length: 10, ..BlockClaims::default() };
+        let checksum = ChunkChecksum { kind: ChecksumType::Crc32c.into(), chunk: 512 };
+        for (sequence, offset, checksums, expected) in [
+            (0, 1, CRC, Ok(Some(101))),
+            (1, 2, CRC, Err(ExceptionClass::Protocol)),
+            (2, -1, CRC, Err(ExceptionClass::Protocol)),
+            (3, 0, b"bad!", Err(ExceptionClass::Io)),
+            (4, 0, b"", Err(ExceptionClass::Io)),
+            (HEARTBEAT, 0, CRC, Ok(None)),
+        ] {
+            let header = PacketHeader { offset, sequence, is_last: false, length: 9, sync: None };
+            let packet = DataPacket { header, checksums: checksums.into(), data: "123456789".into() };
+            let mut waiting = PendingAcks::default();
+            let admitted = waiting.admit(packet, checksum, &claims).map_err(|error| error.class);
+            assert_eq!(admitted.map(|data| data.map(|(offset, _)| offset)), expected, "packet {sequence}");
+            assert_eq!((waiting.sequences, waiting.is_damaged), (vec![sequence], checksums != CRC));
+        }
+    }
+
+    /// Checks invariant 2: packets share a flush, so a later one must not clear the flag.
+    #[test]
+    fn sync_flag_holds_for_the_whole_batch() {
+        let mut waiting = PendingAcks::default();
+        for (sync, expected) in [(None, false), (Some(true), true), (Some(false), true)] {
+            let header = PacketHeader { sync, ..PacketHeader::default() };
+            let packet = DataPacket { header, checksums: Bytes::new(), data: Bytes::new() };
+            assert_eq!(waiting.admit(packet, ChunkChecksum::default(), &BlockClaims::default()), Ok(None));
+            assert_eq!(waiting.sync, expected);
+        }
     }
 }

@@ -130,6 +130,27 @@ impl Accounts {
     }
 }
 
+/// The lookups that decide which names a client may use. Those by name fail for an unknown or disabled user.
+pub(crate) trait AccountLookup {
+    fn caller_uid(&self, name: &str) -> impl Future<Output = Result<u32>> + Send;
+    fn is_superuser(&self, name: &str) -> impl Future<Output = Result<bool>> + Send;
+    fn local_name(&self, uid: u32) -> impl Future<Output = String> + Send;
+}
+
+impl AccountLookup for Accounts {
+    async fn caller_uid(&self, name: &str) -> Result<u32> {
+        Ok(self.find(name).await?.user.uid)
+    }
+
+    async fn is_superuser(&self, name: &str) -> Result<bool> {
+        Ok(self.find(name).await?.is_superuser)
+    }
+
+    async fn local_name(&self, uid: u32) -> String {
+        local_name(uid).await
+    }
+}
+
 /// Returns the name that a uid has on this machine, or its decimal number.
 pub(crate) async fn local_name(uid: u32) -> String {
     let user = blocking(move || name_service::user_by_uid(uid).ok()?).await;

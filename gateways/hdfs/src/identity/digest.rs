@@ -101,4 +101,25 @@ mod tests {
         assert_eq!(digest("AUTHENTICATE"), "d388dad90d4bbd760a152321f2143af7");
         assert_eq!(digest(""), "ea40f60335c427b5527b84dbabcdfffd");
     }
+
+    #[test]
+    fn response_must_match_the_nonce_and_the_password() {
+        let exchange = |nonce: &str| DigestExchange { realm: "default", nonce: nonce.to_owned() };
+        // Hadoop encodes the identifier "id" and the password "pw" in Base64.
+        let head = r#"username="aWQ=",cnonce="c",digest-uri="/default""#;
+        let digest = exchange("first").digest(&fields(head.as_bytes()).expect("valid"), "cHc=", "AUTHENTICATE");
+        let complete = format!("{head},response={}", digest.expect("complete"));
+        for (nonce, password, response, expected) in [
+            ("first", "pw", complete.as_str(), Ok(b"id".to_vec())),
+            ("second", "pw", &complete, Err(ExceptionClass::InvalidToken)),
+            ("first", "other", &complete, Err(ExceptionClass::InvalidToken)),
+            ("first", "pw", &format!("{complete},qop=auth-conf"), Err(ExceptionClass::Sasl)),
+            ("first", "pw", &format!("{complete},x={}", "x".repeat(4096)), Err(ExceptionClass::Sasl)),
+            ("first", "pw", head, Err(ExceptionClass::Sasl)),
+            ("first", "pw", "username=\"unclosed", Err(ExceptionClass::Sasl)),
+        ] {
+            let result = exchange(nonce).verify(response.as_bytes(), |_| password.into());
+            assert_eq!(result.map(|(identifier, _)| identifier).map_err(|error| error.class), expected, "{response}");
+        }
+    }
 }

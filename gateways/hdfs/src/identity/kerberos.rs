@@ -192,17 +192,18 @@ impl Kerberos {
         let reply = reply.map_err(failure)?;
         // SAFETY: a complete context has the name of its client.
         let name = gss.call(|minor, output| unsafe { (gss.gss_display_name)(minor, accepted.client, output, no) });
-        let name = self.user_of(&String::from_utf8_lossy(&name.map_err(failure)?))?;
+        let name = user_of(&self.realms, &String::from_utf8_lossy(&name.map_err(failure)?))?;
         Ok((Login { name, proxy: None, method: AuthMethod::Kerberos }, reply, accepted))
     }
+}
 
-    fn user_of(&self, principal: &str) -> Result<String> {
-        match principal.split_once('@') {
-            Some((name, realm)) if !name.contains('\\') && self.realms.iter().any(|known| known == realm) => {
-                Ok(short_name(name).to_owned())
-            }
-            _ => Err(ExceptionClass::AccessControl.with(format!("the realm of {principal} is not in kerberos.realms"))),
+/// Returns the user name of a principal, which must be in one of `realms`.
+fn user_of(realms: &[String], principal: &str) -> Result<String> {
+    match principal.split_once('@') {
+        Some((name, realm)) if !name.contains('\\') && realms.iter().any(|known| known == realm) => {
+            Ok(short_name(name).to_owned())
         }
+        _ => Err(ExceptionClass::AccessControl.with(format!("the realm of {principal} is not in kerberos.realms"))),
     }
 }
 
@@ -252,6 +253,22 @@ impl Drop for SecurityContext<'_> {
             (self.gss.gss_delete_sec_context)(&mut 0, &raw mut self.context, null_mut());
             (self.gss.gss_release_name)(&mut 0, &raw mut self.client);
             (self.gss.gss_release_cred)(&mut 0, &raw mut self.credential);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn principal_must_be_in_a_trusted_realm() {
+        let realms = ["A.ORG", "B.ORG"].map(str::to_owned);
+        for principal in ["ann@A.ORG", "ann/host@B.ORG"] {
+            assert_eq!(user_of(&realms, principal).as_deref(), Ok("ann"));
+        }
+        for principal in ["", "ann", "ann@C.ORG", "ann@a.org", "ann@A.ORG@C.ORG", r"ann\@A.ORG", r"ann\/x@A.ORG"] {
+            assert!(user_of(&realms, principal).is_err(), "{principal}");
         }
     }
 }

@@ -205,4 +205,13 @@ mod tests {
         assert!(apply(&shared, AclEdit::Remove, &[(MASK, 0)]).is_err());
         assert!(apply(&shared, AclEdit::Replace, &[(ANN, 7)]).is_err());
     }
+
+    #[test]
+    fn default_list_takes_base_entries_from_the_access_list() {
+        let access = Acl::of_mode(0o741);
+        let request = Entries::from([(ANN, Permissions::of_bits(2))]);
+        let default = edit(Entries::new(), AclEdit::Merge, &request, Some(&access)).expect("valid").expect("a list");
+        assert_eq!((default.mode(), default.group().bits()), (0o761, 4));
+        assert_eq!(edit(entries_of(&default), AclEdit::Remove, &entries_of(&default), Some(&access)), Ok(None));
+    }
 }

@@ -4,7 +4,7 @@ use client::{AttrChange, Attributes, Code, Kind, Quota, Timestamp};
 
 use super::listing::MODE_BITS;
 use super::{Call, place};
-use crate::protocol::exception::{Exception, ExceptionClass, Result};
+use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{
     BoolResponse, ContentSummary, ContentSummaryResponse, Empty, NumberResponse, PathAndNumber, PathRequest,
     QuotaUsage, QuotaUsageResponse, SetOwnerRequest, SetPermissionRequest, SetQuotaRequest, SetTimesRequest,
@@ -17,6 +17,16 @@ pub(super) fn replication(count: u64) -> Result<u8> {
     let invalid =
         || ExceptionClass::Io.with(format!("Requested replication factor of {count} is not between 1 and 32"));
     u8::try_from(count).ok().filter(|count| (1..=32).contains(count)).ok_or_else(invalid)
+}
+
+/// Converts a quota of HDFS to a limit of the cluster. `own` is the amount that HDFS counts for the directory itself.
+fn quota_limit(given: i64, present: Option<u64>, own: i64) -> Result<Option<u64>> {
+    match given {
+        UNCHANGED => Ok(present),
+        UNLIMITED => Ok(None),
+        _ if given >= own => Ok(Some((given - own).unsigned_abs())),
+        _ => Err(ExceptionClass::IllegalArgument.with(format!("Illegal value for a quota: {given}"))),
+    }
 }
 
 impl Call {
@@ -109,18 +119,37 @@ impl Call {
         if !directory.is_directory() {
             return Err(ExceptionClass::NotDirectory.with(&request.path));
         }
-        let limit = |given: i64, present: Option<u64>, own: i64| -> Result<_, Exception> {
-            match given {
-                UNCHANGED => Ok(present),
-                UNLIMITED => Ok(None),
-                _ if given >= own => Ok(Some((given - own).unsigned_abs())),
-                _ => Err(ExceptionClass::IllegalArgument.with(format!("Illegal value for a quota: {given}"))),
-            }
-        };
         let Quota { raw_bytes, inodes } = directory.quota.unwrap_or_default();
-        let quota =
-            Quota { raw_bytes: limit(request.space_quota, raw_bytes, 0)?, inodes: limit(request.quota, inodes, 1)? };
+        let quota = Quota {
+            raw_bytes: quota_limit(request.space_quota, raw_bytes, 0)?,
+            inodes: quota_limit(request.quota, inodes, 1)?,
+        };
         let changed = self.client().set_quota(directory.inode, quota).await;
         Ok(changed.map(|_| Empty {}).map_err(|error| error.about(&request.path))?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replication_is_from_1_to_32() {
+        assert_eq!([0, 1, 32, 33, 257].map(|count| replication(count).ok()), [None, Some(1), Some(32), None, None]);
+    }
+
+    #[test]
+    fn quota_is_kept_cleared_or_set_without_the_directory() {
+        let illegal = Err(ExceptionClass::IllegalArgument);
+        for (given, own, expected) in [
+            (i64::MAX, 1, Ok(Some(7))),
+            (-1, 1, Ok(None)),
+            (1, 1, Ok(Some(0))),
+            (0, 0, Ok(Some(0))),
+            (0, 1, illegal),
+            (-2, 0, illegal),
+        ] {
+            assert_eq!(quota_limit(given, Some(7), own).map_err(|error| error.class), expected, "{given}");
+        }
     }
 }

@@ -173,3 +173,18 @@ async fn delete_entries(client: &Client, top: Place) -> Result<(), client::Error
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn umask_is_derived_from_the_two_modes() {
+        let permission = |mode| Permission { mode };
+        for (masked, unmasked, expected) in
+            [(0o644, Some(0o666), (0o666, 0o022)), (0o640, None, (0o640, 0)), (0o7777, None, (0o1777, 0))]
+        {
+            assert_eq!(mode_and_umask(permission(masked), unmasked.map(permission)), expected);
+        }
+    }
+}

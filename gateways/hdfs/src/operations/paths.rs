@@ -33,3 +33,29 @@ pub(crate) fn place(text: &str) -> Result<Place> {
 pub(crate) fn child(directory: &str, name: &[u8]) -> String {
     format!("{}/{}", directory.trim_end_matches('/'), String::from_utf8_lossy(name))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reserved_prefixes_are_resolved() {
+        for (text, expected) in
+            [("/.reserved/raw/a", "/a"), ("/.reserved/raw", "/"), ("/.reserved/rawer", "/.reserved/rawer")]
+        {
+            assert_eq!(path(text).expect("valid").to_string(), expected);
+        }
+        assert_eq!(place("/.reserved/.inodes/7"), Ok(InodeId::new(7).into()));
+    }
+
+    #[test]
+    fn malformed_paths_and_inode_numbers_are_refused() {
+        let class = |text: &str| place(text).expect_err(text).class;
+        for text in ["", "a", "/a/../b", "/a\0", &format!("/{}", "x".repeat(256))] {
+            assert_eq!(class(text), ExceptionClass::InvalidPath);
+        }
+        for number in ["", "0", "-7", "x", "9223372036854775808"] {
+            assert_eq!(class(&format!("/.reserved/.inodes/{number}")), ExceptionClass::FileNotFound);
+        }
+    }
+}

@@ -350,3 +350,34 @@ fn check_end(path: &str, file: &Attributes, last: Option<&Block>) -> Result<()> 
         None => Ok(()),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn request() -> CreateRequest {
+        CreateRequest { replication: 3, ..CreateRequest::default() }
+    }
+
+    #[test]
+    fn only_the_overwrite_flag_replaces_a_file() {
+        let overwrites = |flags| Call::create_options(&CreateRequest { flags, ..request() }).expect("valid").overwrite;
+        assert_eq!([0x01, 0x02, 0x03, 0x11].map(overwrites), [false, true, true, false]);
+    }
+
+    #[test]
+    fn block_size_is_rounded_up_without_overflow() {
+        for (block_size, expected) in [(512, 4096), (4096, 4096), (4097, 8192), (u64::MAX, u64::MAX)] {
+            let options = Call::create_options(&CreateRequest { block_size, ..request() }).expect("valid");
+            assert_eq!(options.block_size, Some(ByteSize::new(expected)));
+        }
+    }
+
+    #[test]
+    fn erasure_coding_policy_is_refused() {
+        for (policy, expected) in [("replication", None), ("RS-6-3-1024k", Some(ExceptionClass::Unsupported))] {
+            let options = Call::create_options(&CreateRequest { erasure_coding: Some(policy.to_owned()), ..request() });
+            assert_eq!(options.err().map(|error| error.class), expected);
+        }
+    }
+}

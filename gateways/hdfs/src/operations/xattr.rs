@@ -83,3 +83,18 @@ impl Call {
         Ok(XattrResponse { xattrs: try_join_all(values).await? })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_user_and_trusted_attributes_are_accessible() {
+        for (namespace, name) in (0..).zip(["user.a", "trusted.a", "security.a", "system.a", "raw.a"]) {
+            let xattr = Xattr { namespace, name: "a".to_owned(), value: None };
+            let is_accessible = namespace < 2;
+            assert_eq!(xattr.full_name().ok().as_deref(), is_accessible.then_some(name));
+            assert_eq!(Xattr::named(name), is_accessible.then_some(xattr));
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use types::{Code, Reason};
+use types::{Code, ErrorClass, Reason};
 
 macro_rules! classes {
     ($($name:ident = $java:literal,)+) => {
@@ -74,7 +74,13 @@ pub(crate) type Result<T, E = Exception> = std::result::Result<T, E>;
 
 impl From<client::Error> for Exception {
     fn from(error: client::Error) -> Self {
-        let message = error.brief();
+        Self::of_cluster(error.class(), error.subject(), error.brief())
+    }
+}
+
+impl Exception {
+    /// Converts an error of the cluster about `subject`, which is usually a path.
+    fn of_cluster(error: ErrorClass, subject: &str, message: String) -> Self {
         match error.reason() {
             Some(Reason::SafeMode) => return ExceptionClass::SafeMode.with(message),
             Some(Reason::ReadOnlySnapshot) => return ExceptionClass::SnapshotAccess.with(message),
@@ -84,11 +90,11 @@ impl From<client::Error> for Exception {
         let class = match error.code() {
             // Programs match the wording of HDFS.
             Code::NotFound => {
-                return ExceptionClass::FileNotFound.with(format!("File does not exist: {}", error.subject()));
+                return ExceptionClass::FileNotFound.with(format!("File does not exist: {subject}"));
             }
             Code::Denied => return ExceptionClass::AccessControl.with(format!("Permission denied: {message}")),
             Code::IsDirectory => {
-                return ExceptionClass::FileNotFound.with(format!("Path is not a file: {}", error.subject()));
+                return ExceptionClass::FileNotFound.with(format!("Path is not a file: {subject}"));
             }
             // For HDFS, a file in place of a parent is a directory that cannot be searched.
             Code::NotPermitted | Code::NotDirectory => ExceptionClass::AccessControl,
@@ -116,5 +122,51 @@ impl From<prost::DecodeError> for Exception {
 impl From<std::io::Error> for Exception {
     fn from(error: std::io::Error) -> Self {
         ExceptionClass::Io.with(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn convert(error: impl Into<ErrorClass>) -> Exception {
+        Exception::of_cluster(error.into(), "/a", "cause".to_owned())
+    }
+
+    #[test]
+    fn errors_become_the_exceptions_of_hdfs() {
+        for (exception, expected) in [
+            (convert(Code::NotFound), "FileNotFoundException"),
+            (convert(Code::IsDirectory), "FileNotFoundException"),
+            (convert(Code::Denied), "AccessControlException"),
+            (convert(Code::NotDirectory), "AccessControlException"),
+            (convert(Code::Exists), "FileAlreadyExistsException"),
+            (convert(Code::NotEmpty), "PathIsNotEmptyDirectoryException"),
+            (convert(Code::LeaseHeld), "AlreadyBeingCreatedException"),
+            (convert(Code::LeaseLost), "LeaseExpiredException"),
+            (convert(Code::InvalidArgument), "HadoopIllegalArgumentException"),
+            (convert(Code::NotSupported), "UnsupportedOperationException"),
+            (convert(Code::Corrupt), "IOException"),
+            (convert(Reason::NotOwner), "AccessControlException"),
+            (convert(Reason::SafeMode), "SafeModeException"),
+            (convert(Reason::ReadOnlySnapshot), "SnapshotAccessControlException"),
+            (convert(Reason::SpaceQuota), "DSQuotaExceededException"),
+            (convert(Reason::InodeQuota), "NSQuotaExceededException"),
+        ] {
+            assert_eq!(exception.class.simple_name(), expected);
+        }
+    }
+
+    #[test]
+    fn only_outages_are_retriable() {
+        let retriable = Code::ALL.iter().copied().filter(|code| convert(*code).class == ExceptionClass::Retriable);
+        assert_eq!(retriable.collect::<Vec<_>>(), [Code::SessionExpired, Code::Busy, Code::Unknown, Code::TimedOut]);
+    }
+
+    #[test]
+    fn messages_keep_the_wording_that_programs_match() {
+        assert_eq!(convert(Code::NotFound).message, "File does not exist: /a");
+        assert_eq!(convert(Code::IsDirectory).message, "Path is not a file: /a");
+        assert_eq!(convert(Code::Denied).message, "Permission denied: cause");
     }
 }

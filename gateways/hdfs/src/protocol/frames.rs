@@ -164,4 +164,47 @@ mod tests {
         assert!(packet(&mut input(&[0x7f, 0, 0, 0, 0, 0])).is_err());
         assert!(data_request(&mut input(&[0, 28, 81, 0xff, 0xff, 0x7f])).is_err());
     }
+
+    #[test]
+    fn preamble_selects_the_authentication() {
+        for (bytes, expected) in [
+            (&b"hrpc\x09\0\0"[..], Ok(Some(false))),
+            (b"hrpc\x09\0\xdf", Ok(Some(true))),
+            (b"hrpc\x09\0", Ok(None)),
+            (b"hrpc\x08\0\0", Err(ExceptionClass::VersionMismatch)),
+            (b"hrpc\x09\0\x01", Err(ExceptionClass::Protocol)),
+            (b"hello, world", Err(ExceptionClass::Protocol)),
+        ] {
+            assert_eq!(rpc_preamble(&mut bytes.into()).map_err(|error| error.class), expected, "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn frame_limits_are_inclusive() {
+        for excess in [0, 1] {
+            assert_eq!(rpc_call(&mut BytesMut::from(&[0, 0x10, 0, excess][..])).is_ok(), excess == 0);
+            assert_eq!(packet(&mut BytesMut::from(&[1, 0, 0, excess, 0, 0][..])).is_ok(), excess == 0);
+            assert_eq!(message::<()>(&mut BytesMut::from(&[0x80 + excess, 0x80, 4][..])).is_ok(), excess == 0);
+        }
+    }
+
+    #[test]
+    fn data_request_is_selected_by_version_and_opcode() {
+        let parse = |bytes: [u8; 4]| data_request(&mut bytes[..].into());
+        assert!(matches!(parse([0xde, 0xad, 0xbe, 0xef]), Ok(Some(DataRequest::Sasl))));
+        assert!(matches!(parse([0, 28, 80, 0]), Ok(Some(DataRequest::Write(_)))));
+        assert!(matches!(parse([0, 28, 81, 0]), Ok(Some(DataRequest::Read(_)))));
+        assert!(matches!(parse([0, 28, 87, 0]), Ok(Some(DataRequest::Unsupported(87)))));
+        assert!(matches!(parse([0, 28, 81, 1]), Ok(None)));
+        assert!(parse([0, 27, 81, 0]).is_err());
+    }
+
+    #[test]
+    fn packet_with_inconsistent_lengths_is_refused() {
+        for (payload, length) in [(3_u32, 0), (4, 1), (4, -1)] {
+            let mut bytes = packet_head(&PacketHeader { length, ..PacketHeader::default() }, &[]);
+            bytes[..4].copy_from_slice(&payload.to_be_bytes());
+            assert!(packet(&mut bytes[..].into()).is_err(), "{payload}, {length}");
+        }
+    }
 }

@@ -30,10 +30,10 @@ pub(super) async fn run(
     let claimed = handshake.receive::<ConnectionContext>(CONTEXT_CALL).await?.user.unwrap_or_default();
     let login = match proven {
         Some(login) => login,
-        None => identity.simple(endpoints, claimed.real.as_deref().unwrap_or(claimed.effective())).await?,
+        None => identity.names().simple(endpoints, claimed.real.as_deref().unwrap_or(claimed.effective())).await?,
     };
     match claimed.effective.filter(|name| !name.is_empty()) {
-        Some(effective) => identity.act_for(login, &effective).await,
+        Some(effective) => identity.names().act_for(login, &effective).await,
         None => Ok(login),
     }
 }

@@ -123,3 +123,74 @@ fn rights(text: &str) -> Option<u32> {
     let bits = text.bytes().zip(*b"rwx").map(bit).try_fold(0, |bits, bit| Some(bits << 1 | bit? as u32));
     bits.filter(|_| text.len() == 3)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn query(name: &str, value: &str) -> WebHdfsQuery {
+        WebHdfsQuery::parse("", &format!("op=open&{name}={value}")).expect("valid")
+    }
+
+    #[test]
+    fn request_is_decoded_and_names_ignore_case() {
+        let parsed = WebHdfsQuery::parse("/a+b%20c", "OP=open&doAs=A+b").expect("valid");
+        assert_eq!((&*parsed.path, &*parsed.operation, parsed.get("doas")), ("/a+b c", "OPEN", Some("A b")));
+        assert_eq!(query("x", "").path, "/");
+        assert_eq!(WebHdfsQuery::parse("/%ff", "op=open").expect_err("not UTF-8").class, ExceptionClass::InvalidPath);
+        assert_eq!(WebHdfsQuery::parse("/", "op=").expect_err("no operation").class, ExceptionClass::IllegalArgument);
+    }
+
+    #[test]
+    fn malformed_value_is_not_taken_for_the_default() {
+        let flag = |text| query("x", text).flag("x").ok();
+        assert_eq!(["TRUE", "", "null", "yes"].map(flag), [Some(true), Some(false), Some(false), None]);
+        for text in ["-1", "1k", "18446744073709551616"] {
+            assert_eq!(query("x", text).value::<u64>("x"), Err(invalid("x", text)));
+        }
+    }
+
+    #[test]
+    fn permission_is_octal_up_to_1777() {
+        assert_eq!(query("x", "1777").permission("x"), Ok(Some(Permission { mode: 0o1777 })));
+        for text in ["2000", "8", "-1", "rwx"] {
+            assert_eq!(query("x", text).permission("x"), Err(invalid("x", text)));
+        }
+    }
+
+    #[test]
+    fn acl_has_the_syntax_of_setfacl() {
+        let entries = query("aclspec", "user::rw-,default:group:staff:--x,user:ann").acl().expect("valid");
+        let entries: Vec<_> =
+            entries.iter().map(|entry| (entry.is_default, entry.kind(), entry.name(), entry.permissions)).collect();
+        assert_eq!(
+            entries,
+            [(false, AclKind::User, "", 6), (true, AclKind::Group, "staff", 1), (false, AclKind::User, "ann", 0)]
+        );
+        for text in ["", "default:", "owner::rwx", "user::rw", "user::rwxx", "user::xwr"] {
+            assert_eq!(query("aclspec", text).acl(), Err(invalid("aclspec", text)));
+        }
+    }
+
+    #[test]
+    fn attribute_value_is_text_hex_or_base64() {
+        let xattrs = |text| query("xattr.name=user.a&xattr.value", text).xattrs();
+        for text in ["€", "%22€%22", "0xe282ac", "0XE282AC", "0s4oKs"] {
+            assert_eq!(xattrs(text).expect("valid")[0].value(), "€".as_bytes(), "{text}");
+        }
+        for text in ["0x1", "0s!"] {
+            assert_eq!(xattrs(text), Err(invalid("xattr.value", text)));
+        }
+    }
+
+    #[test]
+    fn token_is_two_writables_in_base64() {
+        let token = Token { identifier: b"i".to_vec(), password: b"p".to_vec(), ..Token::default() };
+        for text in ["AWkBcA", "AWkBcA=="] {
+            assert_eq!(query("x", text).token("x").as_ref(), Ok(&token));
+        }
+        for text in ["AWkB", "!"] {
+            assert_eq!(query("x", text).token("x").expect_err(text).class, ExceptionClass::InvalidToken);
+        }
+    }
+}
