@@ -1,22 +1,22 @@
-//! The bytes of one log entry: many requests behind one byte of format version (see `docs/formats/log.md`).
+//! The encoding of a log entry: a format version byte, then a batch of requests (see `docs/formats/log.md`).
 
 use minicbor::{Decode, Encode};
 
 use crate::command::Request;
 
-/// The format that is written. A reader keeps every older one.
+/// The format version that is written. All older versions must stay readable.
 pub const VERSION: u8 = 1;
-/// No entry is longer. Far above what a leader packs into one, so that only rubbish meets it.
+/// The maximum length of an entry, in bytes. It is far above what a leader writes, so only corrupt input exceeds it.
 pub const MAX_ENTRY: usize = 64 << 20;
 
-/// What one log entry holds: requests that are applied in this order and stored together.
+/// The requests of one log entry, which are applied in order and stored together.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Batch {
     #[n(0)]
     pub requests: Vec<Request>,
 }
 
-/// Why bytes are not a log entry.
+/// An error decoding a log entry.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
     #[error("the entry is empty")]
@@ -44,7 +44,7 @@ impl Batch {
 }
 
 impl Request {
-    /// One request on its own, in the same form as a whole entry.
+    /// Encodes a single request with the same framing as an entry.
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }

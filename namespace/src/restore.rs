@@ -1,8 +1,8 @@
-//! How a cluster goes on from a backup of its state.
+//! Prepares a backup of the state for serving again.
 //!
-//! Datanodes and clients have seen what came after the backup: replicas of files that the state does not know, sessions
-//! and ids that it has not handed out yet. None of these is used a second time: all counters skip what may have been used.
-//! The cluster starts in safe mode, because replicas that no file needs are deleted as soon as it is repaired.
+//! Datanodes and clients may hold replicas, sessions and ids that were created after the backup. All counters skip
+//! ahead, so that no id is reused. The cluster starts in safe mode, because repair would otherwise delete the replicas
+//! that the restored state does not list.
 
 use std::collections::BTreeSet;
 
@@ -14,14 +14,14 @@ use crate::model::{
 };
 use crate::rules::{inode_numbers, replica_index};
 
-/// More of anything than a cluster uses between a backup and its loss.
+/// An upper bound for the number of ids of one kind that a cluster uses between a backup and its loss.
 pub const SKIPPED: u64 = 1_000_000_000_000;
-/// Datanodes are few, and their ids are read by people.
+/// The number of datanode ids to skip. It is small, because datanodes are few and operators read their ids.
 const SKIPPED_NODES: u64 = 1000;
-/// Rows that are read at a time.
+/// The number of rows in one read.
 const PAGE: usize = 10_000;
-/// Who began the safe mode, for people.
-const BY: &str = "ashlar restore";
+/// The name that is recorded as having enabled safe mode.
+const SAFE_MODE_AUTHOR: &str = "ashlar restore";
 
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
@@ -35,7 +35,7 @@ pub enum RestoreError {
     InodeNumbersExhausted,
 }
 
-/// What has to be written to the state of `cluster` before it is served again. `now` is the time of the restore.
+/// Returns the writes to apply to a restored state of `cluster` before it is served. `now` is the time of the restore.
 pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Vec<Write>, RestoreError> {
     let mut system = view.system()?.ok_or(RestoreError::Empty)?;
     match system.cluster {
@@ -65,7 +65,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     policies.values.retain(|value| value.policy != Policy::SafeMode);
     let policy = Policy::SafeMode;
     let since = Some(last);
-    let by = Some(BY.to_owned());
+    let by = Some(SAFE_MODE_AUTHOR.to_owned());
     policies.values.push(PolicyValue { policy, value: 1, since, by });
     policies.values.sort_by_key(|value| value.policy);
     let write = |key: &[u8], value: Vec<u8>| Write { key: key.to_vec(), value: Some(value) };
@@ -73,7 +73,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     system.delegations = None;
     // The replicas of a journal are deleted soon after it was closed, so its recovery would not end.
     system.blocks -= system.journals.take().unwrap_or(0);
-    // Their sessions may have committed them since, and a stripe may have them as members or as parity.
+    // Preallocated blocks may have been committed since, and may now be members or parity of a stripe.
     let pending = view.page(&key::all_pending(), usize::MAX)?;
     system.blocks -= pending.len() as u64;
     let mut writes = vec![
@@ -86,7 +86,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
         let block = key::block(key::pending_block(&key)?);
         writes.extend([key, block].map(|key| Write { key, value: None }));
     }
-    for range in key::of_delegations().into_iter().chain([key::reconciled_volumes()]) {
+    for range in key::delegation_ranges().into_iter().chain([key::reconciled_volumes()]) {
         writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| Write { key, value: None }));
     }
     for (key, value) in view.page(&key::all_journals(), usize::MAX)? {

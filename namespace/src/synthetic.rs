@@ -6,12 +6,12 @@ use types::{BlockId, BlockOffset, ByteSize, StorageId, Timestamp};
 
 use crate::model::view::Row;
 use crate::model::{
-    BlockLocation, BlockRow, BlockState, Data, Destination, ExtentRow, Layout, MemoryView, Ownership, Reply, Where,
+    BlockLocation, BlockRow, BlockState, Destination, ExtentRow, FileData, Layout, MemoryView, Ownership, Reply, Where,
     codec, key,
 };
 use crate::rules::classes;
 use crate::rules::transaction::Transaction;
-use crate::rules::tree::{self, NewFile};
+use crate::rules::tree::{self, NewFileSpec};
 
 /// A state that grows by whole files. It begins at the highest level and without blocks.
 ///
@@ -33,13 +33,13 @@ impl SyntheticState {
         let length = self.block_size;
         let count = replicas.len() as u64;
         let mut txn = Transaction::begin(&self.names, Timestamp::EPOCH, None, None).ok()?;
-        let new = NewFile {
+        let new = NewFileSpec {
             ownership: Ownership { uid: 0, gid: 0, mode: 0o644, umask: None },
             layout: Layout { replication: 3, block_size: length, spread: None, class: None },
             mtime: txn.now,
             writing: false,
             length: ByteSize::new(count * length.get()),
-            data: Data::Blocks { next_block: count.try_into().ok()?, extents: count },
+            data: FileData::Blocks { next_block: count.try_into().ok()?, extents: count },
         };
         let mut file = tree::new_file(&mut txn, new).ok()?;
         let place = Where { base: types::InodeId::ROOT, path: path.into() };
@@ -81,12 +81,12 @@ mod tests {
     use super::*;
     use crate::command::SetLevel;
     use crate::model::Write;
-    use crate::tests::{Cluster, location};
+    use crate::tests::{TestNamespace, location};
     use crate::{invariants, query};
 
     #[test]
     fn generated_state_keeps_the_invariants() {
-        let mut cluster = Cluster::formatted();
+        let mut cluster = TestNamespace::formatted();
         cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
         let mut generator = SyntheticState::new(cluster.state, ByteSize::mib(1));
         let replicas = [[1, 2, 3], [2, 3, 4]].map(|volumes| volumes.map(location));

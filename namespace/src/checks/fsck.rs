@@ -1,31 +1,31 @@
-//! The check of a tree: what must hold of the rows below a place, and how the blocks of its files stand.
+//! Checks the invariants of the rows in a subtree, and reports the health of its blocks.
 //!
-//! 1. It changes nothing. It holds one page of entries for each directory on the way down, and no more, however large
-//!    the tree is.
-//! 2. A row that cannot be read, or is missing, is told; what lies elsewhere is checked all the same.
-//! 3. Wrong sums are told of the directory in which they arise: of those above it neither when they followed nor when
-//!    they did not.
-//! 4. A file with several names is checked under the one that it counts under.
+//! 1. The check is read-only. It holds one page of entries for each directory on the current path, regardless of the
+//!    size of the tree.
+//! 2. An unreadable or missing row is reported, and the check continues with the rest of the tree.
+//! 3. Wrong usage is reported only for the directory in which the error originates, whether or not it has propagated to
+//!    the ancestors.
+//! 4. A file with several names is checked once, in its counting directory.
 
 use std::collections::VecDeque;
 
 use types::{BlockId, ByteSize, InodeId, SnapshotId, StorageId};
 
 use crate::model::{
-    BlockRow, Body, Data, DirectoryRow, EntryRef, EntryRow, ExtentRow, FileBody, InodeRow, Page, QueryError, Row, Rows,
-    Usage, View, ViewError, Where, codec, key, path,
+    BlockRow, DirectoryRow, EntryRef, EntryRow, ExtentRow, FileBody, FileData, InodeBody, InodeRow, Page, QueryError,
+    Row, Rows, Usage, View, ViewError, Where, codec, key, path,
 };
 use crate::planning::repair::{self, Facts, Health};
 use crate::rules::access::Caller;
 use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::{resolve, snapshots};
 
-/// Entries of a directory read at a time.
-const ENTRIES: usize = 64;
-/// Extents of a file read at a time.
-const EXTENTS: usize = 256;
+/// The number of directory entries in one read.
+const ENTRY_PAGE: usize = 64;
+/// The number of extents in one read.
+const EXTENT_PAGE: usize = 256;
 
-/// Something to tell of what is at a path.
+/// A result of the check for one path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PathFinding {
     pub path: Vec<u8>,
@@ -38,11 +38,11 @@ pub struct PathFinding {
 pub enum FindingKind {
     /// An invariant of the namespace does not hold.
     Broken(BrokenInvariant),
-    /// Where some of its bytes are: every extent, in order of offsets.
+    /// The location and health of one extent. Every extent is reported, in offset order.
     Block { offset: u64, length: ByteSize, block: BlockId, row: BlockRow, health: Health },
 }
 
-/// What does not hold.
+/// A violation of an invariant of the stored rows.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum BrokenInvariant {
     #[error("{0}")]
@@ -52,21 +52,21 @@ pub enum BrokenInvariant {
     #[error("the stored subdirectory count is {stored}, but {counted} were found")]
     Subdirectories { stored: u64, counted: u64 },
     #[error("the inode has no back reference to a name")]
-    NoWayBack,
+    MissingBackLink,
     #[error("the back reference of the inode points to another name")]
-    OtherWayBack,
+    WrongBackLink,
     #[error("extents overlap at offset {offset}")]
     Overlap { offset: u64 },
     #[error("the extent at offset {offset} ends beyond the file length of {length} bytes")]
-    BehindTheEnd { offset: u64, length: ByteSize },
+    ExtentBeyondEof { offset: u64, length: ByteSize },
     #[error("the extent at offset {offset} refers to {block}, which does not exist")]
     NoBlock { offset: u64, block: BlockId },
     #[error("the extent at offset {offset} ends beyond the end of {block}")]
     OutOfBlock { offset: u64, block: BlockId },
     #[error("{block} records {live} bytes in use, but the extent at offset {offset} alone uses {held}")]
     LiveBytes { offset: u64, block: BlockId, live: ByteSize, held: ByteSize },
-    #[error("{block} has replication {wanted}, but the file requires {asked}")]
-    Wanted { block: BlockId, wanted: u8, asked: u8 },
+    #[error("{block} has replication {wanted}, but the file requires {required}")]
+    Wanted { block: BlockId, wanted: u8, required: u8 },
     #[error("the file requires a wider rack spread than {block} has")]
     Spread { block: BlockId },
     #[error("the stored extent count is {stored}, but {counted} were found")]
@@ -75,125 +75,128 @@ pub enum BrokenInvariant {
     ReplicaIndex { storage: StorageId },
 }
 
-/// What has been looked at so far.
+/// Counts of the items that have been checked so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct FsckProgress {
     pub files: u64,
     pub directories: u64,
-    /// Blocks that extents lie in; one that two files share counts with each.
+    /// The number of extents whose block exists. A shared block counts once for each extent.
     pub blocks: u64,
     pub bytes: u64,
 }
 
-/// A directory on the way down.
+/// The traversal state of one directory on the current path.
 #[derive(Debug)]
-struct Level {
+struct DirectoryFrame {
     inode: InodeId,
     path: Vec<u8>,
     row: DirectoryRow,
-    /// What was counted in it, at any depth.
+    /// The usage that was counted in the whole subtree.
     counted: Usage,
-    /// The same, if the sums that directories in it say of themselves are right.
-    told: Usage,
+    /// The usage that follows from the files in this directory and the stored usage of its subdirectories.
+    from_children: Usage,
     subdirectories: u64,
-    /// The last entry read.
+    /// The key of the last entry that was read.
     after: Vec<u8>,
     entries: VecDeque<Row>,
     read_to_end: bool,
 }
 
-/// A check under way. It is taken further step by step, all of them on one state.
+/// A check in progress. All its steps must read the same state.
 #[derive(Debug)]
 pub struct Fsck {
-    levels: Vec<Level>,
-    /// What was asked for, until the first step.
+    stack: Vec<DirectoryFrame>,
+    /// The entry, path and row at which the check starts. The first step takes it.
     start: Option<(EntryRef, Vec<u8>, InodeRow)>,
     looked: FsckProgress,
-    /// The directory and the snapshot that the check is in, if it is not in the present.
+    /// The directory and id of the snapshot being checked, or `None` for the live tree.
     snapshot: Option<(InodeId, SnapshotId)>,
 }
 
 impl Fsck {
-    /// Of what is at `place` and below.
+    /// Starts a check of the subtree at `place`.
     ///
     /// # Errors
-    /// Nothing is there, or it is not for the caller to list: who may see everything may check everything.
+    /// Fails if `place` does not exist, or if the caller is not the superuser: the check reveals every name.
     pub fn new(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Self, QueryError> {
         caller.check_superuser(|| path::show(place))?;
         let (snapshot, (slot, row)) = match snapshots::split_path(view, place)? {
             Some((id, inside)) => {
-                let past = SnapshotView::open(view, caller, inside.base, id)?;
-                (Some((inside.base, id)), resolve::find(&past, caller, &inside)?)
+                let snapshot_view = SnapshotView::open(view, caller, inside.base, id)?;
+                (Some((inside.base, id)), resolve::find(&snapshot_view, caller, &inside)?)
             }
             None => (None, resolve::find(view, caller, place)?),
         };
         let path = path::show(place).into_bytes();
-        Ok(Self { levels: Vec::new(), start: Some((slot, path, row)), looked: FsckProgress::default(), snapshot })
+        Ok(Self { stack: Vec::new(), start: Some((slot, path, row)), looked: FsckProgress::default(), snapshot })
     }
 
     pub const fn looked(&self) -> FsckProgress {
         self.looked
     }
 
-    /// Looks at about `rows` more entries and extents, and tells what there is to tell. True: that was all.
+    /// Checks about `rows` more entries and extents, and passes each finding to `report`. Returns `true` if the check
+    /// is complete.
     ///
     /// # Errors
-    /// The store failed; a row that is damaged is told instead.
+    /// Fails if the store fails. A damaged row is reported as a finding instead.
     pub fn step(
         &mut self,
         view: &impl View,
         facts: &Facts,
         rows: usize,
-        tell: &mut impl FnMut(PathFinding),
+        report: &mut impl FnMut(PathFinding),
     ) -> Result<bool, ViewError> {
-        let Some((directory, id)) = self.snapshot else { return self.advance(Check { view, facts, tell, left: rows }) };
-        let past = match SnapshotView::open(view, Caller::SYSTEM, directory, id) {
-            Ok(past) => past,
+        let Some((directory, id)) = self.snapshot else {
+            return self.advance(FsckStep { view, facts, report, budget: rows });
+        };
+        let snapshot_view = match SnapshotView::open(view, Caller::SYSTEM, directory, id) {
+            Ok(snapshot_view) => snapshot_view,
             Err(QueryError::View(error)) => return Err(error),
             Err(QueryError::Refused(error)) => unreachable!("all steps read the state in which it was found: {error}"),
         };
         // The sums of a snapshot include noncurrent versions and exclude hard links that count elsewhere, and an open block is hidden.
-        let mut tell = |finding: PathFinding| match finding.what {
+        let mut report = |finding: PathFinding| match finding.what {
             FindingKind::Broken(BrokenInvariant::Sums { .. } | BrokenInvariant::Extents { .. }) => {}
-            FindingKind::Broken(_) | FindingKind::Block { .. } => tell(finding),
+            FindingKind::Broken(_) | FindingKind::Block { .. } => report(finding),
         };
-        self.advance(Check { view: &past, facts, tell: &mut tell, left: rows })
+        self.advance(FsckStep { view: &snapshot_view, facts, report: &mut report, budget: rows })
     }
 
-    fn advance<V: View, T: FnMut(PathFinding)>(&mut self, mut check: Check<'_, V, T>) -> Result<bool, ViewError> {
+    fn advance<V: View, T: FnMut(PathFinding)>(&mut self, mut check: FsckStep<'_, V, T>) -> Result<bool, ViewError> {
         if let Some((slot, path, row)) = self.start.take() {
-            self.inode(&mut check, &slot, path, row)?;
+            self.check_inode(&mut check, &slot, path, row)?;
         }
-        while check.left > 0 {
-            let Some(level) = self.levels.last_mut() else { return Ok(true) };
-            match level.next(&mut check)? {
-                Some((key, value)) => self.entry(&mut check, &key, &value)?,
+        while check.budget > 0 {
+            let Some(frame) = self.stack.last_mut() else { return Ok(true) };
+            match frame.next(&mut check)? {
+                Some((key, value)) => self.check_entry(&mut check, &key, &value)?,
                 None => {
-                    let level = self.levels.pop().expect("just looked at");
-                    if let Some(above) = self.levels.last_mut() {
-                        add(&mut above.counted, level.counted);
+                    let frame = self.stack.pop().expect("just looked at");
+                    if let Some(parent) = self.stack.last_mut() {
+                        add_usage(&mut parent.counted, frame.counted);
                     }
-                    level.finish(&mut check);
+                    frame.finish(&mut check);
                 }
             }
         }
-        Ok(self.levels.is_empty())
+        Ok(self.stack.is_empty())
     }
 
-    fn entry<V: View, T: FnMut(PathFinding)>(
+    fn check_entry<V: View, T: FnMut(PathFinding)>(
         &mut self,
-        check: &mut Check<'_, V, T>,
+        check: &mut FsckStep<'_, V, T>,
         key: &[u8],
         value: &[u8],
     ) -> Result<(), ViewError> {
-        check.left = check.left.saturating_sub(1);
-        let level = self.levels.last_mut().expect("the entry is of the last one");
+        check.budget = check.budget.saturating_sub(1);
+        let frame = self.stack.last_mut().expect("the entry is of the last one");
         let name = key::name_of(key)?;
         let is_listed = !key::is_noncurrent_name(name);
-        level.counted.entries += u64::from(is_listed);
-        level.told.entries += u64::from(is_listed);
-        let slot = EntryRef { directory: level.inode, name: name.to_vec() };
-        let mut path = level.path.clone();
+        frame.counted.entries += u64::from(is_listed);
+        frame.from_children.entries += u64::from(is_listed);
+        let slot = EntryRef { directory: frame.inode, name: name.to_vec() };
+        let mut path = frame.path.clone();
         if path.last() != Some(&b'/') {
             path.push(b'/');
         }
@@ -203,82 +206,83 @@ impl Fsck {
         }
         match check.entry_of(key, value) {
             Err(ViewError::Store(reason)) => return Err(ViewError::Store(reason)),
-            Err(damaged) => check.broken(&path, InodeId::NONE, BrokenInvariant::Unreadable(damaged)),
+            Err(damaged) => check.report_broken(&path, InodeId::NONE, BrokenInvariant::Unreadable(damaged)),
             Ok((row, is_reference)) => {
                 let back = key::back_link(row.inode, &slot);
                 if is_reference && check.view.get(&back)?.is_none() {
-                    check.broken(&path, row.inode, BrokenInvariant::NoWayBack);
+                    check.report_broken(&path, row.inode, BrokenInvariant::MissingBackLink);
                 }
-                self.inode(check, &slot, path, row)?;
+                self.check_inode(check, &slot, path, row)?;
             }
         }
         Ok(())
     }
 
-    /// `slot`: where it was found, and counts if that is the name it counts under.
-    fn inode<V: View, T: FnMut(PathFinding)>(
+    /// Checks the inode that was found at `slot`. A file is counted only if that is its counting name.
+    fn check_inode<V: View, T: FnMut(PathFinding)>(
         &mut self,
-        check: &mut Check<'_, V, T>,
+        check: &mut FsckStep<'_, V, T>,
         slot: &EntryRef,
         path: Vec<u8>,
         row: InodeRow,
     ) -> Result<(), ViewError> {
         let inode = row.inode;
-        if row.body == Body::Directory {
-            let Some(directory) = check.told(&path, inode, |view| view.need::<DirectoryRow>(&key::directory(inode)))?
+        if row.body == InodeBody::Directory {
+            let Some(directory) =
+                check.read_or_report(&path, inode, |view| view.require::<DirectoryRow>(&key::directory(inode)))?
             else {
                 return Ok(());
             };
             if (directory.parent, &directory.name) != (slot.directory, &slot.name) {
-                check.broken(&path, inode, BrokenInvariant::OtherWayBack);
+                check.report_broken(&path, inode, BrokenInvariant::WrongBackLink);
             }
-            if let Some(above) = self.levels.last_mut() {
-                above.subdirectories += 1;
-                above.counted.directories += 1;
-                above.told.directories += 1;
-                add(&mut above.told, directory.usage);
+            if let Some(parent) = self.stack.last_mut() {
+                parent.subdirectories += 1;
+                parent.counted.directories += 1;
+                parent.from_children.directories += 1;
+                add_usage(&mut parent.from_children, directory.usage);
             }
             self.looked.directories += 1;
-            self.levels.push(Level::new(inode, path, directory));
+            self.stack.push(DirectoryFrame::new(inode, path, directory));
             return Ok(());
         }
-        let Some(link) = check.told(&path, inode, |view| view.link(inode))? else { return Ok(()) };
+        let Some(link) = check.read_or_report(&path, inode, |view| view.link(inode))? else { return Ok(()) };
         let Some(link) = link else {
-            check.broken(&path, inode, BrokenInvariant::NoWayBack);
+            check.report_broken(&path, inode, BrokenInvariant::MissingBackLink);
             return Ok(());
         };
         if (link.parent, &link.name) != (slot.directory, &slot.name) {
             if row.names.is_none() {
-                check.broken(&path, inode, BrokenInvariant::OtherWayBack);
+                check.report_broken(&path, inode, BrokenInvariant::WrongBackLink);
             }
             return Ok(());
         }
         self.looked.files += 1;
-        let mut own = Usage { files: 1, ..Usage::default() };
-        if let Body::File(file) = &row.body {
-            own.bytes = file.length.get();
-            own.raw_bytes = file.length.get() * u64::from(file.replication);
+        let mut file_usage = Usage { files: 1, ..Usage::default() };
+        if let InodeBody::File(file) = &row.body {
+            file_usage.bytes = file.length.get();
+            file_usage.raw_bytes = file.length.get() * u64::from(file.replication);
         }
-        if let Some(above) = self.levels.last_mut() {
-            add(&mut above.counted, own);
-            add(&mut above.told, own);
+        if let Some(parent) = self.stack.last_mut() {
+            add_usage(&mut parent.counted, file_usage);
+            add_usage(&mut parent.from_children, file_usage);
         }
-        if let Body::File(file) = &row.body {
+        if let InodeBody::File(file) = &row.body {
             self.looked.bytes += file.length.get();
-            self.looked.blocks += check.file(&path, inode, file)?;
+            self.looked.blocks += check.check_file(&path, inode, file)?;
         }
         Ok(())
     }
 }
 
-impl Level {
+impl DirectoryFrame {
     fn new(inode: InodeId, path: Vec<u8>, row: DirectoryRow) -> Self {
         Self {
             inode,
             path,
             row,
             counted: Usage::default(),
-            told: Usage::default(),
+            from_children: Usage::default(),
             subdirectories: 0,
             after: Vec::new(),
             entries: VecDeque::new(),
@@ -286,57 +290,60 @@ impl Level {
         }
     }
 
-    fn next<V: View, T: FnMut(PathFinding)>(&mut self, check: &mut Check<'_, V, T>) -> Result<Option<Row>, ViewError> {
+    fn next<V: View, T: FnMut(PathFinding)>(
+        &mut self,
+        check: &mut FsckStep<'_, V, T>,
+    ) -> Result<Option<Row>, ViewError> {
         if self.entries.is_empty() && !self.read_to_end {
             let mut range = key::all_entries(self.inode);
             if !self.after.is_empty() {
                 range = range.after(std::mem::take(&mut self.after));
             }
-            let page: Page = check.view.page(&range, ENTRIES)?;
-            self.read_to_end = page.len() < ENTRIES;
+            let page: Page = check.view.page(&range, ENTRY_PAGE)?;
+            self.read_to_end = page.len() < ENTRY_PAGE;
             self.after = page.last().map(|(key, _)| key.clone()).unwrap_or_default();
             self.entries = page.into();
         }
         Ok(self.entries.pop_front())
     }
 
-    /// Compares what was counted with what the directory says of itself.
-    fn finish<V: View, T: FnMut(PathFinding)>(self, check: &mut Check<'_, V, T>) {
+    /// Compares the counted usage and subdirectories with the values stored in the directory.
+    fn finish<V: View, T: FnMut(PathFinding)>(self, check: &mut FsckStep<'_, V, T>) {
         let stored = self.row.usage;
         let counted = self.counted;
-        if stored != counted && stored != self.told {
-            check.broken(&self.path, self.inode, BrokenInvariant::Sums { stored, counted });
+        if stored != counted && stored != self.from_children {
+            check.report_broken(&self.path, self.inode, BrokenInvariant::Sums { stored, counted });
         }
         if let Some(stored) = self.row.subdirectories.filter(|stored| *stored != self.subdirectories) {
             let counted = self.subdirectories;
-            check.broken(&self.path, self.inode, BrokenInvariant::Subdirectories { stored, counted });
+            check.report_broken(&self.path, self.inode, BrokenInvariant::Subdirectories { stored, counted });
         }
     }
 }
 
-/// Adds what is below a directory, at any depth. Its direct entries are its own.
-const fn add(sums: &mut Usage, below: Usage) {
-    sums.files += below.files;
-    sums.directories += below.directories;
-    sums.bytes += below.bytes;
-    sums.raw_bytes += below.raw_bytes;
+/// Adds the recursive counters of `below`. `entries` counts only direct children and is left unchanged.
+const fn add_usage(usage: &mut Usage, below: Usage) {
+    usage.files += below.files;
+    usage.directories += below.directories;
+    usage.bytes += below.bytes;
+    usage.raw_bytes += below.raw_bytes;
 }
 
-/// One step: the state, and whom to tell.
-struct Check<'a, V, T> {
+/// The context of one step: the state, the receiver of findings, and the remaining number of rows.
+struct FsckStep<'a, V, T> {
     view: &'a V,
     facts: &'a Facts,
-    tell: &'a mut T,
-    left: usize,
+    report: &'a mut T,
+    budget: usize,
 }
 
-impl<V: View, T: FnMut(PathFinding)> Check<'_, V, T> {
-    fn broken(&mut self, path: &[u8], inode: InodeId, broken: BrokenInvariant) {
-        (self.tell)(PathFinding { path: path.to_vec(), inode, what: FindingKind::Broken(broken) });
+impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
+    fn report_broken(&mut self, path: &[u8], inode: InodeId, broken: BrokenInvariant) {
+        (self.report)(PathFinding { path: path.to_vec(), inode, what: FindingKind::Broken(broken) });
     }
 
-    /// The answer, or nothing once a damaged row has been told of.
-    fn told<R>(
+    /// Returns the result of `read`. If a row is damaged, reports it and returns `None`.
+    fn read_or_report<R>(
         &mut self,
         path: &[u8],
         inode: InodeId,
@@ -346,66 +353,66 @@ impl<V: View, T: FnMut(PathFinding)> Check<'_, V, T> {
             Ok(row) => Ok(Some(row)),
             Err(ViewError::Store(reason)) => Err(ViewError::Store(reason)),
             Err(damaged) => {
-                self.broken(path, inode, BrokenInvariant::Unreadable(damaged));
+                self.report_broken(path, inode, BrokenInvariant::Unreadable(damaged));
                 Ok(None)
             }
         }
     }
 
-    /// The row that an entry stands for, and whether that is elsewhere.
+    /// Returns the inode row of an entry, and whether the entry is a reference to a shared row.
     fn entry_of(&self, key: &[u8], value: &[u8]) -> Result<(InodeRow, bool), ViewError> {
         match codec::decode(key, value)? {
             EntryRow::Inode(row) => Ok((row, false)),
-            EntryRow::Reference(inode) => Ok((self.view.need_shared(inode)?, true)),
+            EntryRow::Reference(inode) => Ok((self.view.require_shared(inode)?, true)),
         }
     }
 
-    /// The content of a file: how many blocks it lies in.
-    fn file(&mut self, path: &[u8], inode: InodeId, file: &FileBody) -> Result<u64, ViewError> {
+    /// Checks the extents of a file, and returns the number of those whose block exists.
+    fn check_file(&mut self, path: &[u8], inode: InodeId, file: &FileBody) -> Result<u64, ViewError> {
         let mut range = key::extents(inode);
         let mut end = 0;
         let mut counted = 0;
         let mut blocks = 0;
         loop {
-            let page = self.view.page(&range, EXTENTS)?;
-            self.left = self.left.saturating_sub(page.len());
+            let page = self.view.page(&range, EXTENT_PAGE)?;
+            self.budget = self.budget.saturating_sub(page.len());
             for (key, value) in &page {
                 counted += 1;
                 let offset = key::offset_of(key)?;
-                let extent = self.told(path, inode, |_| codec::decode::<ExtentRow>(key, value))?;
+                let extent = self.read_or_report(path, inode, |_| codec::decode::<ExtentRow>(key, value))?;
                 let Some(extent) = extent else { continue };
                 if offset < end {
-                    self.broken(path, inode, BrokenInvariant::Overlap { offset });
+                    self.report_broken(path, inode, BrokenInvariant::Overlap { offset });
                 }
-                let Some(block) = self.told(path, inode, |view| view.block(extent.block))? else { continue };
+                let Some(block) = self.read_or_report(path, inode, |view| view.block(extent.block))? else { continue };
                 match block {
                     Some(row) => {
                         blocks += 1;
-                        end = offset + self.extent(path, inode, file, offset, &extent, row);
+                        end = offset + self.check_extent(path, inode, file, offset, &extent, row);
                     }
-                    None => self.broken(path, inode, BrokenInvariant::NoBlock { offset, block: extent.block }),
+                    None => self.report_broken(path, inode, BrokenInvariant::NoBlock { offset, block: extent.block }),
                 }
             }
             match page.last() {
-                Some((key, _)) if page.len() == EXTENTS => range = range.after(key.clone()),
+                Some((key, _)) if page.len() == EXTENT_PAGE => range = range.after(key.clone()),
                 _ => break,
             }
         }
         match &file.data {
-            Data::Blocks { extents, .. } if *extents != counted => {
-                self.broken(path, inode, BrokenInvariant::Extents { stored: *extents, counted });
+            FileData::Blocks { extents, .. } if *extents != counted => {
+                self.report_broken(path, inode, BrokenInvariant::Extents { stored: *extents, counted });
             }
-            // One that is being continued has a block that repeats the content.
-            Data::Inline { next_block: None, .. } if counted != 0 => {
-                self.broken(path, inode, BrokenInvariant::Extents { stored: 0, counted });
+            // An inline file that is being appended to has a block that repeats its content.
+            FileData::Inline { next_block: None, .. } if counted != 0 => {
+                self.report_broken(path, inode, BrokenInvariant::Extents { stored: 0, counted });
             }
-            Data::Blocks { .. } | Data::Inline { .. } => {}
+            FileData::Blocks { .. } | FileData::Inline { .. } => {}
         }
         Ok(blocks)
     }
 
-    /// How many bytes of the file the extent holds.
-    fn extent(
+    /// Checks and reports one extent, and returns its length in bytes.
+    fn check_extent(
         &mut self,
         path: &[u8],
         inode: InodeId,
@@ -417,22 +424,26 @@ impl<V: View, T: FnMut(PathFinding)> Check<'_, V, T> {
         let block = extent.block;
         let length = if extent.length == ByteSize::ZERO { row.length } else { extent.length };
         if offset + length.get() > file.length.get() {
-            self.broken(path, inode, BrokenInvariant::BehindTheEnd { offset, length: file.length });
+            self.report_broken(path, inode, BrokenInvariant::ExtentBeyondEof { offset, length: file.length });
         }
         if extent.block_offset.get() + length.get() > row.length.get() {
-            self.broken(path, inode, BrokenInvariant::OutOfBlock { offset, block });
+            self.report_broken(path, inode, BrokenInvariant::OutOfBlock { offset, block });
         }
         if row.live < length && row.preserved.is_none() {
-            self.broken(path, inode, BrokenInvariant::LiveBytes { offset, block, live: row.live, held: length });
+            self.report_broken(path, inode, BrokenInvariant::LiveBytes { offset, block, live: row.live, held: length });
         }
         if row.wanted < file.replication {
-            self.broken(path, inode, BrokenInvariant::Wanted { block, wanted: row.wanted, asked: file.replication });
-        } else if !row.wanted().covers(file.wanted()) {
-            self.broken(path, inode, BrokenInvariant::Spread { block });
+            self.report_broken(
+                path,
+                inode,
+                BrokenInvariant::Wanted { block, wanted: row.wanted, required: file.replication },
+            );
+        } else if !row.requirements().covers(file.requirements()) {
+            self.report_broken(path, inode, BrokenInvariant::Spread { block });
         }
         let health = repair::health(&row, self.facts);
         let what = FindingKind::Block { offset, length, block, row, health };
-        (self.tell)(PathFinding { path: path.to_vec(), inode, what });
+        (self.report)(PathFinding { path: path.to_vec(), inode, what });
         length.get()
     }
 }

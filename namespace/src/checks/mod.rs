@@ -1,4 +1,4 @@
-//! Consistency of a whole state.
+//! Consistency checks of a whole state.
 
 pub mod fsck;
 #[cfg(any(test, feature = "invariants"))]

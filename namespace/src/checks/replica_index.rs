@@ -11,7 +11,7 @@ use crate::model::{BlockRow, Rows, View, ViewError, codec, key};
 /// A verification in progress. All its steps must read one state.
 #[derive(Debug)]
 pub struct IndexCheck {
-    unread: Vec<key::Range>,
+    unread: Vec<key::KeyRange>,
     /// The differences in blocks and in bytes, which end at zero for a correct index.
     volumes: BTreeMap<StorageId, (Digest, i128)>,
 }

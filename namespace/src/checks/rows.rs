@@ -1,4 +1,4 @@
-//! Any row, whatever it holds.
+//! Decodes and re-encodes rows of any kind.
 
 use minicbor::{Decode, Encode};
 use types::{SessionId, SnapshotId, VersionId};
@@ -22,7 +22,7 @@ use crate::model::{
 /// Reads a row and returns its value as this version writes it.
 ///
 /// # Errors
-/// When the key or the value is damaged.
+/// Fails if the key or the value is damaged.
 pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
     fn rewrite<T: Encode<()> + for<'b> Decode<'b, ()>>(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
         codec::decode::<T>(key, value).map(|row| codec::encode(&row))
@@ -162,7 +162,7 @@ pub fn rewrite_row(key: &[u8], value: &[u8]) -> Result<Vec<u8>, ViewError> {
     rewrite(key, value)
 }
 
-/// Every row of a state is one that this module knows, and is written as it reads.
+/// Asserts that every row has a known kind and re-encodes to the same bytes.
 #[cfg(test)]
 pub(crate) fn check(state: &crate::model::MemoryView) {
     for (key, value) in state.rows() {
@@ -178,7 +178,7 @@ mod tests {
     use crate::model::DeletedReplica;
 
     #[test]
-    fn a_removal_is_read_with_and_without_its_length() {
+    fn removal_decodes_with_and_without_length() {
         let block = BlockId::new(InodeId::new(7), 0);
         let replica = DeletedReplica { due: Timestamp::EPOCH, block, generation: GenStamp::new(1) };
         let key = key::removal(StorageId::from_bytes([1; 16]), &replica);

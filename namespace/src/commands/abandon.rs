@@ -4,9 +4,9 @@ use types::InodeId;
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
-/// Gives up a file without a name: it is removed with its blocks.
+/// Discards an unnamed file that the session is writing, together with its blocks.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Abandon {
     #[n(0)]
@@ -19,7 +19,7 @@ impl Operation for Abandon {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let open = OpenFile::of_session(txn, self.inode)?;
+        let open = FileUnderLease::of_session(txn, self.inode)?;
         if open.has_name() {
             return Err(Error::AlreadyNamed { inode: self.inode }.into());
         }

@@ -4,10 +4,10 @@ use types::{BlockId, ByteSize, InodeId};
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
-/// Drops the block being written, whose pipeline never came up, so that `AddBlock` can choose other datanodes. Refused
-/// once a byte of it is visible.
+/// Drops the open block after its pipeline could not be set up, so that `AddBlock` can choose other datanodes. Refused
+/// if any byte of the block is visible.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AbandonBlock {
     #[n(0)]
@@ -23,7 +23,7 @@ impl Operation for AbandonBlock {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let block = self.block;
-        let mut open = OpenFile::of_session(txn, self.inode)?;
+        let mut open = FileUnderLease::of_session(txn, self.inode)?;
         let row = open.writing_block(txn, block)?;
         if row.length > ByteSize::ZERO {
             return Err(Error::BlockVisible { block, length: row.length }.into());

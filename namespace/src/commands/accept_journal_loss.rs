@@ -19,12 +19,12 @@ impl Operation for AcceptJournalLoss {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let shown = || path::show(&self.place);
+        let display = || path::show(&self.place);
         let (_, row) = resolve::find_inode(&txn.rows, txn.caller, &self.place)?;
-        txn.caller.check_owner(&row, shown)?;
+        txn.caller.check_owner(&row, display)?;
         let journal = journals::journal_of(&txn.rows, row.inode)?;
         let journal = journal.filter(|journal| journal.writer().is_none());
-        let journal = journal.ok_or_else(|| JournalError::NotRecovering { place: shown() })?;
+        let journal = journal.ok_or_else(|| JournalError::NotRecovering { place: display() })?;
         journals::save(txn, &JournalRow { accepts_loss: true, ..journal });
         Ok(Reply::Done)
     }

@@ -9,14 +9,14 @@ use crate::rules::transaction::Transaction;
 /// Removes the incidents that an operator has seen.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AcknowledgeIncidents {
-    /// Incidents with a later event stay.
+    /// The time up to which incidents are acknowledged. Incidents with a later event are kept.
     #[n(0)]
     pub until: Timestamp,
 }
 
 impl Operation for AcknowledgeIncidents {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("AcknowledgeIncidents")
     }
 

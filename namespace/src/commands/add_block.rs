@@ -4,7 +4,7 @@ use types::InodeId;
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, BlockDone, BlockLocation, Error, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
 /// Commits the block being written, if any, and begins the next.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -15,7 +15,7 @@ pub struct AddBlock {
     pub previous: Option<BlockDone>,
     #[n(2)]
     pub targets: Vec<BlockLocation>,
-    /// A block with fewer finished replicas is not committed.
+    /// The number of finalized replicas that the previous block needs before the file can be flushed or closed.
     #[n(3)]
     pub min_replicas: u8,
 }
@@ -26,13 +26,13 @@ impl Operation for AddBlock {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let mut open = OpenFile::of_session(txn, self.inode)?;
+        let mut open = FileUnderLease::of_session(txn, self.inode)?;
         if let Some(done) = &self.previous {
             if done.length.get() == 0 {
-                let limit = open.row.need_file()?.block_size;
+                let limit = open.row.require_file()?.block_size;
                 return Err(Error::BlockLength { block: done.block, length: done.length, limit }.into());
             }
-            open.finish_block_in_need(txn, done, self.min_replicas)?;
+            open.finish_block_degraded(txn, done, self.min_replicas)?;
         }
         let block = open.begin_block(txn, &self.targets)?;
         open.save(txn)?;

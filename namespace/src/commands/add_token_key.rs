@@ -6,15 +6,14 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Outcome, Reply, Rows, TokenKeysRow, View, key};
 use crate::rules::transaction::Transaction;
 
-/// Adds a key of block tokens behind the newest one. Changes nothing if that is another one by now. Issued by the
-/// leader.
+/// Appends a signing key for block tokens. Does nothing if the newest key is no longer `after`. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AddTokenKey {
     #[n(0)]
     pub secret: Secret,
     #[n(1)]
     pub after: u32,
-    /// Keys that nothing was signed with since then go.
+    /// The cutoff for old keys: those that have not signed anything since this time are removed.
     #[n(2)]
     pub unused_since: Timestamp,
 }

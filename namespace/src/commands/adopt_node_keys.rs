@@ -7,7 +7,7 @@ use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, View, key};
 use crate::rules::identities;
 use crate::rules::transaction::Transaction;
 
-/// Registers the keys of the nodes that a cluster begins with. Changes nothing once a node has a key. Issued by the leader.
+/// Registers the keys of a cluster's initial nodes. Does nothing if any node already has a key. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AdoptNodeKeys {
     #[n(0)]
@@ -31,7 +31,7 @@ impl Operation for AdoptNodeKeys {
             if txn.rows.get(&key::node_key(name))?.is_some() {
                 return Err(Error::NodeHasKey { name: name.clone() }.into());
             }
-            identities::give(txn, public, &KeyHolder::Node { name: name.clone() })?;
+            identities::register_key(txn, public, &KeyHolder::Node { name: name.clone() })?;
             txn.put(key::node_key(name), &NodeKeyRow { key: *public, datanode: None });
         }
         Ok(Reply::Done)

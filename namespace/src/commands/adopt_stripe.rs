@@ -11,7 +11,7 @@ use crate::model::{
 };
 use crate::rules::stripes;
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
 /// Adds a stripe that was created after the backup from which the state was restored. Issued by the leader.
 ///
@@ -131,7 +131,7 @@ fn commit_if_open<V: View>(txn: &mut Transaction<'_, V>, member: &DescribedBlock
     let lease = txn.rows.lease(block.inode())?.filter(|lease| lease.block == Some(block.number()));
     let Some((lease, row)) = lease.zip(txn.rows.block(block)?.filter(is_earlier)) else { return Ok(()) };
     let replicas = row.replicas.iter().map(|location| location.storage).collect();
-    let mut file = OpenFile::load(txn, block.inode(), lease)?;
+    let mut file = FileUnderLease::load(txn, block.inode(), lease)?;
     file.finish_recovered(txn, &BlockDone { block, generation, length, replicas }, row)?;
     file.close(txn)?;
     txn.waive_quotas();

@@ -5,10 +5,11 @@ use crate::model::{AuditedOperation, BlockLocation, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::{pending, tree};
 
-/// Allocates blocks in advance, one for each list of targets. They belong to the session, and to no file yet.
+/// Preallocates one block for each list of targets. The blocks belong to the session until they are committed to a
+/// file.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AllocateBlocks {
-    /// Replicas that the files want which they are for.
+    /// The replication factor of the files that will use the blocks.
     #[n(0)]
     pub wanted: u8,
     #[n(1)]

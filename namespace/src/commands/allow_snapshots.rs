@@ -42,7 +42,7 @@ impl Operation for AllowSnapshots {
         } else {
             txn.put(key::snapshot_settings(inode), &SnapshotSettings { limit, ..settings });
         }
-        let mut directory: DirectoryRow = txn.rows.need(&key::directory(inode))?;
+        let mut directory: DirectoryRow = txn.rows.require(&key::directory(inode))?;
         directory.set_protection(DirectoryProtection { allows_snapshots: limit > 0, ..directory.protection() });
         txn.put_directory(inode, &directory);
         Ok(Reply::Done)

@@ -2,13 +2,15 @@ use minicbor::{Decode, Encode};
 use types::ByteSize;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Body, Data, Error, Holder, Outcome, Reply, Right, Rows, View, Where, key, path};
+use crate::model::{
+    AuditedOperation, Error, FileData, Holder, InodeBody, Outcome, Reply, Right, Rows, View, Where, key, path,
+};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::{self, OpenFile};
+use crate::rules::writer::{self, FileUnderLease};
 
-/// Opens a closed file for writing at its end. What is appended goes into new blocks: the existing ones stay as they
-/// are. A file whose holder's soft limit has passed is taken from it first.
+/// Opens a file for appending. New data goes into new blocks, and existing blocks never change. A lease whose soft
+/// limit has passed is revoked first.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Append {
     #[n(0)]
@@ -24,19 +26,19 @@ impl Operation for Append {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let place = &self.place;
-        let session = txn.need_session()?;
+        let session = txn.require_session()?;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
-        let shown = || path::show(place);
-        let (inode, Body::File(file)) = (row.inode, &row.body) else {
+        let display = || path::show(place);
+        let (inode, InodeBody::File(file)) = (row.inode, &row.body) else {
             return Err(resolve::not_a_file(place, &row)?.into());
         };
-        txn.caller.check(&row, Right::Write, shown)?;
-        if let Data::Inline { content, .. } = &file.data
+        txn.caller.check(&row, Right::Write, display)?;
+        if let FileData::Inline { content, .. } = &file.data
             && content.len() as u64 > file.block_size.get()
         {
             let length = ByteSize::new(content.len() as u64);
             let block_size = file.block_size;
-            return Err(Error::InlineBeyondBlock { place: shown(), length, block_size }.into());
+            return Err(Error::InlineBeyondBlock { place: display(), length, block_size }.into());
         }
         let lease = if file.writing { txn.rows.lease(inode)? } else { None };
         if let Some(lease) = lease {
@@ -44,13 +46,13 @@ impl Operation for Append {
                 return Ok(Reply::Lease { recovering: true });
             }
             writer::check_soft_limit(txn, place, &lease, self.holder)?;
-            if OpenFile::load(txn, inode, lease)?.take_over(txn)? {
+            if FileUnderLease::load(txn, inode, lease)?.take_over(txn)? {
                 return Ok(Reply::Lease { recovering: true });
             }
         }
         let lease = txn.new_lease(file.length)?;
-        let mut open = OpenFile::load(txn, inode, lease)?;
-        open.row.need_file_mut()?.writing = true;
+        let mut open = FileUnderLease::load(txn, inode, lease)?;
+        open.row.require_file_mut()?.writing = true;
         let attributes = open.row.attributes(None);
         txn.mark(key::open_file(session, inode));
         open.save(txn)?;

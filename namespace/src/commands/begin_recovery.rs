@@ -5,10 +5,10 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, View, key};
 use crate::rules::journals;
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
-/// Begins a new attempt to end the block that a lost writer left open. Its generation is higher than any before, which
-/// fences the writer and all earlier attempts. The journal of a removed file is dropped instead. Issued by the leader.
+/// Starts a new attempt to recover the block that a lost writer left open. It gets a higher generation, which fences
+/// the writer and all earlier attempts. The journal of a removed file is dropped instead. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct BeginRecovery {
     #[n(0)]
@@ -28,8 +28,8 @@ impl Operation for BeginRecovery {
                     journals::discard(txn, &journal)?;
                     return Ok(Reply::Done);
                 }
-                Some(_) => txn.rows.need(&key::block(self.block))?,
-                None => OpenFile::of_recovery(txn, self.block)?.1,
+                Some(_) => txn.rows.require(&key::block(self.block))?,
+                None => FileUnderLease::of_recovery(txn, self.block)?.1,
             };
         let generation = row.newest_generation().next();
         row.recovery = Some(generation);

@@ -5,7 +5,7 @@ use types::journal::MAX_LENGTH;
 use crate::commands::operation::Operation;
 use crate::commands::write_extents::WriteExtents;
 use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, Reply, View, Where};
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::journals;
 use crate::rules::transaction::Transaction;
 
@@ -18,7 +18,8 @@ pub struct CheckpointJournal {
     /// A position before the current checkpoint leaves that unchanged.
     #[n(1)]
     pub checkpoint: u64,
-    /// Its place is the inode of the file. Absent for the first checkpoint, which confirms that the replicas exist.
+    /// The extents to write, addressed to the inode of the file. `None` for the first checkpoint, which
+    /// confirms that the replicas exist.
     #[n(2)]
     pub write: Option<WriteExtents>,
 }
@@ -32,8 +33,8 @@ impl Operation for CheckpointJournal {
         let inode = self.block.inode();
         let place = Where { base: inode, path: Vec::new() };
         // First: reading the file makes a writer that has lost the journal wait for its recovery.
-        let attributes = Content::to_change(txn, &place)?.row.attributes(None);
-        let journal = journals::held_by(&txn.rows, self.block, txn.need_session()?)?;
+        let attributes = ContentEditor::to_change(txn, &place)?.row.attributes(None);
+        let journal = journals::held_by(&txn.rows, self.block, txn.require_session()?)?;
         if self.checkpoint > MAX_LENGTH.get() || self.write.as_ref().is_some_and(|write| write.place != place) {
             return Err(JournalError::BadRecords { inode }.into());
         }

@@ -7,7 +7,7 @@ use crate::model::{AuditedOperation, ClosedHandles, Error, Outcome, Reply, View}
 use crate::rules::handles;
 use crate::rules::transaction::Transaction;
 
-/// Closes handles of the session: all of them, or none if the session has not so many open.
+/// Closes handles of the session atomically. Fails if the session has fewer handles than are to be closed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CloseHandles {
     #[n(0)]
@@ -24,7 +24,7 @@ impl Operation for CloseHandles {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let session = txn.need_session()?;
+        let session = txn.require_session()?;
         if self.closed.len() > MAX_CLOSED {
             return Err(Error::TooManyClosed { limit: MAX_CLOSED as u32 }.into());
         }

@@ -27,7 +27,7 @@ impl Operation for CloseJournal {
         match journal
             .filter(|journal| journal.block == self.block && txn.session.is_none_or(|own| own == journal.session))
         {
-            Some(journal) if self.replay => journals::hand_over(txn, &journal)?,
+            Some(journal) if self.replay => journals::transfer_usage(txn, &journal)?,
             Some(journal) => journals::discard(txn, &journal)?,
             None => {}
         }

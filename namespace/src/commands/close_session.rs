@@ -7,8 +7,8 @@ use crate::model::limits::CLOSE_LEASES;
 use crate::model::{AuditedOperation, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 
-/// Ends a session at the request of its client: its leases are released as for an expired one, but at once. What is too
-/// much for one step is left to [`ExpireSession`].
+/// Ends a session at the request of its client, and releases its leases immediately. Work that exceeds one step is left
+/// to [`ExpireSession`].
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CloseSession {
     #[n(0)]

@@ -26,7 +26,7 @@ use crate::rules::{accounting, delegations, protection, quota};
 pub struct CommitDeferred {
     #[n(0)]
     pub changes: Vec<DeferredChange>,
-    /// Delegations that end, unless a change is refused.
+    /// The delegations to return. They are kept if a change is refused.
     #[n(1)]
     pub returned: Vec<InodeId>,
     /// The holder does not use its reserved inode numbers below this one.
@@ -40,7 +40,7 @@ pub struct DeferredChange {
     /// The delegated directory that covers it.
     #[n(0)]
     pub directory: InodeId,
-    /// Counts as no earlier than the grant and no later than the commit.
+    /// The time of the change. It is clamped between the times of the grant and the commit.
     #[n(1)]
     pub time: Timestamp,
     /// A reserved number, if it creates an inode.
@@ -76,7 +76,7 @@ pub enum DeferredCommand {
 }
 
 /// A delegation, and the inodes that were found to lie in it. Deferred changes move nothing out of it.
-struct Coverage {
+struct DelegationCoverage {
     row: DelegationRow,
     inside: BTreeSet<InodeId>,
 }
@@ -85,7 +85,7 @@ struct Coverage {
 #[derive(Default)]
 struct SharedWalks {
     ancestry: AncestryCache,
-    /// Changes of sums that have not reached these directories and the ones above them.
+    /// Usage changes that have not yet been applied to these directories and their ancestors.
     unsettled: Vec<(InodeId, UsageChange)>,
 }
 
@@ -100,7 +100,7 @@ impl Operation for CommitDeferred {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let session = txn.need_session()?;
+        let session = txn.require_session()?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
         holder.skip_to(self.next_inode);
         let mut used = BTreeMap::new();
@@ -136,7 +136,7 @@ impl DeferredChange {
         &self,
         txn: &mut Transaction<'_, V>,
         holder: &mut HolderRow,
-        used: &mut BTreeMap<InodeId, Coverage>,
+        used: &mut BTreeMap<InodeId, DelegationCoverage>,
         walks: &mut SharedWalks,
     ) -> Outcome<()> {
         let directory = self.directory;
@@ -145,9 +145,10 @@ impl DeferredChange {
         }
         let coverage = match used.entry(directory) {
             Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                new.insert(Coverage { row: txn.rows.need(&key::delegation(directory))?, inside: [directory].into() })
-            }
+            Entry::Vacant(new) => new.insert(DelegationCoverage {
+                row: txn.rows.require(&key::delegation(directory))?,
+                inside: [directory].into(),
+            }),
         };
         for place in self.command.places() {
             if !coverage.contains(&txn.rows, place.base)? {
@@ -187,7 +188,7 @@ impl DeferredChange {
     }
 }
 
-impl Coverage {
+impl DelegationCoverage {
     fn contains(&mut self, view: &impl View, inode: InodeId) -> Outcome<bool> {
         let mut passed = Vec::new();
         let mut at = inode;

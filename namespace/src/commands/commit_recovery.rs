@@ -4,14 +4,13 @@ use types::ByteSize;
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, BlockDone, Error, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
-/// Ends a block as the attempt to recover it found it, and closes the file or returns it to its named writer.
-/// Issued by the leader.
+/// Commits the result of a block recovery, and closes the file or returns it to its named writer. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CommitRecovery {
-    /// Its replicas are complete under the generation of the attempt, all with this length. Without any bytes the block is
-    /// dropped: then nobody may have been shown one.
+    /// The replicas that were finalized at this length under the recovery's generation. An empty block is dropped,
+    /// which is allowed only if none of its bytes were visible.
     #[n(0)]
     pub recovered: BlockDone,
 }
@@ -23,7 +22,7 @@ impl Operation for CommitRecovery {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let BlockDone { block, generation: given, length, .. } = self.recovered;
-        let (mut open, row) = OpenFile::of_recovery(txn, block)?;
+        let (mut open, row) = FileUnderLease::of_recovery(txn, block)?;
         if row.recovery != Some(given) {
             return Err(Error::StaleGeneration { block, given, current: row.newest_generation() }.into());
         }

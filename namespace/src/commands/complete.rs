@@ -5,9 +5,9 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, BlockDone, Destination, Error, Outcome, Reply, View, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
-/// Closes a file: commits its last block, gives up the lease, and names a file that had no name.
+/// Closes a file: commits its last block, releases the lease, and links an unnamed file at its destination.
 ///
 /// A gateway that has taken the lease of a named writer returns it instead, and the file stays open.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -18,7 +18,7 @@ pub struct Complete {
     pub last: Option<BlockDone>,
     #[n(2)]
     pub min_replicas: u8,
-    /// For a file without a name only.
+    /// The destination of an unnamed file. Must be `None` for a file that has a name.
     #[n(3)]
     pub publish: Option<Destination>,
     /// The modification time to record, instead of the time of the command.
@@ -37,14 +37,14 @@ impl Operation for Complete {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
-        let mut open = OpenFile::of_session(txn, inode)?;
+        let mut open = FileUnderLease::of_session(txn, inode)?;
         open.finish_content(txn, self.last.as_ref(), self.min_replicas)?;
         if let Some(writer) = open.lease.writer.filter(|writer| *writer != open.lease.session) {
-            open.row.need_file_mut()?.writing = true;
+            open.row.require_file_mut()?.writing = true;
             open.move_lease(txn, writer);
         }
         if let Some(mtime) = self.mtime {
-            open.row.need_file_mut()?.mtime = mtime;
+            open.row.require_file_mut()?.mtime = mtime;
         }
         match (open.has_name(), &self.publish) {
             (true, None) => {

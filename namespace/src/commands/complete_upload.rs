@@ -7,18 +7,17 @@ use types::{BlockId, ByteSize, ClusterLevel, InodeId};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_FILE, MAX_OBJECT_EXTENTS, MAX_PARTS};
 use crate::model::{
-    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Data, Error, ExtentRow, InodeRow, Layout,
-    ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
+    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Error, ExtentRow, FileData, InodeRow,
+    Layout, ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
 };
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
-use crate::rules::tree::{self, NewFile};
+use crate::rules::tree::{self, NewFileSpec};
 use crate::rules::versions::{KeyVersions, changes};
 use crate::rules::{classes, extents, upload};
 
-/// Puts an object at its key, of parts that were uploaded: parents, condition, content and all that belongs to it in
-/// one step. The other parts are removed. Repeated, it answers as before, as long as the object is still there as it
-/// was made.
+/// Assembles uploaded parts into an object, and removes the unused parts. The condition, parents, content and metadata
+/// are applied atomically. A repeated command gets the same reply as long as the object is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CompleteUpload {
     #[n(0)]
@@ -40,10 +39,10 @@ impl Operation for CompleteUpload {
         let completion = &self.completion;
         let name = &completion.upload;
         let bucket = bucket::open(&txn.rows, txn.caller, &name.bucket)?;
-        let key = Key::parse(&name.bucket, &name.key)?;
+        let key = ObjectKey::parse(&name.bucket, &name.key)?;
         let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?.map(|(_, row)| row);
         let upload_key = key::upload(bucket.inode, &name.key, name.id);
-        let Some(begun) = txn.rows.row::<UploadRow>(&upload_key)? else {
+        let Some(upload_row) = txn.rows.row::<UploadRow>(&upload_key)? else {
             let version = match changes::versioning_of(txn, &bucket)? {
                 Some(_) => KeyVersions::load(&txn.rows, txn.caller, &bucket, &key)?.latest(&txn.rows)?,
                 None => None,
@@ -51,23 +50,23 @@ impl Operation for CompleteUpload {
             return completed_before(completion, found, version.map(|latest| latest.version), &key);
         };
         bucket::check(completion.condition.as_ref(), found.as_ref(), &key)?;
-        let named = completion.class.or(begun.class);
-        let layout = Layout { class: named.or(completion.layout.class), ..completion.layout };
-        let (length, extents) = assemble(txn, name.id, &completion.parts, layout.wanted())?;
+        let requested_class = completion.class.or(upload_row.class);
+        let layout = Layout { class: requested_class.or(completion.layout.class), ..completion.layout };
+        let (length, extents) = assemble(txn, name.id, &completion.parts, layout.requirements())?;
         if let Some(class) = layout.class {
-            classify(txn, name.id, class, named.is_some())?;
+            classify(txn, name.id, class, requested_class.is_some())?;
         }
         upload::end(txn, upload_key, name.id)?;
-        let new = NewFile {
+        let new = NewFileSpec {
             ownership: completion.ownership,
             layout,
             mtime: txn.now,
             writing: false,
             length: ByteSize::new(length),
-            data: Data::Blocks { next_block: 0, extents },
+            data: FileData::Blocks { next_block: 0, extents },
         };
         let mut row = tree::new_file(txn, new)?;
-        // Its extents are there already.
+        // The extents were assembled under the id of the upload.
         row.inode = name.id;
         let Completion { etag, properties, attributes, part_list, .. } = completion;
         bucket::describe(txn, &mut row, Some(etag), properties, attributes, || key.show())?;
@@ -77,12 +76,13 @@ impl Operation for CompleteUpload {
     }
 }
 
-/// The object of this upload, if it is what is at the key (invariant 1 of module `upload`).
+/// Returns the reply for a repeated completion, if the object of this upload is still at the key (invariant 1 of module
+/// `upload`).
 fn completed_before(
     completion: &Completion,
     found: Option<InodeRow>,
     version: Option<ObjectVersion>,
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<Reply> {
     match found {
         Some(row) if row.inode == completion.upload.id && bucket::etag(&row)? == completion.etag => {
@@ -92,15 +92,15 @@ fn completed_before(
     }
 }
 
-/// Moves the extents of parts to an object, one part behind the other. Gives its length and the number of extents.
+/// Moves the extents of the parts to the object, in order. Returns its length and its number of extents.
 fn assemble<V: View>(
     txn: &mut Transaction<'_, V>,
     object: InodeId,
     parts: &[PartName],
     wanted: BlockRequirements,
 ) -> Outcome<(u64, u64)> {
-    let ascend = parts.windows(2).all(|two| two[0].number < two[1].number);
-    if parts.is_empty() || parts.len() > usize::from(MAX_PARTS) || !ascend {
+    let is_ascending = parts.windows(2).all(|pair| pair[0].number < pair[1].number);
+    if parts.is_empty() || parts.len() > usize::from(MAX_PARTS) || !is_ascending {
         return Err(Error::BadParts { limit: MAX_PARTS }.into());
     }
     let mut length = 0_u64;
@@ -132,7 +132,7 @@ fn classify<V: View>(txn: &mut Transaction<'_, V>, object: InodeId, class: Class
         *held.entry(extent.block).or_default() += extent.length.get();
     }
     for (block, bytes) in held {
-        let row: BlockRow = txn.rows.need(&key::block(block))?;
+        let row: BlockRow = txn.rows.require(&key::block(block))?;
         let is_shared = row.preserved.is_some() || row.live.get() > bytes;
         if row.class != Some(class) && (is_named || !is_shared) {
             txn.put_block(block, &BlockRow { class: Some(class), ..row });
@@ -153,9 +153,9 @@ fn move_extents<V: View>(
         let offset = start + key::offset_of(&key)?;
         txn.remove(key);
         txn.put(key::extent(object, offset), &extent);
-        if !part.wanted().covers(wanted) {
-            let mut block: BlockRow = txn.rows.need(&key::block(extent.block))?;
-            extents::raise(txn, extent.block, &mut block, wanted);
+        if !part.requirements().covers(wanted) {
+            let mut block: BlockRow = txn.rows.require(&key::block(extent.block))?;
+            extents::raise_requirements(txn, extent.block, &mut block, wanted);
             txn.put_block(extent.block, &block);
         }
     }

@@ -2,14 +2,14 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditSubject, AuditedOperation, Body, BucketLayout, BucketRow, DirectoryRow, Error, Outcome, Ownership, Reply,
+    AuditSubject, AuditedOperation, BucketLayout, BucketRow, DirectoryRow, Error, InodeBody, Outcome, Ownership, Reply,
     Right, Rows, View, Where, key, path,
 };
 use crate::rules::bucket::{self, MAX_BUCKET, MIN_BUCKET};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree};
 
-/// Makes a directory a bucket. A missing one is created; an existing one must be the caller's own.
+/// Turns a directory into a bucket, creating the directory if necessary. An existing one must belong to the caller.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateBucket {
     #[n(0)]
@@ -38,7 +38,7 @@ impl Operation for CreateBucket {
                 tree::check_add(txn, place, &slot)?;
                 tree::add_directory(txn, &slot, txn.caller.ownership(ownership))?
             }
-            Some(row) if row.body == Body::Directory => {
+            Some(row) if row.body == InodeBody::Directory => {
                 txn.caller.check_owner(&row, || path::show(place))?;
                 txn.caller.check(&row, Right::Write, || path::show(place))?;
                 row
@@ -47,12 +47,12 @@ impl Operation for CreateBucket {
         };
         let bucket = BucketRow { inode: row.inode, created: txn.now, layout: BucketLayout::Tree, sealing: None };
         txn.put(key::bucket(name), &bucket);
-        let directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        let directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
         Ok(Reply::Attributes { attributes: row.attributes(Some(&directory)) })
     }
 }
 
-/// The rules of S3 for new buckets.
+/// Checks a name against the S3 naming rules for new buckets.
 fn check_name(name: &str) -> Result<(), Error> {
     let bytes = name.as_bytes();
     let word = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();

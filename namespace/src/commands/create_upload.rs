@@ -5,11 +5,11 @@ use types::storage_class::ClassId;
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_XATTR_VALUE;
 use crate::model::{AuditSubject, AuditedOperation, Error, Outcome, Reply, UploadRow, View, key};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, upload};
 
-/// Begins an object that arrives in parts. Nothing of it is visible.
+/// Starts a multipart upload. The object is invisible until the upload is completed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CreateUpload {
     #[n(0)]
@@ -17,7 +17,7 @@ pub struct CreateUpload {
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub key: Vec<u8>,
-    /// What was said of the object when it was begun; not looked into.
+    /// Opaque metadata that is stored with the upload.
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub properties: Vec<u8>,
@@ -38,7 +38,7 @@ impl Operation for CreateUpload {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let name = &self.key;
         let record = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
-        let key = Key::parse(&self.bucket, name)?;
+        let key = ObjectKey::parse(&self.bucket, name)?;
         upload::check_put(&txn.rows, txn.caller, &record, &key)?;
         if self.properties.len() > MAX_XATTR_VALUE {
             let place = key.show();

@@ -15,7 +15,7 @@ pub struct DefineClass {
 
 impl Operation for DefineClass {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("DefineClass")
     }
 

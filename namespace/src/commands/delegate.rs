@@ -5,18 +5,18 @@ use types::{ByteSize, InodeId};
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_DELEGATION_DEPTH, MAX_DELEGATIONS};
 use crate::model::{
-    AuditedOperation, Body, DelegationRow, DirectoryRow, Error, Grant, InodeRow, Layout, Outcome, QueryError, Reply,
-    Rows, SnapshotSettings, View, Where, key,
+    AuditedOperation, DelegationRow, DirectoryRow, Error, Grant, InodeBody, InodeRow, Layout, Outcome, QueryError,
+    Reply, Rows, SnapshotSettings, View, Where, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{delegations, directory_policy, protection, resolve};
 
-/// Delegates a directory to the session. Others wait for its return before they read or change anything below.
+/// Delegates a directory to the session. Other sessions cannot access its subtree until the delegation ends.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Delegate {
     #[n(0)]
     pub directory: InodeId,
-    /// Of new files, as far as no directory has a policy.
+    /// The layout of new files. Directory policies override it.
     #[n(1)]
     pub layout: Layout,
     #[n(2)]
@@ -30,7 +30,7 @@ impl Operation for Delegate {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { directory, layout, inline_max } = *self;
-        let session = txn.need_session()?;
+        let session = txn.require_session()?;
         let (_, row) = resolve::find(&txn.rows, txn.caller, &Where { base: directory, path: Vec::new() })?;
         self.check(txn, &row)?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
@@ -58,12 +58,12 @@ impl Operation for Delegate {
 
 impl Delegate {
     fn check<V: View>(&self, txn: &Transaction<'_, V>, row: &InodeRow) -> Outcome<()> {
-        let reason = if row.body != Body::Directory {
+        let reason = if row.body != InodeBody::Directory {
             "it is not a directory"
         } else if row.inode == InodeId::ROOT {
             "all clients need the root"
         } else if !txn.caller.owns(row) || txn.caller.check_all(row, Permissions::ALL.bits(), String::new).is_err() {
-            // A holder can make others wait. An owner could also lock them out.
+            // A holder can block other clients, so only the owner qualifies, who could lock them out anyway.
             "only its owner gets it, with all rights"
         } else if row.default_acl.is_some() {
             "it has a default access control list"
@@ -84,7 +84,7 @@ impl Delegate {
             if path.len() == MAX_DELEGATION_DEPTH {
                 return Err(self.refusal("it lies too deep"));
             }
-            let DirectoryRow { parent, name, .. } = view.need(&key::directory(at))?;
+            let DirectoryRow { parent, name, .. } = view.require(&key::directory(at))?;
             path.push(Where { base: parent, path: name });
             at = parent;
         }

@@ -1,17 +1,17 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Body, EntryRef, Error, InodeRow, Outcome, Reply, View, Where, path};
+use crate::model::{AuditedOperation, EntryRef, Error, InodeBody, InodeRow, Outcome, Reply, View, Where, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree};
 
-/// Detaches an object from the tree in one step; what it held is freed in bounded `GcStep`s. A writer of it, or of
-/// anything below, loses its lease at the latest when garbage collection gets there; what it writes until then is lost.
+/// Detaches a file or subtree atomically. Its contents are freed later in bounded `GcStep`s. A writer of an affected
+/// file loses its lease at the latest when garbage collection reaches it, and its writes until then are lost.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Delete {
     #[n(0)]
     pub place: Where,
-    /// Without it, a directory must be empty.
+    /// Whether a non-empty directory may be removed.
     #[n(1)]
     pub recursive: bool,
 }
@@ -28,7 +28,7 @@ impl Operation for Delete {
     }
 }
 
-/// What is at a place, if the caller may remove it.
+/// Resolves a path, and checks that the caller may remove it.
 pub(super) fn removable<V: View>(
     txn: &Transaction<'_, V>,
     place: &Where,
@@ -39,7 +39,7 @@ pub(super) fn removable<V: View>(
         return Err(Error::RootFixed.into());
     }
     tree::check_remove(txn, place, &slot, &row)?;
-    if recursive && row.body == Body::Directory {
+    if recursive && row.body == InodeBody::Directory {
         txn.caller.check_remove_below(&txn.rows, &row, &path::show(place))?;
     }
     Ok((slot, row))

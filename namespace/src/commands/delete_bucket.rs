@@ -11,7 +11,7 @@ use crate::rules::key_listing::{self, KeyQuery};
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, bucket, resolve, tree};
 
-/// Removes a bucket without objects, and its directory. Implicit directories that others emptied go with it.
+/// Removes a bucket without objects, together with its directory and any empty implicit directories in it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DeleteBucket {
     #[n(0)]
@@ -46,7 +46,7 @@ impl Operation for DeleteBucket {
 }
 
 fn end_versioning<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Result<(), ViewError> {
-    let mut row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
+    let mut row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     if row.protection().versioning.is_none() {
         return Ok(());
     }

@@ -4,12 +4,12 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::changes;
 
-/// Removes the object at a key, and the implicit directories that it leaves empty. A missing object is no error, unless
-/// a condition requires one. In a bucket with versioning it adds a delete marker.
+/// Removes the object at a key, and the implicit directories that it leaves empty. A missing object is not an error,
+/// unless a condition requires one. In a bucket with versioning it adds a delete marker.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DeleteKey {
     #[n(0)]
@@ -31,7 +31,7 @@ impl Operation for DeleteKey {
     }
 }
 
-/// Deletes the object at a key. The superuser can restore it for as long as `keep` says.
+/// Deletes the object at a key. The superuser can restore it for the duration `keep`.
 pub(super) fn delete<V: View>(
     txn: &mut Transaction<'_, V>,
     name: &str,
@@ -40,7 +40,7 @@ pub(super) fn delete<V: View>(
     keep: Duration,
 ) -> Outcome<Reply> {
     let bucket = bucket::open(&txn.rows, txn.caller, name)?;
-    let key = Key::parse(name, key)?;
+    let key = ObjectKey::parse(name, key)?;
     let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
     bucket::check(condition, found.as_ref().map(|(_, row)| row), &key)?;
     let marker = changes::delete_current(txn, &bucket, &key, found, keep)?;

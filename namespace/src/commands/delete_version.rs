@@ -5,7 +5,7 @@ use types::{ClusterLevel, VersionId};
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, changes};
 
@@ -39,7 +39,7 @@ impl Operation for DeleteVersion {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let bucket = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
-        let key = Key::parse(&self.bucket, &self.key)?;
+        let key = ObjectKey::parse(&self.bucket, &self.key)?;
         let all = KeyVersions::load(&txn.rows, txn.caller, &bucket, &key)?;
         let found = all.find(&txn.rows, self.version)?;
         let file = found.as_ref().and_then(|found| found.file.as_ref());

@@ -5,7 +5,8 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Outcome, Reply, View, key};
 use crate::rules::transaction::Transaction;
 
-/// Starts or ends the drain of one volume. It gets no new replicas, and those that it has are copied to others.
+/// Starts or ends the drain of one volume. A draining volume gets no new replicas, and its replicas are copied to
+/// others.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DrainVolume {
     #[n(0)]
@@ -17,7 +18,7 @@ pub struct DrainVolume {
 
 impl Operation for DrainVolume {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("DrainVolume")
     }
 

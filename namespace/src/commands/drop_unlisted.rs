@@ -9,9 +9,9 @@ use crate::model::{
 };
 use crate::rules::transaction::Transaction;
 
-/// Has replicas deleted that a disk has and no block lists there: at once where their block has enough others, and
-/// after the grace period where the block is gone. Each is checked anew: one that is listed or needed by now stays.
-/// Issued by the leader.
+/// Schedules the deletion of orphan replicas: immediately if the block has enough other replicas, and after the grace
+/// period if the block no longer exists. Each is rechecked, and kept if it has become listed or needed. Issued by the
+/// leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DropUnlisted {
     #[n(0)]
@@ -30,21 +30,21 @@ impl Operation for DropUnlisted {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let due = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
         for replica in &self.replicas {
-            drop_one(txn, self.location, *replica, due)?;
+            drop_orphan(txn, self.location, *replica, due)?;
         }
         Ok(Reply::Done)
     }
 }
 
-fn drop_one<V: View>(
+fn drop_orphan<V: View>(
     txn: &mut Transaction<'_, V>,
     location: BlockLocation,
     OrphanReplica { block, generation }: OrphanReplica,
     due: Timestamp,
 ) -> Result<(), ViewError> {
     let Some(mut row) = txn.rows.block(block)? else {
-        // Ids are handed out once (invariant 8): a block of a known inode that has no row is gone for good. One of an
-        // inode that was never handed out is of a state that this one knows nothing of.
+        // Ids are never reused (invariant 8), so a missing block of an allocated inode number was permanently deleted.
+        // An unallocated number means that the replica belongs to a state that this one does not know.
         if block.inode() < txn.system.next_inode {
             txn.schedule_removal(location, &DeletedReplica { due, block, generation }, None);
         }
@@ -53,7 +53,7 @@ fn drop_one<V: View>(
     let is_listed = row.is_listed_on(location.storage);
     let enough = row.is_readable() && row.missing() == 0;
     if row.state == BlockState::Committed && !is_listed && enough && generation <= row.generation {
-        txn.give_up(block, &mut row, generation, [location]);
+        txn.discard_replicas(block, &mut row, generation, [location]);
         txn.put_block(block, &row);
     }
     Ok(())

@@ -6,7 +6,7 @@ use crate::model::{AuditedOperation, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
-/// Removes for good what a user has in the trash: one item, or the first `limit`.
+/// Permanently deletes one item from a user's trash, or the oldest `limit` items.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct EmptyTrash {
     #[n(0)]
@@ -19,8 +19,8 @@ pub struct EmptyTrash {
 
 impl Operation for EmptyTrash {
     fn audit(&self) -> AuditedOperation {
-        let what = self.item.map_or_else(|| "everything".to_owned(), |item| item.to_string());
-        AuditedOperation::change("EmptyTrash").on(what)
+        let subject = self.item.map_or_else(|| "everything".to_owned(), |item| item.to_string());
+        AuditedOperation::change("EmptyTrash").on(subject)
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {

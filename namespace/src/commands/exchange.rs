@@ -5,7 +5,7 @@ use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
-/// Puts each of two objects in the place of the other, of whatever kind they are.
+/// Atomically swaps two entries of any type.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Exchange {
     #[n(0)]

@@ -6,19 +6,19 @@ use crate::model::identity::NodeKeyRow;
 use crate::model::{AuditedOperation, Error, Outcome, QueryError, Reply, Rows, Service, View, key};
 use crate::rules::transaction::Transaction;
 
-/// Revokes the key of a node, or withdraws its invitation. What its datanode has is copied to others, from other replicas.
+/// Revokes the key of a node, or withdraws its invitation. The blocks of its datanode are repaired from other replicas.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ExpelNode {
     #[n(0)]
     pub name: String,
-    /// The name of the operator, for people.
+    /// The display name of the operator.
     #[n(1)]
     pub by: String,
 }
 
 impl Operation for ExpelNode {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("ExpelNode")
     }
 
@@ -32,11 +32,11 @@ impl Operation for ExpelNode {
         txn.remove(key::invitation(name));
         txn.remove(key::node_key(name));
         let Some(node) = row.and_then(|row| row.datanode) else { return Ok(Reply::Done) };
-        let leave = SetService { node, service: Service::Decommissioning, only_if: None, by: Some(by.clone()) };
-        match leave.apply(txn) {
-            // It is gone, or there is nobody who could take its blocks: neither keeps the key alive.
+        let decommission = SetService { node, service: Service::Decommissioning, only_if: None, by: Some(by.clone()) };
+        match decommission.apply(txn) {
+            // The key is revoked even if the datanode is unknown, or no other datanode could take its blocks.
             Err(QueryError::Refused(Error::UnknownNode { .. } | Error::LastInService { .. })) => Ok(Reply::Done),
-            done => done,
+            result => result,
         }
     }
 }

@@ -6,12 +6,11 @@ use crate::model::identity::PublicKey;
 use crate::model::limits::{MAX_STEP, RESULT_SLOTS, REVOKED_LEASES, REVOKED_SESSIONS};
 use crate::model::{AuditedOperation, LeaseRow, Outcome, Reply, Rows, View, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 use crate::rules::{delegations, handles, journals, locks, pending, sessions};
 
-/// Ends what is left of a silent session: releases at most `limit` leases, owners of locks, open files and blocks
-/// allocated in advance. The session can do nothing from the first step on, and is removed with the last. Issued by the
-/// leader.
+/// Runs one step of ending an expired session: releases at most `limit` leases, lock rows, open files and preallocated
+/// blocks. The first step fences the session, and the last one removes it. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ExpireSession {
     #[n(0)]
@@ -51,12 +50,12 @@ impl Operation for ExpireSession {
     }
 }
 
-/// Ends the sessions of a key that is revoked. What is too much for one command is left to the leader, since nobody can continue
-/// these sessions.
+/// Ends the sessions of a revoked key. Sessions beyond the limits of one command can no longer be renewed, so the
+/// leader expires them later.
 pub(super) fn end_sessions_of<V: View>(txn: &mut Transaction<'_, V>, key: &PublicKey) -> Outcome<()> {
     for (mark, _) in txn.rows.page(&key::sessions_of_key(key), REVOKED_SESSIONS)? {
         let (_, session) = key::session_of_mark(&mark)?;
-        // The result of this command is still stored with its session. Nobody can continue that one, so it expires.
+        // The result of this command still has to be stored in its own session, which is left to expire.
         if txn.session == Some(session) {
             continue;
         }
@@ -65,11 +64,11 @@ pub(super) fn end_sessions_of<V: View>(txn: &mut Transaction<'_, V>, key: &Publi
     Ok(())
 }
 
-/// Closes a file; one with an open block is left to recovery first. A file without a name goes. The file of a
-/// gateway returns to its named writer.
+/// Releases one lease of the session. A file with an open block goes to recovery, an unused unnamed file is discarded,
+/// and the file of a gateway returns to its named writer.
 fn release<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
-    let lease: LeaseRow = txn.rows.need(&key::lease(inode))?;
-    let open = OpenFile::load(txn, inode, lease)?;
+    let lease: LeaseRow = txn.rows.require(&key::lease(inode))?;
+    let open = FileUnderLease::load(txn, inode, lease)?;
     if open.lease.owner() != session {
         return open.release(txn).map(drop);
     }

@@ -5,7 +5,7 @@ use crate::model::{AuditedOperation, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
-/// Removes for good at most `limit` items of the trash whose time is over. Issued by the leader.
+/// Permanently deletes at most `limit` expired trash items. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ExpireTrash {
     #[n(0)]

@@ -6,11 +6,11 @@ use crate::model::{AuditedOperation, Outcome, Reply, Rows, UploadRow, View, key}
 use crate::rules::transaction::Transaction;
 use crate::rules::upload;
 
-/// Gives up an upload that nobody continued, or whose bucket is gone. One that is over already is no error. Issued by
-/// the leader.
+/// Aborts an upload that was abandoned or whose bucket no longer exists. Does nothing if it has already ended. Issued
+/// by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ExpireUpload {
-    /// Of the bucket.
+    /// The directory of the bucket.
     #[n(0)]
     pub directory: InodeId,
     #[n(1)]

@@ -4,9 +4,9 @@ use types::InodeId;
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, BlockDone, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
-/// Makes more of the block being written visible to new readers.
+/// Raises the length of the open block that is visible to new readers.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Extend {
     #[n(0)]
@@ -21,7 +21,7 @@ impl Operation for Extend {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let mut open = OpenFile::of_session(txn, self.inode)?;
+        let mut open = FileUnderLease::of_session(txn, self.inode)?;
         open.extend(txn, &self.written)?;
         if !txn.rows.is_empty() {
             open.save(txn)?;

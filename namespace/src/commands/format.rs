@@ -8,12 +8,12 @@ use crate::rules::tree;
 
 const ROOT_MODE: u32 = 0o755;
 
-/// Gives the cluster its id and its root directory; its first command. The same id again changes nothing.
+/// Initializes a cluster with its id and root directory. Repeating it with the same id does nothing.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Format {
     #[n(0)]
     pub cluster: ClusterId,
-    /// Uid and gid of the root directory; absent: the superuser's.
+    /// The uid and gid of the root directory, or `None` for the superuser.
     #[n(1)]
     pub owner: Option<(u32, u32)>,
 }
@@ -25,8 +25,8 @@ impl Operation for Format {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         match txn.system.cluster {
-            Some(there) if there == self.cluster => return Ok(Reply::Done),
-            Some(there) => return Err(Error::AlreadyFormatted { cluster: there }.into()),
+            Some(existing) if existing == self.cluster => return Ok(Reply::Done),
+            Some(existing) => return Err(Error::AlreadyFormatted { cluster: existing }.into()),
             None => txn.system.cluster = Some(self.cluster),
         }
         let (uid, gid) = self.owner.unwrap_or((0, 0));

@@ -6,20 +6,20 @@ use types::{InodeId, SnapshotId, Timestamp};
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_STEP;
 use crate::model::{
-    AuditedOperation, Body, DirectoryRow, EntryRef, ExtentRow, GarbageRow, Kind, Outcome, Reply, Rows, View, ViewError,
-    codec, key,
+    AuditedOperation, DirectoryRow, EntryRef, ExtentRow, GarbageRow, InodeBody, Kind, Outcome, Reply, Rows, View,
+    ViewError, codec, key,
 };
 use crate::rules::snapshots::release;
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, extents, garbage, names, xattr};
 
-/// Frees at most `limit` entries and extents of removed objects. Directories below a removed one become garbage of
-/// their own, so a step never descends. Issued by the leader.
+/// Frees at most `limit` entries and extents of removed inodes. Subdirectories are queued as separate garbage, so a
+/// step never recurses. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct GcStep {
     #[n(0)]
     pub limit: u32,
-    /// How long the replicas stay on disk after that, except those of files that never had a name.
+    /// The time for which freed replicas stay on disk. It does not apply to files that never had a name.
     #[n(1)]
     pub grace_nanos: u64,
 }
@@ -32,7 +32,7 @@ impl Operation for GcStep {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let due = txn.now.saturating_add(Duration::from_nanos(self.grace_nanos));
         let mut budget = self.limit.clamp(1, MAX_STEP) as usize;
-        // Garbage that appears on the way is met by this step or by the next: the answer says whether one is needed.
+        // Garbage that this step adds is freed by this step or the next. The reply reports whether any remains.
         let mut range = key::all_garbage();
         while budget > 0 {
             let page = txn.rows.page(&range, budget)?;
@@ -61,22 +61,22 @@ impl Operation for GcStep {
     }
 }
 
-/// Goes on behind the last name that was freed. Only when none follows are the names before it looked at once more: a
-/// removed directory may still be known to somebody by its inode.
+/// Frees entries of a removed directory, resuming after the last freed name. At the end it rescans from the start,
+/// because a client may still know the directory by its inode.
 fn free_directory<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,
     mut garbage: GarbageRow,
     budget: &mut usize,
 ) -> Result<(), ViewError> {
-    let asked = *budget;
+    let limit = *budget;
     let all = key::entries(directory);
-    let left = match &garbage.freed {
+    let remaining = match &garbage.freed {
         Some(name) => all.after(key::entry(directory, name)),
         None => all,
     };
-    let entries = txn.rows.page(&left, asked)?;
-    let last_page = entries.len() < asked;
+    let entries = txn.rows.page(&remaining, limit)?;
+    let last_page = entries.len() < limit;
     let first_page = garbage.freed.is_none();
     if let Some((key, _)) = entries.last() {
         garbage.freed = Some(key::name_of(key)?.to_vec());
@@ -84,14 +84,14 @@ fn free_directory<V: View>(
     for (key, value) in entries {
         let row = txn.rows.entry_of(&key, &value)?;
         match &row.body {
-            Body::Directory => {
+            InodeBody::Directory => {
                 xattr::drop_all(txn, &row);
                 garbage::add_garbage(txn, row.inode, GarbageRow::DIRECTORY);
             }
-            // Nothing counts here any more.
-            Body::File(_) | Body::Symlink(_) | Body::Special(_) => {
+            // The usage of a removed tree is not maintained.
+            InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => {
                 let name = key::name_of(&key)?.to_vec();
-                names::drop_one(txn, &EntryRef { directory, name }, &row)?;
+                names::unlink(txn, &EntryRef { directory, name }, &row)?;
             }
         }
         txn.remove(key);
@@ -99,7 +99,7 @@ fn free_directory<V: View>(
     }
     match (last_page, first_page) {
         (true, true) => {
-            let row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
+            let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
             directory_settings::forget(txn, directory, &row);
             txn.remove(key::directory(directory));
             txn.remove(key::garbage(directory));
@@ -120,9 +120,9 @@ fn free_file<V: View>(
     due: Timestamp,
     budget: &mut usize,
 ) -> Result<(), ViewError> {
-    let asked = *budget;
-    let page = txn.rows.page(&key::extents(inode), asked)?;
-    let last_page = page.len() < asked;
+    let limit = *budget;
+    let page = txn.rows.page(&key::extents(inode), limit)?;
+    let last_page = page.len() < limit;
     for (key, value) in page {
         let extent: ExtentRow = codec::decode(&key, &value)?;
         txn.remove(key);

@@ -6,24 +6,24 @@ use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, View, key};
 use crate::rules::identities;
 use crate::rules::transaction::Transaction;
 
-/// Invites a node to register its key. A new invitation takes the place of an earlier one of the same name.
+/// Invites a node to register its key. A new invitation replaces an earlier one for the same name.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct InviteNode {
     #[n(0)]
     pub name: String,
-    /// Of the key pair in the invitation.
+    /// The public key of the key pair in the invitation.
     #[n(1)]
     pub key: PublicKey,
     #[n(2)]
     pub valid_nanos: u64,
-    /// The node has a key, and gets a new one in its place. It keeps its disks.
+    /// Whether the node's existing key is to be replaced. The node keeps its volumes.
     #[n(3)]
     pub replace: bool,
 }
 
 impl Operation for InviteNode {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("InviteNode")
     }
 
@@ -31,7 +31,7 @@ impl Operation for InviteNode {
         let Self { name, key: public, valid_nanos, replace } = self;
         txn.caller.check_superuser(|| format!("node {name}"))?;
         identities::check_name(name)?;
-        // The leader may ask again when it has not heard of the result.
+        // The leader retries if it has not received the result.
         let invited: Option<InvitationRow> = txn.rows.row(&key::invitation(name))?;
         if invited.is_some_and(|invited| invited.key == *public) {
             return Ok(Reply::Done);
@@ -46,7 +46,7 @@ impl Operation for InviteNode {
         if txn.rows.get(&key::invitation(name))?.is_none() {
             identities::check_room(&txn.rows, &key::invitations())?;
         }
-        identities::give(txn, public, &KeyHolder::Invitation { name: name.clone() })?;
+        identities::register_key(txn, public, &KeyHolder::Invitation { name: name.clone() })?;
         let expires = txn.now.saturating_add(std::time::Duration::from_nanos(*valid_nanos));
         txn.put(key::invitation(name), &InvitationRow { key: *public, expires, replaces: *replace, used_for: None });
         Ok(Reply::Done)

@@ -10,7 +10,7 @@ use crate::model::{
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
 
-/// From this level on datanodes can be told to end a pass.
+/// The level from which datanodes support cancelling a scrub.
 const CANCELS_SCRUBS: ClusterLevel = ClusterLevel::new(2);
 
 /// Starts, pauses, cancels, advances or ends background work.
@@ -26,7 +26,7 @@ impl Operation for Job {
     }
 
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("Job")
     }
 
@@ -38,14 +38,14 @@ impl Operation for Job {
             JobOrder::Pause { job, pause } => set_paused(txn, *job, *pause),
             JobOrder::Cancel { job, by } => cancel(txn, *job, by),
             JobOrder::Advance { job, done, total } => {
-                let row = jobs::need(txn, *job)?;
+                let row = jobs::require(txn, *job)?;
                 if (row.done, row.total) != (*done, *total) {
                     txn.put(key::job(*job), &JobRow { done: *done, total: *total, ..row });
                 }
                 Ok(Reply::Done)
             }
             JobOrder::End { job, failed, result, done, total } => {
-                let row = JobRow { done: *done, total: *total, ..jobs::need(txn, *job)? };
+                let row = JobRow { done: *done, total: *total, ..jobs::require(txn, *job)? };
                 jobs::end(txn, *job, &row, if *failed { JobState::Failed } else { JobState::Done }, result);
                 Ok(Reply::Done)
             }
@@ -59,18 +59,18 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<Job
     {
         return Ok(job);
     }
-    let in_the_way = jobs::in_the_way(txn, &new.plan)?;
+    let conflicts = jobs::conflicting(txn, &new.plan)?;
     match new.plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             if !(1..=1000).contains(&threshold_permille) || bandwidth < MIN_BANDWIDTH {
                 return Err(Error::BadBalance { threshold_permille, bandwidth }.into());
             }
-            refuse_second(new, &in_the_way)?;
+            check_no_conflict(new, &conflicts)?;
         }
-        JobPlan::ScrubStripes => refuse_second(new, &in_the_way)?,
+        JobPlan::ScrubStripes => check_no_conflict(new, &conflicts)?,
         JobPlan::Scrub { .. } => {
-            // A datanode knows of one pass: the last that it was told of.
-            for (job, row) in &in_the_way {
+            // A datanode runs only the most recently ordered pass.
+            for (job, row) in &conflicts {
                 jobs::end(txn, *job, row, JobState::Cancelled, "another pass was asked for");
             }
         }
@@ -82,14 +82,12 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<Job
     jobs::add(txn, new)
 }
 
-fn refuse_second(new: &NewJob<'_>, in_the_way: &[Numbered]) -> Result<(), Error> {
-    in_the_way
-        .first()
-        .map_or(Ok(()), |(job, _)| Err(Error::JobUnderWay { job: *job, kind: new.plan.kind().to_owned() }))
+fn check_no_conflict(new: &NewJob<'_>, conflicts: &[Numbered]) -> Result<(), Error> {
+    conflicts.first().map_or(Ok(()), |(job, _)| Err(Error::JobUnderWay { job: *job, kind: new.plan.kind().to_owned() }))
 }
 
 fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) -> Outcome<Reply> {
-    let row = jobs::need(txn, job)?;
+    let row = jobs::require(txn, job)?;
     if !matches!(row.plan, JobPlan::Balance { .. }) {
         return Err(Error::JobNeverPauses { job, kind: row.plan.kind().to_owned() }.into());
     }
@@ -101,7 +99,7 @@ fn set_paused<V: View>(txn: &mut Transaction<'_, V>, job: JobId, pause: bool) ->
 }
 
 fn cancel<V: View>(txn: &mut Transaction<'_, V>, job: JobId, by: &str) -> Outcome<Reply> {
-    let row = jobs::need(txn, job)?;
+    let row = jobs::require(txn, job)?;
     match row.plan {
         JobPlan::Scrub { .. } if txn.level() < CANCELS_SCRUBS => {
             Err(Error::JobNeverStops { job, kind: row.plan.kind().to_owned() }.into())

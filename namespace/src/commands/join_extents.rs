@@ -11,15 +11,16 @@ use crate::model::margin;
 use crate::model::{
     AuditedOperation, BlockDone, BlockRow, Error, ExtentRow, JoinedExtent, Outcome, Reply, Rows, View, Where, key,
 };
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::extents::{self, Splice};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, pending};
 
-/// Puts one block, allocated in advance by the leader's own session, in place of extents. No byte of the file
-/// changes, nor any of its times. Blocks never change, so the same part of the same block is still the same bytes,
-/// whatever else was done to the file since they were read; what was written over meanwhile stays. Issued by the
-/// leader.
+/// Replaces extents of a file with one block that the leader's session preallocated. The content and times of the file
+/// do not change. Issued by the leader.
+///
+/// Blocks are immutable, so a piece is still valid if the file maps to the same range of the same block. Ranges that
+/// were overwritten since they were read are left alone.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct JoinExtents {
     #[n(0)]
@@ -30,7 +31,7 @@ pub struct JoinExtents {
     pub pieces: Vec<JoinedExtent>,
     #[n(3)]
     pub min_replicas: u8,
-    /// The replicas of blocks that die leave the disks so much later, unless a backup needs them.
+    /// The time for which the replicas of freed blocks stay on disk. It is longer if a backup needs them.
     #[n(4)]
     pub grace_nanos: u64,
 }
@@ -42,26 +43,26 @@ impl Operation for JoinExtents {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
-        let mut content = Content::to_change(txn, &Where { base: inode, path: Vec::new() })?;
+        let mut content = ContentEditor::to_change(txn, &Where { base: inode, path: Vec::new() })?;
         self.check(txn.level() >= margin::SINCE)?;
-        let left = left(txn, inode, &self.pieces)?;
-        let bytes: u64 = left.iter().map(|(_, length, _)| length).sum();
-        // Less would leave more waste than it joins.
+        let unchanged = unchanged_ranges(txn, inode, &self.pieces)?;
+        let bytes: u64 = unchanged.iter().map(|(_, length, _)| length).sum();
+        // If less than half of the block is still valid, it would waste more space than it compacts.
         if bytes.saturating_mul(2) < self.block.length.get() {
             return Err(Error::ExtentsReplaced { inode }.into());
         }
         let file = content.file()?;
-        let wanted = file.wanted();
+        let wanted = file.requirements();
         let longest = file.block_size;
         let length = file.length.get();
         // A program can set the modification time to the future, and a change of attributes advances the other one.
         let is_in_backup = BackupsRow::load(&txn.rows)?.covers(file.mtime.min(file.ctime), txn.now);
-        let terms = pending::CommitTerms { wanted, class: file.class, min_replicas: self.min_replicas, longest };
+        let terms = pending::CommitRequirements { wanted, class: file.class, min_replicas: self.min_replicas, longest };
         pending::commit(txn, &self.block, &terms)?;
         self.inherit_from_sources(txn)?;
         let grace = if is_in_backup { RETAINED } else { Duration::from_nanos(self.grace_nanos) };
         let mut splice = content.splice_after(txn, grace)?;
-        for (offset, length, block_offset) in left {
+        for (offset, length, block_offset) in unchanged {
             replace(txn, &content, &mut splice, offset, extent(&self.block, length, block_offset))?;
             extents::hold(txn, self.block.block, ByteSize::new(length), wanted)?;
         }
@@ -76,7 +77,7 @@ impl JoinExtents {
     /// A block with coded bytes keeps the margin of the code.
     fn inherit_from_sources<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<()> {
         let sources: BTreeSet<BlockId> = self.pieces.iter().map(|piece| piece.block).collect();
-        let mut row: BlockRow = txn.rows.need(&key::block(self.block.block))?;
+        let mut row: BlockRow = txn.rows.require(&key::block(self.block.block))?;
         row.committed_at = classes::latest_commit(&txn.rows, sources.iter().copied())?;
         if txn.level() >= margin::SINCE {
             for source in sources {
@@ -108,25 +109,30 @@ impl JoinExtents {
     }
 }
 
-/// What is as it was: where in the file, how long, where in the new block. Neighbours are one.
-fn left<V: View>(txn: &Transaction<'_, V>, inode: InodeId, pieces: &[JoinedExtent]) -> Outcome<Vec<(u64, u64, u64)>> {
-    let mut left: Vec<(u64, u64, u64)> = Vec::new();
-    let mut at = 0;
+/// Returns the ranges of `pieces` that were not overwritten, as (file offset, length, offset in the new block).
+/// Adjacent ranges are merged.
+fn unchanged_ranges<V: View>(
+    txn: &Transaction<'_, V>,
+    inode: InodeId,
+    pieces: &[JoinedExtent],
+) -> Outcome<Vec<(u64, u64, u64)>> {
+    let mut unchanged: Vec<(u64, u64, u64)> = Vec::new();
+    let mut block_offset = 0;
     for piece in pieces {
         let end = piece.offset + piece.length.get();
         for (offset, extent) in extents::within(&txn.rows, inode, (piece.offset, end), MAX_EXTENTS as usize)? {
-            let into = offset - piece.offset;
-            if extent.block != piece.block || extent.block_offset.get() != piece.block_offset.get() + into {
+            let offset_in_piece = offset - piece.offset;
+            if extent.block != piece.block || extent.block_offset.get() != piece.block_offset.get() + offset_in_piece {
                 continue;
             }
-            match left.last_mut() {
+            match unchanged.last_mut() {
                 Some((before, length, _)) if *before + *length == offset => *length += extent.length.get(),
-                _ => left.push((offset, extent.length.get(), at + into)),
+                _ => unchanged.push((offset, extent.length.get(), block_offset + offset_in_piece)),
             }
         }
-        at += piece.length.get();
+        block_offset += piece.length.get();
     }
-    Ok(left)
+    Ok(unchanged)
 }
 
 fn extent(block: &BlockDone, length: u64, block_offset: u64) -> ExtentRow {
@@ -135,7 +141,7 @@ fn extent(block: &BlockDone, length: u64, block_offset: u64) -> ExtentRow {
 
 fn replace<V: View>(
     txn: &mut Transaction<'_, V>,
-    content: &Content,
+    content: &ContentEditor,
     splice: &mut Splice,
     offset: u64,
     extent: ExtentRow,

@@ -6,21 +6,21 @@ use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, View, key};
 use crate::rules::identities;
 use crate::rules::transaction::Transaction;
 
-/// Registers the key of a node that was invited. An invitation is good for one key, which may be registered again. Issued
+/// Registers the key of an invited node. An invitation is valid for one key, and a retry with that key succeeds. Issued
 /// by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct JoinNode {
     /// The public key of the invitation.
     #[n(0)]
     pub invitation: PublicKey,
-    /// That of the node.
+    /// The public key of the node.
     #[n(1)]
     pub key: PublicKey,
 }
 
 impl Operation for JoinNode {
     fn audit(&self) -> AuditedOperation {
-        // The request of the node has an entry of its own.
+        // The node's request is audited separately.
         AuditedOperation::internal("JoinNode")
     }
 
@@ -29,20 +29,20 @@ impl Operation for JoinNode {
             return Err(Error::InvitationOver.into());
         };
         let row: Option<InvitationRow> = txn.rows.row(&key::invitation(&name))?;
-        let row = row.filter(|row| row.key == self.invitation && !identities::is_over(row, txn.now));
+        let row = row.filter(|row| row.key == self.invitation && !identities::is_expired(row, txn.now));
         let row = row.ok_or(Error::InvitationOver)?;
         if let Some(used_for) = row.used_for {
             return if used_for == self.key { Ok(Reply::Done) } else { Err(Error::InvitationOver.into()) };
         }
-        let had: Option<NodeKeyRow> = txn.rows.row(&key::node_key(&name))?;
-        match &had {
+        let previous: Option<NodeKeyRow> = txn.rows.row(&key::node_key(&name))?;
+        match &previous {
             None => identities::check_room(&txn.rows, &key::node_keys())?,
-            // It got a key in another way since it was invited.
+            // The node has obtained a key by other means since it was invited.
             Some(_) if !row.replaces => return Err(Error::NodeHasKey { name }.into()),
             Some(_) => {}
         }
-        identities::give(txn, &self.key, &KeyHolder::Node { name: name.clone() })?;
-        let datanode = had.and_then(|had| had.datanode);
+        identities::register_key(txn, &self.key, &KeyHolder::Node { name: name.clone() })?;
+        let datanode = previous.and_then(|previous| previous.datanode);
         txn.put(key::node_key(&name), &NodeKeyRow { key: self.key, datanode });
         txn.put(key::invitation(&name), &InvitationRow { used_for: Some(self.key), ..row });
         Ok(Reply::Done)

@@ -5,7 +5,7 @@ use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
-/// Gives an object that is no directory another name, in an empty place.
+/// Creates a hard link to a non-directory. The new path must not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Link {
     #[n(0)]

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Body, DirectoryRow, Error, Outcome, Ownership, Reply, Rows, View, Where, key, path,
+    AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, Ownership, Reply, Rows, View, Where, key, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, resolve, tree};
@@ -14,7 +14,7 @@ pub struct Mkdir {
     pub place: Where,
     #[n(1)]
     pub ownership: Ownership,
-    /// Creates missing parents too, and accepts an existing directory.
+    /// Whether to create missing parents, and to accept an existing directory.
     #[n(2)]
     pub parents: bool,
 }
@@ -38,17 +38,17 @@ impl Operation for Mkdir {
                 tree::check_add(txn, place, &slot)?;
                 tree::add_directory(txn, &slot, ownership)?
             }
-            Some(row) if parents && row.body == Body::Directory => {
-                // Whoever asks for it wants it to stay.
+            Some(row) if parents && row.body == InodeBody::Directory => {
+                // An explicitly requested directory must not be pruned.
                 bucket::set_implicit(txn, row.inode, false)?;
                 row
             }
-            Some(row) if parents && matches!(row.body, Body::Symlink(_)) => {
+            Some(row) if parents && matches!(row.body, InodeBody::Symlink(_)) => {
                 return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
             }
             Some(_) => return Err(Error::Exists { place: path::show(place) }.into()),
         };
-        let directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        let directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
         Ok(Reply::Attributes { attributes: row.attributes(Some(&directory)) })
     }
 }

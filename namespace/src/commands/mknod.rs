@@ -2,13 +2,13 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Body, Error, InodeRow, Kind, Outcome, Ownership, Reply, SpecialBody, View, Where, path,
+    AuditedOperation, Error, InodeBody, InodeRow, Kind, Outcome, Ownership, Reply, SpecialBody, View, Where, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
-/// Creates a fifo, a socket or a device. Only the superuser may create devices: they open what the kernel of a host
-/// has.
+/// Creates a FIFO, a socket or a device. Only the superuser may create devices, because they expose the hardware of a
+/// host.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Mknod {
     #[n(0)]
@@ -17,7 +17,7 @@ pub struct Mknod {
     pub kind: Kind,
     #[n(2)]
     pub ownership: Ownership,
-    /// Major and minor number of a device, as the caller encodes them; else 0.
+    /// The major and minor number of a device in the caller's encoding, or 0 for other types.
     #[n(3)]
     pub device: u64,
 }
@@ -40,9 +40,9 @@ impl Operation for Mknod {
         let ownership = txn.caller.ownership(ownership);
         let inode = txn.next_inode();
         let now = txn.now;
-        let body = Body::Special(SpecialBody { mtime: now, ctime: now, kind, device });
+        let body = InodeBody::Special(SpecialBody { mtime: now, ctime: now, kind, device });
         let mut row = InodeRow::new(inode, ownership, now, body);
-        tree::add_one(txn, place, &mut row)?;
+        tree::add_non_directory(txn, place, &mut row)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })
     }
 }

@@ -6,8 +6,8 @@ use crate::model::{AuditedOperation, BlockLocation, Error, Outcome, Reply, View}
 use crate::rules::replicas;
 use crate::rules::transaction::Transaction;
 
-/// Records a replica that was copied and read back in place of another one, which is deleted unless the block needs it
-/// by now. Issued by the leader.
+/// Records a verified copy of a replica and deletes the source replica, unless the block now needs both. Issued by the
+/// leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct MoveReplica {
     #[n(0)]
@@ -39,7 +39,7 @@ impl Operation for MoveReplica {
             && source != target.storage
             && let Some(location) = replicas::take(&mut row.replicas, source)
         {
-            txn.give_up(block, &mut row, generation, [location]);
+            txn.discard_replicas(block, &mut row, generation, [location]);
         }
         replicas::drop_bad_if_enough(txn, block, &mut row);
         txn.put_block(block, &row);

@@ -4,17 +4,17 @@ use types::{BlockId, GenStamp, InodeId, StorageId};
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
-/// Raises the generation of the block being written after its pipeline lost a member. The replicas of the others are
-/// stale from here on and leave the disks.
+/// Raises the generation of the open block after its pipeline lost a datanode. Replicas that are not among the
+/// survivors become stale and are deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NextGeneration {
     #[n(0)]
     pub inode: InodeId,
     #[n(1)]
     pub block: BlockId,
-    /// The generation that the writer knows; another one means that it has been overtaken.
+    /// The writer's current generation. A mismatch means that the writer has been fenced.
     #[n(2)]
     pub generation: GenStamp,
     #[n(3)]
@@ -28,7 +28,7 @@ impl Operation for NextGeneration {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { inode, block, generation, ref survivors } = *self;
-        let open = OpenFile::of_session(txn, inode)?;
+        let open = FileUnderLease::of_session(txn, inode)?;
         let mut row = open.current_block(txn, block, generation)?;
         let (kept, lost) = Transaction::<V>::split(&row, block, survivors)?;
         if kept.is_empty() {
@@ -36,7 +36,7 @@ impl Operation for NextGeneration {
         }
         row.replicas = kept;
         row.generation = generation.next();
-        txn.give_up(block, &mut row, generation, lost);
+        txn.discard_replicas(block, &mut row, generation, lost);
         txn.put_block(block, &row);
         Ok(Reply::Generation { generation: row.generation })
     }

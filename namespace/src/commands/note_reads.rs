@@ -7,8 +7,8 @@ use crate::model::{AuditedOperation, Error, NotedRead, Outcome, QueryError, Repl
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
-/// Records times of access, which never run backwards. Nothing else changes with them, not even the time of change, as
-/// on Linux. What is gone meanwhile, or may not be read, is left out.
+/// Advances the access times of inodes. As on Linux, the ctime does not change. Inodes that no longer exist, or that
+/// the caller cannot read, are skipped.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NoteReads {
     #[n(0)]

@@ -3,23 +3,23 @@ use types::{ByteSize, ClusterLevel};
 
 use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::{
-    AuditedOperation, Body, Data, Destination, Error, HandleRights, NewOpenFile, Outcome, QueryError, Reply, Right,
-    View, Where, path,
+    AuditedOperation, Destination, Error, FileData, HandleRights, InodeBody, NewOpenFile, Outcome, QueryError, Reply,
+    Right, View, Where, path,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::tree::{self, NewFile};
+use crate::rules::tree::{self, NewFileSpec};
 use crate::rules::{handles, protection, resolve};
 
-/// Opens a file without a lease: it lives until it is closed, whatever happens to its names. Who creates a file has it
-/// open whatever its mode says.
+/// Opens a file without a lease. The file exists until it is closed, even if it loses its names. The creator of a file
+/// gets a handle regardless of its mode.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct OpenHandle {
     #[n(0)]
     pub place: Where,
-    /// Refused unless the caller has these.
+    /// The permissions that the caller must have.
     #[n(1)]
     pub rights: HandleRights,
-    /// Creates an empty file if nothing is there.
+    /// If set, an empty file is created when the path does not exist.
     #[n(2)]
     pub create: Option<NewOpenFile>,
     /// Set, and never `false`, if the file counts as open for writing while this handle exists. From level 4 on.
@@ -41,7 +41,7 @@ impl Operation for OpenHandle {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let place = &self.place;
-        let session = txn.need_session()?;
+        let session = txn.require_session()?;
         let is_writer = self.is_writer.is_some();
         let found = match resolve::find_inode(&txn.rows, txn.caller, place) {
             Err(QueryError::Refused(Error::NotFound { .. })) if self.create.is_some() => None,
@@ -52,30 +52,31 @@ impl Operation for OpenHandle {
                 return Err(Error::Exists { place: path::show(place) }.into());
             }
             (Some(row), _) => {
-                let shown = || path::show(place);
+                let display = || path::show(place);
                 let file = match &row.body {
-                    Body::File(file) => file,
-                    Body::Directory | Body::Symlink(_) | Body::Special(_) => {
+                    InodeBody::File(file) => file,
+                    InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => {
                         return Err(resolve::not_a_file(place, &row)?.into());
                     }
                 };
-                // One that never had a name is its writer's alone.
+                // A file that has not been named yet is private to its writer.
                 if row.links() == 0 && file.writing {
-                    return Err(Error::NotFound { place: shown() }.into());
+                    return Err(Error::NotFound { place: display() }.into());
                 }
-                let asked = |asked: bool, right: Right| if asked { right.bit() } else { 0 };
+                let bit_if = |is_set: bool, right: Right| if is_set { right.bit() } else { 0 };
                 // An owner may write through a handle whatever the mode is.
                 let needs_write = self.rights.write || (is_writer && !txn.caller.owns(&row));
-                let mask = asked(self.rights.read, Right::Read) | asked(needs_write, Right::Write);
-                txn.caller.check_all(&row, mask, shown)?;
+                let mask = bit_if(self.rights.read, Right::Read) | bit_if(needs_write, Right::Write);
+                txn.caller.check_all(&row, mask, display)?;
                 if self.rights.write || is_writer {
                     protection::check_writable(&row, place)?;
                 }
                 row
             }
             (None, Some(NewOpenFile { ownership, layout, .. })) => {
-                let data = Data::Inline { content: Vec::new(), next_block: None };
-                let new = NewFile { ownership, layout, mtime: txn.now, writing: false, length: ByteSize::ZERO, data };
+                let data = FileData::Inline { content: Vec::new(), next_block: None };
+                let new =
+                    NewFileSpec { ownership, layout, mtime: txn.now, writing: false, length: ByteSize::ZERO, data };
                 let mut row = tree::new_file(txn, new)?;
                 let destination = Destination { place: place.clone(), overwrite: false, parents: false };
                 tree::place_file(txn, &destination, &mut row)?;

@@ -5,10 +5,10 @@ use types::{BlockId, InodeId, SessionId};
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_FILE, MAX_JOURNALS};
 use crate::model::{
-    AuditedOperation, BlockLocation, Data, Error, JournalError, JournalRow, NewBlock, Outcome, QueryError, Reply, View,
-    Where,
+    AuditedOperation, BlockLocation, Error, FileData, JournalError, JournalRow, NewBlock, Outcome, QueryError, Reply,
+    View, Where,
 };
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{access, delegations, journals, writer};
 
@@ -28,12 +28,14 @@ impl Operation for OpenJournal {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
-        let session = txn.need_session()?;
-        let mut content = Content::to_change(txn, &Where { base: inode, path: Vec::new() })?;
+        let session = txn.require_session()?;
+        let mut content = ContentEditor::to_change(txn, &Where { base: inode, path: Vec::new() })?;
         self.check(txn, &content, session)?;
         writer::check_targets(inode, &self.targets)?;
-        let file = content.row.need_file_mut()?;
-        let Data::Blocks { next_block, .. } = &mut file.data else { return Err(self.refusal("it is stored inline")) };
+        let file = content.row.require_file_mut()?;
+        let FileData::Blocks { next_block, .. } = &mut file.data else {
+            return Err(self.refusal("it is stored inline"));
+        };
         let block = BlockId::new(inode, *next_block);
         // This change of the row also invalidates the caches of other clients.
         *next_block = next_block.checked_add(1).ok_or(Error::FileTooLarge { inode, limit: MAX_FILE })?;
@@ -47,7 +49,7 @@ impl Operation for OpenJournal {
 }
 
 impl OpenJournal {
-    fn check<V: View>(&self, txn: &Transaction<'_, V>, content: &Content, session: SessionId) -> Outcome<()> {
+    fn check<V: View>(&self, txn: &Transaction<'_, V>, content: &ContentEditor, session: SessionId) -> Outcome<()> {
         let directory = content.home.counted_in(&txn.rows, self.inode)?;
         let reason = if content.file()?.writing {
             "it is open as a stream"

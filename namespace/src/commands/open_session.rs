@@ -11,10 +11,10 @@ use crate::rules::{identities, sessions};
 /// Opens a session. A retry opens another one; the first is never used and expires.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct OpenSession {
-    /// For people: host, process, kind of client.
+    /// A description for operators: host, process and kind of client.
     #[n(0)]
     pub client: String,
-    /// To whom it belongs, if that is known. From level 2 on.
+    /// The owner of the session, if known. From level 2 on.
     #[n(1)]
     pub owner: Option<SessionOwner>,
 }
@@ -34,7 +34,7 @@ impl Operation for OpenSession {
             let length = u32::try_from(client.len()).unwrap_or(u32::MAX);
             return Err(Error::ClientNameTooLong { length, limit: MAX_TEXT as u32 }.into());
         }
-        // It may have been revoked since the request was sent.
+        // The key may have been revoked since the request was sent.
         if let Some(SessionOwner::Key(key)) = &self.owner
             && identities::access_key_with(&txn.rows, key)?.is_none()
         {

@@ -7,16 +7,16 @@ use crate::rules::transaction::Transaction;
 
 /// A command of the state machine. Its fields are what the log stores.
 pub(crate) trait Operation {
-    /// The lowest cluster level at which the fields that are set may be written to the log. For commands with fields that
-    /// came later than the command itself: members of a lower level ignore these and diverge.
+    /// Returns the lowest cluster level at which the fields that are set may be logged. Commands with fields that were
+    /// added later must override it, because members at a lower level would ignore those fields and diverge.
     fn since_fields(&self) -> ClusterLevel {
         ClusterLevel::FIRST
     }
 
-    /// What the audit log and the metrics record of it.
+    /// Returns the description of the command for the audit log and the metrics.
     fn audit(&self) -> AuditedOperation;
 
-    /// Checks everything, then writes. An error discards all writes.
+    /// Applies the command to a transaction. An error discards all its writes.
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply>;
 }
 
@@ -44,14 +44,15 @@ macro_rules! commands {
             $($name($name),)+
         }
 
-        /// Does not compile where two commands have the same number.
+        /// The numbers of the commands. As discriminants, duplicates fail to compile.
         #[repr(u32)]
-        enum Number {
+        enum CommandNumber {
             $($name = $number,)+
         }
 
         impl Command {
-            /// The lowest cluster level at which it may be written to the log: members of a lower one stop at it.
+            /// Returns the lowest cluster level at which the command may be logged. Members at a lower level stop at
+            /// it.
             pub fn since(&self) -> types::ClusterLevel {
                 match self {
                     $(Self::$name(command) => {
@@ -60,7 +61,7 @@ macro_rules! commands {
                 }
             }
 
-            /// What the audit log and the metrics record of it.
+            /// Returns the description of the command for the audit log and the metrics.
             pub fn audit(&self) -> $crate::model::audit::AuditedOperation {
                 match self {
                     $(Self::$name(command) => $crate::commands::operation::Operation::audit(command),)+
@@ -77,7 +78,7 @@ macro_rules! commands {
             }
         }
 
-        /// Number in the log, first cluster level, module.
+        /// The log number, first cluster level and module name of each command.
         #[cfg(test)]
         pub(crate) const LIST: &[(u32, u32, &str)] = &[$(($number, $level, stringify!($module)),)+];
 
@@ -96,7 +97,7 @@ macro_rules! commands {
                 encoder.array(2)?;
                 match self {
                     $(Self::$name(command) => {
-                        encoder.u32(Number::$name as u32)?;
+                        encoder.u32(CommandNumber::$name as u32)?;
                         command.encode(encoder, context)
                     })+
                 }

@@ -7,14 +7,14 @@ use crate::model::limits::MAX_JOB_TEXT;
 use crate::model::{AuditedOperation, Outcome, Reply, View, key};
 use crate::rules::transaction::Transaction;
 
-/// Pauses a background task of the leader, or resumes it. A pause holds until then, whoever leads.
+/// Pauses or resumes a background task. A pause persists across leader changes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PauseTask {
     #[n(0)]
     pub task: BackgroundTask,
     #[n(1)]
     pub paused: bool,
-    /// The name of the operator, for people.
+    /// The display name of the operator.
     #[n(2)]
     pub by: String,
 }
@@ -25,7 +25,7 @@ impl Operation for PauseTask {
     }
 
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("PauseTask")
     }
 
@@ -39,7 +39,7 @@ impl Operation for PauseTask {
                 tasks.insert(at, PausedTask { task, since: txn.now, by });
             }
             (Ok(at), false) => drop(tasks.remove(at)),
-            // Nothing changes.
+            // The task is already in the requested state.
             (Ok(_), true) | (Err(_), false) => return Ok(Reply::Done),
         }
         txn.put(key::PAUSED_TASKS.to_vec(), &PausedTasksRow { tasks });

@@ -5,18 +5,18 @@ use types::{ByteSize, ClusterLevel, InodeId};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
-    AuditSubject, AuditedOperation, Body, BucketRow, Content, Data, EntryRef, Error, InodeRow, Layout, ObjectVersion,
-    Outcome, Ownership, Publication, Reply, Rows, Source, View, key,
+    AuditSubject, AuditedOperation, BucketRow, Content, EntryRef, Error, FileData, InodeBody, InodeRow, Layout,
+    ObjectVersion, Outcome, Ownership, Publication, Reply, Rows, Source, View, key,
 };
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
-use crate::rules::tree::{self, NewFile};
+use crate::rules::tree::{self, NewFileSpec};
 use crate::rules::versions::changes;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 use crate::rules::{classes, source, upload};
 
-/// Puts an object at its key, in place of an existing one: parents, condition, content and all that belongs to it in
-/// one step.
+/// Stores an object under a key, replacing an existing one. The condition, parents, content and metadata are applied
+/// atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Publish {
     #[n(0)]
@@ -43,7 +43,7 @@ impl Operation for Publish {
         let Publication { bucket: name, key, content, etag, properties, attributes, condition, lock } =
             &self.publication;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
-        let key = Key::parse(name, key)?;
+        let key = ObjectKey::parse(name, key)?;
         let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
         bucket::check(condition.as_ref(), found.as_ref().map(|(_, row)| row), &key)?;
         let mut row = match content {
@@ -52,26 +52,26 @@ impl Operation for Publish {
                 if length > MAX_INLINE {
                     return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());
                 }
-                let data = Data::Inline { content: content.clone(), next_block: None };
+                let data = FileData::Inline { content: content.clone(), next_block: None };
                 let ownership = *ownership;
                 let layout = *layout;
                 let mtime = txn.now;
-                tree::new_file(txn, NewFile { ownership, layout, mtime, writing: false, length, data })?
+                tree::new_file(txn, NewFileSpec { ownership, layout, mtime, writing: false, length, data })?
             }
             Content::Written { inode, last, min_replicas } => {
-                let mut open = OpenFile::of_session(txn, *inode)?;
+                let mut open = FileUnderLease::of_session(txn, *inode)?;
                 open.finish_content(txn, last.as_ref(), *min_replicas)?;
-                unname(txn, open)?
+                take_unnamed(txn, open)?
             }
             Content::Copied { ownership, layout, source, class } => {
                 copy(txn, source, *ownership, (*layout, *class), &key)?
             }
             Content::Directory { .. } if lock.is_some() => return Err(Error::IsDirectory { place: key.show() }.into()),
             Content::Directory { ownership } => {
-                let (slot, mut row) = directory(txn, &bucket, &key, *ownership)?;
+                let (slot, mut row) = publish_directory(txn, &bucket, &key, *ownership)?;
                 bucket::describe(txn, &mut row, None, properties, attributes, || key.show())?;
                 txn.put_entry(slot.directory, &slot.name, &row);
-                return object(&row, None);
+                return object_reply(&row, None);
             }
         };
         if key.is_directory {
@@ -79,46 +79,47 @@ impl Operation for Publish {
         }
         bucket::describe(txn, &mut row, etag.as_deref(), properties, attributes, || key.show())?;
         let version = changes::put(txn, &bucket, &key, &mut row, *lock)?;
-        object(&row, version)
+        object_reply(&row, version)
     }
 }
 
-fn object(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply> {
+fn object_reply(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply> {
     let etag = bucket::etag(row)?;
     Ok(Reply::Object { attributes: row.attributes(None), etag, version })
 }
 
-/// A new file with the content of an object, about to get a name. The shared blocks keep their class unless one is named.
+/// Creates an unlinked file that shares the content of an object. The shared blocks keep their class unless one is
+/// requested.
 fn copy<V: View>(
     txn: &mut Transaction<'_, V>,
     source: &Source,
     ownership: Ownership,
     (layout, named): (Layout, Option<ClassId>),
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<InodeRow> {
     let layout = Layout { class: named.or(layout.class), ..layout };
     let from = source::of_object(txn, source, (0, u64::MAX))?;
-    let file = from.row.need_file()?;
+    let file = from.row.require_file()?;
     let data = match &file.data {
-        Data::Inline { content, .. } => Data::Inline { content: content.clone(), next_block: None },
-        Data::Blocks { .. } => Data::Blocks { next_block: 0, extents: 0 },
+        FileData::Inline { content, .. } => FileData::Inline { content: content.clone(), next_block: None },
+        FileData::Blocks { .. } => FileData::Blocks { next_block: 0, extents: 0 },
     };
     let mtime = txn.now;
     let length = file.length;
-    let mut row = tree::new_file(txn, NewFile { ownership, layout, mtime, writing: false, length, data })?;
+    let mut row = tree::new_file(txn, NewFileSpec { ownership, layout, mtime, writing: false, length, data })?;
     if named.is_some() {
         classes::change_blocks(txn, from.extents.iter().map(|(_, extent)| extent.block), named)?;
     }
     let inode = row.inode;
-    if let Data::Blocks { extents, .. } = &mut row.need_file_mut()?.data {
-        *extents = upload::share(txn, from.extents, 0, inode, layout.wanted())?;
+    if let FileData::Blocks { extents, .. } = &mut row.require_file_mut()?.data {
+        *extents = upload::share(txn, from.extents, 0, inode, layout.requirements())?;
     }
     upload::put_part_list(txn, &mut row, &from.part_list, key)?;
     Ok(row)
 }
 
-/// A written file that is about to get a name.
-fn unname<V: View>(txn: &mut Transaction<'_, V>, open: OpenFile) -> Outcome<InodeRow> {
+/// Removes the lease and shared row of an unnamed file, and returns its inode for linking.
+fn take_unnamed<V: View>(txn: &mut Transaction<'_, V>, open: FileUnderLease) -> Outcome<InodeRow> {
     let inode: InodeId = open.inode();
     if open.has_name() {
         return Err(Error::AlreadyNamed { inode }.into());
@@ -128,11 +129,11 @@ fn unname<V: View>(txn: &mut Transaction<'_, V>, open: OpenFile) -> Outcome<Inod
     Ok(InodeRow { names: None, ..open.row })
 }
 
-/// The object of a directory: the directory itself, which stays from now on.
-fn directory<V: View>(
+/// Creates the directory for a key that ends with a slash, or makes an existing one explicit.
+fn publish_directory<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     ownership: Ownership,
 ) -> Outcome<(EntryRef, InodeRow)> {
     if !key.is_directory {
@@ -142,7 +143,7 @@ fn directory<V: View>(
     let ownership = txn.caller.ownership(ownership);
     let slot = bucket::slot_of(txn, bucket, key, (ownership.uid, ownership.gid))?;
     match txn.rows.entry(slot.directory, &slot.name)? {
-        Some(row) if row.body == Body::Directory => {
+        Some(row) if row.body == InodeBody::Directory => {
             txn.caller.check_add(&txn.rows, row.inode, || key.show())?;
             bucket::set_implicit(txn, row.inode, false)?;
             Ok((slot, row))

@@ -2,10 +2,10 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, ContentTerms, Outcome, Reply, View, Where};
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 
-/// Makes a range of a file a hole, which reads as zeros. The length stays.
+/// Turns a range of a file into a hole, which reads as zeros. The file length is unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Punch {
     #[n(0)]
@@ -25,12 +25,13 @@ impl Operation for Punch {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, offset, length, ref terms } = *self;
-        let mut content = Content::to_change(txn, place)?;
+        let mut content = ContentEditor::to_change(txn, place)?;
         let old = content.file()?.length.get();
         let end = offset.saturating_add(length).min(old);
         let start = offset.min(end);
         if content.inline()?.is_some_and(|bytes| bytes.len() as u64 == old) {
-            // Inline as it is: a change of nothing does not change how it is stored, and needs no limit.
+            // The content does not grow, so it stays inline regardless of the limit. An empty file keeps its
+            // representation.
             let mut bytes = content.inline()?.unwrap_or_default().to_vec();
             bytes[start as usize..end as usize].fill(0);
             if !bytes.is_empty() {

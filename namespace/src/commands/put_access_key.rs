@@ -8,7 +8,7 @@ use crate::model::{AccessKeyRow, AuditedOperation, Error, Outcome, Reply, Rows, 
 use crate::rules::transaction::Transaction;
 use crate::rules::{access_keys, identities, users};
 
-/// Stores an access key under an id that is not taken. Only the superuser may.
+/// Stores an access key under an unused id. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PutAccessKey {
     #[n(0)]
@@ -35,7 +35,7 @@ impl Operation for PutAccessKey {
         }
         let mut row = AccessKeyRow { created: txn.now, ..row.clone() };
         if let Some(name) = &row.user {
-            row.principal = users::need(&txn.rows, name)?.principal;
+            row.principal = users::require(&txn.rows, name)?.principal;
             if txn.rows.page(&key::keys_of_user(name), MAX_USER_KEYS)?.len() >= MAX_USER_KEYS {
                 let name = name.clone();
                 let limit = MAX_USER_KEYS as u32;
@@ -44,7 +44,7 @@ impl Operation for PutAccessKey {
             txn.mark(key::key_of(name, id));
         }
         if let Some(pair) = &row.key_pair {
-            identities::give(txn, &pair.public, &KeyHolder::AccessKey { id: id.clone() })?;
+            identities::register_key(txn, &pair.public, &KeyHolder::AccessKey { id: id.clone() })?;
         }
         txn.put(key::access_key(id), &row);
         Ok(Reply::Done)

@@ -4,13 +4,13 @@ use types::{BlockOffset, ByteSize, ClusterLevel, Timestamp};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_EDITS, MAX_FILE};
 use crate::model::{
-    AuditedOperation, BlockDone, Data, Destination, Error, ExtentRow, Layout, Outcome, Ownership, Reply, View, key,
+    AuditedOperation, BlockDone, Destination, Error, ExtentRow, FileData, Layout, Outcome, Ownership, Reply, View, key,
 };
 use crate::rules::transaction::Transaction;
-use crate::rules::tree::{self, NewFile};
+use crate::rules::tree::{self, NewFileSpec};
 use crate::rules::{extents, pending};
 
-/// Creates a file in one command, of blocks that the session has written in advance.
+/// Creates a file in one command from preallocated blocks that the session has written.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PutBlocks {
     #[n(0)]
@@ -19,7 +19,7 @@ pub struct PutBlocks {
     pub ownership: Ownership,
     #[n(2)]
     pub layout: Layout,
-    /// In the order of the file.
+    /// The blocks, in file order.
     #[n(3)]
     pub blocks: Vec<BlockDone>,
     #[n(4)]
@@ -41,13 +41,13 @@ impl Operation for PutBlocks {
         let Self { ref destination, ownership, layout, ref blocks, min_replicas, mtime } = *self;
         let length = blocks.iter().try_fold(0_u64, |sum, done| sum.checked_add(done.length.get()));
         let length = length.unwrap_or(u64::MAX);
-        let new = NewFile {
+        let new = NewFileSpec {
             ownership,
             layout,
             mtime: mtime.unwrap_or(txn.now),
             writing: false,
             length: ByteSize::new(length.min(MAX_FILE.get())),
-            data: Data::Blocks { next_block: 0, extents: blocks.len() as u64 },
+            data: FileData::Blocks { next_block: 0, extents: blocks.len() as u64 },
         };
         let mut row = tree::new_file(txn, new)?;
         let inode = row.inode;
@@ -57,8 +57,8 @@ impl Operation for PutBlocks {
         if blocks.is_empty() || blocks.len() > MAX_EDITS {
             return Err(Error::BadEdits { inode, limit: MAX_EDITS as u32 }.into());
         }
-        let terms = pending::CommitTerms {
-            wanted: layout.wanted(),
+        let terms = pending::CommitRequirements {
+            wanted: layout.requirements(),
             class: layout.class,
             min_replicas,
             longest: layout.block_size,
@@ -66,7 +66,7 @@ impl Operation for PutBlocks {
         let mut offset = 0;
         for done in blocks {
             pending::commit(txn, done, &terms)?;
-            extents::hold(txn, done.block, done.length, layout.wanted())?;
+            extents::hold(txn, done.block, done.length, layout.requirements())?;
             let extent = ExtentRow { block: done.block, length: done.length, block_offset: BlockOffset::ZERO };
             txn.put(key::extent(inode, offset), &extent);
             offset += done.length.get();

@@ -3,9 +3,9 @@ use types::{ByteSize, ClusterLevel, Timestamp};
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
-use crate::model::{AuditedOperation, Data, Destination, Error, Layout, Outcome, Ownership, Reply, View};
+use crate::model::{AuditedOperation, Destination, Error, FileData, Layout, Outcome, Ownership, Reply, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::tree::{self, NewFile};
+use crate::rules::tree::{self, NewFileSpec};
 
 /// Creates a small file in one command; its content is stored in the inode row.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -37,13 +37,13 @@ impl Operation for PutInline {
         if length > MAX_INLINE {
             return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());
         }
-        let new = NewFile {
+        let new = NewFileSpec {
             ownership: self.ownership,
             layout: self.layout,
             mtime: self.mtime.unwrap_or(txn.now),
             writing: false,
             length,
-            data: Data::Inline { content: self.content.clone(), next_block: None },
+            data: FileData::Inline { content: self.content.clone(), next_block: None },
         };
         let mut row = tree::new_file(txn, new)?;
         tree::place_file(txn, &self.destination, &mut row)?;

@@ -4,15 +4,15 @@ use types::{ByteSize, ClusterLevel, InodeId};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
-    AuditSubject, AuditedOperation, BlockDone, BlockRequirements, Data, Error, NewPart, Outcome, PartContent, PartRow,
-    Reply, Rows, Source, UploadName, View, key,
+    AuditSubject, AuditedOperation, BlockDone, BlockRequirements, Error, FileData, NewPart, Outcome, PartContent,
+    PartRow, Reply, Rows, Source, UploadName, View, key,
 };
 use crate::rules::source::{self, SourceObject};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 use crate::rules::{tree, upload, xattr};
 
-/// Adds a part to an upload, in place of one with the same number.
+/// Adds a part to an upload, replacing any part with the same number.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PutPart {
     #[n(0)]
@@ -45,18 +45,20 @@ impl Operation for PutPart {
             let limit = MAX_XATTR_VALUE as u64;
             return Err(Error::XattrTooLarge { place, name, limit }.into());
         }
-        let held = match &part.content {
-            PartContent::Written { inode, last, min_replicas } => written(txn, *inode, last.as_ref(), *min_replicas)?,
+        let part_extents = match &part.content {
+            PartContent::Written { inode, last, min_replicas } => {
+                from_written_file(txn, *inode, last.as_ref(), *min_replicas)?
+            }
             PartContent::Shared { source, offset, length, replication, spread } => {
                 let wanted = BlockRequirements { replicas: *replication, spread: *spread };
-                shared(txn, source, (*offset, *length), wanted)?
+                from_shared_range(txn, source, (*offset, *length), wanted)?
             }
         };
         let part_key = key::part(name.id, number);
-        if let Some(former) = txn.rows.row::<PartRow>(&part_key)? {
-            upload::free(txn, &former);
+        if let Some(replaced) = txn.rows.row::<PartRow>(&part_key)? {
+            upload::free(txn, &replaced);
         }
-        let Held { inode, length, extents, wanted } = held;
+        let PartExtents { inode, length, extents, wanted } = part_extents;
         let BlockRequirements { replicas: replication, spread } = wanted;
         let modified = txn.now;
         let etag = part.etag.clone();
@@ -67,22 +69,22 @@ impl Operation for PutPart {
     }
 }
 
-/// What a part holds.
-struct Held {
+/// The extents that make up a new part.
+struct PartExtents {
     inode: InodeId,
     length: ByteSize,
     extents: u64,
     wanted: BlockRequirements,
 }
 
-/// The content of a file without a name, which is no file any more.
-fn written<V: View>(
+/// Closes an unnamed file and turns its extents into a part. The file ceases to exist.
+fn from_written_file<V: View>(
     txn: &mut Transaction<'_, V>,
     inode: InodeId,
     last: Option<&BlockDone>,
     min_replicas: u8,
-) -> Outcome<Held> {
-    let mut open = OpenFile::of_session(txn, inode)?;
+) -> Outcome<PartExtents> {
+    let mut open = FileUnderLease::of_session(txn, inode)?;
     open.finish_content(txn, last, min_replicas)?;
     if open.has_name() {
         return Err(Error::AlreadyNamed { inode }.into());
@@ -90,29 +92,29 @@ fn written<V: View>(
     txn.remove(key::shared(inode));
     txn.remove_lease(inode, open.lease.session);
     xattr::drop_all(txn, &open.row);
-    let file = open.row.need_file()?;
+    let file = open.row.require_file()?;
     match &file.data {
-        Data::Blocks { extents, .. } => {
-            Ok(Held { inode, length: file.length, extents: *extents, wanted: file.wanted() })
+        FileData::Blocks { extents, .. } => {
+            Ok(PartExtents { inode, length: file.length, extents: *extents, wanted: file.requirements() })
         }
-        Data::Inline { content, .. } => {
+        FileData::Inline { content, .. } => {
             let length = ByteSize::new(content.len() as u64);
             Err(Error::InlineInTheWay { inode, length }.into())
         }
     }
 }
 
-/// A range of an object, whose blocks are shared.
-fn shared<V: View>(
+/// Creates a part that shares the blocks of a range of an object.
+fn from_shared_range<V: View>(
     txn: &mut Transaction<'_, V>,
     source: &Source,
     (offset, length): (u64, u64),
     wanted: BlockRequirements,
-) -> Outcome<Held> {
+) -> Outcome<PartExtents> {
     tree::check_replication(wanted.replicas)?;
     let SourceObject { row, extents, .. } = source::of_object(txn, source, (offset, offset.saturating_add(length)))?;
-    let file = row.need_file()?;
-    if let Data::Inline { content, .. } = &file.data {
+    let file = row.require_file()?;
+    if let FileData::Inline { content, .. } = &file.data {
         let length = ByteSize::new(content.len() as u64);
         return Err(Error::InlineInTheWay { inode: row.inode, length }.into());
     }
@@ -121,5 +123,5 @@ fn shared<V: View>(
     }
     let inode = txn.next_inode();
     let extents = upload::share(txn, extents, offset, inode, wanted)?;
-    Ok(Held { inode, length: ByteSize::new(length), extents, wanted })
+    Ok(PartExtents { inode, length: ByteSize::new(length), extents, wanted })
 }

@@ -1,18 +1,18 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Body, Holder, Outcome, Reply, Right, Rows, View, Where, path};
+use crate::model::{AuditedOperation, Holder, InodeBody, Outcome, Reply, Right, Rows, View, Where, path};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::{self, OpenFile};
+use crate::rules::writer::{self, FileUnderLease};
 
-/// Ends the lease on a file: what its holder left is recovered, and the file closed. A file that nobody writes stays as
-/// it is.
+/// Revokes the lease on a file, which is then recovered and closed. Does nothing if the file has no lease.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RecoverLease {
     #[n(0)]
     pub place: Where,
-    /// Requires the owner of the file, except against a named writer. Without it, the soft limit of the holder must have passed.
+    /// Whether to ignore the soft limit of the holder. This requires the owner of the file, except against a named
+    /// writer.
     #[n(1)]
     pub force: bool,
     #[n(2)]
@@ -27,9 +27,9 @@ impl Operation for RecoverLease {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
-        let shown = || path::show(place);
-        let Body::File(file) = &row.body else { return Err(resolve::not_a_file(place, &row)?.into()) };
-        txn.caller.check(&row, Right::Write, shown)?;
+        let display = || path::show(place);
+        let InodeBody::File(file) = &row.body else { return Err(resolve::not_a_file(place, &row)?.into()) };
+        txn.caller.check(&row, Right::Write, display)?;
         let lease = if file.writing { txn.rows.lease(row.inode)? } else { None };
         let Some(lease) = lease else { return Ok(Reply::Lease { recovering: false }) };
         let fences_writer = self.force && lease.writer.is_some();
@@ -39,9 +39,9 @@ impl Operation for RecoverLease {
         if !self.force {
             writer::check_soft_limit(txn, place, &lease, self.holder)?;
         } else if !fences_writer {
-            txn.caller.check_owner(&row, shown)?;
+            txn.caller.check_owner(&row, display)?;
         }
-        let open = OpenFile::load(txn, row.inode, lease)?;
+        let open = FileUnderLease::load(txn, row.inode, lease)?;
         Ok(Reply::Lease { recovering: open.take_over(txn)? })
     }
 }

@@ -8,13 +8,14 @@ use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, View,
 use crate::rules::transaction::Transaction;
 use crate::rules::{identities, volume_owners};
 
-/// Registers a datanode that came up, moved or got other disks. Its disks identify it, before the id that it names.
-/// Issued by the leader.
+/// Registers a datanode that has started, moved, or changed its volumes. Its volumes take precedence over its claimed
+/// id in identifying it. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RegisterDatanode {
     #[n(0)]
     pub node: NodeRow,
-    /// The key that it has proven. Then it is what that key has registered before, whatever id it names. From level 2 on.
+    /// The key with which the node authenticated. The datanode registered under that key overrides the claimed id. From
+    /// level 2 on.
     #[n(1)]
     pub key: Option<PublicKey>,
 }
@@ -36,7 +37,7 @@ impl Operation for RegisterDatanode {
         let registered = owner.as_ref().map(|(_, row)| row.datanode.unwrap_or(UNREGISTERED));
         let node = &NodeRow { id: registered.unwrap_or(self.node.id), ..self.node.clone() };
         check(node)?;
-        // No other datanode can have the disks of one that only restarts.
+        // After a plain restart the volumes are unchanged, so no other datanode can own them.
         let known = match txn.rows.row::<NodeRow>(&key::node(node.id))? {
             Some(row) if row.storages == node.storages => vec![row],
             Some(_) | None => volume_owners::related_nodes(txn, node)?,
@@ -51,7 +52,7 @@ impl Operation for RegisterDatanode {
             }
         }
         let id = match (found, by_id) {
-            // A machine with an id of its own shows a disk of another one.
+            // A registered datanode reports a volume that belongs to another one.
             (Some(found), Some(by_id)) if found.id != by_id.id => {
                 let storage = found.storages.iter().find(|storage| node.storages.contains(storage));
                 let storage = *storage.expect("another node than the one named is found by a storage only");
@@ -83,7 +84,7 @@ impl Operation for RegisterDatanode {
     }
 }
 
-/// The id of a datanode that has none yet.
+/// The placeholder id of an unregistered datanode.
 const UNREGISTERED: NodeId = NodeId::new(0);
 
 fn check(node: &NodeRow) -> Outcome<()> {

@@ -7,7 +7,7 @@ use crate::model::{AuditedOperation, Error, Outcome, Reply, View};
 use crate::rules::pending;
 use crate::rules::transaction::Transaction;
 
-/// Gives back blocks that were allocated in advance: all of them, or none.
+/// Frees preallocated blocks of the session atomically.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReleaseBlocks {
     #[n(0)]

@@ -6,7 +6,7 @@ use crate::model::{AuditedOperation, Effect, LockFamily, LockOwner, LocksRow, Ou
 use crate::rules::locks;
 use crate::rules::transaction::Transaction;
 
-/// Releases everything that an owner of the session holds on an inode, of both families, as close(2) does.
+/// Releases all locks of one owner on an inode, in both families, as close(2) does.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReleaseLocks {
     #[n(0)]
@@ -22,7 +22,7 @@ impl Operation for ReleaseLocks {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { inode, owner } = *self;
-        let owner = LockOwner { session: txn.need_session()?, owner };
+        let owner = LockOwner { session: txn.require_session()?, owner };
         let mut released = 0;
         for family in [LockFamily::Ranges, LockFamily::Whole] {
             let row: Option<LocksRow> = txn.rows.row(&key::lock(inode, family, owner))?;

@@ -6,7 +6,7 @@ use crate::model::{AccessKeyRow, AuditedOperation, Error, Outcome, Reply, Rows, 
 use crate::rules::access_keys;
 use crate::rules::transaction::Transaction;
 
-/// Removes an access key, and ends the sessions of the key pair that was made with it. Only the superuser may.
+/// Removes an access key, and ends the sessions of its key pair. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RemoveAccessKey {
     #[n(0)]

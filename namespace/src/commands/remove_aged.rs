@@ -6,7 +6,7 @@ use crate::model::{AuditedOperation, Error, ExpiredFile, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::ttl;
 
-/// Removes files that are still older than their directory lets them get. Issued by the leader.
+/// Removes files that have exceeded the TTL of their directory, after rechecking each. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RemoveAged {
     #[n(0)]

@@ -34,7 +34,7 @@ impl Operation for RemoveReplica {
         if !row.is_readable() {
             return Err(Error::LastReplica { block, storage }.into());
         }
-        txn.give_up(block, &mut row, generation, [location]);
+        txn.discard_replicas(block, &mut row, generation, [location]);
         txn.put_block(block, &row);
         if row.missing() > 0 {
             txn.effect(Effect::ReplicationShort(block));

@@ -5,14 +5,14 @@ use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
-/// Moves an object to another place.
+/// Moves a file or directory to another path.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Rename {
     #[n(0)]
     pub from: Where,
     #[n(1)]
     pub to: Where,
-    /// Replaces a file, or an empty directory by a directory, as rename(2) does.
+    /// Whether to replace an existing file or empty directory, as rename(2) does.
     #[n(2)]
     pub overwrite: bool,
 }

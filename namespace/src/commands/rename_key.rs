@@ -2,16 +2,15 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditSubject, AuditedOperation, Body, Error, InodeRow, KeyRename, Outcome, Reply, Rows, VersionError, View,
+    AuditSubject, AuditedOperation, Error, InodeBody, InodeRow, KeyRename, Outcome, Reply, Rows, VersionError, View,
 };
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 use crate::rules::versions::changes;
 
-/// Moves the object at a key to another key of the same bucket, in place of an existing one: parents are created, and
-/// implicit directories that it leaves empty are removed, in one step. The object keeps its inode and all that belongs
-/// to it.
+/// Atomically moves an object to another key of its bucket, replacing an existing one. Missing parents are created, and
+/// emptied implicit directories are removed. The object keeps its inode and metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RenameKey {
     #[n(0)]
@@ -30,8 +29,8 @@ impl Operation for RenameKey {
         if changes::versioning_of(txn, &bucket)?.is_some() {
             return Err(VersionError::CannotRename { bucket: name.clone() }.into());
         }
-        let from = Key::parse(name, from)?;
-        let to = Key::parse(name, to)?;
+        let from = ObjectKey::parse(name, from)?;
+        let to = ObjectKey::parse(name, to)?;
         for key in [&from, &to] {
             if key.is_directory {
                 return Err(Error::IsDirectory { place: key.show() }.into());
@@ -41,20 +40,20 @@ impl Operation for RenameKey {
             return Err(Error::NotFound { place: from.show() }.into());
         };
         bucket::check(from_condition.as_ref(), Some(&row), &from)?;
-        let there = bucket::lookup(&txn.rows, txn.caller, &bucket, &to)?.map(|(_, row)| row);
-        bucket::check(to_condition.as_ref(), there.as_ref(), &to)?;
+        let existing = bucket::lookup(&txn.rows, txn.caller, &bucket, &to)?.map(|(_, row)| row);
+        bucket::check(to_condition.as_ref(), existing.as_ref(), &to)?;
         if from.path == to.path {
             return Ok(Reply::Done);
         }
         let target = bucket::slot_for_file(txn, &bucket, &to, (row.uid, row.gid))?;
-        let is_directory = |row: InodeRow| row.body == Body::Directory;
+        let is_directory = |row: InodeRow| row.body == InodeBody::Directory;
         if txn.rows.entry(target.directory, &target.name)?.is_some_and(is_directory) {
             return Err(Error::IsDirectory { place: to.show() }.into());
         }
         let source = from.place(&bucket);
         let destination = to.place(&bucket);
-        if there.is_some_and(|there| there.inode == row.inode) {
-            // Two names of one inode: what rename(2) leaves as it is, has one key less here.
+        if existing.is_some_and(|existing| existing.inode == row.inode) {
+            // For two hard links, rename(2) would keep both names, but the source key must disappear.
             tree::check_remove(txn, &source, &slot, &row)?;
             tree::detach(txn, &source, &slot, &row, false)?;
         } else {

@@ -9,7 +9,7 @@ use crate::model::{
     AuditedOperation, BlockDone, BlockRow, ContentTerms, Error, ExtentRow, JournalError, JournalRecord, LeaseRow,
     Outcome, Reply, Rows, View, key,
 };
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, extents, journals};
 
@@ -17,10 +17,11 @@ use crate::rules::{classes, extents, journals};
 /// quota or permission refuses them. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReplayJournal {
-    /// Its replicas are complete under the generation of the attempt. Without records, the block is dropped.
+    /// The journal block, whose replicas are complete under the generation of the recovery attempt. It is dropped if
+    /// there are no records.
     #[n(0)]
     pub recovered: BlockDone,
-    /// In the order of the journal.
+    /// The records to replay, in journal order.
     #[n(1)]
     pub records: Vec<JournalRecord>,
     /// The time of the last record.
@@ -39,7 +40,7 @@ impl Operation for ReplayJournal {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let BlockDone { block, generation: given, .. } = self.recovered;
         let journal = journals::held_by(&txn.rows, block, LeaseRow::RECOVERY)?;
-        let row: BlockRow = txn.rows.need(&key::block(block))?;
+        let row: BlockRow = txn.rows.require(&key::block(block))?;
         if row.recovery != Some(given) {
             return Err(Error::StaleGeneration { block, given, current: row.newest_generation() }.into());
         }
@@ -82,7 +83,7 @@ impl ReplayJournal {
         }
         let mut row = BlockRow { generation, length, replicas, recovery: None, ..row };
         classes::mark_committed(txn, &mut row);
-        txn.give_up(block, &mut row, generation, left_out);
+        txn.discard_replicas(block, &mut row, generation, left_out);
         txn.put_block(block, &row);
         Ok(())
     }
@@ -90,10 +91,10 @@ impl ReplayJournal {
     fn insert<V: View>(
         &self,
         txn: &mut Transaction<'_, V>,
-        mut content: Content,
+        mut content: ContentEditor,
         extents: &[(u64, ExtentRow)],
     ) -> Outcome<()> {
-        let wanted = content.file()?.wanted();
+        let wanted = content.file()?.requirements();
         let mut length = content.file()?.length.get();
         let mut splice = content.splice_after(txn, Duration::from_nanos(self.grace_nanos))?.without_limit();
         for (offset, extent) in extents {

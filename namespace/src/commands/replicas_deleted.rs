@@ -5,8 +5,8 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, DeletedReplica, Outcome, Reply, Rows, View, key};
 use crate::rules::transaction::Transaction;
 
-/// Records that replicas are gone from a disk: its storage may get copies of their blocks again (invariant 7). Issued
-/// by the leader.
+/// Confirms that replicas were deleted from a storage, which may then receive copies of their blocks again (invariant
+/// 7). Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReplicasDeleted {
     #[n(0)]

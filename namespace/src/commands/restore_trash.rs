@@ -2,22 +2,22 @@ use minicbor::{Decode, Encode};
 use types::TrashId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Body, DirectoryRow, Outcome, Reply, Rows, View, Where, key};
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, Reply, Rows, View, Where, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
-/// Takes an item out of the trash.
+/// Restores an item from the trash.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RestoreTrash {
-    /// Whose it is.
+    /// The owner of the item.
     #[n(0)]
     pub uid: u32,
     #[n(1)]
     pub item: TrashId,
-    /// Where to; absent: where it was.
+    /// The destination, or `None` for the original path.
     #[n(2)]
     pub to: Option<Where>,
-    /// Creates missing parents.
+    /// Whether to create missing parents.
     #[n(3)]
     pub parents: bool,
 }
@@ -34,8 +34,8 @@ impl Operation for RestoreTrash {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let row = trash::restore(txn, (self.uid, self.item), self.to.as_ref(), self.parents)?;
         let directory = match row.body {
-            Body::Directory => Some(txn.rows.need::<DirectoryRow>(&key::directory(row.inode))?),
-            Body::File(_) | Body::Symlink(_) | Body::Special(_) => None,
+            InodeBody::Directory => Some(txn.rows.require::<DirectoryRow>(&key::directory(row.inode))?),
+            InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => None,
         };
         Ok(Reply::Attributes { attributes: row.attributes(directory.as_ref()) })
     }

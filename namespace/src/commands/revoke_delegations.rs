@@ -6,7 +6,8 @@ use crate::model::{AuditedOperation, Outcome, Reply, View};
 use crate::rules::delegations;
 use crate::rules::transaction::Transaction;
 
-/// Ends all delegations of a session that does not follow a recall. The changes that it has not committed are lost. Issued by the leader.
+/// Revokes all delegations of a session that has not responded to a recall. Its uncommitted changes are lost. Issued by
+/// the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RevokeDelegations {
     #[n(0)]

@@ -34,7 +34,7 @@ impl Operation for ScheduleSnapshots {
             txn.caller.check_superuser(|| format!("the schedule of {}", directory.place))?;
         }
         let next = old.map_or(txn.now, |old| old.next);
-        let schedule = SnapshotSchedule { every_nanos, keep, by_superuser: txn.caller.is_unlimited(), next };
+        let schedule = SnapshotSchedule { every_nanos, keep, by_superuser: txn.caller.is_superuser(), next };
         if keep > 0 {
             schedules.push(schedule);
             schedules.sort_by_key(|schedule| schedule.every_nanos);

@@ -6,7 +6,7 @@ use types::{BlockId, InodeId, Timestamp};
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_BLOCKS_CHANGED;
 use crate::model::{
-    AttrChange, AuditedOperation, BlockRow, BlockState, Body, DirectoryRow, Effect, Error, ExtentRow, InodeRow,
+    AttrChange, AuditedOperation, BlockRow, BlockState, DirectoryRow, Effect, Error, ExtentRow, InodeBody, InodeRow,
     Outcome, Reply, Rows, TimeKind, UsageChange, View, Where, codec, key, path,
 };
 use crate::rules::home::InodeLocation;
@@ -14,7 +14,7 @@ use crate::rules::snapshots::holders;
 use crate::rules::transaction::Transaction;
 use crate::rules::{access, accounting, resolve, tree, xattr};
 
-/// Changes attributes; absent ones stay as they are.
+/// Changes the attributes of an inode. Unset fields are left unchanged.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetAttr {
     #[n(0)]
@@ -33,8 +33,8 @@ impl Operation for SetAttr {
         let (home, mut row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
         txn.caller.check_attributes(&row, change, || path::show(place))?;
         let (atime, mtime) = times(change, txn.now);
-        // As if the owner were given first: a mode given with it holds.
-        if (change.uid.is_some() || change.gid.is_some()) && row.body != Body::Directory {
+        // The owner changes first, so that a mode in the same command can set setuid and setgid again.
+        if (change.uid.is_some() || change.gid.is_some()) && row.body != InodeBody::Directory {
             row.mode = access::without_privileges(row.mode);
             xattr::drop_capabilities(txn, &mut row);
         }
@@ -42,7 +42,7 @@ impl Operation for SetAttr {
         row.gid = change.gid.unwrap_or(row.gid);
         if let Some(mode) = change.mode {
             tree::check_mode(mode)?;
-            row.mode = txn.caller.settable(mode, row.gid);
+            row.mode = txn.caller.permitted_mode(mode, row.gid);
             row.withheld = None;
             if let Some(acl) = &mut row.acl {
                 acl.set_mode(mode);
@@ -50,22 +50,22 @@ impl Operation for SetAttr {
         }
         row.atime = atime.unwrap_or(row.atime);
         let attributes = match row.body {
-            Body::Directory => {
+            InodeBody::Directory => {
                 if change.replication.is_some() {
                     return Err(Error::IsDirectory { place: path::show(place) }.into());
                 }
-                let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+                let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
                 directory.mtime = mtime.unwrap_or(directory.mtime);
                 directory.ctime = txn.now;
                 txn.put_directory(row.inode, &directory);
                 row.attributes(Some(&directory))
             }
-            Body::File(_) | Body::Symlink(_) | Body::Special(_) => {
-                if matches!(row.body, Body::Symlink(_)) && change.mode.is_some() {
+            InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => {
+                if matches!(row.body, InodeBody::Symlink(_)) && change.mode.is_some() {
                     return Err(Error::NotAFile { place: path::show(place) }.into());
                 }
-                if let Some((kept, ctime)) = row.times_mut() {
-                    *kept = mtime.unwrap_or(*kept);
+                if let Some((stored_mtime, ctime)) = row.times_mut() {
+                    *stored_mtime = mtime.unwrap_or(*stored_mtime);
                     *ctime = txn.now;
                 }
                 if let Some(replication) = change.replication {
@@ -79,7 +79,7 @@ impl Operation for SetAttr {
     }
 }
 
-/// Access and modification times as the change wants them.
+/// Returns the new atime and mtime, each `None` if it does not change.
 fn times(change: &AttrChange, now: Timestamp) -> (Option<Timestamp>, Option<Timestamp>) {
     let present = |kind| (change.touch || change.present == Some(kind)).then_some(now);
     (change.atime.or(present(TimeKind::Access)), change.mtime.or(present(TimeKind::Modification)))
@@ -93,7 +93,7 @@ fn change_replication<V: View>(
     replication: u8,
 ) -> Outcome<()> {
     let inode = row.inode;
-    let Body::File(file) = &mut row.body else { return Err(Error::NotAFile { place: path::show(place) }.into()) };
+    let InodeBody::File(file) = &mut row.body else { return Err(Error::NotAFile { place: path::show(place) }.into()) };
     if file.replication == replication {
         return Ok(());
     }
@@ -102,11 +102,12 @@ fn change_replication<V: View>(
     file.replication = replication;
     let delta = UsageChange::between(before, UsageChange::file(file));
     let is_in_snapshot = holders::is_held(txn, inode)?;
-    for (block, held) in held(txn, inode, || path::show(place))? {
-        let mut row: BlockRow = txn.rows.need(&key::block(block))?;
+    for (block, referenced) in referenced_bytes(txn, inode, || path::show(place))? {
+        let mut row: BlockRow = txn.rows.require(&key::block(block))?;
         // Another file or a snapshot that uses the block keeps its replicas.
-        let shared =
-            is_in_snapshot || row.preserved.is_some() || (row.state == BlockState::Committed && row.live.get() > held);
+        let shared = is_in_snapshot
+            || row.preserved.is_some()
+            || (row.state == BlockState::Committed && row.live.get() > referenced);
         row.wanted = if shared { row.wanted.max(replication) } else { replication };
         txn.put_block(block, &row);
         if row.missing() > 0 {
@@ -119,8 +120,8 @@ fn change_replication<V: View>(
     Ok(())
 }
 
-/// The blocks of a file, and how many bytes of each its extents hold.
-fn held<V: View>(
+/// Returns the blocks of a file, each with the number of bytes that its extents refer to.
+fn referenced_bytes<V: View>(
     txn: &Transaction<'_, V>,
     inode: InodeId,
     place: impl FnOnce() -> String,
@@ -129,10 +130,10 @@ fn held<V: View>(
     if extents.len() > MAX_BLOCKS_CHANGED as usize {
         return Err(Error::TooManyBlocks { place: place(), limit: MAX_BLOCKS_CHANGED }.into());
     }
-    let mut held = BTreeMap::new();
+    let mut referenced = BTreeMap::new();
     for (key, value) in extents {
         let extent: ExtentRow = codec::decode(&key, &value)?;
-        *held.entry(extent.block).or_default() += extent.length.get();
+        *referenced.entry(extent.block).or_default() += extent.length.get();
     }
-    Ok(held)
+    Ok(referenced)
 }

@@ -15,7 +15,7 @@ pub struct SetDefaultClass {
 
 impl Operation for SetDefaultClass {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("SetDefaultClass")
     }
 

@@ -3,7 +3,7 @@ use types::ClusterLevel;
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{
-    AuditedOperation, Body, DirectoryRow, DirectorySetting, Outcome, Reply, Rows, View, Where, key, path,
+    AuditedOperation, DirectoryRow, DirectorySetting, InodeBody, Outcome, Reply, Rows, View, Where, key, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, directory_settings, resolve, tree};
@@ -31,7 +31,7 @@ impl Operation for SetDirectoryPolicy {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         txn.caller.check_superuser(|| path::show(place))?;
-        if row.body != Body::Directory {
+        if row.body != InodeBody::Directory {
             return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
         }
         match self.setting {
@@ -39,7 +39,7 @@ impl Operation for SetDirectoryPolicy {
             DirectorySetting::Class { class } => classes::check(&txn.rows, class)?,
             DirectorySetting::Spread { .. } => {}
         }
-        let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
         directory_settings::set_policy(txn, row.inode, &mut directory, self.setting);
         Ok(Reply::Attributes { attributes: row.attributes(Some(&directory)) })
     }

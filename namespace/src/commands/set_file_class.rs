@@ -3,7 +3,7 @@ use types::storage_class::ClassId;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_RECLASSIFIED;
-use crate::model::{AuditedOperation, Body, Error, Outcome, Reply, StorageClassError, View, Where, path};
+use crate::model::{AuditedOperation, Error, InodeBody, Outcome, Reply, StorageClassError, View, Where, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, resolve};
 
@@ -29,7 +29,7 @@ impl Operation for SetFileClass {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, class, offset } = *self;
         let (home, mut row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
-        let Body::File(file) = &row.body else { return Err(resolve::not_a_file(place, &row)?.into()) };
+        let InodeBody::File(file) = &row.body else { return Err(resolve::not_a_file(place, &row)?.into()) };
         txn.caller.check_owner(&row, || path::show(place))?;
         classes::check(&txn.rows, class)?;
         // The blocks before the offset belong to the other class by now.

@@ -6,8 +6,8 @@ use crate::model::{AuditedOperation, Outcome, Reply, View};
 use crate::rules::replica_index;
 use crate::rules::transaction::Transaction;
 
-/// Raises the level of the cluster, which all nodes support. A lower one, or the same again, changes nothing. A member that
-/// does not support it stops at this command, before it writes anything. Issued by the leader.
+/// Raises the cluster level to one that all nodes support. A lower or equal level does nothing. A member that does not
+/// support the level stops before applying this command. Issued by the leader.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetLevel {
     #[n(0)]
@@ -16,7 +16,7 @@ pub struct SetLevel {
 
 impl Operation for SetLevel {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("SetLevel")
     }
 

@@ -11,16 +11,16 @@ use crate::rules::locks::{self, LockTable};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
-/// Locks or unlocks a range of a file for an owner of the session. A conflict is an answer, never a wait. Unlocking
-/// asks nothing of the inode, which may be gone.
+/// Locks or unlocks a range of a file for an owner in the session. A conflict is returned as an error, and never
+/// blocks. Unlocking succeeds even if the inode no longer exists.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetLock {
     #[n(0)]
     pub inode: InodeId,
     #[n(1)]
     pub wish: LockRequest,
-    /// Asked again until it succeeds, so a conflict is no answer and is not kept. Such a request has no sequence
-    /// number: locking twice is as good as once.
+    /// Whether the request is retried until it succeeds. Its result is then not stored, and it needs no sequence
+    /// number, because locking is idempotent.
     #[n(2)]
     pub wait: bool,
 }
@@ -31,51 +31,51 @@ impl Operation for SetLock {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let Self { inode, wish, .. } = *self;
-        let session = txn.need_session()?;
-        let owner = LockOwner { session, owner: wish.owner };
-        let range = match wish.family {
-            LockFamily::Ranges => wish.range,
+        let Self { inode, wish: request, .. } = *self;
+        let session = txn.require_session()?;
+        let owner = LockOwner { session, owner: request.owner };
+        let range = match request.family {
+            LockFamily::Ranges => request.range,
             LockFamily::Whole => LockRange::ALL,
         };
         if range.first > range.last {
             return Err(Error::BadLockRange { range }.into());
         }
-        let wish = LockRequest { range, ..wish };
-        if let Some(kind) = wish.kind {
-            check_right(txn, inode, wish.family, kind)?;
+        let request = LockRequest { range, ..request };
+        if let Some(kind) = request.kind {
+            check_right(txn, inode, request.family, kind)?;
         }
-        let mut table = LockTable::load(&txn.rows, inode, wish.family)?;
-        if let Some(kind) = wish.kind
+        let mut table = LockTable::load(&txn.rows, inode, request.family)?;
+        if let Some(kind) = request.kind
             && let Some(held) = table.conflicts(owner, range, kind).next()
         {
             return Err(Error::LockConflict { inode, held }.into());
         }
-        let of_owner = |table: &LockTable| table.row_of(owner).map_or(0, |row| row.held.len());
-        let had = of_owner(&table);
+        let count_ranges = |table: &LockTable| table.row_of(owner).map_or(0, |row| row.held.len());
+        let old_count = count_ranges(&table);
         let before = table.len();
-        let weaker = table.set(owner, &wish);
-        let has = of_owner(&table);
-        if has > had {
+        let weakened = table.set(owner, &request);
+        let new_count = count_ranges(&table);
+        if new_count > old_count {
             if table.len() > MAX_LOCKS_OF_INODE as usize && table.len() > before {
                 return Err(Error::TooManyLocks { inode, limit: MAX_LOCKS_OF_INODE }.into());
             }
-            let row: SessionRow = txn.rows.need(&key::session(session))?;
-            if row.locks as usize + (has - had) > MAX_LOCKS_OF_SESSION as usize {
+            let row: SessionRow = txn.rows.require(&key::session(session))?;
+            if row.locks as usize + (new_count - old_count) > MAX_LOCKS_OF_SESSION as usize {
                 return Err(Error::TooManyLocksHeld { session, limit: MAX_LOCKS_OF_SESSION }.into());
             }
         }
         let row = table.row_of(owner).cloned().unwrap_or_default();
-        locks::put(txn, inode, wish.family, owner, &row)?;
-        locks::count(txn, owner, has as i64 - had as i64)?;
-        if weaker {
+        locks::put(txn, inode, request.family, owner, &row)?;
+        locks::count(txn, owner, new_count as i64 - old_count as i64)?;
+        if weakened {
             txn.effect(Effect::LocksReleased(inode));
         }
         Ok(Reply::Done)
     }
 }
 
-/// Refuses a lock that the caller could not have opened the file for.
+/// Fails unless the caller could open the file in the mode that the lock requires.
 fn check_right<V: View>(txn: &Transaction<'_, V>, inode: InodeId, family: LockFamily, kind: LockKind) -> Outcome<()> {
     let place = Where { base: inode, path: Vec::new() };
     let (_, row) = resolve::find_inode(&txn.rows, txn.caller, &place)?;
@@ -83,7 +83,7 @@ fn check_right<V: View>(txn: &Transaction<'_, V>, inode: InodeId, family: LockFa
     match (family, kind) {
         (LockFamily::Ranges, LockKind::Read) => check(Right::Read)?,
         (LockFamily::Ranges, LockKind::Write) => check(Right::Write)?,
-        // flock(2) asks for nothing but an open file.
+        // flock(2) works with any open mode.
         (LockFamily::Whole, _) => check(Right::Read).or_else(|_| check(Right::Write))?,
     }
     Ok(())

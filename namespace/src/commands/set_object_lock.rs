@@ -4,7 +4,7 @@ use types::versioning::Versioning;
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditSubject, AuditedOperation, Error, LockChange, Outcome, Reply, View};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, changes, lock};
 
@@ -34,7 +34,7 @@ impl Operation for SetObjectLock {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let bucket = bucket::open(&txn.rows, txn.caller, &self.bucket)?;
-        let key = Key::parse(&self.bucket, &self.key)?;
+        let key = ObjectKey::parse(&self.bucket, &self.key)?;
         versions::check_bucket_owner(&txn.rows, txn.caller, bucket.inode, &self.bucket)?;
         if !matches!(versions::versioning(&txn.rows, bucket.inode)?, Some(Versioning::Locking { .. })) {
             return Err(lock::no_object_lock(&key).into());

@@ -5,21 +5,21 @@ use crate::model::limits::MAX_JOB_TEXT;
 use crate::model::{AuditedOperation, Error, Outcome, Policy, PolicyRow, PolicyValue, Reply, View, key, policy};
 use crate::rules::transaction::Transaction;
 
-/// Sets a value for the whole cluster, or leaves it to the configuration of the leader again.
+/// Sets a cluster-wide policy, or clears it so that the leader's configuration applies again.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetPolicy {
     #[n(0)]
     pub policy: Policy,
     #[n(1)]
     pub value: Option<u64>,
-    /// Who says so, for people.
+    /// The display name of the operator.
     #[n(2)]
     pub by: Option<String>,
 }
 
 impl Operation for SetPolicy {
     fn audit(&self) -> AuditedOperation {
-        // The request of the operator has an entry of its own.
+        // The operator's request is audited separately.
         AuditedOperation::internal("SetPolicy")
     }
 
@@ -27,15 +27,15 @@ impl Operation for SetPolicy {
         let Self { policy, value, .. } = *self;
         txn.caller.check_superuser(|| policy.name().to_owned())?;
         let mut values = policy::set(&txn.rows)?;
-        let at = values.binary_search_by_key(&policy, |known| known.policy);
+        let at = values.binary_search_by_key(&policy, |stored| stored.policy);
         match (value, at) {
             (Some(value), at) => {
-                let wrong = |reason| Error::BadPolicy { policy: policy.name().to_owned(), reason };
-                policy.check(value).map_err(wrong)?;
+                let invalid = |reason| Error::BadPolicy { policy: policy.name().to_owned(), reason };
+                policy.check(value).map_err(invalid)?;
                 let by = self.by.as_ref().map(|by| by[..by.floor_char_boundary(MAX_JOB_TEXT)].to_owned());
                 let new = PolicyValue { policy, value, since: Some(txn.now), by };
                 match at {
-                    // Said again: it holds since it was said first.
+                    // An unchanged value keeps its original time and author.
                     Ok(at) if values[at].value == value => {}
                     Ok(at) => values[at] = new,
                     Err(at) => values.insert(at, new),

@@ -1,12 +1,12 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Body, DirectoryRow, Outcome, Quota, Reply, Rows, View, Where, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, Quota, Reply, Rows, View, Where, key, path};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
-/// Limits what lies below a directory, in place of earlier limits. Only the superuser may. A limit may be lower than
-/// the present usage: then nothing can be added.
+/// Replaces the quota of a directory. Requires the superuser. A limit below the current usage is allowed, and prevents
+/// further growth.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetQuota {
     #[n(0)]
@@ -24,10 +24,10 @@ impl Operation for SetQuota {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         txn.caller.check_superuser(|| path::show(place))?;
-        if row.body != Body::Directory {
+        if row.body != InodeBody::Directory {
             return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
         }
-        let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
         directory.quota = (self.quota != Quota::default()).then_some(self.quota);
         directory.ctime = txn.now;
         txn.put_directory(row.inode, &directory);

@@ -8,18 +8,18 @@ use crate::model::{
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
 
-/// Sets whether a datanode takes part. The job of a datanode that leaves, or may be away, begins and ends here.
+/// Changes the service state of a datanode, and starts or ends its decommission or maintenance job.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetService {
     #[n(0)]
     pub node: NodeId,
     #[n(1)]
     pub service: Service,
-    /// Nothing changes if the datanode is in another state by now: so the leader does not undo what an operator asked for
-    /// meanwhile.
+    /// The expected current state. On a mismatch the command does nothing, so the leader cannot undo a concurrent
+    /// change by an operator.
     #[n(2)]
     pub only_if: Option<Service>,
-    /// Who says so, for people; nobody, if it is the leader.
+    /// The display name of the operator, or `None` if the leader issued the command.
     #[n(3)]
     pub by: Option<String>,
 }
@@ -33,9 +33,10 @@ impl Operation for SetService {
         let Self { node, service, only_if, .. } = *self;
         let by = self.by.as_deref();
         let row: NodeRow = txn.rows.row(&key::node(node))?.ok_or(Error::UnknownNode { node })?;
-        let had = row.service();
-        let stays = had == service || (had, service) == (Service::Decommissioned, Service::Decommissioning);
-        if stays || only_if.is_some_and(|expected| expected != had) {
+        let current = row.service();
+        let is_unchanged =
+            current == service || (current, service) == (Service::Decommissioned, Service::Decommissioning);
+        if is_unchanged || only_if.is_some_and(|expected| expected != current) {
             return Ok(Reply::Done);
         }
         let remains = |other: &NodeRow| other.id != node && other.service() == Service::InService;
@@ -47,14 +48,14 @@ impl Operation for SetService {
             &NodeRow { service: (service != Service::InService).then_some(service), ..row.clone() },
         );
         end_job(txn, node, service, by)?;
-        let (plan, what) = match service {
+        let (plan, description) = match service {
             Service::Decommissioning => (JobPlan::Decommission { node }, "is to leave"),
             Service::Maintenance { until } => (JobPlan::Maintenance { node, until }, "may be away for a while"),
             Service::InService | Service::Decommissioned => return Ok(Reply::Done),
         };
-        // Entries of before there were jobs name nobody, and make none.
+        // Log entries that predate jobs have no operator, and must not create a job.
         if let Some(owner) = by {
-            let reason = format!("datanode {} ({}) {what}", node.get(), row.host);
+            let reason = format!("datanode {} ({}) {description}", node.get(), row.host);
             jobs::add(txn, &NewJob { plan, owner, reason: &reason, token: 0 })?;
         }
         Ok(Reply::Done)
@@ -62,7 +63,7 @@ impl Operation for SetService {
 }
 
 fn end_job<V: View>(txn: &mut Transaction<'_, V>, node: NodeId, service: Service, by: Option<&str>) -> Outcome<()> {
-    for (job, row) in jobs::in_the_way(txn, &JobPlan::Decommission { node })? {
+    for (job, row) in jobs::conflicting(txn, &JobPlan::Decommission { node })? {
         let (state, result) = match (service, by) {
             (Service::Decommissioned, _) => {
                 (JobState::Done, "nothing needs the datanode any more; it may be stopped".to_owned())

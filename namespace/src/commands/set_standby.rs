@@ -31,7 +31,7 @@ impl Operation for SetStandby {
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &self.place)?;
         let continued = directory.settings.standby.filter(|old| old.has_classes || !has_classes);
         let since = continued.map_or(SnapshotId::new(txn.system.next_inode.get()), |old| old.since);
-        let exceeds_quotas = txn.caller.is_unlimited();
+        let exceeds_quotas = txn.caller.is_superuser();
         let standby = Standby { since, has_classes, is_receiving: true, exceeds_quotas, has_own_quota };
         directory.settings.standby = self.is_standby.then_some(standby);
         directory.save(txn);

@@ -4,7 +4,7 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 
-/// Names the group whose members may do what the superuser may, in place of another one, or none.
+/// Sets or clears the group whose members are superusers.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetSupergroup {
     #[n(0)]

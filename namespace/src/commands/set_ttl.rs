@@ -4,12 +4,12 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MIN_TTL;
-use crate::model::{AuditedOperation, Body, DirectoryRow, Error, Outcome, Reply, Rows, View, Where, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, Reply, Rows, View, Where, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, resolve};
 
-/// Gives a directory a time to live for what is below it, or takes it away. Files are then removed without asking
-/// anybody again: only the owner may set it, and only one who may remove all that is there.
+/// Sets or clears the TTL of a directory. Expired files are removed without further permission checks, so the caller
+/// must own the directory and be allowed to remove its whole subtree.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetTtl {
     #[n(0)]
@@ -27,7 +27,7 @@ impl Operation for SetTtl {
         let place = &self.place;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         txn.caller.check_owner(&row, || path::show(place))?;
-        if row.body != Body::Directory {
+        if row.body != InodeBody::Directory {
             return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
         }
         if let Some(ttl) = self.ttl_nanos.map(Duration::from_nanos) {
@@ -36,7 +36,7 @@ impl Operation for SetTtl {
             }
             txn.caller.check_remove_below(&txn.rows, &row, &path::show(place))?;
         }
-        let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
         directory_settings::set_ttl(txn, row.inode, &mut directory, self.ttl_nanos);
         Ok(Reply::Attributes { attributes: row.attributes(Some(&directory)) })
     }

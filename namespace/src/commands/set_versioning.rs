@@ -28,7 +28,7 @@ impl Operation for SetVersioning {
         let bucket = bucket::open(&txn.rows, txn.caller, &name)?;
         let inode = bucket.inode;
         versions::check_bucket_owner(&txn.rows, txn.caller, inode, &name)?;
-        let mut row: DirectoryRow = txn.rows.need(&key::directory(inode))?;
+        let mut row: DirectoryRow = txn.rows.require(&key::directory(inode))?;
         let protection = row.protection();
         let refusal = match (protection.versioning, self.versioning) {
             (Some(Versioning::Locking { .. }), Versioning::Enabled) => return Ok(Reply::Done),

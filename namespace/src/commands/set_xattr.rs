@@ -10,7 +10,7 @@ use crate::rules::{resolve, xattr};
 pub struct SetXattr {
     #[n(0)]
     pub place: Where,
-    /// Begins with `user.`, `trusted.` or `security.`, or is that of an access control list.
+    /// The name. It starts with `user.`, `trusted.` or `security.`, or names an access control list.
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub name: Vec<u8>,

@@ -5,12 +5,11 @@ use types::ClusterLevel;
 
 use crate::commands::delete;
 use crate::commands::operation::{Operation, level_3_if};
-use crate::model::{AuditedOperation, Body, Error, Outcome, Reply, View, Where, path};
+use crate::model::{AuditedOperation, Error, InodeBody, Outcome, Reply, View, Where, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
-/// Removes an object as `Delete` does. The superuser can restore it for a while from the trash of
-/// uid `u32::MAX`.
+/// Removes an entry like `Delete`. The superuser can restore it for `keep_nanos` from the trash of uid `u32::MAX`.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SoftDelete {
     #[n(0)]
@@ -35,7 +34,7 @@ impl Operation for SoftDelete {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let (slot, row) = delete::removable(txn, &self.place, self.recursive)?;
-        match (self.is_directory, row.body == Body::Directory) {
+        match (self.is_directory, row.body == InodeBody::Directory) {
             (Some(true), false) => return Err(Error::NotDirectory { place: path::show(&self.place) }.into()),
             (Some(false), true) => return Err(Error::IsDirectory { place: path::show(&self.place) }.into()),
             _ => {}

@@ -7,8 +7,7 @@ use crate::commands::operation::Operation;
 use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 
-/// Removes the object at a key as `DeleteKey` does. The superuser can restore it for a while from the trash of
-/// uid `u32::MAX`.
+/// Removes an object like `DeleteKey`. The superuser can restore it for `keep_nanos` from the trash of uid `u32::MAX`.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SoftDeleteKey {
     #[n(0)]

@@ -2,23 +2,23 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_TARGET;
-use crate::model::{AuditedOperation, Body, Error, InodeRow, Outcome, Ownership, Reply, SymlinkBody, View, Where};
+use crate::model::{AuditedOperation, Error, InodeBody, InodeRow, Outcome, Ownership, Reply, SymlinkBody, View, Where};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
-/// The mode of every symbolic link: what it leads to decides.
+/// The mode of every symbolic link. Access depends only on the target.
 const MODE: u32 = 0o777;
 
-/// Creates a symbolic link. Its target is not looked into.
+/// Creates a symbolic link without resolving its target.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Symlink {
     #[n(0)]
     pub place: Where,
-    /// 1 to 4095 bytes.
+    /// The target, of 1 to 4095 bytes.
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub target: Vec<u8>,
-    /// Whose mode does not matter: a symbolic link has 0777.
+    /// The owner. The mode is ignored, because a symbolic link always has 0777.
     #[n(2)]
     pub ownership: Ownership,
 }
@@ -36,9 +36,9 @@ impl Operation for Symlink {
         let ownership = txn.caller.ownership(Ownership { mode: MODE, umask: None, ..ownership });
         let inode = txn.next_inode();
         let now = txn.now;
-        let body = Body::Symlink(SymlinkBody { mtime: now, ctime: now, target: target.to_vec() });
+        let body = InodeBody::Symlink(SymlinkBody { mtime: now, ctime: now, target: target.to_vec() });
         let mut row = InodeRow::new(inode, ownership, now, body);
-        tree::add_one(txn, place, &mut row)?;
+        tree::add_non_directory(txn, place, &mut row)?;
         Ok(Reply::Attributes { attributes: row.attributes(None) })
     }
 }

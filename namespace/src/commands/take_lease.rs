@@ -4,7 +4,7 @@ use types::InodeId;
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, View};
 use crate::rules::transaction::Transaction;
-use crate::rules::writer::OpenFile;
+use crate::rules::writer::FileUnderLease;
 
 /// Moves the lease of a named writer to the session of the gateway that relays this command, until its `Complete`.
 ///
@@ -27,7 +27,7 @@ impl Operation for TakeLease {
         if lease.is_recovering() {
             return Ok(Reply::Lease { recovering: true });
         }
-        let mut open = OpenFile::load(txn, inode, lease)?;
+        let mut open = FileUnderLease::load(txn, inode, lease)?;
         if open.open_block().is_some() {
             return Ok(Reply::Lease { recovering: open.release(txn)? });
         }

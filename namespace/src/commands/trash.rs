@@ -4,19 +4,18 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::delete;
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Body, DirectoryRow, Error, Outcome, Reply, Rows, View, Where, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, Reply, Rows, View, Where, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{trash, tree};
 
-/// Moves an object to the trash of the caller. A name is removed for good where nothing is lost with it: when the file
-/// has others in the tree.
+/// Moves an entry to the caller's trash. If the file has another name in the tree, the name is simply removed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Trash {
     #[n(0)]
     pub place: Where,
     #[n(1)]
     pub recursive: bool,
-    /// Without a time to keep it, the object is deleted.
+    /// The time for which the item is kept. Zero deletes it immediately.
     #[n(2)]
     pub keep_nanos: u64,
 }
@@ -33,8 +32,8 @@ impl Operation for Trash {
             tree::detach(txn, place, &slot, &row, recursive)?;
             return Ok(Reply::Done);
         }
-        if !recursive && row.body == Body::Directory {
-            let directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        if !recursive && row.body == InodeBody::Directory {
+            let directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
             if directory.usage.entries > 0 {
                 return Err(Error::NotEmpty { place: path::show(place) }.into());
             }

@@ -45,7 +45,12 @@ impl Operation for TrimStripe {
                 if trimmed.contains(&block) {
                     let replicas = std::mem::replace(&mut row.replicas, vec![column.home]);
                     let generation = row.generation;
-                    txn.give_up(block, &mut row, generation, replicas.into_iter().filter(|at| *at != column.home));
+                    txn.discard_replicas(
+                        block,
+                        &mut row,
+                        generation,
+                        replicas.into_iter().filter(|at| *at != column.home),
+                    );
                     txn.put_block(block, &row);
                 }
             }

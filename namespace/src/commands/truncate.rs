@@ -2,11 +2,11 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{AuditedOperation, ContentTerms, Outcome, Reply, View, Where};
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 
-/// Sets the length of a file. What is cut off is gone, what is added reads as zeros. Where more extents are cut off
-/// than one step takes, they are made a hole first, in steps, and the length changes with the last.
+/// Sets the length of a file. An extension reads as zeros. If too many extents are cut off for one step, they are
+/// removed over several steps, and the length changes in the last.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Truncate {
     #[n(0)]
@@ -24,11 +24,11 @@ impl Operation for Truncate {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, length, ref terms } = *self;
-        let mut content = Content::to_change(txn, place)?;
+        let mut content = ContentEditor::to_change(txn, place)?;
         content.end(0, length)?;
         let old = content.file()?.length.get();
         if content.inline()?.is_some() && length <= terms.inline_max().get() {
-            let bytes = content.inline_of(length, terms)?;
+            let bytes = content.resized_inline(length, terms)?;
             content.store_inline(bytes)?;
             return content.save(txn, terms, (length, None));
         }

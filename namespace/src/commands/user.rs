@@ -7,7 +7,7 @@ use crate::model::{AuditedOperation, Error, Outcome, Reply, Rows, UserOrder, Use
 use crate::rules::transaction::Transaction;
 use crate::rules::users;
 
-/// Adds, changes or removes a user. Only the superuser may.
+/// Adds, changes or removes a user. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct User {
     #[n(0)]
@@ -40,7 +40,7 @@ impl Operation for User {
                 txn.put(key::user(name), &row);
             }
             UserOrder::Change { uid, gid, groups, disabled } => {
-                let mut row = users::need(&txn.rows, name)?;
+                let mut row = users::require(&txn.rows, name)?;
                 let principal = &mut row.principal;
                 principal.uid = uid.unwrap_or(principal.uid);
                 principal.gid = gid.unwrap_or(principal.gid);
@@ -52,7 +52,7 @@ impl Operation for User {
                 txn.put(key::user(name), &row);
             }
             UserOrder::Remove { with_keys } => {
-                users::need(&txn.rows, name)?;
+                users::require(&txn.rows, name)?;
                 let marks = txn.rows.page(&key::keys_of_user(name), MAX_USER_KEYS)?;
                 if !marks.is_empty() && !with_keys {
                     let keys = u32::try_from(marks.len()).expect("few");

@@ -4,29 +4,29 @@ use types::{BlockOffset, ByteSize};
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_EDITS;
 use crate::model::{AuditedOperation, BlockDone, ContentTerms, Edit, Error, ExtentRow, Outcome, Reply, View, Where};
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, pending};
 
-/// Writes new content over the old in one step: all edits or none. It takes the right to write, and no lease.
+/// Applies edits to a file atomically. It needs write permission but no lease.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct WriteExtents {
     #[n(0)]
     pub place: Where,
-    /// Each is used by the edits, and ends with this command.
+    /// The preallocated blocks to commit. Each must be used by an edit.
     #[n(1)]
     pub blocks: Vec<BlockDone>,
-    /// In the order of their offsets, apart, and of one kind.
+    /// The edits. They must be sorted by offset, disjoint, and all of the same kind.
     #[n(2)]
     pub edits: Vec<Edit>,
-    /// Offsets count from the end of the file, as it is then.
+    /// Whether the offsets are relative to the end of the file at the time of the command.
     #[n(3)]
     pub append: bool,
     #[n(4)]
     pub min_replicas: u8,
     #[n(5)]
     pub terms: ContentTerms,
-    /// What the blocks take the place of: refused if the file holds anything else inline by then.
+    /// The inline content that the blocks replace. The command is refused if the file has other content.
     #[n(6)]
     #[cbor(with = "minicbor::bytes")]
     pub inline: Option<Vec<u8>>,
@@ -38,14 +38,16 @@ impl Operation for WriteExtents {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let mut content = Content::to_change(txn, &self.place)?;
+        let mut content = ContentEditor::to_change(txn, &self.place)?;
         let length = content.file()?.length.get();
         if let Some(inline) = &self.inline {
             content.check_inline(inline)?;
         }
         let base = if self.append { length } else { 0 };
         let ranges = self.ranges(&content, base)?;
-        let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else { return Err(bad(&content).into()) };
+        let (Some(first), Some(last)) = (ranges.first(), ranges.last()) else {
+            return Err(invalid_edits(&content).into());
+        };
         let start = first.0;
         let end = length.max(last.1);
         if self.blocks.is_empty() {
@@ -58,11 +60,11 @@ impl Operation for WriteExtents {
 }
 
 impl WriteExtents {
-    /// The ranges of the edits, which must be in order, apart from each other, and of one kind.
-    fn ranges(&self, content: &Content, base: u64) -> Outcome<Vec<(u64, u64)>> {
+    /// Returns the file ranges of the edits. Fails unless they are non-empty, sorted, disjoint and of the same kind.
+    fn ranges(&self, content: &ContentEditor, base: u64) -> Outcome<Vec<(u64, u64)>> {
         let mut ranges: Vec<(u64, u64)> = Vec::with_capacity(self.edits.len().min(MAX_EDITS));
         if self.edits.len() > MAX_EDITS || self.blocks.len() > MAX_EDITS {
-            return Err(bad(content).into());
+            return Err(invalid_edits(content).into());
         }
         for edit in &self.edits {
             let (offset, length, is_block) = match edit {
@@ -73,15 +75,15 @@ impl WriteExtents {
             let end = content.end(start, length)?;
             let follows = ranges.last().is_none_or(|(_, before)| *before <= start);
             if length == 0 || !follows || is_block == self.blocks.is_empty() {
-                return Err(bad(content).into());
+                return Err(invalid_edits(content).into());
             }
             ranges.push((start, end));
         }
         Ok(ranges)
     }
 
-    fn put_bytes(&self, content: &mut Content, ranges: &[(u64, u64)], length: u64) -> Outcome<()> {
-        let mut bytes = content.inline_of(length, &self.terms)?;
+    fn put_bytes(&self, content: &mut ContentEditor, ranges: &[(u64, u64)], length: u64) -> Outcome<()> {
+        let mut bytes = content.resized_inline(length, &self.terms)?;
         for (edit, (start, end)) in self.edits.iter().zip(ranges) {
             if let Edit::Bytes { content, .. } = edit {
                 let range = *start as usize..*end as usize;
@@ -94,26 +96,26 @@ impl WriteExtents {
     fn put_blocks<V: View>(
         &self,
         txn: &mut Transaction<'_, V>,
-        content: &mut Content,
+        content: &mut ContentEditor,
         ranges: &[(u64, u64)],
         length: u64,
     ) -> Outcome<()> {
         let file = content.file()?;
-        let wanted = file.wanted();
+        let wanted = file.requirements();
         let class = file.class;
         let min_replicas = self.min_replicas;
         let longest = file.block_size;
         content.check_can_hold_extents(covered(ranges))?;
         for done in &self.blocks {
-            pending::commit(txn, done, &pending::CommitTerms { wanted, class, min_replicas, longest })?;
+            pending::commit(txn, done, &pending::CommitRequirements { wanted, class, min_replicas, longest })?;
         }
         let mut unused: Vec<_> = self.blocks.iter().map(|done| done.block).collect();
         let mut splice = content.splice(txn, &self.terms)?;
         for (edit, (start, end)) in self.edits.iter().zip(ranges) {
             let Edit::Block { block, block_offset, length, .. } = edit else { continue };
-            let done = self.blocks.iter().find(|done| done.block == *block).ok_or_else(|| bad(content))?;
-            if !lies_in(*block_offset, *length, done.length) {
-                return Err(bad(content).into());
+            let done = self.blocks.iter().find(|done| done.block == *block).ok_or_else(|| invalid_edits(content))?;
+            if !is_within(*block_offset, *length, done.length) {
+                return Err(invalid_edits(content).into());
             }
             if splice.clear(txn, *start, *end)? < *end {
                 return Err(content.too_many_extents().into());
@@ -123,21 +125,21 @@ impl WriteExtents {
             unused.retain(|other| other != block);
         }
         if !unused.is_empty() {
-            return Err(bad(content).into());
+            return Err(invalid_edits(content).into());
         }
         content.store_extents(&splice, length)
     }
 }
 
-/// How many bytes from the start of the file the ranges cover without a gap.
+/// Returns the length of the prefix of the file that the ranges cover without a gap.
 fn covered(ranges: &[(u64, u64)]) -> u64 {
     ranges.iter().fold(0, |covered, (start, end)| if *start <= covered { *end } else { covered })
 }
 
-fn lies_in(offset: BlockOffset, length: ByteSize, block: ByteSize) -> bool {
+fn is_within(offset: BlockOffset, length: ByteSize, block: ByteSize) -> bool {
     offset.get().checked_add(length.get()).is_some_and(|end| end <= block.get())
 }
 
-fn bad(content: &Content) -> Error {
+fn invalid_edits(content: &ContentEditor) -> Error {
     Error::BadEdits { inode: content.row.inode, limit: MAX_EDITS as u32 }
 }

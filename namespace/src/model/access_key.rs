@@ -9,20 +9,20 @@ use crate::model::principal::Principal;
 /// An access key.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AccessKeyRow {
-    /// On whose behalf everything signed with it is done.
+    /// The principal of the requests that are signed with the key.
     #[n(0)]
     pub principal: Principal,
     /// The secret, encrypted under a key that the namenodes do not have.
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub sealed: Vec<u8>,
-    /// Set when it is stored.
+    /// The creation time, which the state machine sets.
     #[n(2)]
     pub created: Timestamp,
-    /// The user that it follows, whose principal at the moment counts then; absent for a key of a principal.
+    /// The user that the key follows. If set, the user's current principal applies instead of `principal`.
     #[n(3)]
     pub user: Option<String>,
-    /// The key pair that was made with it. From level 2 on.
+    /// The key pair that was created with the key. From level 2 on.
     #[n(4)]
     pub key_pair: Option<UserKeyPair>,
 }

@@ -1,4 +1,4 @@
-//! What the commands are told: places, blocks, edits and attributes. Stored as the commands are.
+//! Arguments of commands: paths, blocks, edits and attributes. They are stored in the log.
 
 use minicbor::{Decode, Encode};
 use types::storage_class::ClassId;
@@ -7,18 +7,18 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, SessionId, Storag
 use crate::model::block::BlockRequirements;
 use crate::model::spread::SpreadRule;
 
-/// Where an object is: a path seen from a directory, or that inode itself when the path is empty.
+/// A path relative to a base inode. An empty path refers to the base itself.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Where {
     #[n(0)]
     pub base: InodeId,
-    /// In the form of [`types::Path::to_bytes`] or any that [`types::Path::parse`] takes.
+    /// The path, in the form of [`types::Path::to_bytes`] or any other that [`types::Path::parse`] accepts.
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub path: Vec<u8>,
 }
 
-/// The owner and mode that a new object gets. Only the superuser chooses an owner; others own what they make.
+/// The owner and mode of a new inode. Only the superuser can choose the owner; otherwise it is the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Ownership {
     #[n(0)]
@@ -28,48 +28,48 @@ pub struct Ownership {
     /// Permission bits, including setuid, setgid and sticky; not the file type.
     #[n(2)]
     pub mode: u32,
-    /// Bits that the mode loses, unless the directory has a default access control list: then that decides.
+    /// The bits to clear from the mode. Ignored if the directory has a default access control list.
     #[n(3)]
     pub umask: Option<u32>,
 }
 
-/// How a new file is laid out.
+/// The storage parameters of a new file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Layout {
     /// Wanted replicas of each block.
     #[n(0)]
     pub replication: u8,
-    /// No block that is written into the file is longer.
+    /// The maximum length of a block that is written into the file.
     #[n(1)]
     pub block_size: ByteSize,
-    /// How the replicas are spread over racks; absent: as the cluster does it.
+    /// The rule for spreading replicas over racks, or `None` for the cluster default.
     #[n(2)]
     pub spread: Option<SpreadRule>,
-    /// Absent: the default class of the cluster. Needs level 3.
+    /// The storage class, or `None` for the cluster default. Needs level 3.
     #[n(3)]
     pub class: Option<ClassId>,
 }
 
 impl Layout {
-    pub(crate) const fn wanted(&self) -> BlockRequirements {
+    pub(crate) const fn requirements(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.replication, spread: self.spread }
     }
 }
 
-/// A place in the namespace that something is to be put at.
+/// The path at which a file is created, with the options for creating it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Destination {
     #[n(0)]
     pub place: Where,
-    /// Replace a file that is there; without it, one that is there is an error. A directory is never replaced.
+    /// Whether to replace an existing file instead of failing. A directory is never replaced.
     #[n(1)]
     pub overwrite: bool,
-    /// Make missing parent directories, owned like the object, mode 0755.
+    /// Whether to create missing parent directories, with the owner of the file and mode 0755.
     #[n(2)]
     pub parents: bool,
 }
 
-/// A block as its writer leaves it: how long, and on which storages every byte of it is acknowledged.
+/// A block as reported by its writer: its length, and the storages that have acknowledged all its bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct BlockDone {
     #[n(0)]
@@ -82,7 +82,7 @@ pub struct BlockDone {
     pub replicas: Vec<StorageId>,
 }
 
-/// What a file is opened for.
+/// The access mode of a file handle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct HandleRights {
     #[n(0)]
@@ -91,19 +91,19 @@ pub struct HandleRights {
     pub write: bool,
 }
 
-/// A file to make while opening it.
+/// The parameters of a file that is created by opening it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct NewOpenFile {
     #[n(0)]
     pub ownership: Ownership,
     #[n(1)]
     pub layout: Layout,
-    /// Nothing may be there.
+    /// Whether to fail if the path exists, like `O_EXCL`.
     #[n(2)]
     pub exclusive: bool,
 }
 
-/// So many handles on one file.
+/// The number of handles to close on one file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct ClosedHandles {
     #[n(0)]
@@ -115,7 +115,7 @@ pub struct ClosedHandles {
     pub writers: Option<u32>,
 }
 
-/// Something was read, and when. It counts as read when the command is applied, if that is earlier.
+/// The time at which an inode was read. It is capped at the time of the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct NotedRead {
     #[n(0)]
@@ -124,13 +124,13 @@ pub struct NotedRead {
     pub at: Timestamp,
 }
 
-/// A piece of new content.
+/// A write to one range of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Edit {
-    /// Bytes of a block that comes with the edits.
+    /// A range of one of the blocks that the same command commits.
     #[n(0)]
     Block {
-        /// In the file.
+        /// The byte offset in the file.
         #[n(0)]
         offset: u64,
         #[n(1)]
@@ -140,7 +140,7 @@ pub enum Edit {
         #[n(3)]
         block_offset: BlockOffset,
     },
-    /// Bytes for a file that is stored inline, and stays so.
+    /// Bytes for a file that is inline both before and after the write.
     #[n(1)]
     Bytes {
         #[n(0)]
@@ -151,10 +151,11 @@ pub enum Edit {
     },
 }
 
-/// A part of a file as it was when its bytes were read: the same bytes still, wherever the file holds this part of this block.
+/// An extent as it was when compaction read it. The bytes are still valid wherever the file maps to this range of this
+/// block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct JoinedExtent {
-    /// In the file.
+    /// The byte offset in the file.
     #[n(0)]
     pub offset: u64,
     #[n(1)]
@@ -165,25 +166,25 @@ pub struct JoinedExtent {
     pub block_offset: BlockOffset,
 }
 
-/// What every change of content says besides the change.
+/// The options that all content changes share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct ContentTerms {
     /// The modification time to record, instead of the time of the command.
     #[n(0)]
     pub mtime: Option<Timestamp>,
-    /// Take setuid and setgid away, as a write by anybody but the superuser does.
+    /// Whether to clear setuid and setgid, as a write by an unprivileged user does.
     #[n(1)]
     pub clear_suid: bool,
-    /// How long the replicas of a block that dies stay on disk.
+    /// The time for which the replicas of a freed block stay on disk.
     #[n(2)]
     pub grace_nanos: u64,
-    /// The longest file that is stored inline.
+    /// The maximum length of an inline file.
     #[n(3)]
     pub inline_max: ByteSize,
 }
 
-/// Who held a lease when the leader looked, and until when nobody may take it. Only the leader knows when a client was
-/// last heard.
+/// The holder of a lease as observed by the leader, and the time before which the lease cannot be taken over. Only the
+/// leader knows when a client last renewed its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Holder {
     #[n(0)]
@@ -192,16 +193,16 @@ pub struct Holder {
     pub soft_limit: Timestamp,
 }
 
-/// Whether an extended attribute may be there already.
+/// The precondition for setting an extended attribute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum XattrMode {
     #[n(0)]
     Any,
-    /// It must not.
+    /// The attribute must not exist.
     #[n(1)]
     Create,
-    /// It must.
+    /// The attribute must exist.
     #[n(2)]
     Replace,
 }
@@ -215,7 +216,7 @@ pub struct OrphanReplica {
     pub generation: GenStamp,
 }
 
-/// The key of one record of a replica to delete.
+/// The key of a scheduled replica deletion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct DeletedReplica {
     #[n(0)]
@@ -226,7 +227,7 @@ pub struct DeletedReplica {
     pub generation: GenStamp,
 }
 
-/// Attributes to change; what is absent stays.
+/// The attributes to change. A field that is `None` is left unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct AttrChange {
     #[n(0)]
@@ -239,15 +240,15 @@ pub struct AttrChange {
     pub mtime: Option<Timestamp>,
     #[n(4)]
     pub atime: Option<Timestamp>,
-    /// Of files only; the repair scanner follows.
+    /// The new replication factor of a file. Repair adjusts the replicas afterwards.
     #[n(5)]
     pub replication: Option<u8>,
-    /// Both times become that of the command, unless they are given. Whoever may write may do that, while times of
-    /// one's choice are for the owner.
+    /// Whether to set both times to the time of the command, unless they are given. This needs only write permission,
+    /// whereas only the owner can set explicit times.
     #[n(6)]
     #[cbor(default)]
     pub touch: bool,
-    /// This time becomes that of the command, unless it is given, and the other one stays: for the owner too.
+    /// A single time to set to the time of the command, unless it is given. Only the owner can do this.
     #[n(7)]
     pub present: Option<TimeKind>,
 }

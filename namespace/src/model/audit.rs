@@ -1,15 +1,15 @@
-//! What the audit log and the metrics record of an operation.
+//! The description of an operation for the audit log and the metrics.
 
 use types::InodeId;
 
 use crate::model::arguments::{Destination, Where};
 
-/// How an operation counts for the audit log and for latencies.
+/// The category of an operation in the audit log and in latency metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AuditClass {
-    /// It changes names, contents or rights.
+    /// An operation that changes names, contents or permissions.
     Change,
-    /// It reads names, contents or attributes.
+    /// An operation that reads names, contents or attributes.
     Read,
     /// A step of an operation that has an entry of its own, or housekeeping of a client or of the leader.
     Internal,
@@ -60,10 +60,10 @@ impl From<String> for AuditSubject {
 /// An operation as the audit log and the metrics name it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AuditedOperation {
-    /// An interface: scripts and dashboards match it.
+    /// The name of the operation. It must stay stable, because scripts and dashboards match it.
     pub name: &'static str,
     pub class: AuditClass,
-    /// The second one is for operations on two objects.
+    /// The objects of the operation. The second is set only by operations on two objects.
     pub subjects: [Option<AuditSubject>; 2],
 }
 

@@ -1,4 +1,4 @@
-//! The background tasks of the leader that operators know, and which of them are paused.
+//! The background tasks that operators can pause, and their paused state.
 
 use minicbor::{Decode, Encode};
 use types::Timestamp;
@@ -27,13 +27,13 @@ pub enum BackgroundTask {
     Uploads,
     #[n(7)]
     Compaction,
-    /// Needs level 3.
+    /// Scheduled snapshots. Needs level 3.
     #[n(8)]
     Snapshots,
-    /// Needs level 3.
+    /// Lifecycle rules of buckets. Needs level 3.
     #[n(9)]
     Lifecycle,
-    /// Needs level 3.
+    /// Erasure coding. Needs level 3.
     #[n(10)]
     Coding,
 }
@@ -53,7 +53,7 @@ impl BackgroundTask {
         Self::Coding,
     ];
 
-    /// As operators write it.
+    /// Returns the name that operators use for the task.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Repair => "repair",
@@ -70,7 +70,7 @@ impl BackgroundTask {
         }
     }
 
-    /// The task of that name.
+    /// Returns the task with this name, if there is one.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|task| task.name() == name)
     }
@@ -83,19 +83,19 @@ pub struct PausedTask {
     pub task: BackgroundTask,
     #[n(1)]
     pub since: Timestamp,
-    /// The name of the operator, for people.
+    /// The display name of the operator who paused it.
     #[n(2)]
     pub by: String,
 }
 
-/// All tasks that are paused, in the order of the tasks.
+/// All paused tasks, sorted by task.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct PausedTasksRow {
     #[n(0)]
     pub(crate) tasks: Vec<PausedTask>,
 }
 
-/// The tasks that are paused, in the order of the tasks.
+/// Returns the paused tasks, sorted by task.
 pub fn paused(view: &impl View) -> Result<Vec<PausedTask>, ViewError> {
     let row: Option<PausedTasksRow> = view.row(key::PAUSED_TASKS)?;
     Ok(row.unwrap_or_default().tasks)

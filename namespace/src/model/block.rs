@@ -1,4 +1,4 @@
-//! Blocks and their replicas, the extents that hold them, and the right to write them.
+//! Blocks, their replicas, the extents that refer to them, and leases.
 
 use minicbor::{Decode, Encode};
 use types::storage_class::{ClassId, ErasureCode};
@@ -7,7 +7,7 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, NodeId, SessionId, Storage
 use crate::model::relay::LeaseGrant;
 use crate::model::spread::SpreadRule;
 
-/// One storage that holds, or is to hold, a replica, and the node it is in.
+/// The storage and datanode of an existing or planned replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct BlockLocation {
     #[n(0)]
@@ -19,17 +19,18 @@ pub struct BlockLocation {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum BlockState {
-    /// Under the lease of a writer; `length` is what has been made visible.
+    /// The block is being written under a lease. Its `length` is the visible length.
     #[n(0)]
     Writing,
-    /// Its length is final.
+    /// The length of the block is final.
     #[n(1)]
     Committed,
-    /// Allocated in advance for a session, and of no file yet.
+    /// The block is preallocated for a session and does not belong to a file yet.
     #[n(2)]
     Pending,
 }
 
+/// The stored state of a block.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct BlockRow {
     #[n(0)]
@@ -38,36 +39,38 @@ pub struct BlockRow {
     pub length: ByteSize,
     #[n(2)]
     pub state: BlockState,
+    /// The replication factor.
     #[n(3)]
     pub wanted: u8,
-    /// Replicas that are read and counted.
+    /// The good replicas, which are served to readers and count toward the replication factor.
     #[n(4)]
     pub replicas: Vec<BlockLocation>,
     /// Replicas known to be damaged: not counted, read only as a last resort, and kept until enough good ones exist.
     #[n(5)]
     pub bad: Vec<BlockLocation>,
-    /// Replicas given up, whose deletion from the disk is not confirmed yet: never read, and no copy goes there, since
-    /// the deletion under way could take the copy with it.
+    /// Replicas whose deletion is scheduled but not yet confirmed. They are never read, and their volumes are not used
+    /// as copy targets, because the pending deletion could remove the new copy.
     #[n(6)]
     #[cbor(default)]
     pub leaving: Vec<BlockLocation>,
     /// The bytes that the extents of all files refer to. The block is dropped at zero, unless it is `preserved` (invariant 11).
     #[n(7)]
     pub live: ByteSize,
-    /// The generation that a recovery under way will end the block with. Readers keep to `generation` until then; nothing
-    /// older than this may change the block any more.
+    /// The generation that a recovery in progress will commit. Readers use `generation` until then, and changes with an
+    /// older generation are refused.
     #[n(8)]
     pub recovery: Option<GenStamp>,
-    /// How the replicas are spread over racks; absent: as the cluster does it, and in rows of before.
+    /// The rule for spreading replicas over racks. `None` means the cluster default, also in rows that predate the
+    /// field.
     #[n(9)]
     pub spread: Option<SpreadRule>,
-    /// Absent if no snapshot has a preserved extent in the block. Needs level 3.
+    /// The references of snapshots, or `None` if no preserved extent lies in the block. Needs level 3.
     #[n(10)]
     pub preserved: Option<PreservedExtents>,
-    /// Absent: the default class of the cluster. This field and the following ones need level 3.
+    /// The storage class, or `None` for the cluster default. This field and the following ones need level 3.
     #[n(11)]
     pub class: Option<ClassId>,
-    /// Absent: older than any stage of a class.
+    /// The commit time. A block without one counts as older than any stage of a class.
     #[n(12)]
     pub committed_at: Option<Timestamp>,
     /// The stripe of which the block is a member or parity.
@@ -99,16 +102,17 @@ pub struct PreservedExtents {
     pub until: Option<Timestamp>,
 }
 
-/// What a file asks of the blocks that hold it.
+/// The replication and rack spread that a file requires of its blocks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BlockRequirements {
     pub replicas: u8,
-    /// Absent: as the cluster does it.
+    /// The rack spread, or `None` for the cluster default.
     pub spread: Option<SpreadRule>,
 }
 
 impl BlockRequirements {
-    /// What does for both. That of the cluster may be either rule, so it does for two racks.
+    /// Returns the weakest requirements that satisfy both. The cluster default may be either rule, so it ranks between
+    /// them.
     pub(crate) fn and(self, other: Self) -> Self {
         let strictness = |spread: &Option<SpreadRule>| match spread {
             Some(SpreadRule::TwoRacks) => 0,
@@ -119,7 +123,7 @@ impl BlockRequirements {
         Self { replicas: self.replicas.max(other.replicas), spread }
     }
 
-    /// Whether this does for `other` too.
+    /// Returns whether these requirements are at least as strict as `other`.
     pub(crate) fn covers(self, other: Self) -> bool {
         self.and(other) == self
     }
@@ -150,11 +154,11 @@ impl BlockRow {
         }
     }
 
-    pub(crate) const fn wanted(&self) -> BlockRequirements {
+    pub(crate) const fn requirements(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.wanted, spread: self.spread }
     }
 
-    pub(crate) const fn set_wanted(&mut self, BlockRequirements { replicas, spread }: BlockRequirements) {
+    pub(crate) const fn set_requirements(&mut self, BlockRequirements { replicas, spread }: BlockRequirements) {
         self.wanted = replicas;
         self.spread = spread;
     }
@@ -221,20 +225,20 @@ impl BlockRow {
         self.locations().any(|location| location.storage == storage)
     }
 
-    /// The highest generation that a replica of the block may have.
+    /// Returns the highest generation that a replica of the block may have.
     pub fn newest_generation(&self) -> GenStamp {
         self.recovery.map_or(self.generation, |recovery| recovery.max(self.generation))
     }
 }
 
-/// An extent of a file as a reader needs it.
+/// An extent of a file with the locations of its block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LocatedBlock {
     pub block: BlockId,
-    /// Where the extent starts in the file.
+    /// The byte offset of the extent in the file.
     pub offset: u64,
     pub length: ByteSize,
-    /// Where it starts in the block.
+    /// The byte offset of the extent in the block.
     pub block_offset: BlockOffset,
     pub row: BlockRow,
     /// The replicas of the parity of its stripe, if it is in one.
@@ -246,7 +250,7 @@ pub struct LocatedBlock {
 pub(crate) struct ExtentRow {
     #[n(0)]
     pub(crate) block: BlockId,
-    /// Zero while the block is being written: its row knows what is visible.
+    /// The length. It is zero while the block is being written; the block row then has the visible length.
     #[n(1)]
     pub(crate) length: ByteSize,
     #[n(2)]
@@ -256,16 +260,16 @@ pub(crate) struct ExtentRow {
 /// The right to write a file.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct LeaseRow {
-    /// [`LeaseRow::RECOVERY`] while the leader ends what an earlier holder left.
+    /// The holder, or [`LeaseRow::RECOVERY`] while the leader recovers the file of a lost writer.
     #[n(0)]
     pub(crate) session: SessionId,
     /// The number of the block being written.
     #[n(1)]
     pub(crate) block: Option<u32>,
-    /// Blocks committed with fewer replicas than the file asks for at least. Nothing is promised of the file until each
-    /// has been copied; absent rather than empty.
+    /// Blocks that were committed with fewer than the minimum number of replicas. The file cannot be flushed or closed
+    /// until they are repaired. `None` instead of an empty list.
     #[n(2)]
-    pub(crate) short: Option<Vec<ShortBlock>>,
+    pub(crate) short: Option<Vec<UnderReplicatedBlock>>,
     /// The session of the named writer to which the lease returns. From level 3 on.
     #[n(3)]
     pub(crate) writer: Option<SessionId>,
@@ -278,7 +282,7 @@ pub(crate) struct LeaseRow {
 }
 
 impl LeaseRow {
-    /// Holds the lease of a file that is being recovered. No client ever has this session.
+    /// The pseudo-session that holds the lease during recovery. It is never assigned to a client.
     pub(crate) const RECOVERY: SessionId = SessionId::new(0);
 
     pub(crate) const fn new(session: SessionId) -> Self {
@@ -297,10 +301,10 @@ impl LeaseRow {
 
 /// A committed block that still lacks replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct ShortBlock {
+pub(crate) struct UnderReplicatedBlock {
     #[n(0)]
     pub(crate) number: u32,
-    /// Replicas that it needs before the file may be closed or flushed.
+    /// The number of replicas that it needs before the file can be closed or flushed.
     #[n(1)]
     pub(crate) needed: u8,
 }

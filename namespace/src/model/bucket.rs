@@ -6,7 +6,7 @@ use types::{ClusterLevel, InodeId, Timestamp};
 /// The record of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct BucketRow {
-    /// The directory; wherever it is moved, it stays this bucket.
+    /// The directory of the bucket. The bucket follows it across renames.
     #[n(0)]
     pub inode: InodeId,
     #[n(1)]
@@ -34,7 +34,7 @@ impl SealingProgress {
     pub(crate) const SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
-/// How keys stand for inodes.
+/// The mapping from keys to inodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum BucketLayout {
@@ -43,7 +43,7 @@ pub enum BucketLayout {
     Tree,
 }
 
-/// What S3 keeps with a bucket: an attribute of its directory, not looked into here.
+/// An S3 setting of a bucket, stored as an opaque extended attribute of its directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum BucketSetting {
@@ -67,14 +67,14 @@ impl BucketSetting {
     }
 }
 
-/// What must hold of the object at a key for a command to happen.
+/// A precondition on the object at a key.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Condition {
     #[n(0)]
     Absent,
     #[n(1)]
     Exists,
-    /// It has one of these etags.
+    /// The object has one of these etags.
     #[n(2)]
     Matches {
         #[n(0)]

@@ -1,14 +1,14 @@
-//! Values of rows: CBOR arrays by field number behind one byte of format version (`docs/formats/state.md`).
+//! The encoding of row values: a format version byte, then a CBOR array by field number (`docs/formats/state.md`).
 
 use minicbor::{Decode, Encode};
 
 use crate::model::key;
 use crate::model::view::ViewError;
 
-/// The format of values that is written. A reader keeps every older one.
+/// The format version that is written. All older versions must stay readable.
 pub(crate) const VERSION: u8 = 1;
 
-/// The value of a row that says everything in its key.
+/// The value of a row whose key holds all its information.
 pub(crate) const EMPTY: [u8; 1] = [VERSION];
 
 pub(crate) fn encode<T: Encode<()>>(row: &T) -> Vec<u8> {

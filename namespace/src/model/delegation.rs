@@ -12,20 +12,20 @@ use crate::model::inode::Attributes;
 pub(crate) struct DelegationRow {
     #[n(0)]
     pub(crate) session: SessionId,
-    /// No deferred change has an earlier time.
+    /// The time of the grant, which is a lower bound for the times of deferred changes.
     #[n(1)]
     pub(crate) granted: Timestamp,
-    /// The directories above, each of which has a mark for this delegation.
+    /// The ancestors of the directory. Each has a mark for this delegation.
     #[n(2)]
     pub(crate) ancestors: Vec<InodeId>,
-    /// Of new files. The holder relies on this and on the next field, whatever the settings of a later leader are.
+    /// The layout of new files. The holder relies on it and on `inline_max` even if a later leader has other settings.
     #[n(3)]
     pub(crate) layout: Layout,
     #[n(4)]
     pub(crate) inline_max: ByteSize,
 }
 
-/// What a session has from its first delegation on.
+/// The delegations and reserved inode numbers of a session. Created with its first delegation.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct HolderRow {
     #[n(0)]
@@ -36,7 +36,7 @@ pub(crate) struct HolderRow {
 }
 
 impl HolderRow {
-    /// Gives up the reserved numbers below `inode`.
+    /// Releases the reserved numbers below `inode`.
     pub(crate) fn skip_to(&mut self, inode: InodeId) {
         self.inodes.retain_mut(|range| {
             range.start = range.start.max(inode);
@@ -67,7 +67,7 @@ pub struct Delegation {
     pub session: SessionId,
 }
 
-/// What a holder needs to compute the results of its changes.
+/// The state that a holder needs to compute the results of its changes locally.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Grant {
     #[n(0)]
@@ -79,7 +79,7 @@ pub struct Grant {
     pub layout: Layout,
     #[n(3)]
     pub inline_max: ByteSize,
-    /// The first group of the caller.
+    /// The primary group of the caller.
     #[n(4)]
     pub gid: u32,
     #[n(5)]

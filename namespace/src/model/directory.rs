@@ -1,4 +1,4 @@
-//! Directories, and the way from an inode to its entry.
+//! Directory rows, and the links from inodes back to their entries.
 
 use std::time::Duration;
 
@@ -9,10 +9,10 @@ use types::{InodeId, Timestamp, VersionId};
 use crate::model::directory_policy::DirectoryPolicy;
 use crate::model::usage::{Quota, Usage};
 
-/// What a directory is to those around it.
+/// The position, times, usage and settings of a directory.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct DirectoryRow {
-    /// [`InodeId::NONE`] for the root, and for a directory that was removed with what it holds.
+    /// The parent, or [`InodeId::NONE`] for the root and for the top of a removed subtree.
     #[n(0)]
     pub(crate) parent: InodeId,
     #[n(1)]
@@ -26,20 +26,20 @@ pub(crate) struct DirectoryRow {
     pub(crate) usage: Usage,
     #[n(5)]
     pub(crate) quota: Option<Quota>,
-    /// Made only because the key of an object needed it (see module `bucket`).
+    /// Whether the directory exists only because the key of an object needs it (see module `bucket`).
     #[n(6)]
     #[cbor(default)]
     pub(crate) implicit: bool,
-    /// Direct entries that are directories. Absent in a row of before they were counted.
+    /// The number of direct subdirectories, or `None` in rows that predate the field.
     #[n(7)]
     pub(crate) subdirectories: Option<u64>,
-    /// After so many nanoseconds without a change, what is below goes (module `ttl`).
+    /// The time after which unchanged files below the directory are removed (module `ttl`).
     #[n(8)]
     pub(crate) ttl_nanos: Option<u64>,
-    /// What it says of files that are made below; absent rather than empty.
+    /// The policy for new files below the directory. `None` instead of an empty policy.
     #[n(9)]
     pub(crate) policy: Option<DirectoryPolicy>,
-    /// Absent rather than empty. Needs level 3.
+    /// The restrictions from snapshots and versions. `None` instead of the default. Needs level 3.
     #[n(10)]
     pub(crate) protection: Option<DirectoryProtection>,
 }
@@ -78,7 +78,7 @@ impl DirectoryRow {
     }
 }
 
-/// The way from an inode to its entry.
+/// The link from an inode back to its directory entry.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct LinkRow {
     #[n(0)]

@@ -7,7 +7,8 @@ use types::storage_class::ClassId;
 use crate::model::arguments::Where;
 use crate::model::spread::SpreadRule;
 
-/// What is absent is left to the directories above, and at last to the cluster.
+/// The defaults of a directory for new files. Unset fields are inherited from its ancestors, and finally from the
+/// cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct DirectoryPolicy {
     /// Wanted replicas of each block.
@@ -15,12 +16,12 @@ pub struct DirectoryPolicy {
     pub replication: Option<u8>,
     #[n(1)]
     pub spread: Option<SpreadRule>,
-    /// Needs level 3.
+    /// The storage class. Needs level 3.
     #[n(2)]
     pub class: Option<ClassId>,
 }
 
-/// One field of a [`DirectoryPolicy`] as it is to be from now on.
+/// A new value for one field of a [`DirectoryPolicy`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum DirectorySetting {
     #[n(0)]
@@ -33,7 +34,7 @@ pub enum DirectorySetting {
         #[n(0)]
         rule: Option<SpreadRule>,
     },
-    /// Needs level 3.
+    /// The storage class. Needs level 3.
     #[n(2)]
     Class {
         #[n(0)]
@@ -41,7 +42,7 @@ pub enum DirectorySetting {
     },
 }
 
-/// What holds in a directory, and which directory says so.
+/// The policy values in effect in a directory, each with the directory that sets it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct InheritedPolicy {
     pub replication: Option<(u8, InodeId)>,
@@ -59,7 +60,7 @@ impl InheritedPolicy {
     }
 }
 
-/// What holds in a directory, and the path of the directory that says so.
+/// The policy values in effect in a directory, each with the path of the directory that sets it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct EffectivePolicy {
     pub replication: Option<(u8, Vec<u8>)>,
@@ -67,7 +68,7 @@ pub struct EffectivePolicy {
     pub class: Option<(ClassId, Vec<u8>)>,
 }
 
-/// Where a file is to be.
+/// The path or key at which a file will be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IntendedPath {
     Place(Where),

@@ -1,4 +1,4 @@
-//! What a request writes, and what it leaves for the leader.
+//! The results of applying a request: its reply, its writes, and hints for the leader.
 
 use types::{BlockId, InodeId, StorageId};
 
@@ -6,24 +6,24 @@ use crate::model::error::Error;
 use crate::model::reply::Reply;
 use crate::model::view::Write;
 
-/// What a request does.
+/// The result of applying one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     pub reply: Result<Reply, Error>,
-    /// All or nothing (invariant 1).
+    /// The writes, which must be stored atomically (invariant 1).
     pub writes: Vec<Write>,
     pub effects: Vec<Effect>,
 }
 
-/// A hint that there is work for the leader. Losing one is safe: the scanners find the same from the state.
+/// A hint that there is work for the leader. Losing one is safe, because scans of the state find the same work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
-    /// Something was removed that `GcStep` has to free.
+    /// There is new garbage for `GcStep` to free.
     GarbageAdded,
     /// This storage has replicas to delete.
     ReplicasToDelete(StorageId),
     /// This block has fewer good replicas than wanted.
     ReplicationShort(BlockId),
-    /// Locks on this inode are gone or weaker: who waits for one may ask again.
+    /// Locks on this inode were released or downgraded, so waiters can retry.
     LocksReleased(InodeId),
 }

@@ -58,7 +58,7 @@ merge_subjects!([access attributes blocks cluster content identities objects pat
     nested Class(StorageClassError) = 340;
 });
 
-/// When the soft limit of a lease ends, for a message.
+/// Formats the end of a lease's soft limit as a clause of an error message.
 fn until(soft_limit: Option<Timestamp>) -> String {
     soft_limit.map_or_else(String::new, |end| format!(", whose soft limit ends at {}", rfc3339(end)))
 }
@@ -77,11 +77,11 @@ impl Error {
         self.class().code()
     }
 
-    /// The refusal of a path that does not parse.
+    /// Returns the error for a path that does not parse.
     pub(crate) fn path(bytes: &[u8], reason: &PathError) -> Self {
-        /// Enough of a wrong path to recognise it.
-        const SHOWN: usize = 200;
-        let path = String::from_utf8_lossy(&bytes[..bytes.len().min(SHOWN)]).into_owned();
+        /// The number of bytes of an invalid path that the message includes.
+        const MAX_DISPLAYED: usize = 200;
+        let path = String::from_utf8_lossy(&bytes[..bytes.len().min(MAX_DISPLAYED)]).into_owned();
         match reason {
             PathError::PathTooLong { .. } | PathError::NameTooLong { .. } => {
                 Self::NameTooLong { path, reason: reason.to_string() }

@@ -9,13 +9,13 @@ use crate::model::inode::Kind;
 pub(crate) struct GarbageRow {
     #[n(0)]
     pub(crate) kind: Kind,
-    /// A file that never had a name: nobody can want it back, so its replicas have no grace. They may be all that
-    /// fills a disk.
+    /// Whether the file never had a name. It cannot be restored and may be what fills a disk, so its replicas get no
+    /// grace period.
     #[n(1)]
     #[cbor(default)]
     pub(crate) never_named: bool,
-    /// Of a directory: the last name that was freed. The next step goes on from there, and does not pass again over all
-    /// that its predecessors removed, which the store keeps for a while as marks of deletion.
+    /// The last name that was freed in a directory. The next step resumes there, so that it does not scan the
+    /// tombstones that earlier steps left in the store.
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) freed: Option<Vec<u8>>,
@@ -33,8 +33,8 @@ impl GarbageRow {
     }
 }
 
-/// What is known of a replica that is to be deleted. Below its level, and of one that was only found on a disk, the row is
-/// empty.
+/// The length of a replica that is scheduled for deletion. The row is empty below [`Self::SINCE`], and for orphan
+/// replicas.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct RemovalRow {
     #[n(0)]

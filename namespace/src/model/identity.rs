@@ -1,7 +1,8 @@
-//! Public keys, and whom each of them identifies. From level 2 on.
+//! Public keys and their holders. From level 2 on.
 //!
-//! 1. A public key is given to one holder, once. Its `I` row stays, so a key that was revoked never counts again.
-//! 2. The key counts as long as the row of its holder names it.
+//! 1. A public key is assigned once, to one holder. Its `I` row is never removed, so a revoked key cannot become valid
+//!    again.
+//! 2. A key is valid as long as the row of its holder contains it.
 
 use minicbor::data::Type;
 use minicbor::decode::Error as DecodeError;
@@ -49,7 +50,7 @@ pub(crate) enum KeyHolder {
     },
 }
 
-/// Users with consecutive uids.
+/// An inclusive range of uids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct UidRange {
     #[n(0)]
@@ -66,12 +67,13 @@ impl UidRange {
     }
 }
 
-/// The key pair that was made with an access key. It connects to the namenodes; the secret of the access key does not.
+/// The key pair that was created with an access key. Unlike the secret of the access key, it authenticates to
+/// namenodes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct UserKeyPair {
     #[n(0)]
     pub public: PublicKey,
-    /// For whom its holder acts besides itself: gateways and shared mounts do.
+    /// The other uids on whose behalf the holder may act, as gateways and shared mounts do.
     #[n(1)]
     pub acts_for: Vec<UidRange>,
 }
@@ -86,15 +88,15 @@ pub(crate) struct NodeKeyRow {
     pub(crate) datanode: Option<NodeId>,
 }
 
-/// The right to give a node its key.
+/// A permission to register the key of a node.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct InvitationRow {
-    /// Of the key pair in the invitation.
+    /// The public key of the key pair in the invitation.
     #[n(0)]
     pub(crate) key: PublicKey,
     #[n(1)]
     pub(crate) expires: Timestamp,
-    /// The new key takes the place of one that the node has.
+    /// Whether the new key may replace an existing key of the node.
     #[n(2)]
     pub(crate) replaces: bool,
     /// The key that was registered with it. The same one may be registered again, because the reply may have been lost.
@@ -102,10 +104,10 @@ pub(crate) struct InvitationRow {
     pub(crate) used_for: Option<PublicKey>,
 }
 
-/// To whom a session belongs. Stored as the number or the bytes alone.
+/// The owner of a session. It is encoded without a tag, as a number or as bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SessionOwner {
-    /// The user of the process that opened it, as its kernel reported.
+    /// The uid of the process that opened the session, as reported by the kernel.
     User(u32),
     Key(PublicKey),
 }

@@ -34,7 +34,7 @@ pub struct Incident {
     pub kind: IncidentKind,
     #[n(1)]
     pub subject: String,
-    /// Of the last event.
+    /// The detail text of the last event.
     #[n(2)]
     pub detail: String,
     #[n(3)]

@@ -14,8 +14,8 @@ use crate::model::usage::{Quota, Usage};
 use crate::model::version::{FileVersion, ObjectState};
 use crate::model::view::ViewError;
 
-/// The lists that an object has.
-pub(crate) const fn lists(row: &InodeRow) -> Option<Lists> {
+/// Returns which access control lists an inode has, or `None` if it has neither.
+pub(crate) const fn acl_presence(row: &InodeRow) -> Option<Lists> {
     match (&row.acl, &row.default_acl) {
         (None, None) => None,
         (Some(_), None) => Some(Lists::Access),
@@ -24,6 +24,7 @@ pub(crate) const fn lists(row: &InodeRow) -> Option<Lists> {
     }
 }
 
+/// The file type of an inode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Kind {
@@ -43,7 +44,7 @@ pub enum Kind {
     BlockDevice,
 }
 
-/// What `stat` tells. For a directory, `usage` holds the sums over everything below it.
+/// The attributes of an inode, as returned by `stat`.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Attributes {
     #[n(0)]
@@ -66,7 +67,7 @@ pub struct Attributes {
     pub ctime: Timestamp,
     #[n(9)]
     pub links: u32,
-    /// Of files: wanted replicas and the longest block; zero for directories.
+    /// The replication factor of a file. It is zero for other inodes, as is `block_size`.
     #[n(10)]
     pub replication: u8,
     #[n(11)]
@@ -74,50 +75,51 @@ pub struct Attributes {
     /// Whether a writer holds the lease.
     #[n(12)]
     pub writing: bool,
-    /// Of directories: direct entries, and the sums over everything below.
+    /// The usage of a directory: its direct entries and the totals of its subtree.
     #[n(13)]
     pub usage: Option<Usage>,
-    /// Of directories that have one.
+    /// The quota of a directory, if it has one.
     #[n(14)]
     pub quota: Option<Quota>,
-    /// Of devices: major and minor number, as the caller encodes them.
+    /// The major and minor number of a device, in the caller's encoding.
     #[n(15)]
     pub device: Option<u64>,
-    /// Of symbolic links: where it leads.
+    /// The target of a symbolic link.
     #[n(16)]
     #[cbor(with = "minicbor::bytes")]
     pub target: Option<Vec<u8>>,
-    /// Of directories that have one of their own: the time to live of what is below, in nanoseconds.
+    /// The TTL that is set on this directory itself, in nanoseconds.
     #[n(17)]
     pub ttl_nanos: Option<u64>,
-    /// Which access control lists it has that say more than the mode.
+    /// The access control lists that the inode has in addition to its mode.
     #[n(18)]
     pub lists: Option<Lists>,
-    /// Of files: the bytes of the length that are holes; absent if there are none.
+    /// The total length of the holes in a file, or `None` if it has none.
     #[n(19)]
     pub holes: Option<ByteSize>,
-    /// Of files: how replicas are spread over racks; absent: as the cluster does it.
+    /// The rack spread of a file, or `None` for the cluster default.
     #[n(20)]
     pub spread: Option<SpreadRule>,
-    /// Of directories that say something of the files that are made below.
+    /// The policy for new files that is set on this directory itself.
     #[n(21)]
     pub policy: Option<DirectoryPolicy>,
-    /// It has no extended attributes. An answer that is remembered from before this was told says less.
+    /// Whether the inode is known to have no extended attributes. Always `false` in stored replies that predate the
+    /// field.
     #[n(22)]
     #[cbor(default)]
     pub no_xattrs: bool,
     /// Present, and `true`, for a directory that allows snapshots.
     #[n(23)]
     pub allows_snapshots: Option<bool>,
-    /// The storage class of a file; absent: the default class of the cluster.
+    /// The storage class of a file, or `None` for the cluster default.
     #[n(24)]
     pub class: Option<ClassId>,
-    /// Only queries set it, because the replies of commands are stored.
+    /// The state of the file as an object. Only queries set it, because the replies of commands are stored.
     #[cbor(skip)]
     pub object: Option<Box<ObjectState>>,
 }
 
-/// The access control lists of an object, where it has any.
+/// The kinds of access control lists that an inode has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Lists {
@@ -129,7 +131,7 @@ pub enum Lists {
     Both,
 }
 
-/// An inode: part of the entry of its only name, or a row of its own (module `home`).
+/// An inode, stored in the entry of its only name or in a shared row (module `home`).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct InodeRow {
     #[n(0)]
@@ -143,20 +145,21 @@ pub(crate) struct InodeRow {
     #[n(4)]
     pub(crate) atime: Timestamp,
     #[n(5)]
-    pub(crate) body: Body,
-    /// Sorted by name; absent rather than empty.
+    pub(crate) body: InodeBody,
+    /// The extended attributes, sorted by name. `None` instead of an empty list.
     #[n(6)]
     pub(crate) xattrs: Option<Vec<Xattr>>,
-    /// Of a row under `h`: how many entries refer to it. Absent in an entry, which is the only one then.
+    /// The link count of a shared row (`h`), or `None` if the inode is stored in its only entry.
     #[n(7)]
     pub(crate) names: Option<u32>,
-    /// Where it says more than the mode, which shows it (module `acl`).
+    /// The access control list, unless the mode alone expresses it. The mode mirrors it (module `acl`).
     #[n(8)]
     pub(crate) acl: Option<Box<Acl>>,
-    /// Of directories: the list that decides what is granted of what is made in it.
+    /// The default list of a directory, which new children inherit.
     #[n(9)]
     pub(crate) default_acl: Option<Box<Acl>>,
-    /// Of what has no name yet: bits that a umask took from the mode, and that a default list gives back.
+    /// The bits that the umask cleared from the mode of an unnamed inode. They are restored if it is linked into a
+    /// directory with a default list.
     #[n(10)]
     pub(crate) withheld: Option<u32>,
     /// Makes the inode immutable (module `protection`). Needs level 3.
@@ -164,11 +167,11 @@ pub(crate) struct InodeRow {
     pub(crate) version: Option<Box<FileVersion>>,
 }
 
-/// What stands under a name.
+/// The value of a directory entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum EntryRow {
     Inode(InodeRow),
-    /// The row is under `h`: the inode has, or had, several names.
+    /// A reference to the shared row (`h`) of an inode that has, or had, several names.
     Reference(InodeId),
 }
 
@@ -181,7 +184,7 @@ impl EntryRow {
     }
 }
 
-/// A row is an array, a reference a plain number.
+/// An inode row is encoded as an array, and a reference as a plain number.
 impl<'b> Decode<'b, ()> for EntryRow {
     fn decode(decoder: &mut minicbor::Decoder<'b>, context: &mut ()) -> Result<Self, minicbor::decode::Error> {
         match decoder.datatype()? {
@@ -191,13 +194,13 @@ impl<'b> Decode<'b, ()> for EntryRow {
     }
 }
 
-/// An extended attribute as it stands in the row of its inode.
+/// An extended attribute as it is stored in the inode row.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct Xattr {
     #[n(0)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) name: Vec<u8>,
-    /// Absent if it is long: then it has a row of its own.
+    /// The value, or `None` if it is long and stored in a separate row.
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) value: Option<Vec<u8>>,
@@ -211,9 +214,11 @@ pub(crate) struct XattrRow {
     pub(crate) value: Vec<u8>,
 }
 
+/// The fields of an inode that depend on its type.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub(crate) enum Body {
-    /// Its other times are in the [`DirectoryRow`]: a new entry then touches no row of the directory above.
+pub(crate) enum InodeBody {
+    /// A directory. Its mtime and ctime are in the [`DirectoryRow`], so a new child does not rewrite the directory's
+    /// own entry.
     #[n(0)]
     Directory,
     #[n(1)]
@@ -230,13 +235,13 @@ pub(crate) struct SymlinkBody {
     pub(crate) mtime: Timestamp,
     #[n(1)]
     pub(crate) ctime: Timestamp,
-    /// 1 to 4095 bytes, never looked into here.
+    /// The target: 1 to 4095 bytes, which this crate does not interpret.
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) target: Vec<u8>,
 }
 
-/// A fifo, a socket or a device: a name for something on the host that opens it.
+/// A FIFO, socket or device node, which has meaning only on the host that opens it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct SpecialBody {
     #[n(0)]
@@ -245,7 +250,7 @@ pub(crate) struct SpecialBody {
     pub(crate) ctime: Timestamp,
     #[n(2)]
     pub(crate) kind: Kind,
-    /// Zero but for devices.
+    /// The device number, or zero for FIFOs and sockets.
     #[n(3)]
     pub(crate) device: u64,
 }
@@ -256,7 +261,7 @@ pub(crate) struct FileBody {
     pub(crate) mtime: Timestamp,
     #[n(1)]
     pub(crate) ctime: Timestamp,
-    /// The last extent ends here or before: what no extent holds reads as zeros.
+    /// The file length. No extent ends beyond it, and ranges without an extent read as zeros.
     #[n(2)]
     pub(crate) length: ByteSize,
     #[n(3)]
@@ -267,15 +272,15 @@ pub(crate) struct FileBody {
     #[n(5)]
     pub(crate) writing: bool,
     #[n(6)]
-    pub(crate) data: Data,
-    /// How often the content has changed since the file was made: an etag belongs to one of these.
+    pub(crate) data: FileData,
+    /// The number of content changes since creation. An etag is valid for one value of this counter.
     #[n(7)]
     #[cbor(default)]
     pub(crate) changes: u64,
-    /// Bytes of the length that no extent holds; absent if there are none. Programs before this one did not count them.
+    /// The total length of the holes, or `None` if there are none or the row predates the field.
     #[n(8)]
     pub(crate) holes: Option<ByteSize>,
-    /// How replicas are spread over racks; absent: as the cluster does it.
+    /// The rule for spreading replicas over racks, or `None` for the cluster default.
     #[n(9)]
     pub(crate) spread: Option<SpreadRule>,
     /// The class of the blocks that are written into the file; absent: the default class. Needs level 3.
@@ -290,14 +295,14 @@ impl FileBody {
     /// The level from which rewrites are counted.
     pub(crate) const COUNTS_REWRITES: ClusterLevel = ClusterLevel::new(4);
 
-    pub(crate) const fn wanted(&self) -> BlockRequirements {
+    pub(crate) const fn requirements(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.replication, spread: self.spread }
     }
 }
 
 impl InodeRow {
-    /// Something new that has no name yet.
-    pub(crate) fn new(inode: InodeId, ownership: Ownership, now: Timestamp, body: Body) -> Self {
+    /// Returns the row of a new inode that has no name yet.
+    pub(crate) fn new(inode: InodeId, ownership: Ownership, now: Timestamp, body: InodeBody) -> Self {
         let Ownership { uid, gid, mode, umask } = ownership;
         let withheld = mode & umask.unwrap_or(0);
         Self {
@@ -316,21 +321,21 @@ impl InodeRow {
         }
     }
 
-    /// The body of what a lease, a block or another row says is a file.
-    pub(crate) fn need_file(&self) -> Result<&FileBody, ViewError> {
+    /// Returns the body of an inode that another row refers to as a file. Any other type is reported as a damaged row.
+    pub(crate) fn require_file(&self) -> Result<&FileBody, ViewError> {
         match &self.body {
-            Body::File(file) => Ok(file),
-            Body::Directory | Body::Symlink(_) | Body::Special(_) => Err(self.not_a_file()),
+            InodeBody::File(file) => Ok(file),
+            InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => Err(self.not_a_file()),
         }
     }
 
-    pub(crate) fn need_file_mut(&mut self) -> Result<&mut FileBody, ViewError> {
-        if !matches!(self.body, Body::File(_)) {
+    pub(crate) fn require_file_mut(&mut self) -> Result<&mut FileBody, ViewError> {
+        if !matches!(self.body, InodeBody::File(_)) {
             return Err(self.not_a_file());
         }
         match &mut self.body {
-            Body::File(file) => Ok(file),
-            Body::Directory | Body::Symlink(_) | Body::Special(_) => unreachable!("looked at above"),
+            InodeBody::File(file) => Ok(file),
+            InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => unreachable!("looked at above"),
         }
     }
 
@@ -338,29 +343,29 @@ impl InodeRow {
         ViewError::Row { key: self.inode.to_string(), reason: "the inode is not a file".to_owned() }
     }
 
-    /// Times of modification and change; those of a directory are in its [`DirectoryRow`].
+    /// Returns the mtime and the ctime, or `None` for a directory, whose times are in its [`DirectoryRow`].
     pub(crate) const fn times_mut(&mut self) -> Option<(&mut Timestamp, &mut Timestamp)> {
         match &mut self.body {
-            Body::Directory => None,
-            Body::File(file) => Some((&mut file.mtime, &mut file.ctime)),
-            Body::Symlink(link) => Some((&mut link.mtime, &mut link.ctime)),
-            Body::Special(special) => Some((&mut special.mtime, &mut special.ctime)),
+            InodeBody::Directory => None,
+            InodeBody::File(file) => Some((&mut file.mtime, &mut file.ctime)),
+            InodeBody::Symlink(link) => Some((&mut link.mtime, &mut link.ctime)),
+            InodeBody::Special(special) => Some((&mut special.mtime, &mut special.ctime)),
         }
     }
 
-    /// Not of a directory.
+    /// Sets the ctime. Does nothing for a directory.
     pub(crate) const fn set_ctime(&mut self, now: Timestamp) {
         if let Some((_, ctime)) = self.times_mut() {
             *ctime = now;
         }
     }
 
-    /// The number of names.
+    /// Returns the link count.
     pub(crate) fn links(&self) -> u32 {
         self.names.unwrap_or(1)
     }
 
-    /// What `stat` tells; `directory` is the row of a directory.
+    /// Returns the attributes of the inode. `directory` is its directory row, if it is a directory.
     pub(crate) fn attributes(&self, directory: Option<&DirectoryRow>) -> Attributes {
         let mut attributes = Attributes {
             inode: self.inode,
@@ -381,7 +386,7 @@ impl InodeRow {
             device: None,
             target: None,
             ttl_nanos: directory.and_then(|row| row.ttl_nanos),
-            lists: lists(self),
+            lists: acl_presence(self),
             holes: None,
             spread: None,
             class: None,
@@ -394,13 +399,13 @@ impl InodeRow {
         if let Some(directory) = directory {
             attributes.mtime = directory.mtime;
             attributes.ctime = directory.ctime;
-            // Its name, its `.` and the `..` of each in it. Where that is not known, 1 says so, as in other file systems.
+            // Counts the name, `.`, and the `..` of each subdirectory. As in other file systems, 1 means unknown.
             let known = directory.subdirectories.map(|count| u32::try_from(count).unwrap_or(u32::MAX));
             attributes.links = known.map_or(1, |count| count.saturating_add(2));
         }
         match &self.body {
-            Body::Directory => {}
-            Body::File(file) => {
+            InodeBody::Directory => {}
+            InodeBody::File(file) => {
                 attributes.kind = Kind::File;
                 attributes.length = file.length;
                 (attributes.mtime, attributes.ctime) = (file.mtime, file.ctime);
@@ -411,13 +416,13 @@ impl InodeRow {
                 attributes.spread = file.spread;
                 attributes.class = file.class;
             }
-            Body::Symlink(link) => {
+            InodeBody::Symlink(link) => {
                 attributes.kind = Kind::Symlink;
                 attributes.length = ByteSize::new(link.target.len() as u64);
                 (attributes.mtime, attributes.ctime) = (link.mtime, link.ctime);
                 attributes.target = Some(link.target.clone());
             }
-            Body::Special(special) => {
+            InodeBody::Special(special) => {
                 attributes.kind = special.kind;
                 (attributes.mtime, attributes.ctime) = (special.mtime, special.ctime);
                 attributes.device = (special.device != 0).then_some(special.device);
@@ -427,14 +432,15 @@ impl InodeRow {
     }
 }
 
+/// The representation of a file's content.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub(crate) enum Data {
-    /// Extents over blocks; `next_block` is the number that the next block gets that its writer asks for.
+pub(crate) enum FileData {
+    /// The content is in extents. `next_block` is the number of the next block that the writer allocates.
     #[n(0)]
     Blocks {
         #[n(0)]
         next_block: u32,
-        /// How many there are.
+        /// The number of extents.
         #[n(1)]
         extents: u64,
     },
@@ -443,8 +449,8 @@ pub(crate) enum Data {
         #[n(0)]
         #[cbor(with = "minicbor::bytes")]
         content: Vec<u8>,
-        /// As for blocks, once the file was opened to be continued; its first block repeats the content, and takes over
-        /// when it holds all of it.
+        /// The number of the next block, once the file has been opened for appending. The first block repeats the
+        /// inline content, and replaces it when it holds all of it.
         #[n(1)]
         next_block: Option<u32>,
     },

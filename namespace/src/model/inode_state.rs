@@ -4,7 +4,7 @@
 //! clients in [`Attributes`](crate::model::Attributes) or [`ObjectState`], where the client's own list decides how transfers copy it.
 
 use crate::model::directory::{DirectoryProtection, DirectoryRow};
-use crate::model::inode::{Body, Data, FileBody, InodeRow};
+use crate::model::inode::{FileBody, FileData, InodeBody, InodeRow};
 use crate::model::version::ObjectState;
 
 /// Returns the part of an inode's row that counts. The version counts only for transfers, which compare it separately.
@@ -12,8 +12,8 @@ pub(crate) fn of_inode(row: &InodeRow) -> impl PartialEq + '_ {
     let InodeRow { inode, mode, uid, gid, body, xattrs, acl, default_acl, withheld, atime: _, names: _, version: _ } =
         row;
     let (file, other) = match body {
-        Body::File(file) => (Some(of_file(file)), None),
-        Body::Directory | Body::Symlink(_) | Body::Special(_) => (None, Some(body)),
+        InodeBody::File(file) => (Some(of_file(file)), None),
+        InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => (None, Some(body)),
     };
     (inode, mode, uid, gid, xattrs, acl, default_acl, withheld, file, other)
 }
@@ -35,8 +35,8 @@ fn of_file(file: &FileBody) -> impl PartialEq + '_ {
         holes: _,
     } = file;
     let inline = match data {
-        Data::Inline { content, next_block: _ } => Some(content),
-        Data::Blocks { next_block: _, extents: _ } => None,
+        FileData::Inline { content, next_block: _ } => Some(content),
+        FileData::Blocks { next_block: _, extents: _ } => None,
     };
     (mtime, ctime, length, replication, block_size, inline, changes, spread, class, rewrites)
 }

@@ -3,26 +3,26 @@
 use minicbor::{Decode, Encode};
 use types::{ByteSize, JobId, NodeId, Timestamp};
 
-/// What is to be done.
+/// The kind and parameters of a job.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub enum JobPlan {
-    /// Move replicas until no volume is fuller or emptier than all together by more than the threshold.
+    /// Moves replicas until the utilization of every volume is within the threshold of the cluster average.
     #[n(0)]
     Balance {
-        /// Parts of a thousand of what a volume can hold.
+        /// The allowed deviation, in thousandths of a volume's capacity.
         #[n(0)]
         threshold_permille: u32,
-        /// What a datanode may take in, or give away, in a second.
+        /// The maximum number of bytes per second that a datanode sends or receives.
         #[n(1)]
         bandwidth: ByteSize,
     },
-    /// Have a datanode leave.
+    /// Drains a datanode so that it can leave the cluster.
     #[n(1)]
     Decommission {
         #[n(0)]
         node: NodeId,
     },
-    /// A datanode may be away until then.
+    /// Allows a datanode to be offline until the given time.
     #[n(2)]
     Maintenance {
         #[n(0)]
@@ -30,7 +30,7 @@ pub enum JobPlan {
         #[n(1)]
         until: Timestamp,
     },
-    /// Read and check every replica of a datanode, or of all.
+    /// Verifies every replica of one datanode, or of all datanodes if `node` is `None`.
     #[n(3)]
     Scrub {
         #[n(0)]
@@ -53,8 +53,8 @@ impl JobPlan {
         }
     }
 
-    /// Invariant 2.
-    pub(crate) fn is_in_the_way_of(&self, other: &Self) -> bool {
+    /// Returns whether the two jobs must not be active at the same time (invariant 2 of module `jobs`).
+    pub(crate) fn conflicts_with(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Balance { .. }, Self::Balance { .. }) | (Self::ScrubStripes, Self::ScrubStripes) => true,
             (Self::Scrub { node, .. }, Self::Scrub { node: other, .. }) => {
@@ -100,41 +100,41 @@ impl JobState {
     }
 }
 
-/// A job.
+/// The stored state of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct JobRow {
     #[n(0)]
     pub plan: JobPlan,
-    /// Who asked for it, for people.
+    /// The display name of the operator who started the job.
     #[n(1)]
     pub owner: String,
-    /// Why, for people.
+    /// The reason that the operator gave.
     #[n(2)]
     pub reason: String,
     #[n(3)]
     pub state: JobState,
     #[n(4)]
     pub started: Timestamp,
-    /// When the state became what it is.
+    /// The time of the last state change.
     #[n(5)]
     pub changed: Timestamp,
-    /// So much is done of so much, as it was written down last. In bytes or blocks, as the kind has it.
+    /// The last recorded progress out of `total`, in bytes or blocks depending on the kind of job.
     #[n(6)]
     pub done: u64,
     #[n(7)]
     pub total: u64,
-    /// How it ended.
+    /// A description of the outcome, once the job has ended.
     #[n(8)]
     pub result: Option<String>,
-    /// Chosen by who asked: asked again with the same, the same job is answered. Zero: none.
+    /// The idempotency token: a retry with the same token returns the same job. Zero means no token.
     #[n(9)]
     pub token: u64,
 }
 
-/// What is asked of jobs.
+/// An operation on a job.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum JobOrder {
-    /// Begins a balance or a pass of the scrubber. The jobs of datanodes that leave begin with `SetService`.
+    /// Starts a balance or a scrub. Decommission and maintenance jobs are started by `SetService`.
     #[n(0)]
     Start {
         #[n(0)]
@@ -150,20 +150,20 @@ pub enum JobOrder {
     Pause {
         #[n(0)]
         job: JobId,
-        /// Or go on.
+        /// `true` to pause the job, `false` to resume it.
         #[n(1)]
         pause: bool,
     },
-    /// Ends it for good. A datanode that was to leave, or to be away, is in service again.
+    /// Ends the job permanently. A datanode that was decommissioning or in maintenance returns to service.
     #[n(2)]
     Cancel {
         #[n(0)]
         job: JobId,
-        /// Who says so, for people.
+        /// The display name of the operator.
         #[n(1)]
         by: String,
     },
-    /// The leader's: writes down how far it is.
+    /// Records progress. Issued by the leader.
     #[n(3)]
     Advance {
         #[n(0)]
@@ -173,7 +173,7 @@ pub enum JobOrder {
         #[n(2)]
         total: u64,
     },
-    /// The leader's: it is done, or cannot be.
+    /// Records that the job has completed or failed. Issued by the leader.
     #[n(4)]
     End {
         #[n(0)]
@@ -182,7 +182,7 @@ pub enum JobOrder {
         failed: bool,
         #[n(2)]
         result: String,
-        /// Of `total`, which it has by then.
+        /// The final progress out of `total`.
         #[n(3)]
         done: u64,
         #[n(4)]
@@ -190,5 +190,5 @@ pub enum JobOrder {
     },
 }
 
-/// A job with its number.
+/// A job with its id.
 pub type Numbered = (JobId, JobRow);

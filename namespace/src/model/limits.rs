@@ -1,105 +1,116 @@
-//! Bounds on what one command may ask for or do.
+//! Limits on the arguments and the work of one command. Some are lower in tests, so that tests reach them.
 
 use std::time::Duration;
 
 use types::ByteSize;
 pub(crate) use types::MAX_FILE;
 
-/// Wanted replicas of a block, and targets of a pipeline.
+/// The maximum replication factor, and the maximum length of a pipeline.
 pub(crate) const MAX_REPLICATION: u8 = 32;
 pub(crate) const MAX_BLOCK_SIZE: ByteSize = ByteSize::new(64 << 30);
-/// The least time to live of a directory: the leader does not look more often.
+/// The minimum TTL of a directory. The leader does not scan more often than this.
 pub(crate) const MIN_TTL: Duration = Duration::from_secs(1);
-/// Of a file in its inode row. The cluster's own `inline_max` is at most this.
+/// The maximum length of an inline file, and the upper bound for the setting `inline_max`.
 pub const MAX_INLINE: ByteSize = ByteSize::new(64 << 10);
 /// Permission bits, setuid, setgid and sticky.
 pub(crate) const MAX_MODE: u32 = 0o7777;
-/// Blocks that one change of attributes rewrites.
+/// The maximum number of blocks that one attribute change rewrites.
 pub(crate) const MAX_BLOCKS_CHANGED: u32 = 10_000;
-/// Extents that one change of a storage class visits, or one query of its progress. Tests meet it early.
+/// The maximum number of extents that one change of storage class, or one query of its progress, visits.
 pub(crate) const MAX_RECLASSIFIED: usize = if cfg!(test) { 3 } else { 4096 };
-/// Blocks that one command allocates in advance, and that a session may hold so.
+/// The maximum number of blocks that one command preallocates.
 pub const MAX_ALLOCATED: usize = 64;
+/// The maximum number of preallocated blocks that a session holds.
 pub const MAX_PENDING: usize = 1024;
-/// Edits of one command, and blocks that they bring.
+/// The maximum number of edits, and of new blocks, in one command.
 pub(crate) const MAX_EDITS: usize = 1024;
-/// Extents that one command joins.
+/// The maximum number of extents that one command joins.
 pub(crate) const MAX_JOINED: usize = 512;
-/// Extents that one command takes out of a file, or moves to another. Tests meet it early.
+/// The maximum number of extents that one command removes from a file or moves to another.
 pub(crate) const MAX_EXTENTS: u32 = if cfg!(test) { 5 } else { 10_000 };
-/// Extents that one command has another file share.
+/// The maximum number of extents that one command clones.
 pub(crate) const MAX_CLONED: usize = if cfg!(test) { 3 } else { 4096 };
-/// Files that one command appends to another.
+/// The maximum number of files that one command concatenates.
 pub(crate) const MAX_CONCATENATED: usize = 10_000;
-/// Parts of one object, as for S3 itself.
+/// The maximum number of parts of an object, as in S3.
 pub(crate) const MAX_PARTS: u16 = 10_000;
-/// Extents that one command puts together to an object, or has another file share: enough for 5 TiB in blocks of 128 MiB.
+/// The maximum number of extents that one command assembles or copies into an object: enough for 5 TiB in 128 MiB
+/// blocks.
 pub(crate) const MAX_OBJECT_EXTENTS: usize = if cfg!(test) { 64 } else { 1 << 16 };
-/// What is kept about the parts of a whole object, in bytes.
+/// The maximum size of the stored part list of an object, in bytes.
 pub(crate) const MAX_PART_LIST: usize = 1 << 20;
-/// Of one inode.
+/// The maximum number of extended attributes of an inode.
 pub(crate) const MAX_XATTRS: usize = 128;
 pub(crate) const MAX_XATTR_NAME: usize = 255;
 pub(crate) const MAX_XATTR_VALUE: usize = 64 << 10;
-/// Longer values are rows of their own, and so is what would make the values in one inode row longer together.
+/// The maximum length of an attribute value in the inode row, in bytes. Longer values get separate rows.
 pub(crate) const SMALL_XATTR: usize = 256;
+/// The maximum total length of the values in an inode row. A value that would exceed it gets a separate row.
 pub(crate) const SMALL_XATTRS: usize = 1 << 10;
-/// Entries that one removal looks at to find out whether all of them may go.
+/// The maximum number of entries whose permissions one recursive delete checks.
 pub(crate) const MAX_CHECKED: usize = 20_000;
-/// Entries, blocks or leases of one bounded step.
+/// The maximum number of entries, blocks or leases that one bounded step processes.
 pub(crate) const MAX_STEP: u32 = 10_000;
-/// Leases that one `CloseSession` releases itself.
+/// The maximum number of leases that `CloseSession` releases directly.
 pub(crate) const CLOSE_LEASES: u32 = 1000;
-/// Sessions that end with their key at once, and the leases that each of them loses then.
+/// The maximum number of sessions that end immediately when their key is revoked.
 pub(crate) const REVOKED_SESSIONS: usize = 100;
+/// The maximum number of leases that each of those sessions loses immediately.
 pub(crate) const REVOKED_LEASES: u32 = 100;
-/// Ranges locked on one inode, by everybody together.
+/// The maximum number of locked ranges on one inode, over all owners.
 pub(crate) const MAX_LOCKS_OF_INODE: u32 = 2048;
-/// Ranges that one session holds locked, on all inodes together.
+/// The maximum number of locked ranges of one session, over all inodes.
 pub(crate) const MAX_LOCKS_OF_SESSION: u32 = 1 << 16;
-/// Files that one session has open.
+/// The maximum number of open files of one session.
 pub(crate) const MAX_HANDLES_OF_SESSION: u32 = 1 << 18;
-/// Handles of one session on one file.
+/// The maximum number of handles of one session on one file.
 pub(crate) const MAX_HANDLES_OF_INODE: u32 = 1 << 30;
-/// Files that one command closes.
+/// The maximum number of files that one command closes.
 pub(crate) const MAX_CLOSED: usize = 1000;
-/// Reads that one command notes.
+/// The maximum number of reads that one command records.
 pub(crate) const MAX_NOTED: usize = 1000;
-/// Results kept for a session, and operations of a session that may be unanswered.
+/// The number of results stored for a session, which also limits its outstanding operations.
 pub(crate) const RESULT_SLOTS: u64 = 1024;
-/// Names of one inode, as on ext4.
+/// The maximum link count, as on ext4.
 pub(crate) const MAX_LINKS: u32 = 65_000;
-/// Bytes that a symbolic link leads to.
+/// The maximum length of a symbolic link's target, in bytes.
 pub(crate) const MAX_TARGET: usize = 4095;
-/// Bytes of a client's, host's, rack's or address's name.
+/// The maximum length of a client name, host, rack or address, in bytes.
 pub(crate) const MAX_TEXT: usize = 255;
 pub(crate) const MAX_STORAGES: usize = 256;
-/// Jobs under way, and ended ones that are kept. Tests meet the second early.
+/// The maximum number of active jobs.
 pub(crate) const MAX_JOBS: usize = 64;
+/// The number of ended jobs that are kept.
 pub(crate) const MAX_JOBS_KEPT: usize = if cfg!(test) { 4 } else { 200 };
-/// Of a balance, in a second. With less, a block would take longer than datanodes wait for its bytes.
+/// The minimum bandwidth of a balance, per second. With less, datanodes would time out while copying a block.
 pub(crate) const MIN_BANDWIDTH: ByteSize = ByteSize::mib(1);
-/// Bytes of what is said of a job for people.
+/// The maximum length of a job's descriptive texts, in bytes.
 pub(crate) const MAX_JOB_TEXT: usize = 1 << 10;
-/// Users of the cluster, access keys of one of them, and groups that one is in besides its own. Tests meet the first two early.
+/// The maximum number of users.
 pub(crate) const MAX_USERS: usize = if cfg!(test) { 4 } else { 10_000 };
+/// The maximum number of access keys of one user.
 pub(crate) const MAX_USER_KEYS: usize = if cfg!(test) { 3 } else { 1000 };
+/// The maximum number of supplementary groups of one user.
 pub(crate) const MAX_USER_GROUPS: usize = 1024;
-/// Nodes with keys, invitations of nodes, and ranges of uids that one key acts for. Tests meet the first two early.
+/// The maximum number of node keys, and of invitations.
 pub(crate) const MAX_NODE_KEYS: usize = if cfg!(test) { 4 } else { 10_000 };
+/// The maximum number of uid ranges that one key may act for.
 pub(crate) const MAX_ACTS_FOR: usize = 64;
-/// Datanodes are numbered from here; lower numbers belong to namenodes.
+/// The lowest id of a datanode. Lower ids belong to namenodes.
 pub(crate) const FIRST_DATANODE: u64 = 100;
-/// Delegations of one session, and the directories above one of them. Tests meet the first early.
+/// The maximum number of delegations of one session.
 pub(crate) const MAX_DELEGATIONS: usize = if cfg!(test) { 4 } else { 512 };
+/// The maximum number of ancestors of a delegated directory.
 pub(crate) const MAX_DELEGATION_DEPTH: usize = 64;
-/// Snapshots of one directory, its schedules, and the shortest interval of a schedule.
+/// The maximum number of snapshots of one directory.
 pub(crate) const MAX_SNAPSHOTS: u32 = 1024;
+/// The maximum number of snapshot schedules of one directory.
 pub(crate) const MAX_SCHEDULES: usize = 8;
+/// The shortest interval of a snapshot schedule.
 pub(crate) const MIN_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(1);
-/// Versions and uploads that one command expires.
+/// The maximum number of versions and uploads that one command expires.
 pub(crate) const MAX_EXPIRED: usize = 256;
-/// Objects that one command turns into versions. Tests meet it early.
+/// The maximum number of objects that one command turns into versions.
 pub(crate) const MAX_SEALED: usize = if cfg!(test) { 3 } else { 1000 };
-/// Write journals of all sessions. A snapshot examines each of them.
+/// The maximum number of write journals in the cluster. A snapshot examines each of them.
 pub(crate) const MAX_JOURNALS: u64 = 4096;

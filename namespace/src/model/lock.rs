@@ -1,10 +1,9 @@
-//! Locks on ranges of bytes, as fcntl(2) and flock(2) give them.
+//! File locks with the semantics of fcntl(2) and flock(2).
 //!
-//! 1. Locks of different owners that overlap, one of them to write, never stand together. Ranges and whole files know
-//!    nothing of each other.
-//! 2. What one owner holds of an inode is sorted, disjoint and merged: a later lock of its own replaces an earlier one
-//!    where they overlap, and splits it where it must.
-//! 3. Every lock belongs to a session that lives, and goes with it.
+//! 1. Locks of different owners overlap only if both are read locks. Range locks and whole-file locks are independent.
+//! 2. The ranges of one owner on an inode are sorted, disjoint and merged. A new lock replaces the owner's earlier
+//!    locks where they overlap, and splits them if necessary.
+//! 3. Every lock belongs to a live session, and is released when the session ends.
 
 use std::fmt;
 
@@ -30,14 +29,14 @@ impl fmt::Display for LockKind {
     }
 }
 
-/// The two families of locks, which do not see each other, as on Linux.
+/// The two families of locks, which never conflict with each other, as on Linux.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum LockFamily {
-    /// Of fcntl(2): ranges of bytes.
+    /// Byte-range locks, as in fcntl(2).
     #[n(0)]
     Ranges,
-    /// Of flock(2): the whole file.
+    /// Whole-file locks, as in flock(2).
     #[n(1)]
     Whole,
 }
@@ -64,7 +63,7 @@ impl LockFamily {
 pub struct LockRange {
     #[n(0)]
     pub first: u64,
-    /// `u64::MAX`: however long the file gets.
+    /// The last byte. `u64::MAX` extends the range to the end of the file, however it grows.
     #[n(1)]
     pub last: u64,
 }
@@ -86,7 +85,7 @@ impl fmt::Display for LockRange {
     }
 }
 
-/// Who holds or wants a lock: one of many owners in a session, such as a process of a mount.
+/// The owner of a lock. A session can have many, such as the processes that use a mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct LockOwner {
     #[n(0)]
@@ -95,25 +94,25 @@ pub struct LockOwner {
     pub owner: u64,
 }
 
-/// What a session asks for.
+/// A request to lock or unlock a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct LockRequest {
     #[n(0)]
     pub owner: u64,
     #[n(1)]
     pub family: LockFamily,
-    /// Of [`LockFamily::Whole`] it is always everything.
+    /// The range. [`LockFamily::Whole`] always covers the entire file.
     #[n(2)]
     pub range: LockRange,
-    /// None: unlock.
+    /// The kind of lock, or `None` to unlock.
     #[n(3)]
     pub kind: Option<LockKind>,
-    /// Told to others whom the lock stops.
+    /// The process id that is reported to conflicting requests.
     #[n(4)]
     pub pid: u32,
 }
 
-/// A lock as others see it.
+/// A lock as it is reported to other owners.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct HeldLock {
     #[n(0)]
@@ -135,32 +134,38 @@ pub(crate) struct HeldRange {
     pub(crate) kind: LockKind,
 }
 
-/// What one owner holds of one family on one inode; never empty.
+/// The locks of one owner and family on one inode. A stored row is never empty.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct LocksRow {
     #[n(0)]
     pub(crate) pid: u32,
-    /// See invariant 2.
+    /// The ranges: sorted, disjoint and merged (invariant 2).
     #[n(1)]
     pub(crate) held: Vec<HeldRange>,
 }
 
 impl LocksRow {
-    /// Locks or unlocks a range. Whether something became weaker that others may have waited for.
+    /// Locks a range, or unlocks it if `kind` is `None`. Returns whether any lock was released or downgraded.
     pub(crate) fn set(&mut self, range: LockRange, kind: Option<LockKind>) -> bool {
         let mut held = Vec::with_capacity(self.held.len() + 2);
-        let mut weaker = false;
-        for had in self.held.drain(..) {
-            weaker |= had.range.overlaps(range) && kind.is_none_or(|kind| kind < had.kind);
+        let mut weakened = false;
+        for existing in self.held.drain(..) {
+            weakened |= existing.range.overlaps(range) && kind.is_none_or(|kind| kind < existing.kind);
             if let Some(before) = range.first.checked_sub(1)
-                && had.range.first <= before
+                && existing.range.first <= before
             {
-                held.push(HeldRange { range: LockRange { last: had.range.last.min(before), ..had.range }, ..had });
+                held.push(HeldRange {
+                    range: LockRange { last: existing.range.last.min(before), ..existing.range },
+                    ..existing
+                });
             }
             if let Some(after) = range.last.checked_add(1)
-                && had.range.last >= after
+                && existing.range.last >= after
             {
-                held.push(HeldRange { range: LockRange { first: had.range.first.max(after), ..had.range }, ..had });
+                held.push(HeldRange {
+                    range: LockRange { first: existing.range.first.max(after), ..existing.range },
+                    ..existing
+                });
             }
         }
         held.extend(kind.map(|kind| HeldRange { range, kind }));
@@ -173,7 +178,7 @@ impl LocksRow {
                 _ => self.held.push(next),
             }
         }
-        weaker
+        weakened
     }
 
     pub(crate) fn conflict(&self, range: LockRange, kind: LockKind) -> Option<HeldRange> {

@@ -85,7 +85,7 @@ impl Margin {
     /// Returns the margin that the files and the class of a block request. A cluster may have too few racks for it.
     ///
     /// The code of the class counts from the first time that the block is in a stripe. Until then the block has the replicas of its files.
-    pub fn wanted(row: &BlockRow, goal: &StorageGoal, rule: SpreadRule) -> Self {
+    pub fn requirements(row: &BlockRow, goal: &StorageGoal, rule: SpreadRule) -> Self {
         let parity = match goal.stage.code.filter(|_| row.has_been_coded()) {
             Some(CodeChoice::Fixed(code)) => code.parity(),
             Some(CodeChoice::Auto) => AUTO_PARITY,

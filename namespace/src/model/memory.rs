@@ -16,7 +16,7 @@ impl MemoryView {
         Self { rows: BTreeMap::new() }
     }
 
-    /// Makes the writes of a command part of the state.
+    /// Applies the writes of a command to the state.
     pub fn store(&mut self, writes: Vec<Write>) {
         for Write { key, value } in writes {
             match value {
@@ -26,7 +26,7 @@ impl MemoryView {
         }
     }
 
-    /// Every row, in key order.
+    /// Returns all rows in key order.
     pub const fn rows(&self) -> &BTreeMap<Vec<u8>, Vec<u8>> {
         &self.rows
     }

@@ -1,5 +1,4 @@
-//! What the state machine stores, reads and answers: rows and their keys, arguments, replies and errors. It uses nothing else of
-//! this crate.
+//! The data model: rows and their keys, arguments, replies and errors. It depends on no other module of this crate.
 
 pub mod access_key;
 pub mod ancestry;
@@ -64,7 +63,7 @@ pub(crate) use arguments::{
 pub(crate) use audit::{AuditSubject, AuditedOperation};
 pub(crate) use block::{
     BlockLocation, BlockRequirements, BlockRow, BlockState, ExtentRow, LeaseRow, LocatedBlock, PreservedExtents,
-    ShortBlock,
+    UnderReplicatedBlock,
 };
 pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, Condition, SealingProgress};
 pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRange, Reservation};
@@ -74,7 +73,7 @@ pub(crate) use effect::{Applied, Effect};
 pub(crate) use error::{Error, JournalError, SnapshotError, StorageClassError, StripeError, VersionError};
 pub(crate) use garbage::{GarbageRow, RemovalRow};
 pub(crate) use inode::{
-    Attributes, Body, Data, EntryRow, FileBody, InodeRow, Kind, SpecialBody, SymlinkBody, Xattr, XattrRow,
+    Attributes, EntryRow, FileBody, FileData, InodeBody, InodeRow, Kind, SpecialBody, SymlinkBody, Xattr, XattrRow,
 };
 pub(crate) use job::{JobOrder, JobPlan, JobRow, JobState, Numbered};
 pub(crate) use journal::{JournalRecord, JournalRow};

@@ -1,4 +1,4 @@
-//! Datanodes.
+//! The registrations and service states of datanodes.
 
 use minicbor::{Decode, Encode};
 use types::{NodeId, StorageId, Timestamp};
@@ -6,23 +6,23 @@ use types::{NodeId, StorageId, Timestamp};
 use crate::model::key;
 use crate::model::view::Write;
 
-/// A datanode.
+/// The registration of a datanode.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NodeRow {
     /// [`NodeId::new`]`(0)` in a `RegisterDatanode` of a node that has no id yet.
     #[n(0)]
     pub id: NodeId,
-    /// For people, and unique per machine: two replicas never share one.
+    /// The host name, which is unique per machine. Two replicas of a block are never placed on one host.
     #[n(1)]
     pub host: String,
-    /// Where its transfer server listens: `ip:port`.
+    /// The address of the transfer server, as `ip:port`.
     #[n(2)]
     pub transfer: String,
     #[n(3)]
     pub rack: String,
     #[n(4)]
     pub storages: Vec<StorageId>,
-    /// Absent while it is in service. A `RegisterDatanode` does not change it.
+    /// The service state, or `None` while in service. `RegisterDatanode` does not change it.
     #[n(5)]
     pub service: Option<Service>,
 }
@@ -34,7 +34,7 @@ impl NodeRow {
 }
 
 impl Write {
-    /// Whether it changes a datanode's row, that of its public key, or the drain of a volume.
+    /// Returns whether the write changes a datanode row, a node key, or the drain state of a volume.
     pub fn is_of_datanode(&self) -> bool {
         [key::nodes(), key::node_keys(), key::draining_volumes()]
             .iter()
@@ -42,19 +42,19 @@ impl Write {
     }
 }
 
-/// Whether a datanode takes part.
+/// The administrative state of a datanode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub enum Service {
     #[default]
     #[n(0)]
     InService,
-    /// It gets nothing new, and what it has is copied to others.
+    /// The datanode receives no new replicas, and its replicas are copied to others.
     #[n(1)]
     Decommissioning,
-    /// Nothing needs it any more.
+    /// The datanode has been drained and may be stopped.
     #[n(2)]
     Decommissioned,
-    /// It may be away until then, and nothing is copied for that.
+    /// The datanode may be offline until the given time without triggering repair.
     #[n(3)]
     Maintenance {
         #[n(0)]

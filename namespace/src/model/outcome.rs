@@ -1,12 +1,12 @@
-//! How operations end inside this crate: with a result, a refusal, or a state that does not read.
+//! The result type of operations, which fail with a refusal or because the state is unreadable.
 
 use crate::model::error::{Error, JournalError, SnapshotError, VersionError};
 use crate::model::view::ViewError;
 
-/// The result of what may be refused.
+/// The result of an operation that can be refused.
 pub(crate) type Outcome<T> = Result<T, QueryError>;
 
-/// Why a query has no answer.
+/// The failure of an operation: a refusal, or an error reading the state.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum QueryError {
     #[error(transparent)]

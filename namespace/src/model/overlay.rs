@@ -1,4 +1,4 @@
-//! A state with changes on top that are not stored yet, so that many requests share one batch of the store.
+//! Pending writes layered over a state, so that many requests share one write batch of the store.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -6,7 +6,7 @@ use std::ops::Bound;
 use crate::model::ancestry::AncestryCache;
 use crate::model::view::{Page, Row, View, ViewError, Write};
 
-/// A view of `base` as it will be once the writes taken in are stored.
+/// A view of `base` with the pending writes applied.
 #[derive(Debug)]
 pub struct Overlay<'a, V> {
     base: &'a V,
@@ -18,17 +18,17 @@ impl<'a, V: View> Overlay<'a, V> {
         Self { base, writes: BTreeMap::new() }
     }
 
-    /// The state below, without the writes.
+    /// Returns the underlying state, without the pending writes.
     pub(crate) const fn base(&self) -> &'a V {
         self.base
     }
 
-    /// Takes in the writes of one command, in their order.
+    /// Adds the writes of one command, in order.
     pub fn absorb(&mut self, writes: Vec<Write>) {
         self.writes.extend(writes.into_iter().map(|write| (write.key, write.value)));
     }
 
-    /// Everything taken in, one write for each key, in key order.
+    /// Returns the last write to each key, in key order.
     pub fn into_writes(self) -> Vec<Write> {
         self.writes.into_iter().map(|(key, value)| Write { key, value }).collect()
     }
@@ -41,7 +41,7 @@ impl<'a, V: View> Overlay<'a, V> {
         self.writes.range::<[u8], _>(range).map(|(key, value)| (key.as_slice(), value.as_deref()))
     }
 
-    /// The number of keys that have a write.
+    /// Returns the number of keys with a pending write.
     pub fn len(&self) -> usize {
         self.writes.len()
     }
@@ -72,22 +72,23 @@ impl<V: View> View for Overlay<'_, V> {
             return Ok(Page::new());
         }
         let range = (Bound::Included(from), Bound::Excluded(to));
-        let mut above = self.writes.range::<[u8], _>(range).peekable();
-        if above.peek().is_none() {
+        let mut pending = self.writes.range::<[u8], _>(range).peekable();
+        if pending.peek().is_none() {
             return self.base.scan(from, to, limit);
         }
         let mut page = Page::new();
         let mut from = from.to_vec();
         // A page of the base can shrink under removals, so the base is read until the page is full or the range ends.
         loop {
-            let below = self.base.scan(&from, to, limit)?;
-            let last_page = below.len() < limit;
-            let resume = below.last().map(|(key, _)| successor(key));
-            for (key, value) in below {
-                while let Some((changed, change)) = above.next_if(|(changed, _)| changed.as_slice() < key.as_slice()) {
+            let stored = self.base.scan(&from, to, limit)?;
+            let last_page = stored.len() < limit;
+            let resume = stored.last().map(|(key, _)| successor(key));
+            for (key, value) in stored {
+                while let Some((changed, change)) = pending.next_if(|(changed, _)| changed.as_slice() < key.as_slice())
+                {
                     page.extend(change.as_ref().map(|value| (changed.clone(), value.clone())));
                 }
-                match above.next_if(|(changed, _)| **changed == key) {
+                match pending.next_if(|(changed, _)| **changed == key) {
                     Some((_, change)) => page.extend(change.as_ref().map(|value| (key, value.clone()))),
                     None => page.push((key, value)),
                 }
@@ -101,9 +102,9 @@ impl<V: View> View for Overlay<'_, V> {
                 _ => break,
             }
         }
-        let room = limit - page.len();
-        let rest = above.filter_map(|(key, change)| change.as_ref().map(|value| (key.clone(), value.clone())));
-        page.extend(rest.take(room));
+        let remaining = limit - page.len();
+        let rest = pending.filter_map(|(key, change)| change.as_ref().map(|value| (key.clone(), value.clone())));
+        page.extend(rest.take(remaining));
         Ok(page)
     }
 
@@ -131,7 +132,7 @@ impl<V: View> View for Overlay<'_, V> {
     }
 }
 
-/// The first key after `key`.
+/// Returns the smallest key greater than `key`.
 fn successor(key: &[u8]) -> Vec<u8> {
     let mut next = Vec::with_capacity(key.len() + 1);
     next.extend_from_slice(key);
@@ -180,7 +181,7 @@ mod tests {
     const KEYS: u16 = 300;
 
     #[test]
-    fn rewriting_deleted_rows_in_order_passes_each_tombstone_at_most_once() {
+    fn ordered_rewrite_passes_each_tombstone_at_most_once() {
         let base = Tombstones::default();
         let mut overlay = Overlay::new(&base);
         let mut previous = None;
@@ -193,9 +194,9 @@ mod tests {
     }
 
     proptest! {
-        /// The oracle: the same writes really applied.
+        /// Compares the overlay with a state in which the same writes are stored.
         #[test]
-        fn an_overlay_reads_as_if_its_writes_were_stored(
+        fn overlay_reads_match_stored_writes(
             stored in writes(), pending in writes(), from in key(), to in key(), limit in 0_usize..9,
         ) {
             let mut base = MemoryView::new();

@@ -1,11 +1,11 @@
-//! Places as error messages show them, and directory entries.
+//! References to directory entries, and the formatting of paths for error messages.
 
 use types::{InodeId, Path};
 
 use crate::model::arguments::Where;
 use crate::model::limits::MAX_XATTR_NAME;
 
-/// A directory and a name in it, whether or not something is there. The root is no name in [`InodeId::NONE`].
+/// A name in a directory, which need not exist. The root is the empty name in [`InodeId::NONE`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct EntryRef {
     pub(crate) directory: InodeId,
@@ -22,7 +22,7 @@ impl EntryRef {
     }
 }
 
-/// A place as error messages show it.
+/// Formats a path for error messages.
 pub(crate) fn show(place: &Where) -> String {
     show_part(place.base, &place.path)
 }
@@ -37,14 +37,14 @@ fn show_part(base: InodeId, path: &[u8]) -> String {
     }
 }
 
-/// The first `count` names of a path, as error messages show them.
+/// Formats the first `count` components of a path for error messages.
 pub(crate) fn show_names(base: InodeId, path: &Path, count: usize) -> String {
-    let mut shown = Vec::new();
+    let mut prefix = Vec::new();
     for name in &path.names()[..count] {
-        shown.push(b'/');
-        shown.extend_from_slice(name.as_bytes());
+        prefix.push(b'/');
+        prefix.extend_from_slice(name.as_bytes());
     }
-    show_part(base, &shown)
+    show_part(base, &prefix)
 }
 
 pub(crate) fn show_xattr_name(name: &[u8]) -> String {

@@ -1,6 +1,6 @@
-//! Values that hold for the whole cluster, in place of what the configuration of the namenode that leads says.
+//! Cluster-wide settings that override the configuration of the leader.
 //!
-//! One row has them all. A value that is not set is not in it.
+//! A single row stores all values that are set.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -14,25 +14,26 @@ use crate::model::limits::{MAX_BLOCK_SIZE, MAX_REPLICATION};
 use crate::model::rows::Rows;
 use crate::model::view::{View, ViewError};
 
-/// The longest time that a policy may say. What is to be kept for longer is to be kept.
+/// The maximum duration in a policy. Data that is needed for longer should not be deleted at all.
 const MAX_TIME: Duration = Duration::from_secs(3650 * 24 * 3600);
 
+/// A cluster-wide setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Policy {
-    /// Wanted replicas of the blocks of a new file that does not ask for another number.
+    /// The default replication factor of new files.
     #[n(0)]
     Replication,
-    /// The longest block of such a file, in bytes.
+    /// The default block size of new files, in bytes.
     #[n(1)]
     BlockSize,
-    /// How long what users remove can be had back, in nanoseconds; 0: not at all.
+    /// The time for which items stay in the trash, in nanoseconds. 0 disables the trash.
     #[n(2)]
     TrashExpiry,
-    /// How long the replicas of what is removed for good stay on the disks, in nanoseconds.
+    /// The time for which the replicas of permanently deleted data stay on disk, in nanoseconds.
     #[n(3)]
     DeleteGrace,
-    /// 1: nothing is changed, by clients or by the leader's duties, until this is 0 or not set again.
+    /// While set to 1, neither clients nor background tasks can make changes.
     #[n(4)]
     SafeMode,
 }
@@ -41,7 +42,7 @@ impl Policy {
     pub const ALL: [Self; 5] =
         [Self::Replication, Self::BlockSize, Self::TrashExpiry, Self::DeleteGrace, Self::SafeMode];
 
-    /// As it is called in configurations.
+    /// Returns the name of the setting in configuration files.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Replication => "replication",
@@ -52,7 +53,7 @@ impl Policy {
         }
     }
 
-    /// What is wrong with a value, if anything is.
+    /// Validates a value. The error describes the allowed values.
     pub(crate) fn check(self, value: u64) -> Result<(), String> {
         match self {
             Self::Replication if (1..=u64::from(MAX_REPLICATION)).contains(&value) => Ok(()),
@@ -69,7 +70,7 @@ impl Policy {
     }
 }
 
-/// All values that are set, in the order of the policies.
+/// All values that are set, sorted by policy.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct PolicyRow {
     #[n(0)]
@@ -82,10 +83,10 @@ pub struct PolicyValue {
     pub policy: Policy,
     #[n(1)]
     pub value: u64,
-    /// When it became what it is; not known of one that an older program set.
+    /// The time of the last change, or `None` if the value predates the field.
     #[n(2)]
     pub since: Option<Timestamp>,
-    /// Who said so, for people.
+    /// The display name of the operator who set the value.
     #[n(3)]
     pub by: Option<String>,
 }
@@ -94,13 +95,13 @@ pub fn all(view: &impl View) -> Result<BTreeMap<Policy, u64>, ViewError> {
     Ok(set(view)?.into_iter().map(|PolicyValue { policy, value, .. }| (policy, value)).collect())
 }
 
-/// Those that are set, in the order of the policies, with who set them.
+/// Returns the values that are set, with their authors, sorted by policy.
 pub fn set(view: &impl View) -> Result<Vec<PolicyValue>, ViewError> {
     let row: PolicyRow = view.row(key::POLICY)?.unwrap_or_default();
     Ok(row.values)
 }
 
-/// The word that nothing is to be changed, if it holds.
+/// Returns the safe mode setting if safe mode is on.
 pub fn safe_mode(view: &impl View) -> Result<Option<PolicyValue>, ViewError> {
     let is_on = |value: &PolicyValue| value.policy == Policy::SafeMode && value.value != 0;
     Ok(set(view)?.into_iter().find(is_on))

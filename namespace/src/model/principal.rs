@@ -1,18 +1,18 @@
-//! Who sends a request, and the rights that a mode grants.
+//! The sender of a request, and the permissions that a mode grants.
 
 use std::fmt;
 
 use minicbor::{Decode, Encode};
 use types::{ClusterLevel, Sequence, SessionId};
 
-/// A user and the groups it is in. Uid 0 is the superuser, and so is everybody in the supergroup.
+/// A user and its groups. Uid 0 and all members of the supergroup are superusers.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Principal {
     #[n(0)]
     pub uid: u32,
     #[n(1)]
     pub gid: u32,
-    /// The others, in any order; `gid` may be among them.
+    /// The supplementary groups, in any order. They may include `gid`.
     #[n(2)]
     pub groups: Vec<u32>,
     /// Set if the directories above the places of the request have been checked already.
@@ -40,6 +40,7 @@ impl Principal {
     }
 }
 
+/// The session and sequence number that identify an operation across retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct Origin {
     #[n(0)]
@@ -48,16 +49,16 @@ pub struct Origin {
     pub sequence: Sequence,
 }
 
-/// What the bits of a mode grant.
+/// A permission that a mode bit grants.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum Right {
     #[n(0)]
     Read,
-    /// Of a directory: to change its entries.
+    /// For a directory, the permission to change its entries.
     #[n(1)]
     Write,
-    /// Of a directory: to get to what is in it.
+    /// For a directory, the permission to look up its entries.
     #[n(2)]
     Search,
 }

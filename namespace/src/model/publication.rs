@@ -1,4 +1,4 @@
-//! An object on its way to its key.
+//! Arguments for publishing, copying and renaming objects.
 
 use minicbor::{Decode, Encode};
 use types::storage_class::ClassId;
@@ -8,7 +8,7 @@ use types::{InodeId, SnapshotId};
 use crate::model::arguments::{BlockDone, Layout, Ownership};
 use crate::model::bucket::Condition;
 
-/// An object that gets another key of its bucket.
+/// A rename of an object within its bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct KeyRename {
     #[n(0)]
@@ -19,15 +19,15 @@ pub struct KeyRename {
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub to: Vec<u8>,
-    /// Of what is renamed.
+    /// The precondition on the source object.
     #[n(3)]
     pub from_condition: Option<Condition>,
-    /// Of what is at the new key.
+    /// The precondition on the destination key.
     #[n(4)]
     pub to_condition: Option<Condition>,
 }
 
-/// An object to put at its key.
+/// An object to store under a key.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Publication {
     #[n(0)]
@@ -37,25 +37,25 @@ pub struct Publication {
     pub key: Vec<u8>,
     #[n(2)]
     pub content: Content,
-    /// Of the content; without it, one is made of inode and change.
+    /// The etag of the content. If `None`, it is derived from the inode and its change counter.
     #[n(3)]
     pub etag: Option<String>,
-    /// What the writer wants back with the object; not looked into.
+    /// Opaque metadata that is returned with the object.
     #[n(4)]
     #[cbor(with = "minicbor::bytes")]
     pub properties: Vec<u8>,
-    /// Extended attributes that it gets.
+    /// The extended attributes to set.
     #[n(5)]
     pub attributes: Vec<Attribute>,
     #[n(6)]
     pub condition: Option<Condition>,
-    /// Needs level 3.
+    /// The object lock to set. Needs level 3.
     #[n(7)]
     pub lock: Option<ObjectLock>,
 }
 
 impl Publication {
-    /// Bytes in the log, roughly.
+    /// Returns the approximate size in the log, in bytes.
     pub fn size(&self) -> usize {
         let content = match &self.content {
             Content::Inline { content, .. } => content.len(),
@@ -76,7 +76,7 @@ pub struct Attribute {
     pub value: Vec<u8>,
 }
 
-/// Where the bytes of an object come from.
+/// The source of an object's bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Content {
     #[n(0)]
@@ -89,7 +89,7 @@ pub enum Content {
         #[cbor(with = "minicbor::bytes")]
         content: Vec<u8>,
     },
-    /// A file without a name that this session has written.
+    /// An unnamed file that this session has written.
     #[n(1)]
     Written {
         #[n(0)]
@@ -99,7 +99,7 @@ pub enum Content {
         #[n(2)]
         min_replicas: u8,
     },
-    /// Another object, whose blocks are shared, or whose bytes are copied if they live with the inode.
+    /// Another object. Its blocks are shared, and inline content is copied.
     #[n(3)]
     Copied {
         #[n(0)]
@@ -112,7 +112,7 @@ pub enum Content {
         #[n(3)]
         class: Option<ClassId>,
     },
-    /// None: the key ends with a slash, and means the directory.
+    /// No content: the key ends with a slash and denotes a directory.
     #[n(2)]
     Directory {
         #[n(0)]
@@ -120,7 +120,7 @@ pub enum Content {
     },
 }
 
-/// An object to copy from, as whoever asks has seen it.
+/// The source object of a copy, with the inode and etag that the caller observed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Source {
     #[n(0)]

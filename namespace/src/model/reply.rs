@@ -1,4 +1,4 @@
-//! What a command answers. Stored with the session, as the commands are in the log.
+//! The replies to commands. They are stored with the session, in the same encoding as the log.
 
 use minicbor::{Decode, Encode};
 use types::{BlockId, ByteSize, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId};
@@ -10,7 +10,7 @@ use crate::model::inode::Attributes;
 use crate::model::snapshot::TreeSnapshot;
 use crate::model::version::ObjectVersion;
 
-/// What a command answers when it succeeds. Stored with the session, so that a retry gets the same.
+/// The reply to a successful command. It is stored with the session, so that a retry gets the same reply.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum Reply {
     #[n(0)]
@@ -43,7 +43,7 @@ pub enum Reply {
         #[n(0)]
         generation: GenStamp,
     },
-    /// A bounded step: whether another one is needed.
+    /// The result of a bounded step. `more` is set if another step is needed.
     #[n(6)]
     Step {
         #[n(0)]
@@ -59,7 +59,7 @@ pub enum Reply {
         #[n(0)]
         job: JobId,
     },
-    /// An object at its key.
+    /// The object that was stored.
     #[n(30)]
     Object {
         #[n(0)]
@@ -90,7 +90,7 @@ pub enum Reply {
         #[n(0)]
         snapshot: TreeSnapshot,
     },
-    /// An upload was begun.
+    /// The upload that was created.
     #[n(49)]
     Upload {
         #[n(0)]
@@ -98,7 +98,7 @@ pub enum Reply {
         #[n(1)]
         initiated: Timestamp,
     },
-    /// A part as it was stored.
+    /// The part that was stored.
     #[n(50)]
     Part {
         #[n(0)]
@@ -108,7 +108,7 @@ pub enum Reply {
         #[n(2)]
         modified: Timestamp,
     },
-    /// Blocks allocated in advance.
+    /// The blocks that were preallocated.
     #[n(15)]
     Blocks {
         #[n(0)]
@@ -119,14 +119,14 @@ pub enum Reply {
     Written {
         #[n(0)]
         attributes: Attributes,
-        /// Where the change begins in the file.
+        /// The file offset at which the change begins.
         #[n(1)]
         offset: u64,
-        /// Where to go on, if the change was too much for one step.
+        /// The offset at which to resume, if the change did not fit in one step.
         #[n(2)]
         next: Option<u64>,
     },
-    /// What was removed is in the trash, and goes for good at `due`.
+    /// The new trash item, which expires at `due`.
     #[n(43)]
     Trashed {
         #[n(0)]
@@ -134,13 +134,13 @@ pub enum Reply {
         #[n(1)]
         due: Timestamp,
     },
-    /// Things are gone from the trash: whether there are more.
+    /// Items were deleted from the trash. `more` is set if another step is needed.
     #[n(44)]
     Emptied {
         #[n(0)]
         more: bool,
     },
-    /// Nobody writes the file any more; it may still be recovered, and is closed when that has ended.
+    /// The file has no writer any more. If `recovering` is set, it is closed when recovery completes.
     #[n(25)]
     Lease {
         #[n(0)]
@@ -157,7 +157,7 @@ pub enum Reply {
     Committed {
         #[n(0)]
         applied: u32,
-        /// Why the next one did not, if there is one.
+        /// The error of the next change, if one was refused.
         #[n(1)]
         refusal: Option<Error>,
         /// Delegations to be returned, because a quota is nearly full.
@@ -168,7 +168,7 @@ pub enum Reply {
     },
 }
 
-/// A block just allocated. Targets are those of the command.
+/// A newly allocated block, with the targets that the command specified.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NewBlock {
     #[n(0)]

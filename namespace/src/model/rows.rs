@@ -1,4 +1,4 @@
-//! Typed reading of a state: a key in, its row out.
+//! Typed access to the rows of a state.
 
 use minicbor::Decode;
 use types::{BlockId, InodeId, SessionId};
@@ -6,8 +6,8 @@ use types::{BlockId, InodeId, SessionId};
 use crate::model::block::{BlockRow, LeaseRow};
 use crate::model::codec;
 use crate::model::directory::{DirectoryRow, LinkRow};
-use crate::model::inode::{Body, EntryRow, InodeRow};
-use crate::model::key::{self, Range};
+use crate::model::inode::{EntryRow, InodeBody, InodeRow};
+use crate::model::key::{self, KeyRange};
 use crate::model::limits::MAX_LINKS;
 use crate::model::node::NodeRow;
 use crate::model::path::EntryRef;
@@ -15,7 +15,7 @@ use crate::model::session::SessionRow;
 use crate::model::system::SystemRow;
 use crate::model::view::{Page, View, ViewError};
 
-/// Datanodes read at a time.
+/// The number of datanode rows in one read.
 const NODE_PAGE: usize = 256;
 
 /// Reads rows by their keys.
@@ -24,13 +24,13 @@ pub(crate) trait Rows: View {
         self.get(key)?.map(|bytes| codec::decode(key, &bytes)).transpose()
     }
 
-    /// A row that another row says is there.
-    fn need<T: for<'b> Decode<'b, ()>>(&self, key: &[u8]) -> Result<T, ViewError> {
+    /// Returns a row that another row refers to. A missing row is reported as damage.
+    fn require<T: for<'b> Decode<'b, ()>>(&self, key: &[u8]) -> Result<T, ViewError> {
         let missing = || ViewError::Row { key: key::show(key), reason: "it is missing".to_owned() };
         self.row(key)?.ok_or_else(missing)
     }
 
-    fn page(&self, range: &Range, limit: usize) -> Result<Page, ViewError> {
+    fn page(&self, range: &KeyRange, limit: usize) -> Result<Page, ViewError> {
         self.scan(&range.from, &range.to, limit)
     }
 
@@ -38,17 +38,17 @@ pub(crate) trait Rows: View {
         self.row(key::SYSTEM)
     }
 
-    /// The inode under a name, wherever its row is.
+    /// Returns the inode under a name, following a reference to a shared row.
     fn entry(&self, directory: InodeId, name: &[u8]) -> Result<Option<InodeRow>, ViewError> {
         let key = key::entry(directory, name);
         self.get(&key)?.map(|value| self.entry_of(&key, &value)).transpose()
     }
 
-    /// The inode that an entry stands for.
+    /// Decodes an entry into its inode, following a reference to a shared row.
     fn entry_of(&self, key: &[u8], value: &[u8]) -> Result<InodeRow, ViewError> {
         match codec::decode(key, value)? {
             EntryRow::Inode(row) => Ok(row),
-            EntryRow::Reference(inode) => self.need_shared(inode),
+            EntryRow::Reference(inode) => self.require_shared(inode),
         }
     }
 
@@ -56,26 +56,26 @@ pub(crate) trait Rows: View {
         self.row(&key::directory(inode))
     }
 
-    /// The row of a directory, or `None` for any other inode.
+    /// Returns the row of a directory, or `None` for any other inode.
     fn directory_of(&self, row: &InodeRow) -> Result<Option<DirectoryRow>, ViewError> {
-        (row.body == Body::Directory).then(|| self.need(&key::directory(row.inode))).transpose()
+        (row.body == InodeBody::Directory).then(|| self.require(&key::directory(row.inode))).transpose()
     }
 
     fn link(&self, inode: InodeId) -> Result<Option<LinkRow>, ViewError> {
         self.row(&key::link(inode))
     }
 
-    /// The row of an inode with several names or none.
+    /// Returns the shared row of an inode with several names or none.
     fn shared(&self, inode: InodeId) -> Result<Option<InodeRow>, ViewError> {
         let mut row: Option<InodeRow> = self.row(&key::shared(inode))?;
         if let Some(row) = &mut row {
-            // Rows of before the count was kept belong to files without a name.
+            // Rows that predate the link count belong to unnamed files.
             row.names.get_or_insert(0);
         }
         Ok(row)
     }
 
-    fn need_shared(&self, inode: InodeId) -> Result<InodeRow, ViewError> {
+    fn require_shared(&self, inode: InodeId) -> Result<InodeRow, ViewError> {
         let key = key::shared(inode);
         let missing = || ViewError::Row { key: key::show(&key), reason: "it is missing".to_owned() };
         self.shared(inode)?.ok_or_else(missing)
@@ -96,12 +96,12 @@ pub(crate) trait Rows: View {
 
 impl<V: View + ?Sized> Rows for V {}
 
-/// Whether any session has the file open.
+/// Returns whether any session has the file open.
 pub(crate) fn is_open(view: &impl View, inode: InodeId) -> Result<bool, ViewError> {
     Ok(!view.page(&key::handles(inode), 1)?.is_empty())
 }
 
-/// Every datanode that ever registered.
+/// Returns all registered datanodes, in id order.
 pub fn nodes(view: &impl View) -> Result<Vec<NodeRow>, ViewError> {
     let mut range = key::nodes();
     let mut nodes = Vec::new();
@@ -117,7 +117,7 @@ pub fn nodes(view: &impl View) -> Result<Vec<NodeRow>, ViewError> {
     }
 }
 
-/// Every name of an inode with a row under `h`, in the order of their directories.
+/// Returns all names of an inode with a shared row (`h`), sorted by directory.
 pub(crate) fn names_of(view: &impl View, inode: InodeId) -> Result<Vec<EntryRef>, ViewError> {
     let page = view.page(&key::back_links(inode), MAX_LINKS as usize)?;
     page.iter().map(|(key, _)| key::back_link_of(key)).collect()

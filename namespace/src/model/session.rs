@@ -1,4 +1,4 @@
-//! Clients, what they hold, and what they were answered.
+//! Sessions, their open handles, and their stored replies.
 
 use minicbor::{Decode, Encode};
 use types::{ClusterLevel, Sequence, Timestamp};
@@ -13,18 +13,18 @@ pub(crate) struct SessionRow {
     pub(crate) client: String,
     #[n(1)]
     pub(crate) opened: Timestamp,
-    /// Its leases are being released step by step; it can do nothing more.
+    /// Whether the session is fenced while its resources are released in steps.
     #[n(2)]
     pub(crate) ending: bool,
-    /// Ranges that it holds locked.
+    /// The number of ranges that the session has locked.
     #[n(3)]
     #[cbor(default)]
     pub(crate) locks: u32,
-    /// Files that it has open.
+    /// The number of files that the session has open.
     #[n(4)]
     #[cbor(default)]
     pub(crate) open_files: u32,
-    /// Who opened it, if that is known. From level 2 on.
+    /// The owner of the session, if known. From level 2 on.
     #[n(5)]
     pub(crate) owner: Option<SessionOwner>,
     /// The uid of the named writer that it belongs to, whose name is `client`. From level 3 on.
@@ -39,7 +39,7 @@ impl SessionRow {
     pub(crate) const ALLOWANCE_SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
-/// How often a session has a file open; never zero.
+/// The number of handles of a session on a file, which is never zero.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct HandlesRow {
     #[n(0)]
@@ -53,7 +53,7 @@ impl HandlesRow {
     pub(crate) const WRITERS_SINCE: ClusterLevel = ClusterLevel::new(4);
 }
 
-/// The answer of an operation, kept for retries.
+/// The reply to an operation, stored for retries.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct ResultRow {
     #[n(0)]

@@ -2,21 +2,21 @@
 
 use minicbor::{Decode, Encode};
 
-/// How replicas are spread over racks.
+/// A rule for spreading the replicas of a block over racks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 #[cbor(index_only)]
 pub enum SpreadRule {
-    /// Over two, as HDFS does it: the third replica is next to the second.
+    /// Use two racks, as HDFS does: the third replica shares the rack of the second.
     #[default]
     #[n(0)]
     TwoRacks,
-    /// Over as many as there are.
+    /// Use as many racks as possible.
     #[n(1)]
     Spread,
 }
 
 impl SpreadRule {
-    /// The racks that so many replicas are to be in, if there are as many.
+    /// Returns the number of racks that `replicas` replicas should span, if the cluster has that many.
     pub fn racks(self, replicas: usize) -> usize {
         match self {
             Self::TwoRacks => replicas.min(2),
@@ -24,7 +24,7 @@ impl SpreadRule {
         }
     }
 
-    /// As it is called in configurations.
+    /// Returns the name of the rule in configuration files.
     pub const fn name(self) -> &'static str {
         match self {
             Self::TwoRacks => "two-racks",

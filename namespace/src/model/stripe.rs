@@ -107,7 +107,7 @@ impl Stripe {
         let StripeRow { matrix, column_length, homes, members, checksums } = row;
         let parity = (0..code.parity()).map(|index| vec![id.parity_block(index)]);
         let column = |(home, blocks): (BlockLocation, Vec<BlockId>)| {
-            let blocks = blocks.into_iter().map(|block| Ok((block, view.need(&key::block(block))?)));
+            let blocks = blocks.into_iter().map(|block| Ok((block, view.require(&key::block(block))?)));
             Ok(Column { home, blocks: blocks.collect::<Result<_, ViewError>>()? })
         };
         let columns = homes.into_iter().zip(members.into_iter().chain(parity)).map(column);

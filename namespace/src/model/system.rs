@@ -1,17 +1,17 @@
-//! The one row of counters.
+//! The system row, which holds the cluster-wide counters.
 
 use minicbor::{Decode, Encode};
 use types::{BlockId, ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Timestamp};
 
 use crate::model::snapshot::SnapshotTotals;
 
-/// Cluster, clock and counters: the one row that nearly every command writes.
+/// The id, clock and counters of the cluster. Nearly every command writes this row.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct SystemRow {
-    /// None before `Format`, and then not stored.
+    /// The cluster id. It is `None` only before `Format`, when the row is not stored.
     #[n(0)]
     pub(crate) cluster: Option<ClusterId>,
-    /// The latest time that a command had.
+    /// The latest time of any applied command.
     #[n(1)]
     pub(crate) time: Timestamp,
     #[n(2)]
@@ -24,21 +24,21 @@ pub(crate) struct SystemRow {
     pub(crate) blocks: u64,
     #[n(6)]
     pub(crate) sessions: u64,
-    /// The group whose members may do what uid 0 may.
+    /// The group whose members are superusers.
     #[n(7)]
     pub(crate) supergroup: Option<u32>,
-    /// Directories that have a policy (module `directory_policy`); absent rather than zero.
+    /// The number of directories with a policy (module `directory_policy`); absent rather than zero.
     #[n(8)]
     pub(crate) policies: Option<u64>,
     #[n(9)]
     pub(crate) level: ClusterLevel,
-    /// Of new blocks, if that is not [`GenStamp::FIRST`] (module `restore`). Needs level 2.
+    /// The initial generation of new blocks, if a restore has raised it above [`GenStamp::FIRST`]. Needs level 2.
     #[n(10)]
     pub(crate) first_generation: Option<GenStamp>,
-    /// Delegated directories; absent rather than zero. Needs level 2.
+    /// The number of delegated directories; absent rather than zero. Needs level 2.
     #[n(11)]
     pub(crate) delegations: Option<u64>,
-    /// Absent while there are no snapshots. Needs level 3.
+    /// The snapshot counters, or `None` while there are no snapshots. Needs level 3.
     #[n(12)]
     pub(crate) snapshots: Option<SnapshotTotals>,
     /// The number of directories with versioning; absent rather than zero. Needs level 3.
@@ -47,7 +47,7 @@ pub(crate) struct SystemRow {
     /// The number of write journals; absent rather than zero. Needs level 3.
     #[n(14)]
     pub(crate) journals: Option<u64>,
-    /// Absent while no block is indexed. Needs level 4.
+    /// The coverage of the replica index, or `None` while no block is indexed. Needs level 4.
     #[n(15)]
     pub(crate) replica_index: Option<IndexCoverage>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct SystemRow {
 /// The blocks that the replica index contains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct IndexCoverage {
-    /// The last of them while the index is being built. Absent: all blocks.
+    /// The last indexed block while the index is being built, or `None` once it is complete.
     #[n(0)]
     pub(crate) until: Option<BlockId>,
 }

@@ -1,19 +1,19 @@
-//! Keys of block tokens. The namenodes share them through the state, and tell their datanodes.
+//! Signing keys for block tokens. Namenodes share them through the state and send them to the datanodes.
 //!
-//! A key signs from some time after it was made, when every datanode has heard of it, until the next one does; it is kept until no
-//! token that was made with it can be good any more.
+//! A new key is used for signing only after a delay, in which all datanodes receive it, and until its successor takes
+//! over. It is kept until all tokens signed with it have expired.
 
 use minicbor::{Decode, Encode};
 use types::Timestamp;
 use types::token::Secret;
 
-/// No more are kept, whatever they are kept for.
+/// The maximum number of stored keys. Older ones are dropped even if their tokens are still valid.
 pub(crate) const MAX_KEYS: usize = 16;
 
-/// A key.
+/// A signing key for block tokens.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct TokenKey {
-    /// Counted from 1.
+    /// The sequential id, starting at 1.
     #[n(0)]
     pub id: u32,
     #[n(1)]
@@ -22,7 +22,7 @@ pub struct TokenKey {
     pub created: Timestamp,
 }
 
-/// Those that are kept, oldest first.
+/// The stored keys, oldest first.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct TokenKeysRow {
     #[n(0)]
@@ -30,12 +30,12 @@ pub(crate) struct TokenKeysRow {
 }
 
 impl TokenKeysRow {
-    /// The id of the newest; 0 for none.
+    /// Returns the id of the newest key, or 0 if there is none.
     pub(crate) fn newest(&self) -> u32 {
         self.keys.last().map_or(0, |key| key.id)
     }
 
-    /// Adds a key, and drops those whose successor was made before `unused_since`: nothing was signed with them since.
+    /// Adds a key, and drops the keys whose successor was created before `unused_since`.
     pub(crate) fn add(&mut self, secret: Secret, created: Timestamp, unused_since: Timestamp) {
         self.keys.push(TokenKey { id: self.newest().saturating_add(1), secret, created });
         let unused = self.keys.windows(2).take_while(|pair| pair[1].created < unused_since).count();
@@ -56,12 +56,12 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_kept_as_long_as_what_it_signed_may_be_good() {
+    fn key_is_kept_while_its_tokens_may_be_valid() {
         let mut row = TokenKeysRow::default();
         for (number, time) in [(1, 100), (2, 200), (3, 300)] {
             row.add(Secret::from_bytes([number; 32]), at(time), at(150));
         }
-        // The first stopped signing at 200, when the second was made.
+        // The first key stopped signing at 200, when the second was created.
         assert_eq!(ids(&row), [1, 2, 3]);
         row.add(Secret::from_bytes([4; 32]), at(400), at(201));
         assert_eq!(ids(&row), [2, 3, 4]);
@@ -71,7 +71,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_keys_are_kept_than_there_is_room_for_and_ids_go_on() {
+    fn key_count_is_bounded_and_ids_keep_increasing() {
         let mut row = TokenKeysRow::default();
         for time in 0..100 {
             row.add(Secret::from_bytes([1; 32]), at(time), at(0));

@@ -5,21 +5,21 @@ use types::{InodeId, Timestamp};
 
 use crate::model::arguments::Where;
 
-/// Whose is what users removed for good: the number that means "no user" on Linux.
+/// The owner of soft-deleted items. On Linux this uid means "no user".
 pub const SOFT_DELETED_UID: u32 = u32::MAX;
 
 /// An item in the trash.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct TrashRow {
-    /// Where it was: its path then, seen from the root. One too long to be named has its directory as the base.
+    /// The absolute path at the time of removal. If that is too long, it is relative to the parent directory.
     #[n(0)]
     pub from: Where,
-    /// The directory that it was in.
+    /// The original parent directory.
     #[n(1)]
     pub directory: InodeId,
     #[n(2)]
     pub removed: Timestamp,
-    /// When it goes for good.
+    /// The time at which the item is permanently deleted.
     #[n(3)]
     pub due: Timestamp,
 }

@@ -1,9 +1,9 @@
-//! Files that are older than their directory allows.
+//! Files that have exceeded the TTL of their directory.
 
 use minicbor::{Decode, Encode};
 use types::InodeId;
 
-/// Something that is too old where it is.
+/// The entry of a file that has exceeded the TTL of its directory.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ExpiredFile {
     #[n(0)]

@@ -11,7 +11,7 @@ use crate::model::bucket::Condition;
 use crate::model::publication::{Attribute, Source};
 use crate::model::spread::SpreadRule;
 
-/// An upload as a client names it.
+/// The bucket, key and id by which a client identifies an upload.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct UploadName {
     #[n(0)]
@@ -23,23 +23,23 @@ pub struct UploadName {
     pub id: InodeId,
 }
 
-/// A part to add.
+/// A part to add to an upload.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct NewPart {
     #[n(0)]
     pub content: PartContent,
     #[n(1)]
     pub etag: String,
-    /// What the writer wants back with the part; not looked into.
+    /// Opaque metadata that is returned with the part.
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub properties: Vec<u8>,
 }
 
-/// Where the bytes of a part come from.
+/// The source of a part's bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum PartContent {
-    /// A file without a name that this session has written, in blocks.
+    /// An unnamed file that this session has written in blocks.
     #[n(0)]
     Written {
         #[n(0)]
@@ -49,7 +49,7 @@ pub enum PartContent {
         #[n(2)]
         min_replicas: u8,
     },
-    /// A range of an object, which is stored in blocks. Both share them.
+    /// A range of an object that is stored in blocks, which the part then shares.
     #[n(1)]
     Shared {
         #[n(0)]
@@ -61,28 +61,28 @@ pub enum PartContent {
         /// Wanted replicas of each block.
         #[n(3)]
         replication: u8,
-        /// How they are spread over racks; absent: as the cluster does it.
+        /// The rack spread, or `None` for the cluster default.
         #[n(4)]
         spread: Option<SpreadRule>,
     },
 }
 
-/// A part as whoever completes an upload has seen it.
+/// A reference to a part, as observed by the client that completes the upload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct PartName {
     #[n(0)]
     pub number: u16,
-    /// Tells it from others that had the number before or have it since.
+    /// The inode of the part, which distinguishes it from other parts uploaded under the same number.
     #[n(1)]
     pub inode: InodeId,
 }
 
-/// An object to put together.
+/// The arguments for assembling an object from its parts.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Completion {
     #[n(0)]
     pub upload: UploadName,
-    /// In the order of their numbers.
+    /// The parts, sorted by number.
     #[n(1)]
     pub parts: Vec<PartName>,
     #[n(2)]
@@ -91,7 +91,7 @@ pub struct Completion {
     pub layout: Layout,
     #[n(4)]
     pub etag: String,
-    /// As in a [`Publication`](crate::model::publication::Publication).
+    /// Opaque metadata, as in a [`Publication`](crate::model::publication::Publication).
     #[n(5)]
     #[cbor(with = "minicbor::bytes")]
     pub properties: Vec<u8>,
@@ -99,11 +99,11 @@ pub struct Completion {
     pub attributes: Vec<Attribute>,
     #[n(7)]
     pub condition: Option<Condition>,
-    /// What is kept about the parts with the object; not looked into.
+    /// An opaque description of the parts, which is stored with the object.
     #[n(8)]
     #[cbor(with = "minicbor::bytes")]
     pub part_list: Vec<u8>,
-    /// Needs level 3.
+    /// The object lock to set. Needs level 3.
     #[n(9)]
     pub lock: Option<ObjectLock>,
     /// Replaces the class of the upload and of the layout, also in shared blocks. Needs level 3.
@@ -112,21 +112,21 @@ pub struct Completion {
 }
 
 impl Completion {
-    /// Bytes in the log, roughly.
+    /// Returns the approximate size in the log, in bytes.
     pub fn size(&self) -> usize {
-        /// Of a part, or of an attribute besides name and value.
+        /// The encoded size of a part, and the overhead of an attribute.
         const ITEM: usize = 14;
         let attributes = self.attributes.iter().map(|attribute| ITEM + attribute.name.len() + attribute.value.len());
         ITEM * self.parts.len() + self.properties.len() + self.part_list.len() + attributes.sum::<usize>()
     }
 }
 
-/// An upload under way.
+/// A multipart upload in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct UploadRow {
     #[n(0)]
     pub(crate) initiated: Timestamp,
-    /// Who began it.
+    /// The user who created the upload.
     #[n(1)]
     pub(crate) uid: u32,
     #[n(2)]
@@ -139,7 +139,7 @@ pub(crate) struct UploadRow {
     pub(crate) class: Option<ClassId>,
 }
 
-/// A part: its extents are under its inode number.
+/// An uploaded part. Its extents are stored under its inode number.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct PartRow {
     #[n(0)]
@@ -148,7 +148,7 @@ pub(crate) struct PartRow {
     pub(crate) length: ByteSize,
     #[n(2)]
     pub(crate) extents: u64,
-    /// What its blocks want at least.
+    /// The minimum replication factor of its blocks.
     #[n(3)]
     pub(crate) replication: u8,
     #[n(4)]
@@ -158,13 +158,13 @@ pub(crate) struct PartRow {
     #[n(6)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) properties: Vec<u8>,
-    /// How the replicas of its blocks are spread over racks at least; absent: as the cluster does it.
+    /// The minimum rack spread of its blocks, or `None` for the cluster default.
     #[n(7)]
     pub(crate) spread: Option<SpreadRule>,
 }
 
 impl PartRow {
-    pub(crate) const fn wanted(&self) -> BlockRequirements {
+    pub(crate) const fn requirements(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.replication, spread: self.spread }
     }
 }

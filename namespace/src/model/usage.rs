@@ -1,11 +1,11 @@
-//! Sums over what lies below a directory, and their bounds.
+//! The usage and quotas of directories.
 
 use std::fmt;
 
 use minicbor::{Decode, Encode};
 use types::Reason;
 
-/// What a quota counts.
+/// The resource that a quota limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub enum QuotaKind {
@@ -40,32 +40,33 @@ impl QuotaKind {
     }
 }
 
+/// The totals of a directory's subtree.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Usage {
-    /// Direct entries.
+    /// The number of direct entries.
     #[n(0)]
     pub entries: u64,
-    /// Files below, at any depth.
+    /// The number of non-directory inodes in the subtree.
     #[n(1)]
     pub files: u64,
-    /// Directories below, at any depth, this one not counted.
+    /// The number of directories in the subtree, excluding this one.
     #[n(2)]
     pub directories: u64,
-    /// Lengths of those files.
+    /// The total length of the files.
     #[n(3)]
     pub bytes: u64,
-    /// Lengths of those files times their wanted replicas.
+    /// The total length of the files, each multiplied by its replication factor.
     #[n(4)]
     pub raw_bytes: u64,
 }
 
-/// Bounds on the sums of a directory; what is absent has none.
+/// The limits on the usage of a directory. `None` means unlimited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Quota {
-    /// Of [`Usage::raw_bytes`].
+    /// The limit on [`Usage::raw_bytes`].
     #[n(0)]
     pub raw_bytes: Option<u64>,
-    /// Of files and directories below together.
+    /// The limit on the total number of files and directories in the subtree.
     #[n(1)]
     pub inodes: Option<u64>,
 }
@@ -73,19 +74,19 @@ pub struct Quota {
 /// The totals of the whole namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub struct Totals {
-    /// Every block that has a row, those of removed files that are not freed yet included.
+    /// The number of blocks, including those of removed files that are not freed yet.
     #[n(0)]
     pub blocks: u64,
     #[n(1)]
     pub files: u64,
-    /// The root not counted.
+    /// The number of directories, excluding the root.
     #[n(2)]
     pub directories: u64,
     #[n(3)]
     pub bytes: u64,
     #[n(4)]
     pub raw_bytes: u64,
-    /// Sessions that are not ended yet.
+    /// The number of sessions that have not been removed yet.
     #[n(5)]
     pub sessions: u64,
 }

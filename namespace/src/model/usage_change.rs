@@ -1,9 +1,9 @@
-//! Changes of the sums that directories keep.
+//! Changes to the usage of directories.
 
 use types::ByteSize;
 
 use crate::model::directory::DirectoryRow;
-use crate::model::inode::{Body, FileBody};
+use crate::model::inode::{FileBody, InodeBody};
 
 /// The amounts that a change adds to the sums of each ancestor directory. [`UsageChange::negated`] reverses them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -12,7 +12,7 @@ pub(crate) struct UsageChange {
     pub(crate) directories: i64,
     pub(crate) bytes: i64,
     pub(crate) raw_bytes: i64,
-    /// Of `DirectoryProtection::guarded`.
+    /// The change of `DirectoryProtection::guarded`.
     pub(crate) guarded: i64,
 }
 
@@ -23,15 +23,15 @@ impl UsageChange {
     }
 
     /// Returns the usage of one inode, or zero for a directory.
-    pub(crate) fn of_one(body: &Body) -> Self {
+    pub(crate) fn of_inode(body: &InodeBody) -> Self {
         match body {
-            Body::File(file) => Self::file(file),
-            Body::Symlink(_) | Body::Special(_) => Self { files: 1, ..Self::default() },
-            Body::Directory => Self::default(),
+            InodeBody::File(file) => Self::file(file),
+            InodeBody::Symlink(_) | InodeBody::Special(_) => Self { files: 1, ..Self::default() },
+            InodeBody::Directory => Self::default(),
         }
     }
 
-    /// A directory and everything below it.
+    /// Returns the usage of a directory together with its subtree.
     pub(crate) fn directory(row: &DirectoryRow) -> Self {
         let usage = row.usage;
         Self {
@@ -43,7 +43,7 @@ impl UsageChange {
         }
     }
 
-    /// A file whose length or wanted replicas change.
+    /// Returns the difference `after - before`.
     pub(crate) const fn between(before: Self, after: Self) -> Self {
         after.plus(before.negated())
     }
@@ -68,7 +68,7 @@ impl UsageChange {
         }
     }
 
-    pub(crate) fn is_nothing(&self) -> bool {
+    pub(crate) fn is_zero(&self) -> bool {
         *self == Self::default()
     }
 }

@@ -1,4 +1,4 @@
-//! Users of the cluster, and orders about them.
+//! Users of the cluster, and the operations on them.
 
 use minicbor::{Decode, Encode};
 use types::Timestamp;
@@ -9,15 +9,15 @@ use crate::model::principal::Principal;
 pub struct UserRow {
     #[n(0)]
     pub principal: Principal,
-    /// Its keys sign nothing.
+    /// Whether the user's access keys are rejected.
     #[n(1)]
     pub disabled: bool,
-    /// Set when it is stored.
+    /// The creation time, which the state machine sets.
     #[n(2)]
     pub created: Timestamp,
 }
 
-/// What is to be done about a user. Only the superuser does.
+/// An operation on a user. Requires the superuser.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub enum UserOrder {
     #[n(0)]
@@ -25,7 +25,7 @@ pub enum UserOrder {
         #[n(0)]
         principal: Principal,
     },
-    /// What is absent stays.
+    /// Changes the fields that are set.
     #[n(1)]
     Change {
         #[n(0)]
@@ -39,7 +39,7 @@ pub enum UserOrder {
     },
     #[n(2)]
     Remove {
-        /// Its keys go with it; else there must be none.
+        /// Whether to remove the user's access keys too. Otherwise the user must have none.
         #[n(0)]
         with_keys: bool,
     },

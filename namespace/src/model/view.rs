@@ -2,13 +2,13 @@
 
 use crate::model::ancestry::AncestryCache;
 
-/// The store could not answer. The caller stops the process: a state machine that guesses is worse than none.
+/// An error reading the state. The caller stops the process, because continuing could make the members diverge.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ViewError {
-    /// Reading failed below.
+    /// The underlying store failed.
     #[error("reading the state failed: {0}")]
     Store(String),
-    /// A row is there and cannot be read.
+    /// A row cannot be decoded, or contradicts another row.
     #[error("the row with key {key} is damaged: {reason}")]
     Row { key: String, reason: String },
 }
@@ -23,10 +23,10 @@ pub type Page = Vec<Row>;
 pub trait View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, ViewError>;
 
-    /// At most `limit` rows with `from <= key < to`, in key order.
+    /// Returns at most `limit` rows with `from <= key < to`, in key order.
     fn scan(&self, from: &[u8], to: &[u8], limit: usize) -> Result<Page, ViewError>;
 
-    /// The last row with `from <= key < to`.
+    /// Returns the last row with `from <= key < to`.
     fn last(&self, from: &[u8], to: &[u8]) -> Result<Option<Row>, ViewError>;
 
     /// Returns a cache that is valid for this state.
@@ -35,7 +35,7 @@ pub trait View {
     }
 }
 
-/// One change of the state: a value, or nothing for a removal.
+/// A write to one row. A value of `None` removes the row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
     pub key: Vec<u8>,

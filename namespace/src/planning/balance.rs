@@ -1,13 +1,13 @@
-//! Plans moves of replicas that even out how full the volumes are: facts and rows in, moves out.
+//! Plans replica moves that even out the utilization of volumes.
 //!
-//! The usage of a volume is the share of its capacity that replicas take. The volumes of one medium that take part have a mean; each
-//! should hold its share of it.
+//! The utilization of a volume is the fraction of its capacity that replicas use. Its *share* is the number of bytes
+//! that it would hold at the mean utilization of all participating volumes of its medium.
 //!
-//! 1. A block that is moved has all its copies before and after: the new one is made before the old one is given up.
+//! 1. A move never reduces the number of copies: the new replica is created before the old one is deleted.
 //! 2. No move puts two replicas on one host, or the replicas of a block into fewer racks than they are in.
-//! 3. No move takes a volume below its share, or another one above. So each makes the volumes more even by twice its
-//!    length: planning comes to an end, and no byte moves twice.
-//! 4. Only what is well moves: repair comes first.
+//! 3. No move takes the source below its share or the target above it. Each move therefore reduces the imbalance by
+//!    twice its length, so planning terminates and no byte moves twice.
+//! 4. Only healthy blocks move. Repair comes first.
 //! 5. No move leaves less than a tenth of a disk free, whatever else is on it. Volumes on one disk share the rest equally.
 //! 6. No move changes the medium of a replica. The blocks of a stripe move as whole columns.
 
@@ -42,19 +42,19 @@ pub struct Move {
     pub target: BlockLocation,
 }
 
-/// A volume that takes part.
+/// A volume that participates in a balance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Volume {
     pub location: BlockLocation,
     pub medium: Medium,
     pub capacity: u64,
-    /// By replicas, with what is planned.
+    /// The bytes of its replicas after the planned moves.
     pub used: u64,
-    /// By replicas, without.
+    /// The bytes of its replicas before the planned moves.
     pub used_before: u64,
-    /// What it has room for, besides what is planned.
+    /// The bytes that it can still receive, in addition to the planned moves.
     room: u64,
-    /// Of the mean.
+    /// The bytes that it would hold at the mean utilization.
     share: u64,
 }
 
@@ -72,7 +72,7 @@ impl Volume {
         self.room < self.deficit()
     }
 
-    /// Parts of a million of its capacity that it is from its share.
+    /// Returns the distance from its share, in millionths of its capacity.
     fn distance(&self) -> u64 {
         millionths(self.used.abs_diff(self.share), self.capacity)
     }
@@ -85,7 +85,7 @@ impl Volume {
         self.can_take(1).then(|| (self.distance(), self.location.storage))
     }
 
-    /// Parts of a million of its capacity that it is full, with what is planned.
+    /// Returns the utilization after the planned moves, in millionths.
     pub fn fullness(&self) -> u64 {
         millionths(self.used, self.capacity)
     }
@@ -95,7 +95,7 @@ fn millionths(part: u64, whole: u64) -> u64 {
     u64::try_from(u128::from(part) * 1_000_000 / u128::from(whole.max(1))).unwrap_or(u64::MAX)
 }
 
-/// A plan in the making. Block by block it is asked what to move.
+/// Plans a balance incrementally, one block or stripe at a time.
 #[derive(Debug, Clone)]
 pub struct Plan {
     volumes: BTreeMap<StorageId, Volume>,
@@ -105,8 +105,8 @@ pub struct Plan {
     mean: u64,
 }
 
-/// Whether a volume takes part: what is suspect or leaves neither gives nor takes.
-pub(super) fn takes_part(member: &Member, facts: &Facts) -> bool {
+/// Returns whether a volume can be a source or target of moves. Suspect and draining volumes cannot.
+pub(super) fn participates(member: &Member, facts: &Facts) -> bool {
     facts.is_available(member) && member.candidate.capacity > ByteSize::ZERO
 }
 
@@ -115,21 +115,21 @@ pub(super) const fn room(volume: &Candidate) -> u64 {
     volume.free.get().saturating_sub(volume.capacity.get() / 100 * HEADROOM_PERCENT)
 }
 
-/// The volumes that take part. When others do, a plan is out of date.
+/// Returns the participating volumes. A plan is stale once this set changes.
 pub fn participants(facts: &Facts) -> BTreeSet<StorageId> {
-    facts.members.iter().filter(|(_, member)| takes_part(member, facts)).map(|(storage, _)| *storage).collect()
+    facts.members.iter().filter(|(_, member)| participates(member, facts)).map(|(storage, _)| *storage).collect()
 }
 
-/// The datanodes in service that do not take part, and may yet: those that are silent and not dead, that were not heard of
-/// since the leader began, or that come and go. While there is one, it is not known whether the volumes are even.
+/// Returns the datanodes in service that do not participate yet: those that are suspect or flapping, or have not
+/// reported to this leader. While there are any, it is unknown whether the cluster is balanced.
 pub fn awaited(facts: &Facts) -> BTreeSet<NodeId> {
     let members =
-        facts.members.values().filter(|member| member.liveness != Liveness::Dead && !takes_part(member, facts));
+        facts.members.values().filter(|member| member.liveness != Liveness::Dead && !participates(member, facts));
     let volumes = members.map(|member| member.candidate.location);
     volumes.filter(|volume| facts.availability(*volume) == Availability::InService).map(|volume| volume.node).collect()
 }
 
-/// Adds what a block takes on each volume.
+/// Adds the length of a committed block to each volume that has a replica of it.
 pub fn weigh(row: &BlockRow, used: &mut BTreeMap<StorageId, u64>) {
     for storage in row.volumes() {
         *used.entry(storage).or_default() += row.committed_bytes();
@@ -137,38 +137,38 @@ pub fn weigh(row: &BlockRow, used: &mut BTreeMap<StorageId, u64>) {
 }
 
 impl Plan {
-    /// `used` is what the replicas of all blocks take on each volume.
+    /// Starts a plan. `used` has the total bytes of the replicas on each volume.
     pub fn new(facts: &Facts, used: &BTreeMap<StorageId, u64>, threshold_permille: u32) -> Self {
-        let of = |storage: &StorageId| used.get(storage).copied().unwrap_or_default();
-        let parts = || facts.members.iter().filter(|(_, member)| takes_part(member, facts));
+        let used_by = |storage: &StorageId| used.get(storage).copied().unwrap_or_default();
+        let participating = || facts.members.iter().filter(|(_, member)| participates(member, facts));
         let totals = |medium: Option<Medium>| {
-            parts().filter(|(_, member)| member.candidate.has_medium(medium)).fold(
+            participating().filter(|(_, member)| member.candidate.has_medium(medium)).fold(
                 (0, 0),
-                |(used, all), (storage, member)| {
-                    (used + u128::from(of(storage)), all + u128::from(member.candidate.capacity.get()))
+                |(used, total_capacity), (storage, member)| {
+                    (used + u128::from(used_by(storage)), total_capacity + u128::from(member.candidate.capacity.get()))
                 },
             )
         };
         let media: BTreeMap<Medium, (u128, u128)> = Medium::ALL.map(|medium| (medium, totals(Some(medium)))).into();
-        let sharers = facts.sum_by_disk(|_| 1);
+        let volumes_on_disk = facts.sum_by_disk(|_| 1);
         let volume = |(storage, member): (&StorageId, &Member)| {
             let capacity = member.candidate.capacity.get();
-            let (all_used, all) = media[&member.candidate.medium];
-            let share = all_used * u128::from(capacity) / all.max(1);
+            let (total_used, total_capacity) = media[&member.candidate.medium];
+            let share = total_used * u128::from(capacity) / total_capacity.max(1);
             let volume = Volume {
                 location: member.candidate.location,
                 medium: member.candidate.medium,
                 capacity,
-                used: of(storage),
-                used_before: of(storage),
-                room: room(&member.candidate) / sharers(*storage),
+                used: used_by(storage),
+                used_before: used_by(storage),
+                room: room(&member.candidate) / volumes_on_disk(*storage),
                 share: u64::try_from(share).unwrap_or(u64::MAX),
             };
             (*storage, volume)
         };
-        let (all_used, all) = totals(None);
-        let mean = u64::try_from(all_used * 1_000_000 / all.max(1)).unwrap_or(u64::MAX);
-        let volumes: BTreeMap<StorageId, Volume> = parts().map(volume).collect();
+        let (total_used, total_capacity) = totals(None);
+        let mean = u64::try_from(total_used * 1_000_000 / total_capacity.max(1)).unwrap_or(u64::MAX);
+        let volumes: BTreeMap<StorageId, Volume> = participating().map(volume).collect();
         let mut targets: BTreeMap<Medium, BTreeSet<_>> = BTreeMap::new();
         for volume in volumes.values() {
             targets.entry(volume.medium).or_default().extend(volume.rank_as_target());
@@ -176,7 +176,7 @@ impl Plan {
         Self { volumes, targets, threshold_permille, mean }
     }
 
-    /// How full all are together, in parts of a million.
+    /// Returns the mean utilization of all participating volumes, in millionths.
     pub const fn mean(&self) -> u64 {
         self.mean
     }
@@ -185,12 +185,12 @@ impl Plan {
         self.volumes.values()
     }
 
-    /// Whether a volume is further from its share than it may be.
+    /// Returns whether a volume deviates from its share by more than the threshold.
     pub fn is_outside(&self, volume: &Volume) -> bool {
         volume.distance() > u64::from(self.threshold_permille) * 1000
     }
 
-    /// Whether no volume is.
+    /// Returns whether all volumes are within the threshold.
     pub fn is_even(&self) -> bool {
         !self.volumes().any(|volume| self.is_outside(volume))
     }
@@ -210,17 +210,17 @@ impl Plan {
         targets.take_while(|target| self.is_outside(source) || self.is_outside(target)).take(MAX_TRIED)
     }
 
-    /// What to move of a block, if anything; the plan counts on it from then on.
+    /// Returns the move for a block, if any, and accounts for it in the plan.
     pub fn consider(&mut self, block: BlockId, row: &BlockRow, facts: &Facts) -> Option<Move> {
-        if row.length == ByteSize::ZERO || !is_well(row, facts) {
+        if row.length == ByteSize::ZERO || !is_movable(row, facts) {
             return None;
         }
-        let is_allowed = |source, target| keeps_the_rules(row, source, target, facts);
+        let is_allowed = |source, target| respects_placement(row, source, target, facts);
         let (source, target) = self.choose(&row.replicas, row.length.get(), is_allowed)?;
         Some(Move { block, generation: row.generation, length: row.length, source, target })
     }
 
-    /// Returns the column of a stripe to move, if any. The plan counts on it from then on.
+    /// Returns the move for one column of a stripe, if any, and accounts for it in the plan.
     pub fn consider_stripe(&mut self, stripe: &Stripe, facts: &Facts) -> Option<Move> {
         let mut columns: Vec<&Column> = stripe.columns.iter().filter(|_| stripes::is_settled(stripe, facts)).collect();
         columns.sort_by_key(|column| Reverse(self.volumes.get(&column.home.storage).map_or(0, Volume::surplus)));
@@ -271,8 +271,8 @@ impl Plan {
     }
 }
 
-/// Invariant 4.
-pub(super) fn is_well(row: &BlockRow, facts: &Facts) -> bool {
+/// Returns whether a block is committed, not coded, and has exactly its wanted replicas, all healthy (invariant 4).
+pub(super) fn is_movable(row: &BlockRow, facts: &Facts) -> bool {
     let health = repair::health(row, facts);
     row.state == BlockState::Committed
         && row.stripe.is_none()
@@ -283,8 +283,8 @@ pub(super) fn is_well(row: &BlockRow, facts: &Facts) -> bool {
         && row.replicas.len() == health.wanted
 }
 
-/// Invariants 1 and 2.
-pub(super) fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: BlockLocation, facts: &Facts) -> bool {
+/// Returns whether a move preserves the copies, distinct hosts and racks of a block (invariants 1 and 2).
+pub(super) fn respects_placement(row: &BlockRow, source: BlockLocation, target: BlockLocation, facts: &Facts) -> bool {
     let member = |location: &BlockLocation| facts.members.get(&location.storage);
     let Some(new) = member(&target) else { return false };
     if row.is_listed_on(target.storage) {
@@ -298,16 +298,17 @@ pub(super) fn keeps_the_rules(row: &BlockRow, source: BlockLocation, target: Blo
         && may_give_up(row, source.storage, target, facts)
 }
 
-/// Whether what was planned still makes sense for a block as it is now.
+/// Returns whether a planned move is still valid for the current row of its block.
 pub fn is_sound(step: &Move, row: &BlockRow, facts: &Facts) -> bool {
-    let takes =
-        |location: &BlockLocation| facts.members.get(&location.storage).is_some_and(|member| takes_part(member, facts));
+    let is_participant = |location: &BlockLocation| {
+        facts.members.get(&location.storage).is_some_and(|member| participates(member, facts))
+    };
     (row.generation, row.length) == (step.generation, step.length)
-        && is_well(row, facts)
+        && is_movable(row, facts)
         && row.replicas.contains(&step.source)
-        && takes(&step.source)
-        && takes(&step.target)
-        && keeps_the_rules(row, step.source, step.target, facts)
+        && is_participant(&step.source)
+        && is_participant(&step.target)
+        && respects_placement(row, step.source, step.target, facts)
 }
 
 /// Returns whether the planned move of a column still makes sense for its stripe.
@@ -317,7 +318,8 @@ pub fn is_sound_column(step: &Move, stripe: &Stripe, facts: &Facts) -> bool {
         && column.is_some_and(|column| stripes::may_move(stripe, column, step.target, facts))
 }
 
-/// Whether the source may be given up, now that the copy on the target is made: enough others answer, and stay (invariant 1).
+/// Returns whether the source can be deleted once the target has its copy: enough other replicas are live and in
+/// service (invariant 1).
 pub fn may_give_up(row: &BlockRow, source: StorageId, target: BlockLocation, facts: &Facts) -> bool {
     let mut after = row.clone();
     after.replicas.retain(|location| location.storage != source && location.storage != target.storage);

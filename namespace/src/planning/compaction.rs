@@ -1,9 +1,9 @@
-//! Which parts of files are worth joining: a file that was written in small pieces is read in as many.
+//! Selects the extents to compact. A file that was written in small pieces needs one read for each.
 //!
-//! 1. Only short extents are joined, without holes between them, and only where there are several: long ones are read fast enough.
-//! 2. No piece is more than half of what it is joined to. So what is joined again has at least doubled since: a log that grows
-//!    line by line is written a few times more than once, not once for each line.
-//! 3. What was joined is one extent. Joining so comes to an end, without anything being remembered.
+//! 1. Only runs of several short, contiguous extents are joined. Long extents are read fast enough.
+//! 2. No piece is longer than half of its run. An extent thus at least doubles each time that it is rewritten, so a log
+//!    that grows line by line is rewritten only a logarithmic number of times.
+//! 3. A joined run becomes one extent, so compaction terminates without keeping any state.
 //! 4. A file that is still being overwritten is joined only where at least two fifths of the bytes are new.
 //!
 //! Module `sparse` selects the extents that keep mostly unused blocks alive.
@@ -18,11 +18,11 @@ use crate::model::JoinedExtent;
 use crate::model::limits::MAX_JOINED;
 pub use sparse::{SparsePlanner, is_sparse};
 
-/// An extent as long as this is read about as fast as any.
+/// The length below which an extent is worth joining.
 pub const SHORT: ByteSize = ByteSize::kib(256);
-/// Fewer are left as they are.
+/// The minimum number of extents in a run.
 pub const LEAST: usize = 16;
-/// The longest block that is made of pieces: others wait for it.
+/// The maximum length of a run. It bounds the time for which other runs wait.
 pub const LONGEST: ByteSize = ByteSize::mib(16);
 
 /// Pieces of one file in the order of their offsets, which are to become one block.
@@ -51,24 +51,24 @@ impl ExtentRun {
         remnants * 5 > self.bytes().get() * 3
     }
 
-    /// What of it a block of so many bytes holds, if that is worth it still.
+    /// Truncates the run to the pieces that fit in `block_size`. Returns `None` if they are no longer worth joining.
     #[must_use]
     pub fn that_fits(mut self, block_size: ByteSize) -> Option<Self> {
-        let mut left = block_size.get();
-        let fits = self.pieces.iter().take_while(|piece| match left.checked_sub(piece.length.get()) {
+        let mut remaining = block_size.get();
+        let fits = self.pieces.iter().take_while(|piece| match remaining.checked_sub(piece.length.get()) {
             Some(rest) => {
-                left = rest;
+                remaining = rest;
                 true
             }
             None => false,
         });
         let count = fits.count();
         self.pieces.truncate(count);
-        is_worth_it(&self.pieces).then_some(self)
+        is_worth_joining(&self.pieces).then_some(self)
     }
 }
 
-/// Is told of all extents of a file in their order, and of one file after the other.
+/// Finds runs in a stream of extents that is sorted by inode and offset.
 #[derive(Debug, Default)]
 pub struct Planner {
     inode: Option<InodeId>,
@@ -76,7 +76,7 @@ pub struct Planner {
 }
 
 impl Planner {
-    /// The next extent. Gives what can be joined of those before it.
+    /// Adds the next extent, and returns the runs that end before it.
     pub fn next(&mut self, inode: InodeId, extent: JoinedExtent) -> Vec<ExtentRun> {
         let follows = self.inode == Some(inode)
             && self.pieces.last().is_none_or(|last| last.offset + last.length.get() == extent.offset)
@@ -91,7 +91,7 @@ impl Planner {
         runs
     }
 
-    /// There are no more. Gives what can be joined of the last ones.
+    /// Ends the stream, and returns the remaining runs.
     pub fn end(&mut self) -> Vec<ExtentRun> {
         let pieces = std::mem::take(&mut self.pieces);
         let Some(inode) = self.inode.take() else { return Vec::new() };
@@ -101,11 +101,11 @@ impl Planner {
     }
 }
 
-/// Leaves the longest out where it is too long for the others (invariant 2).
+/// Splits `pieces` around any piece that is too long for its run (invariant 2), and reports the runs worth joining.
 fn divide(pieces: &[JoinedExtent], found: &mut impl FnMut(&[JoinedExtent])) {
     let mut rest = vec![pieces];
     while let Some(pieces) = rest.pop() {
-        if is_worth_it(pieces) {
+        if is_worth_joining(pieces) {
             found(pieces);
         } else if pieces.len() >= LEAST {
             let (longest, _) = longest(pieces);
@@ -115,7 +115,7 @@ fn divide(pieces: &[JoinedExtent], found: &mut impl FnMut(&[JoinedExtent])) {
     }
 }
 
-fn is_worth_it(pieces: &[JoinedExtent]) -> bool {
+fn is_worth_joining(pieces: &[JoinedExtent]) -> bool {
     pieces.len() >= LEAST && longest(pieces).1.saturating_mul(2) <= bytes(pieces)
 }
 
@@ -123,7 +123,7 @@ fn bytes(pieces: &[JoinedExtent]) -> u64 {
     pieces.iter().map(|piece| piece.length.get()).sum()
 }
 
-/// Where the longest is, and how long.
+/// Returns the index and length of the longest piece.
 fn longest(pieces: &[JoinedExtent]) -> (usize, u64) {
     let lengths = pieces.iter().map(|piece| piece.length.get()).enumerate();
     lengths.max_by_key(|(_, length)| *length).unwrap_or_default()
@@ -143,7 +143,7 @@ mod tests {
         JoinedExtent { offset, length: ByteSize::new(length), block, block_offset: BlockOffset::ZERO }
     }
 
-    /// Offsets and lengths of what is joined in a file of such extents and holes (negative).
+    /// Returns the offset and piece count of each run in a file with these extent lengths. Negative lengths are holes.
     fn plan(extents: &[i64]) -> Vec<(u64, usize)> {
         let mut planner = Planner::default();
         let mut at = 0;
@@ -158,9 +158,9 @@ mod tests {
         runs.iter().map(|run| (run.pieces[0].offset, run.pieces.len())).collect()
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
-    fn short_extents_are_joined_where_there_are_several_without_a_hole() {
+    fn contiguous_short_extents_are_joined() {
         assert_eq!(plan(&[100; 15]), []);
         assert_eq!(plan(&[100; 16]), [(0, 16)]);
         let long = SHORT.get() as i64;
@@ -171,11 +171,11 @@ mod tests {
     }
 
     #[test]
-    fn a_run_is_bounded_in_pieces_and_bytes_and_ends_with_its_file() {
+    fn run_is_bounded_by_pieces_bytes_and_file() {
         assert_eq!(plan(&[10; MAX_JOINED + 20]), [(0, MAX_JOINED), (10 * MAX_JOINED as u64, 20)]);
         let length = 200 << 10;
-        let most = (LONGEST.get() / (200 << 10)) as usize;
-        assert_eq!(plan(&vec![length; most + 16]), [(0, most), (most as u64 * length as u64, 16)]);
+        let limit = (LONGEST.get() / (200 << 10)) as usize;
+        assert_eq!(plan(&vec![length; limit + 16]), [(0, limit), (limit as u64 * length as u64, 16)]);
         let mut planner = Planner::default();
         for (inode, at) in (0..16).flat_map(|at| [(1, at), (2, at)]) {
             assert_eq!(planner.next(InodeId::new(inode), extent(10 * at, 10)), [], "of two files in turn");
@@ -183,16 +183,16 @@ mod tests {
         assert_eq!(planner.end(), []);
     }
 
-    /// Invariant 2.
+    /// Checks invariant 2.
     #[test]
-    fn what_is_long_waits_until_as_much_has_come_to_it() {
+    fn piece_longer_than_half_its_run_is_excluded() {
         assert_eq!(plan(&[vec![10_000], vec![100; 99]].concat()), [(10_000, 99)]);
         assert_eq!(plan(&[vec![9900], vec![100; 99]].concat()), [(0, 100)]);
         assert_eq!(plan(&[vec![100; 20], vec![200_000], vec![100; 20]].concat()), [(0, 20), (202_000, 20)]);
     }
 
     #[test]
-    fn a_short_block_holds_what_fits_if_that_is_worth_it() {
+    fn run_is_truncated_to_block_size() {
         let pieces = |count: u64| (0..count).map(|number| extent(100 * number, 100)).collect::<Vec<_>>();
         let run = ExtentRun { inode: FILE, pieces: pieces(40) };
         assert_eq!(run.clone().that_fits(ByteSize::new(4000)), Some(run.clone()));
@@ -201,9 +201,9 @@ mod tests {
     }
 
     proptest! {
-        /// Invariants 2 and 3: a log that is joined after any number of lines.
+        /// Checks invariants 2 and 3 on a log that is compacted after each batch of lines.
         #[test]
-        fn joining_comes_to_an_end_and_writes_no_byte_often(
+        fn compaction_terminates_with_bounded_rewrites(
             batches in prop::collection::vec(prop::collection::vec(1_u64..3000, 1..200), 1..12),
         ) {
             // The length of each extent, and how often its bytes have been written.
@@ -229,13 +229,13 @@ mod tests {
                         let first = starts.binary_search(&offset).expect("it begins with an extent");
                         let joined: Vec<_> = extents.drain(first..first + count).collect();
                         let length = joined.iter().map(|(length, _)| length).sum();
-                        let often = joined.iter().map(|(_, often)| often + 1).max().expect("several");
-                        extents.insert(first, (length, often));
+                        let rewrites = joined.iter().map(|(_, rewrites)| rewrites + 1).max().expect("several");
+                        extents.insert(first, (length, rewrites));
                     }
                 }
             }
-            let most = SHORT.get().ilog2() + 1;
-            prop_assert!(extents.iter().all(|(_, often)| *often <= most), "{extents:?}");
+            let limit = SHORT.get().ilog2() + 1;
+            prop_assert!(extents.iter().all(|(_, rewrites)| *rewrites <= limit), "{extents:?}");
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::model::{BlockLocation, BlockRow, Service, SpreadRule};
 use crate::planning::placement::Candidate;
 pub use summaries::VolumeSummaries;
 
-/// What is known of a storage right now.
+/// The current placement data and liveness of a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Member {
     pub candidate: Candidate,
@@ -26,20 +26,20 @@ pub struct Member {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Liveness {
     Alive,
-    /// Held down, because it comes and goes: a target only if there is no other.
+    /// Held down because it flaps. It is a target only if there is no other.
     Held,
-    /// Silent for a while: still counted, used last as a source and never as a target.
+    /// Heartbeats are overdue. It still counts, but is the last choice as a source and never a target.
     Suspect,
     Dead,
 }
 
-/// What a node is counted on for.
+/// The effective service state of a datanode or volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Availability {
     InService,
-    /// It is to leave, or may.
+    /// It is being drained, or has been.
     Draining,
-    /// It may be silent for now.
+    /// It may be offline temporarily, and its replicas still count.
     Maintenance,
 }
 
@@ -61,12 +61,12 @@ pub enum Purpose {
     FreeingSpace,
 }
 
-/// Every storage that is known; one that is missing counts as dead.
+/// The input to all planners: the known volumes and the cluster's settings. An unknown volume counts as dead.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Facts {
     /// A hash table, because a scan looks up each replica many times. It keeps the order of insertion, so plans are reproducible.
     pub members: IndexMap<StorageId, Member, FxBuildHasher>,
-    /// Of nodes that are not in service.
+    /// The states of the datanodes that are not in service.
     pub standings: BTreeMap<NodeId, Availability>,
     pub draining_volumes: BTreeSet<StorageId>,
     /// Volumes whose datanode responds, and whose disk does not.
@@ -75,7 +75,7 @@ pub struct Facts {
     pub reserves: BTreeMap<StorageId, u64>,
     /// The file system of each volume, where that is known.
     pub disks: BTreeMap<StorageId, u64>,
-    /// Of blocks that say nothing else.
+    /// The rack spread of blocks that have no rule of their own.
     pub policy: SpreadRule,
     pub classes: ClassTable,
     /// The time from which the ages of blocks are counted.
@@ -119,7 +119,7 @@ impl Facts {
 
     /// Returns the margin that the files and the class of a block request.
     pub fn wanted_margin(&self, row: &BlockRow) -> Margin {
-        Margin::wanted(row, &self.classes.goal(row, self.now), self.rule(row))
+        Margin::requirements(row, &self.classes.goal(row, self.now), self.rule(row))
     }
 
     /// Returns the number of good replicas that a block should have. One that has left its stripe has enough to match its code.
@@ -153,12 +153,13 @@ impl Facts {
         row.replicas.iter().filter(is_elsewhere)
     }
 
-    /// The storage of a replica, if it answers.
+    /// Returns the volume of a replica, unless it is dead or unknown.
     pub fn live(&self, location: &BlockLocation) -> Option<&Member> {
         self.members.get(&location.storage).filter(|member| member.liveness != Liveness::Dead)
     }
 
-    /// The storage of a replica that counts: on a live volume that stays, or on a datanode in maintenance.
+    /// Returns the volume of a replica that counts toward replication: one that is live and in service, or in
+    /// maintenance.
     pub(super) fn counted(&self, location: &BlockLocation) -> Option<&Member> {
         let counts = |member: &&Member| match self.availability(*location) {
             Availability::InService => member.liveness != Liveness::Dead,
@@ -168,12 +169,12 @@ impl Facts {
         self.members.get(&location.storage).filter(counts)
     }
 
-    /// How the replicas of a block are to be spread.
+    /// Returns the spread rule that applies to a block.
     pub fn rule(&self, row: &BlockRow) -> SpreadRule {
         row.spread.unwrap_or(self.policy)
     }
 
-    /// Returns what a volume is counted on for.
+    /// Returns the effective service state of a volume.
     pub fn availability(&self, location: BlockLocation) -> Availability {
         if self.draining_volumes.contains(&location.storage) {
             Availability::Draining

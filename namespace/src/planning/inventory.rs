@@ -1,14 +1,13 @@
-//! Compares what a volume holds with what the state says it holds: facts in, work out.
+//! Compares the inventory of a volume with the replicas that the state lists for it.
 //!
-//! The facts are of different times: the state was read first, the volume listed later, and the row of each block that
-//! differs is read again at the end. So what is listed in the state must be on the disk, since a replica is complete
-//! before it is listed; and what is on the disk and not in the state at the end is not needed, since a block is in the
-//! state before a datanode hears of it, and ids are never used again.
+//! The order of reads matters: first the state, then the volume, then again the row of each block that differs. A
+//! replica is complete before it is listed, so a listed one must be on the disk. A block has a row before any datanode
+//! learns of it and ids are never reused, so a replica whose block has no row at the end is not needed.
 //!
-//! 1. Nothing that the state lists is dropped, and nothing of a block that is being written.
-//! 2. No replica of a block is dropped that has fewer good ones than wanted on datanodes that respond.
-//! 3. A replica is taken for lost or damaged only after its datanode has looked at it again.
-//! 4. What this state cannot know of is left alone.
+//! 1. No listed replica is dropped, and none of a block that is being written.
+//! 2. No replica is dropped while its block has too few good replicas on live datanodes.
+//! 3. A replica counts as lost or damaged only after its datanode has rechecked it.
+//! 4. Replicas of inodes that this state never allocated are left alone.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -20,7 +19,7 @@ use crate::model::{BlockRow, BlockState};
 use crate::planning::availability;
 use crate::planning::repair::{self, Facts};
 
-/// What the state says of a block on one storage.
+/// The replica that the state expects on one volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpectedState {
     /// There is a complete replica, good or known to be bad.
@@ -32,60 +31,60 @@ pub enum ExpectedState {
 /// Part of a listing of a volume, in the order of the block ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Page {
-    /// It begins behind this one, or at the beginning.
+    /// The exclusive start of the covered range, or `None` for the beginning.
     pub after: Option<BlockId>,
     pub stored: Vec<Stored>,
-    /// The last block that it covers; all of the rest if there is none.
+    /// The inclusive end of the covered range, or `None` if it extends to the end.
     pub until: Option<BlockId>,
 }
 
-/// What the state knows of a block.
+/// The result of looking up a block in the state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpectedReplica<'a> {
     Row(&'a BlockRow),
     /// The row is from a backup. The block may have moved since, so that none of the listed replicas exists.
     Restored(&'a BlockRow),
-    /// Its inode was handed out, and the block is gone.
+    /// The inode number was allocated, and the block has been deleted.
     Removed,
-    /// No inode of that number was ever handed out: whoever wrote the block knows a state that this one does not.
+    /// The inode number was never allocated, so the block belongs to a state that this one does not know.
     NeverHandedOut,
 }
 
-/// A difference that the row of the block has to decide about.
+/// A mismatch between disk and state, to be resolved with the current row of the block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Difference {
     /// The state lists a replica that the volume does not.
     Missing(BlockId),
-    /// The volume has a replica that the state does not list, or not so.
+    /// The volume has a replica that is unlisted, or differs in generation or length.
     Unexpected(Stored),
-    /// The volume has a replica that is not complete, and nobody writes it.
+    /// The volume has an unfinished replica without a writer.
     Left { block: BlockId, generation: GenStamp },
 }
 
-/// What to do about a replica.
+/// The action to take for a mismatch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Verdict {
-    /// All is well, as long as neither side changes.
+    /// No action is needed until the disk or the state changes.
     Leave,
-    /// It cannot be told now, and may be told later though neither side has changed: the block is being written, is short of
-    /// good replicas, or the replica is on its way out.
+    /// Retry later, even if neither side changes: the block is being written or under-replicated, or the replica is
+    /// being deleted.
     Wait,
-    /// The datanode is to look for the replica that the state lists, and at all of it.
+    /// Order the datanode to find and fully verify the listed replica.
     Check { generation: GenStamp, length: ByteSize },
-    /// The block wants one more, and this may be it: to be read whole, then listed.
+    /// The block can use this replica. Verify it fully, and then list it.
     Adopt,
-    /// Nothing needs it.
+    /// Delete the replica, which is not needed.
     Drop,
 }
 
-/// Where a page and the state differ. `expected` is what the state says of one storage, for the blocks of one bucket.
+/// Returns the differences between a page and `expected`, the state of one volume for the blocks of one digest range.
 pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &Page) -> Vec<Difference> {
     let mut differences = Vec::new();
     let mut on_disk: BTreeMap<BlockId, &Stored> = BTreeMap::new();
     for stored in &page.stored {
         on_disk.insert(stored.block, stored);
         let fits = match expected.get(&stored.block) {
-            // What is known to be bad may be of any length.
+            // A damaged replica may have any length.
             Some(ExpectedState::Kept { generation, bad: true, .. }) => *generation == stored.generation,
             Some(ExpectedState::Kept { generation, length, bad: false }) => {
                 (*generation, *length) == (stored.generation, stored.length)
@@ -100,7 +99,7 @@ pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &Page) -> Vec<
     let from = page.after.map_or(Bound::Unbounded, Bound::Excluded);
     let to = page.until.map_or(Bound::Unbounded, Bound::Included);
     if page.until.is_some_and(|until| page.after.is_some_and(|after| until <= after)) {
-        // It covers nothing.
+        // The range is empty.
         return differences;
     }
     for (block, expected) in expected.range((from, to)) {
@@ -112,7 +111,7 @@ pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &Page) -> Vec<
     differences
 }
 
-/// What is known of a block, read after the volume was listed, says about a difference.
+/// Decides what to do about a difference. `known` must have been read after the volume was listed.
 pub fn judge(known: ExpectedReplica<'_>, storage: StorageId, difference: &Difference, facts: &Facts) -> Verdict {
     match (known, difference) {
         (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Missing(_)) => {
@@ -127,10 +126,10 @@ pub fn judge(known: ExpectedReplica<'_>, storage: StorageId, difference: &Differ
             }
         }
         (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Left { generation, .. }) => {
-            judge_left(row, storage, *generation, facts)
+            judge_abandoned(row, storage, *generation, facts)
         }
         (ExpectedReplica::Removed, Difference::Unexpected(_) | Difference::Left { .. }) => Verdict::Drop,
-        // Invariant 4.
+        // Unknown inodes are left alone (invariant 4).
         (ExpectedReplica::NeverHandedOut, Difference::Unexpected(_) | Difference::Left { .. })
         | (ExpectedReplica::Removed | ExpectedReplica::NeverHandedOut, Difference::Missing(_)) => Verdict::Leave,
     }
@@ -153,7 +152,7 @@ fn judge_missing(row: &BlockRow, storage: StorageId) -> Verdict {
 }
 
 fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: &Facts) -> Verdict {
-    // Invariant 1.
+    // Open blocks and leaving replicas are not touched (invariant 1).
     if row.state != BlockState::Committed || is_in(&row.leaving, storage) {
         return Verdict::Wait;
     }
@@ -164,7 +163,7 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if is_in(&row.replicas, storage) {
         return if fits { Verdict::Leave } else { judge_missing(row, storage) };
     }
-    // Invariant 2: until the block is whole, every replica may be the one that somebody needs.
+    // Until the block is fully replicated, any replica may still be needed (invariant 2).
     if repair::health(row, facts).short() || availability::dependable(row, facts).count() < facts.copies(row) {
         return if fits { Verdict::Adopt } else { Verdict::Wait };
     }
@@ -172,16 +171,17 @@ fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: 
     if row.stripe.is_some() && fits {
         return Verdict::Adopt;
     }
-    // A newer generation than the state knows is not for this state to judge.
+    // A generation newer than the row's comes from a state that this one does not know.
     if stored.generation <= row.generation { Verdict::Drop } else { Verdict::Wait }
 }
 
-/// Of no use to a block that is complete elsewhere: it was never acknowledged, or its chain was lost since.
-fn judge_left(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &Facts) -> Verdict {
+/// Decides about an unfinished replica. It was never acknowledged or its pipeline failed, so a block that is complete
+/// elsewhere does not need it.
+fn judge_abandoned(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &Facts) -> Verdict {
     let is_listed = row.is_listed_on(storage);
-    // Invariants 1 and 2.
-    let is_whole = row.state == BlockState::Committed && !repair::health(row, facts).short();
-    if is_whole && !is_listed && generation <= row.generation { Verdict::Drop } else { Verdict::Wait }
+    // Only an unlisted replica of a fully replicated block is dropped (invariants 1 and 2).
+    let is_fully_replicated = row.state == BlockState::Committed && !repair::health(row, facts).short();
+    if is_fully_replicated && !is_listed && generation <= row.generation { Verdict::Drop } else { Verdict::Wait }
 }
 
 #[cfg(test)]

@@ -11,15 +11,15 @@ use crate::planning::sampler::SampleScope;
 /// Returns the next move for a healthy replicated block, if it needs one and a volume has room. It obeys the rules of a balance.
 pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<Move> {
     let medium = facts.goal(row).stage.medium?;
-    if !balance::is_well(row, facts) {
+    if !balance::is_movable(row, facts) {
         return None;
     }
-    let seed = repair::turns(block, seed);
+    let seed = repair::block_seed(block, seed);
     let target_for = |source: &Candidate| {
         let fits = |target: &Candidate| {
             target.medium == medium
                 && balance::room(target) >= row.length.get()
-                && balance::keeps_the_rules(row, source.location, target.location, facts)
+                && balance::respects_placement(row, source.location, target.location, facts)
         };
         // A move is not urgent enough for a search of a large cluster. The next scan draws again.
         match facts.sampler(None) {
@@ -31,7 +31,7 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
     };
     let (source, target) = facts
         .misplaced(row, Some(medium))
-        .filter_map(|location| facts.live(location).filter(|member| balance::takes_part(member, facts)))
+        .filter_map(|location| facts.live(location).filter(|member| balance::participates(member, facts)))
         .filter_map(|member| Some((&member.candidate, target_for(&member.candidate)?)))
         .min_by_key(|(source, target)| cost(source, target, seed))?;
     Some(Move {

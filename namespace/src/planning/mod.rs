@@ -1,4 +1,4 @@
-//! What the leader should do about replicas and files: pure functions from facts to work. Uses `model`.
+//! Pure planners for the leader's background work on replicas and files. Depends only on `model`.
 
 pub mod availability;
 pub mod balance;

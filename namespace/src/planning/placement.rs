@@ -1,8 +1,9 @@
 //! Chooses where the replicas of a block go: a pure function over an ordered score.
 //!
-//! Never two replicas on one host. The first goes to the writer's own host if that is a datanode, the second to another
-//! rack. The third goes to the rack of the second, so that the block crosses between racks once, or to a third rack: that is
-//! the [`Policy`]. More go to the racks used least. Losing a rack loses at most two of three, or one.
+//! No host gets two replicas. The first goes to the writer's host if that is a datanode, and the second to another
+//! rack. Depending on the [`SpreadRule`], the third goes to the rack of the second, so that the block crosses racks
+//! once, or to a third rack. Further replicas go to the least used racks. Losing a rack thus loses at most two of three
+//! replicas, or one.
 //!
 //! Within these rules the choice is random, weighted by free space: all volumes share the load, and fill up at the same time.
 
@@ -22,7 +23,7 @@ pub struct Candidate {
     pub medium: Medium,
     pub capacity: ByteSize,
     pub free: ByteSize,
-    /// Blocks being written there now.
+    /// The number of blocks that are being written to it.
     pub writers: u32,
 }
 
@@ -33,7 +34,7 @@ impl Candidate {
     }
 }
 
-/// What keeps new replicas away, or draws them: a replica that exists or has just been chosen.
+/// The host and rack of an existing or already chosen replica, which constrain further choices.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Neighbour<'a> {
     pub host: &'a str,
@@ -51,7 +52,7 @@ pub fn place(
     extend(candidates, &[], want, writer_host, policy, seed)
 }
 
-/// Chooses at most `want` more locations next to replicas that exist.
+/// Chooses at most `want` locations in addition to the existing replicas.
 pub fn extend(
     candidates: &[Candidate],
     existing: &[Neighbour<'_>],
@@ -62,10 +63,10 @@ pub fn extend(
 ) -> Vec<BlockLocation> {
     let mut neighbours = existing.to_vec();
     let mut chosen = Vec::with_capacity(want.min(candidates.len()));
-    for left in (1..=want).rev() {
+    for remaining in (1..=want).rev() {
         let is_unused = |candidate: &&Candidate| neighbours.iter().all(|other| other.host != candidate.host);
         let unused = || candidates.iter().filter(is_unused);
-        let dominant = dominant_host(unused(), left);
+        let dominant = dominant_host(unused(), remaining);
         let best = unused().min_by_key(|candidate| Score {
             away_from_writer: neighbours.is_empty() && writer_host.is_some_and(|host| host != candidate.host),
             rack: rack_penalty(Some(&candidate.rack), &neighbours, policy),
@@ -80,10 +81,10 @@ pub fn extend(
     chosen
 }
 
-/// Lower is better; earlier fields outweigh later ones.
+/// The rank of a candidate. Lower is better, and earlier fields outweigh later ones.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Score {
-    /// For the first replica only.
+    /// Whether the candidate is not on the writer's host. Set only for the first replica.
     away_from_writer: bool,
     rack: usize,
     off_dominant_host: bool,
@@ -107,7 +108,7 @@ fn dominant_host<'a>(candidates: impl Iterator<Item = &'a Candidate>, replicas: 
 /// Weighted rendezvous hashing: a candidate has the lowest draw with a probability that is proportional to its weight.
 pub(super) fn draw(candidate: &Candidate, seed: u64) -> u64 {
     let weight = candidate.free.get().max(1) as f64 / (1.0 + f64::from(candidate.writers));
-    let uniform = ((turn(candidate.location, seed) >> 11) + 1) as f64 / (1_u64 << 53) as f64;
+    let uniform = ((location_hash(candidate.location, seed) >> 11) + 1) as f64 / (1_u64 << 53) as f64;
     // Non-negative floats have the order of their bits.
     (uniform.ln().abs() / weight).to_bits()
 }
@@ -121,8 +122,8 @@ pub(super) fn rack_penalty(rack: Option<&str>, neighbours: &[Neighbour<'_>], pol
     }
 }
 
-/// A number that depends on every bit of seed and location (FNV-1a, then a finaliser).
-pub(super) fn turn(location: BlockLocation, seed: u64) -> u64 {
+/// Hashes a location with a seed (FNV-1a, then a finalizer).
+pub(super) fn location_hash(location: BlockLocation, seed: u64) -> u64 {
     let bytes = seed.to_be_bytes().into_iter().chain(location.node.get().to_be_bytes());
     let bytes = bytes.chain(*location.storage.as_bytes());
     let hash = bytes

@@ -1,52 +1,52 @@
-//! Decides how a block ends whose writer is lost: what its replicas can offer in, length and survivors out.
+//! Chooses the final length and the surviving replicas of a block whose writer is lost.
 //!
-//! 1. The length is never below what readers were shown, and never beyond what every survivor holds.
-//! 2. As long as one replica was never interrupted, no byte that the writer was acknowledged is left out: each
-//!    uninterrupted replica holds all of those.
+//! 1. The length is at least the visible length, and at most the length of every survivor.
+//! 2. If any replica is intact, no acknowledged byte is lost, because every intact replica holds them all.
 //! 3. The outcome does not depend on the order of the offers.
 
 use types::{ByteSize, StorageId};
 
-/// What a datanode has of the block: so much from its beginning matches the checksums.
+/// A datanode's report of its replica. The first `length` bytes match their checksums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Offer {
     pub storage: StorageId,
     pub length: ByteSize,
-    /// The datanode has run since it took the bytes, and all of them verify. One that was restarted may have lost its
-    /// last ones.
+    /// Whether the datanode has run without a restart since it received the bytes, and all of them verify. A restart
+    /// may lose the last bytes.
     pub intact: bool,
-    /// It reaches its older sync mark, so it has every acknowledged sync unless the last one has decayed.
+    /// Whether the replica reaches its older sync mark. It then has every acknowledged sync, unless the last one has
+    /// decayed.
     pub reaches_sync_mark: bool,
-    /// It reaches its latest sync mark, so it has every acknowledged sync.
+    /// Whether the replica reaches its latest sync mark, and so has every acknowledged sync.
     pub has_all_syncs: bool,
 }
 
-/// What the attempt knows of the block.
+/// The constraints on the recovered length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Bounds {
-    /// What readers were shown.
+    /// The length that readers could already see.
     pub visible: ByteSize,
-    /// The block is at most so long.
+    /// The maximum length of the block.
     pub block_size: ByteSize,
-    /// Not a byte more than is visible may stay: a quota forbids it.
+    /// Whether a quota forbids keeping more than the visible length.
     pub only_visible: bool,
 }
 
-/// How the block ends.
+/// The final length and the surviving replicas of a recovered block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ending {
     pub length: ByteSize,
-    /// In the order of their ids.
+    /// The storages that keep their replicas, sorted by id.
     pub survivors: Vec<StorageId>,
 }
 
-/// The ending that the offers allow; none if no replica has what readers were shown. An ending without a byte has no
+/// Chooses the length and survivors. Returns `None` if no replica has the visible length. An empty block has no
 /// survivors.
 pub fn ending(offers: &[Offer], bounds: Bounds) -> Option<Ending> {
     let Bounds { visible, block_size, only_visible } = bounds;
     let fit = |offer: &&Offer| (visible..=block_size).contains(&offer.length);
     let lengths = |intact: bool| offers.iter().filter(fit).filter(move |offer| offer.intact == intact);
-    // Those that may have lost something do not shorten what the others have.
+    // Replicas that may have lost bytes must not shorten the intact ones.
     let shortest = lengths(true).map(|offer| offer.length).min();
     let longest_interrupted = || lengths(false).map(|offer| offer.length).max();
     let found = shortest.or_else(longest_interrupted);
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_common_prefix_of_the_uninterrupted_is_kept() {
+    fn common_prefix_of_intact_replicas_is_kept() {
         let offers = [offer(3, 9, true), offer(1, 7, true), offer(2, 8, false), offer(4, 6, false)];
         assert_eq!(chosen(&offers, bounds(5)), Some((7, vec![1, 2, 3])));
         assert_eq!(chosen(&offers[2..], bounds(5)), Some((8, vec![2])), "among the interrupted, most is best");
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_ends_below_what_was_visible() {
+    fn length_is_never_below_visible_length() {
         assert_eq!(chosen(&[offer(1, 4, true)], bounds(5)), None);
         assert_eq!(chosen(&[], bounds(5)), None);
         assert_eq!(chosen(&[], bounds(0)), Some((0, vec![])));
@@ -118,12 +118,12 @@ mod tests {
     }
 
     #[test]
-    fn a_datanode_that_claims_too_much_is_left_out() {
+    fn offer_beyond_block_size_is_ignored() {
         assert_eq!(chosen(&[offer(1, 101, true), offer(2, 6, true)], bounds(5)), Some((6, vec![2])));
     }
 
     #[test]
-    fn where_a_quota_is_full_only_what_was_visible_stays() {
+    fn full_quota_keeps_only_visible_bytes() {
         let bounds = Bounds { only_visible: true, ..bounds(5) };
         assert_eq!(chosen(&[offer(1, 7, true), offer(2, 5, false)], bounds), Some((5, vec![1, 2])));
     }
@@ -155,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_ending_keeps_its_promises(
+        fn recovery_satisfies_invariants(
             offers in prop::collection::vec((0_u64..120, any::<bool>()), 0..5),
             visible in 0_u64..60,
             only_visible: bool,
@@ -176,7 +176,7 @@ mod tests {
             for survivor in &survivors {
                 prop_assert!(offers.iter().any(|offer| offer.storage == *survivor && offer.length >= length));
             }
-            // The writer was acknowledged at most what every uninterrupted replica has.
+            // Only bytes that every intact replica holds can have been acknowledged.
             let acknowledged = offers.iter().filter(|offer| offer.intact).map(|offer| offer.length).min();
             if let Some(acknowledged) = acknowledged.filter(|length| (bounds.visible..=bounds.block_size).contains(length)) {
                 prop_assert!(only_visible || length >= acknowledged, "invariant 2");

@@ -1,12 +1,12 @@
-//! Plans what brings a block back to its wanted replicas: facts in, work out.
+//! Plans the steps that restore the wanted replicas of a block.
 //!
-//! 1. No plan takes away the last good replica on a live storage, or goes below the wanted number of them.
+//! 1. No plan removes the last good replica on a live storage, or goes below the wanted number of them.
 //! 2. No plan puts two replicas on one host, except to move one off a volume that is drained.
-//! 3. A replica is never copied onto a storage that holds, or is still giving up, one of the same block.
-//! 4. What is on a node that leaves, or on a drained volume, is a source and does not count. What is on one in maintenance counts although it does
-//!    not answer, and nothing is taken away because of it.
-//! 5. A block whose replicas are enough, and in fewer racks than its policy wants, gets one more in another rack; then one
-//!    of those that share a rack is too many.
+//! 3. A replica is never copied to a storage that holds, or is still deleting, one of the same block.
+//! 4. A replica on a draining datanode or volume is a source but does not count. One on a datanode in maintenance
+//!    counts even while it is offline, but never justifies a removal.
+//! 5. A block with enough replicas in too few racks first gets a copy in another rack. One of the replicas that share a
+//!    rack is then removed as surplus.
 //! 6. No plan takes a block below both its present and its wanted margin.
 
 pub mod drain;
@@ -25,21 +25,21 @@ pub use crate::planning::facts::{Availability, Facts, Liveness, Member, Purpose,
 use crate::planning::placement::{self, Candidate, Neighbour};
 use crate::planning::sampler::SampleScope;
 
-/// One thing to do for a block.
+/// The next repair action for a block.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RepairStep {
     /// Pull a copy from one of the sources, best first.
     Copy { sources: Vec<BlockLocation>, target: BlockLocation },
-    /// One good replica more than wanted, or one on a dead storage that has been made up for.
+    /// Remove a surplus good replica, or one on a dead storage that has been replaced.
     RemoveExcess { replica: BlockLocation },
-    /// A damaged replica that is not needed any more, or stands in the way of a good one.
+    /// Remove a damaged replica that is no longer needed, or that blocks the only target for a good one.
     DropBad { replica: BlockLocation },
 }
 
-/// How much at risk a block is: the least comes first in a queue.
+/// The priority of a repair. Smaller values are more urgent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Urgency {
-    /// Copies come before tidying.
+    /// Whether the step only cleans up. Copies come first.
     pub tidying: bool,
     /// The margin in hosts plus one, which is 1 for a last replica.
     pub live: usize,
@@ -58,25 +58,26 @@ impl Urgency {
     }
 }
 
-/// How a block stands.
+/// The replica counts of a block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Health {
     pub wanted: usize,
-    /// Good replicas on live storages.
+    /// The number of good replicas on live storages.
     pub live: usize,
-    /// Hosts with good replicas that count: those on live storages of nodes that do not leave, and on nodes in maintenance.
+    /// The number of hosts with a good replica that is live and in service, or in maintenance.
     pub counted: usize,
-    /// Good replicas on storages that are dead or unknown.
+    /// The number of good replicas on dead or unknown storages.
     pub unreachable: usize,
     pub bad: usize,
 }
 
 impl Health {
-    /// No copy can be read now.
+    /// Returns whether no good replica is currently readable.
     pub const fn missing(&self) -> bool {
         self.live == 0
     }
 
+    /// Returns whether the block is under-replicated.
     pub const fn short(&self) -> bool {
         self.counted < self.wanted
     }
@@ -108,8 +109,8 @@ pub fn is_misplaced(row: &BlockRow, facts: &Facts) -> bool {
     facts.misplaced(row, facts.goal(row).stage.medium).next().is_some()
 }
 
-/// What to do next for a block, and how urgent it is; nothing for one that is well, cannot be read anywhere, or is not
-/// written to its end yet. Blocks of stripes are planned together, in module `stripes`.
+/// Returns the next repair step for a block and its urgency. Returns `None` if the block is healthy, unreadable or not
+/// committed, or if no step is possible. Blocks of stripes are planned together, in module `stripes`.
 pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<(Urgency, RepairStep)> {
     plan_for(Purpose::Protection, (block, row), facts, seed)
 }
@@ -128,47 +129,47 @@ pub(super) fn plan_for(
     let wanted = facts.copies(row);
     let urgency = |tidying| Urgency { tidying, ..Urgency::of(availability::margin(row, facts)) };
     let counted: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
-    let copier = Copier { row, facts, counted: &counted, purpose, seed: turns(block, seed) };
+    let planner = CopyPlanner { row, facts, counted: &counted, purpose, seed: block_seed(block, seed) };
     if hosts(counted.iter().copied()) < wanted {
-        return Some((urgency(false), copier.anywhere().or_else(|| make_room(row))?));
+        return Some((urgency(false), planner.anywhere().or_else(|| make_room(row))?));
     }
-    // Invariant 4: only what answers, and stays, makes up for something.
-    let sure: Vec<&Member> = counted.iter().copied().filter(|member| member.liveness != Liveness::Dead).collect();
-    if hosts(sure.iter().copied()) < wanted {
+    // Only live replicas that are not draining can justify a removal (invariant 4).
+    let reliable: Vec<&Member> = counted.iter().copied().filter(|member| member.liveness != Liveness::Dead).collect();
+    if hosts(reliable.iter().copied()) < wanted {
         return None;
     }
-    // What is away for a while is in its rack still.
-    if sure.len() <= wanted
-        && let Some(work) = copier.in_another_rack()
+    // A replica in maintenance still counts for its rack.
+    if reliable.len() <= wanted
+        && let Some(work) = planner.in_another_rack()
     {
         return Some((urgency(false), work));
     }
-    Some((urgency(true), tidy(row, facts, &sure, wanted, turns(block, seed))?))
+    Some((urgency(true), plan_cleanup(row, facts, &reliable, wanted, block_seed(block, seed))?))
 }
 
 /// Returns a copy that is put together from the intact chunks of damaged replicas, for a block without a good one. It may fail.
 pub fn salvage(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<RepairStep> {
     let is_possible = row.stripe.is_none() && health(row, facts).missing() && facts.sources(&row.bad).len() >= 2;
-    let copier = Copier { row, facts, counted: &[], purpose: Purpose::Protection, seed: turns(block, seed) };
-    if is_possible { copier.anywhere() } else { None }
+    let planner = CopyPlanner { row, facts, counted: &[], purpose: Purpose::Protection, seed: block_seed(block, seed) };
+    if is_possible { planner.anywhere() } else { None }
 }
 
 /// Returns the replicas that must be read and found good before a surplus one is removed.
 ///
-/// None need to be if the surplus one is lost anyway, and two or more stay.
+/// Returns `None` if the surplus replica is not live and at least two live replicas remain.
 pub fn to_verify(row: &BlockRow, facts: &Facts, surplus: BlockLocation) -> Option<Vec<BlockLocation>> {
     let stays = |location: &&BlockLocation| **location != surplus && facts.live(location).is_some();
     let staying: Vec<BlockLocation> = row.replicas.iter().filter(stays).copied().collect();
     (facts.live(&surplus).is_some() || staying.len() < 2).then_some(staying)
 }
 
-/// What is lost with one host counts once.
+/// Returns the number of distinct hosts. Replicas on one host fail together, so they count once.
 fn hosts<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
     members.map(|member| member.candidate.host.as_str()).collect::<BTreeSet<_>>().len()
 }
 
 /// Chooses the target of one more copy of a block.
-struct Copier<'a> {
+struct CopyPlanner<'a> {
     row: &'a BlockRow,
     facts: &'a Facts,
     counted: &'a [&'a Member],
@@ -176,7 +177,7 @@ struct Copier<'a> {
     seed: u64,
 }
 
-impl Copier<'_> {
+impl CopyPlanner<'_> {
     fn anywhere(&self) -> Option<RepairStep> {
         let beside = (&self.neighbours()[..], self.facts.rule(self.row));
         let sampled = self.facts.sample_beside(self.medium(), beside, self.seed, |volume| self.fits(volume));
@@ -201,13 +202,13 @@ impl Copier<'_> {
         sampled.map(|volume| volume.location).or_else(|| self.search(&elsewhere)).map(|target| self.copy_to(target))
     }
 
-    /// Ranks all volumes.
-    fn search(&self, will_do: &dyn Fn(&Member) -> bool) -> Option<BlockLocation> {
+    /// Ranks all eligible volumes and returns the best.
+    fn search(&self, is_eligible: &dyn Fn(&Member) -> bool) -> Option<BlockLocation> {
         let Self { row, facts, purpose, seed, .. } = *self;
         if facts.room_summary(purpose).largest < row.length {
             return None;
         }
-        let may_hold = |member: &&Member| will_do(member) && self.fits(&member.candidate);
+        let may_hold = |member: &&Member| is_eligible(member) && self.fits(&member.candidate);
         let with_room =
             |member: &Member| Candidate { free: facts.room(&member.candidate, purpose), ..member.candidate.clone() };
         let mut candidates: Vec<Candidate> = facts.members.values().filter(may_hold).map(with_room).collect();
@@ -238,18 +239,20 @@ impl Copier<'_> {
     }
 }
 
-/// Blocks differ in their seed, or all copies of a lost disk would go to one place, and all surplus come from one.
-pub(super) fn turns(block: BlockId, seed: u64) -> u64 {
+/// Derives a seed for one block. With a common seed, all copies of a lost disk would go to one volume, and all surplus
+/// replicas would leave one.
+pub(super) fn block_seed(block: BlockId, seed: u64) -> u64 {
     seed ^ block.inode().get().rotate_left(32) ^ u64::from(block.number())
 }
 
-/// No storage is free for a copy: a damaged replica may be what takes the place. A live good one exists.
+/// Drops a damaged replica, which may occupy the only possible target. The caller has checked that a live good one
+/// exists.
 fn make_room(row: &BlockRow) -> Option<RepairStep> {
     row.bad.first().map(|replica| RepairStep::DropBad { replica: *replica })
 }
 
-/// Enough copies are on `live` storages that stay: what is there besides?
-fn tidy(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u64) -> Option<RepairStep> {
+/// Chooses a damaged, lost or surplus replica to remove from a block that has enough copies on `live`.
+fn plan_cleanup(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u64) -> Option<RepairStep> {
     if let Some(replica) = row.bad.first() {
         return Some(RepairStep::DropBad { replica: *replica });
     }
@@ -274,11 +277,11 @@ fn tidy(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u6
         let others = || live.iter().filter(|other| other.candidate.location != member.candidate.location);
         let same_host = others().filter(|other| other.candidate.host == member.candidate.host).count();
         let same_rack = others().filter(|other| other.candidate.rack == member.candidate.rack).count();
-        // Of those that share as much, the less reliable one goes, then the one whose disk is full first. Disks with about as much
-        // room take turns.
+        // Ties are broken by lower liveness, a wrong medium, and then less free space. Disks with similar free space
+        // are chosen evenly.
         let room = member.candidate.free.get().checked_ilog2();
-        let turn = placement::turn(member.candidate.location, seed);
-        (same_host, same_rack, member.liveness, !member.candidate.has_medium(medium), Reverse(room), turn)
+        let tiebreak = placement::location_hash(member.candidate.location, seed);
+        (same_host, same_rack, member.liveness, !member.candidate.has_medium(medium), Reverse(room), tiebreak)
     });
     excess.map(|member| RepairStep::RemoveExcess { replica: member.candidate.location })
 }

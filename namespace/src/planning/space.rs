@@ -1,4 +1,4 @@
-//! How much data the volumes can still take.
+//! Estimates the usable free space of the volumes.
 
 use std::collections::BTreeMap;
 
@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_host_is_limited_by_the_others() {
+    fn large_host_is_limited_by_the_others() {
         let fits = |replicas, least| writable(&volumes(&[600, 40, 40], None), replicas, least).get();
         assert_eq!([fits(1, 1), fits(2, 2), fits(3, 3), fits(4, 4)], [680, 80, 40, 0]);
         assert_eq!(writable(&volumes(&[100, 100, 10], None), 3, 2).get(), 100, "two replicas are enough to write");
@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shared_disk_counts_once() {
+    fn shared_disk_counts_once() {
         assert_eq!(writable(&volumes(&[900, 900, 900], Some(7)), 3, 2).get(), 300);
     }
 

@@ -6,7 +6,7 @@ use crate::model::codec::{self, EMPTY};
 use crate::model::stripe::{ProtectedData, Stripe};
 use crate::model::{BlockRow, DeletedReplica, ExtentRow, JoinedExtent, RemovalRow, Rows, View, ViewError, key};
 
-/// At most `limit` blocks of the whole cluster, in the order of their ids, that follow `after`.
+/// Returns at most `limit` blocks with ids greater than `after`, in id order.
 pub fn blocks(view: &impl View, after: Option<BlockId>, limit: usize) -> Result<Vec<(BlockId, BlockRow)>, ViewError> {
     let mut range = key::blocks();
     if let Some(after) = after {
@@ -44,7 +44,7 @@ pub fn protected_data(
     Ok((found, None))
 }
 
-/// At most `limit` extents of all files, by inode and offset, after this one.
+/// Returns at most `limit` extents of all files after the position `after`, sorted by inode and offset.
 pub fn all_extents(
     view: &impl View,
     after: Option<(InodeId, u64)>,
@@ -65,7 +65,7 @@ pub fn extents_of_file(
 
 fn extents_in(
     view: &impl View,
-    mut range: key::Range,
+    mut range: key::KeyRange,
     after: Option<(InodeId, u64)>,
     limit: usize,
 ) -> Result<Vec<(InodeId, JoinedExtent)>, ViewError> {
@@ -83,12 +83,12 @@ pub fn block(view: &impl View, block: BlockId) -> Result<Option<BlockRow>, ViewE
     view.block(block)
 }
 
-/// Whether an inode of this number ever was, or still is.
+/// Returns whether this inode number has ever been allocated.
 pub fn was_handed_out(view: &impl View, inode: InodeId) -> Result<bool, ViewError> {
     Ok(view.system()?.is_some_and(|system| inode < system.next_inode))
 }
 
-/// At most `limit` replicas that a storage has to delete by now, the longest due first.
+/// Returns at most `limit` replicas of a storage whose deletion is due at `now`, most overdue first.
 pub fn due_deletes(
     view: &impl View,
     storage: StorageId,
@@ -98,7 +98,7 @@ pub fn due_deletes(
     view.page(&key::removals_due(storage, now), limit)?.iter().map(|(key, _)| key::removal_of(key)).collect()
 }
 
-/// At most `limit` replicas that a storage has to delete some time, the longest due first, that follow `after`.
+/// Returns at most `limit` scheduled deletions of a storage that follow `after`, in order of due time.
 pub fn removals(
     view: &impl View,
     storage: StorageId,
@@ -109,7 +109,8 @@ pub fn removals(
     Ok(found.into_iter().map(|(replica, _)| replica).collect())
 }
 
-/// The same with the length of each, as far as it is known: from cluster level 2 on, and of blocks that had a row.
+/// Like [`removals`], but with the length of each replica. The length is zero for orphans, and for removals scheduled
+/// below level 2.
 pub fn removals_with_lengths(
     view: &impl View,
     storage: StorageId,
@@ -128,7 +129,7 @@ pub fn removals_with_lengths(
     page.iter().map(|(key, value)| Ok((key::removal_of(key)?, length(key, value)?))).collect()
 }
 
-/// Whether there is work for `GcStep`.
+/// Returns whether there is garbage for `GcStep` to free.
 pub fn garbage_pending(view: &impl View) -> Result<bool, ViewError> {
     Ok(!view.page(&key::all_garbage(), 1)?.is_empty())
 }

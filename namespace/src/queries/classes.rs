@@ -3,7 +3,7 @@
 use types::ByteSize;
 
 use crate::model::limits::MAX_RECLASSIFIED;
-use crate::model::{BlockRow, BlockState, Body, QueryError, Rows, View, Where, key};
+use crate::model::{BlockRow, BlockState, InodeBody, QueryError, Rows, View, Where, key};
 use crate::rules::access::Caller;
 use crate::rules::{classes, resolve};
 
@@ -19,13 +19,13 @@ pub struct FileBlocks {
 /// Returns the blocks of a file from an offset on. It needs the same rights as `stat`.
 pub fn file_blocks(view: &impl View, caller: Caller<'_>, place: &Where, offset: u64) -> Result<FileBlocks, QueryError> {
     let (_, row) = resolve::find_inode(view, caller, place)?;
-    if !matches!(row.body, Body::File(_)) {
+    if !matches!(row.body, InodeBody::File(_)) {
         return Err(resolve::not_a_file(place, &row)?.into());
     }
     let (found, next) = classes::extents_from(view, row.inode, offset, MAX_RECLASSIFIED)?;
     let mut extents = Vec::new();
     for extent in found {
-        let block: BlockRow = view.need(&key::block(extent.block))?;
+        let block: BlockRow = view.require(&key::block(extent.block))?;
         if block.state == BlockState::Committed {
             extents.push((extent.length, block));
         }

@@ -1,4 +1,4 @@
-//! Facts about the whole cluster.
+//! Queries for cluster-wide values.
 
 use std::collections::BTreeSet;
 
@@ -6,35 +6,35 @@ use types::{ClusterId, ClusterLevel, InodeId, StorageId, Timestamp};
 
 use crate::model::{DirectoryRow, Rows, TokenKey, TokenKeysRow, Totals, View, ViewError, key};
 
-/// The keys of block tokens, oldest first.
+/// Returns the signing keys for block tokens, oldest first.
 pub fn token_keys(view: &impl View) -> Result<Vec<TokenKey>, ViewError> {
     let row: Option<TokenKeysRow> = view.row(key::TOKEN_KEYS)?;
     Ok(row.unwrap_or_default().keys)
 }
 
-/// The level of formats and commands that all nodes support.
+/// Returns the cluster level.
 pub fn level(view: &impl View) -> Result<ClusterLevel, ViewError> {
     Ok(view.system()?.map_or(ClusterLevel::FIRST, |system| system.level))
 }
 
-/// The group whose members may do what uid 0 may.
+/// Returns the group whose members are superusers, if one is set.
 pub fn supergroup(view: &impl View) -> Result<Option<u32>, ViewError> {
     Ok(view.system()?.and_then(|system| system.supergroup))
 }
 
-/// The cluster, once it is formatted.
+/// Returns the cluster id, or `None` before the cluster is formatted.
 pub fn cluster(view: &impl View) -> Result<Option<ClusterId>, ViewError> {
     Ok(view.system()?.and_then(|system| system.cluster))
 }
 
-/// The latest time that a command had: the leader's own clock must not run behind it.
+/// Returns the latest time of any applied command. The leader's clock must not fall behind it.
 pub fn time(view: &impl View) -> Result<Timestamp, ViewError> {
     Ok(view.system()?.map_or(Timestamp::EPOCH, |system| system.time))
 }
 
 pub fn totals(view: &impl View) -> Result<Totals, ViewError> {
     let Some(system) = view.system()? else { return Ok(Totals::default()) };
-    let root: DirectoryRow = view.need(&key::directory(InodeId::ROOT))?;
+    let root: DirectoryRow = view.require(&key::directory(InodeId::ROOT))?;
     Ok(Totals {
         blocks: system.blocks,
         files: root.usage.files,

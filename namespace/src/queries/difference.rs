@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 
 use types::{InodeId, SnapshotId, Timestamp};
 
-use crate::model::key::Range;
+use crate::model::key::KeyRange;
 use crate::model::{
-    Attributes, Body, EntryRef, InodeRow, Outcome, QueryError, Rows, View, ViewError, Where, inode_state, key,
+    Attributes, EntryRef, InodeBody, InodeRow, Outcome, QueryError, Rows, View, ViewError, Where, inode_state, key,
 };
 use crate::queries::files;
 use crate::rules::access::Caller;
@@ -94,7 +94,7 @@ fn compare(
     after: &[u8],
     with_versions: bool,
 ) -> Result<DifferencePage, QueryError> {
-    snapshots::need(view, directory, from)?;
+    snapshots::require(view, directory, from)?;
     SnapshotDirectory::of_owner(view, caller, &Where { base: directory, path: Vec::new() })?;
     let before = SnapshotView::open(view, caller, directory, from)?;
     let comparison = match to {
@@ -143,7 +143,7 @@ pub(super) fn changed_keys(
     prefixes: &[&[u8]],
     after: &[u8],
 ) -> Result<BTreeSet<Vec<u8>>, ViewError> {
-    let between = Range { from: key::snapshot(directory, from.min(to)), to: key::snapshot(directory, from.max(to)) };
+    let between = KeyRange { from: key::snapshot(directory, from.min(to)), to: key::snapshot(directory, from.max(to)) };
     let mut keys: BTreeSet<Vec<u8>> = BTreeSet::new();
     for (snapshot_key, _) in view.page(&between, usize::MAX)? {
         let snapshot = SnapshotId::new(key::inode_of_session(&snapshot_key)?.get());
@@ -174,7 +174,7 @@ impl<V: View> Comparison<'_, V> {
     /// Returns the position after a key, in a form that neither contains a hidden name nor lets the caller search for one.
     fn position(&self, key: &[u8]) -> Outcome<Vec<u8>> {
         let has_name = matches!(key, [b'n' | b'x', rest @ ..] if rest.len() > size_of::<u64>());
-        if !has_name || self.caller.is_unlimited() {
+        if !has_name || self.caller.is_superuser() {
             return Ok(key.to_vec());
         }
         let owner = key::owner_of(key)?;
@@ -183,7 +183,7 @@ impl<V: View> Comparison<'_, V> {
             return Ok([&key[..1], &owner.get().saturating_add(1).to_be_bytes()].concat());
         };
         for (view, slot) in [(&self.before, old), (&self.after, new)] {
-            match key[0] == b'n' && row.body == Body::Directory {
+            match key[0] == b'n' && row.body == InodeBody::Directory {
                 true => view.check_listable(self.caller, owner)?,
                 false => view.check_visible(self.caller, &slot)?,
             }
@@ -261,14 +261,14 @@ impl<V: View> Comparison<'_, V> {
         row: &InodeRow,
     ) -> Outcome<ChangedEntry> {
         let mut entry = self.side(own, slot, row)?;
-        if let Some((there, mut other_row)) =
+        if let Some((other_home, mut other_row)) =
             other.inode(row.inode)?.filter(|(_, other)| other.links() == 1 && row.links() == 1)
         {
             let mut row = row.clone();
             [&mut row, &mut other_row].into_iter().for_each(|row| row.set_ctime(Timestamp::EPOCH));
-            let is_modified = row.body != Body::Directory && rows_differ(&row, &other_row);
-            let path = self.path(other, &there)?;
-            let is_listed = own.contains_directory(there.directory)?;
+            let is_modified = row.body != InodeBody::Directory && rows_differ(&row, &other_row);
+            let path = self.path(other, &other_home)?;
+            let is_listed = own.contains_directory(other_home.directory)?;
             entry.renamed = Some(RenamedEntry { path, is_listed, is_modified });
         }
         Ok(entry)

@@ -5,82 +5,83 @@ use std::collections::BTreeMap;
 use types::{ByteSize, InodeId};
 
 use crate::model::inode_state;
-use crate::model::key::{self, Range};
+use crate::model::key::{self, KeyRange};
 use crate::model::stripe;
 use crate::model::{
-    Attributes, BlockRow, Body, Data, Error, ExtentRow, FileBody, InodeRow, LocatedBlock, QueryError, Right, Rows,
-    View, ViewError, Where, codec, path,
+    Attributes, BlockRow, Error, ExtentRow, FileBody, FileData, InodeBody, InodeRow, LocatedBlock, QueryError, Right,
+    Rows, View, ViewError, Where, codec, path,
 };
 use crate::rules::access::Caller;
 use crate::rules::home::InodeLocation;
 use crate::rules::{protection, resolve, xattr};
 
-/// The most entries or blocks that one answer holds.
+/// The maximum number of entries or blocks in one page.
 pub const MAX_PAGE: usize = 10_000;
 
-/// The most extents that one answer tells the replicas of.
+/// The maximum number of extents whose replicas one reply locates.
 pub const MAX_LOCATED: usize = 1000;
 
-/// Extents read at a time.
+/// The number of extents in one read.
 const EXTENT_PAGE: usize = 256;
 
 /// One page of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listing {
-    /// Names and what they stand for, in byte order.
+    /// The names with their attributes, in byte order.
     pub entries: Vec<(Vec<u8>, Attributes)>,
     /// Whether names follow after the last one.
     pub more: bool,
 }
 
-/// A file as a reader needs it.
+/// The attributes and content locations of a file, for a reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenedFile {
     pub attributes: Attributes,
     pub content: Content,
-    /// How often the content has changed since the file was made.
+    /// The number of content changes since the file was created.
     pub changes: u64,
     /// The number of these changes that were not appends; `None` if it is not known.
     pub rewrites: Option<u64>,
 }
 
+/// The inline bytes or block locations of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Content {
-    /// The whole content, whatever range was asked for.
+    /// The whole content, regardless of the requested range.
     Inline(Vec<u8>),
     /// The extents that hold bytes of the range, in order.
     Blocks {
         blocks: Vec<LocatedBlock>,
-        /// They are all there are up to this offset: what none of them holds before it reads as zeros.
+        /// The offset up to which the list is complete. Gaps before it are holes.
         known_to: u64,
     },
 }
 
-/// What is at a place, if every directory on the way lets the caller through. A file without a name is found by its inode.
+/// Returns the attributes of an inode. The caller needs search permission on its ancestors. An unnamed file is found by
+/// inode number.
 pub fn stat(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Attributes, QueryError> {
     let row = find(view, caller, place)?;
     Ok(attributes(view, &row)?)
 }
 
-/// Whether the caller may be told of changes of an inode: those of a directory name what is in it.
+/// Fails unless the caller may watch an inode. A directory needs read permission, because its changes reveal names.
 pub fn may_watch(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Result<(), QueryError> {
     let place = Where { base: inode, path: Vec::new() };
     let row = find(view, caller, &place)?;
-    if row.body == Body::Directory {
+    if row.body == InodeBody::Directory {
         caller.check(&row, Right::Read, || path::show(&place))?;
     }
     Ok(())
 }
 
-/// Whether the caller may do all of `mask` to what is at a place: the bits 4, 2 and 1 as in access(2); 0 asks only whether
-/// it is there.
+/// Fails unless the caller has all permissions in `mask`, as in access(2). A mask of 0 only checks for existence.
 pub fn access(view: &impl View, caller: Caller<'_>, place: &Where, mask: u32) -> Result<(), QueryError> {
     let row = find(view, caller, place)?;
     caller.check_access(&row, mask, || path::show(place))?;
     if mask & Right::Write.bit() != 0 { protection::check_writable(&row, place) } else { Ok(()) }
 }
 
-/// At most `limit` entries of a directory, in byte order, that follow the name `after`.
+/// Returns at most `limit` entries of a directory that follow the name `after`, in byte order.
 pub fn list(
     view: &impl View,
     caller: Caller<'_>,
@@ -91,23 +92,23 @@ pub fn list(
     list_for(view, caller, place, after, limit, false)
 }
 
-/// As [`list`]. With `searches_itself`, the right to read the directory is enough: who asks shows no more than the names of what
-/// the caller may not search, or checks that right itself.
+/// Like [`list`]. With `client_checks_search`, read permission suffices: the client then checks search permission
+/// itself, or exposes only the names.
 pub fn list_for(
     view: &impl View,
     caller: Caller<'_>,
     place: &Where,
     after: &[u8],
     limit: usize,
-    searches_itself: bool,
+    client_checks_search: bool,
 ) -> Result<Listing, QueryError> {
     let row = find(view, caller, place)?;
-    if row.body != Body::Directory {
+    if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
     }
     caller.check(&row, Right::Read, || path::show(place))?;
-    // Names alone need the first right only, but they are answered with their attributes.
-    if !searches_itself {
+    // Names need only read permission, but the reply also has attributes.
+    if !client_checks_search {
         caller.check(&row, Right::Search, || path::show(place))?;
     }
     let limit = limit.clamp(1, MAX_PAGE);
@@ -126,9 +127,9 @@ pub fn list_for(
     Ok(Listing { entries, more })
 }
 
-/// A file, and where the bytes `[offset, offset + length)` of it are.
+/// Returns a file with the locations of the bytes `[offset, offset + length)`.
 ///
-/// Of a range of very many only the first [`MAX_LOCATED`] extents are answered: a reader asks again from where they end.
+/// At most [`MAX_LOCATED`] extents are returned. A reader queries again from where they end.
 pub fn open(
     view: &impl View,
     caller: Caller<'_>,
@@ -151,8 +152,8 @@ pub fn open_even_if_removed(
     // The directories that protected a removed file are not known, so other users cannot be checked.
     if matches!(found, Err(QueryError::Refused(Error::NotFound { .. })))
         && place.path.is_empty()
-        && caller.is_unlimited()
-        && let Some((_, row @ InodeRow { body: Body::File(_), .. })) = InodeLocation::of(view, place.base)?
+        && caller.is_superuser()
+        && let Some((_, row @ InodeRow { body: InodeBody::File(_), .. })) = InodeLocation::of(view, place.base)?
     {
         let attributes = row.attributes(None);
         return opened(view, (row, attributes), (offset, length));
@@ -165,7 +166,7 @@ fn opened(
     (row, attributes): (InodeRow, Attributes),
     range: (u64, u64),
 ) -> Result<OpenedFile, QueryError> {
-    let file = row.need_file()?;
+    let file = row.require_file()?;
     let is_counted = view.system()?.is_some_and(|system| system.level >= FileBody::COUNTS_REWRITES);
     let rewrites = is_counted.then(|| file.rewrites.unwrap_or(0));
     Ok(OpenedFile { attributes, content: content(view, row.inode, file, range)?, changes: file.changes, rewrites })
@@ -178,8 +179,8 @@ pub(crate) fn content(
     (offset, length): (u64, u64),
 ) -> Result<Content, ViewError> {
     Ok(match &file.data {
-        Data::Inline { content, .. } => Content::Inline(content.clone()),
-        Data::Blocks { .. } => {
+        FileData::Inline { content, .. } => Content::Inline(content.clone()),
+        FileData::Blocks { .. } => {
             let end = offset.saturating_add(length).min(file.length.get());
             let (blocks, known_to) = located(view, inode, (offset, end), MAX_LOCATED)?;
             Content::Blocks { blocks, known_to }
@@ -187,24 +188,24 @@ pub(crate) fn content(
     })
 }
 
-/// A file that the caller may read.
+/// Resolves a regular file, and checks that the caller may read it.
 fn find_file(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<(InodeRow, Attributes), QueryError> {
     let row = find(view, caller, place)?;
     let attributes = attributes(view, &row)?;
-    if !matches!(row.body, Body::File(_)) {
+    if !matches!(row.body, InodeBody::File(_)) {
         return Err(resolve::not_a_file(place, &row)?.into());
     }
     caller.check(&row, Right::Read, || path::show(place))?;
     Ok((row, attributes))
 }
 
-/// The names of the extended attributes that the caller may know of, in byte order.
+/// Returns the names of the extended attributes that are visible to the caller, in byte order.
 pub fn xattr_names(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Vec<Vec<u8>>, QueryError> {
     let row = find(view, caller, place)?;
     Ok(xattr::names(caller, &row))
 }
 
-/// The value of an extended attribute.
+/// Returns the value of an extended attribute.
 pub fn xattr(view: &impl View, caller: Caller<'_>, place: &Where, name: &[u8]) -> Result<Vec<u8>, QueryError> {
     let row = find(view, caller, place)?;
     xattr::get(view, caller, &row, name, || path::show(place))
@@ -214,15 +215,15 @@ pub fn xattr(view: &impl View, caller: Caller<'_>, place: &Where, name: &[u8]) -
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtentMap {
     pub attributes: Attributes,
-    /// Offset and length of what is not a hole, in order. A file that is stored inline has one such range.
+    /// The offset and length of each data range, in order. An inline file has one.
     pub data: Vec<(u64, ByteSize)>,
-    /// How many extents the file has: far more than its blocks means that it is fragmented.
+    /// The total number of extents. Far more extents than blocks indicate fragmentation.
     pub count: u64,
-    /// Whether others follow after the last one.
+    /// Whether more ranges follow.
     pub more: bool,
 }
 
-/// Where the bytes of a file are, from `offset` on, at most `limit` ranges; the rest are holes.
+/// Returns at most `limit` data ranges of a file, starting at `offset`. The gaps are holes.
 pub fn extents(
     view: &impl View,
     caller: Caller<'_>,
@@ -231,13 +232,13 @@ pub fn extents(
     limit: usize,
 ) -> Result<ExtentMap, QueryError> {
     let (row, attributes) = find_file(view, caller, place)?;
-    let file = row.need_file()?;
+    let file = row.require_file()?;
     let length = file.length.get();
     let limit = limit.clamp(1, MAX_PAGE);
     let (mut data, count) = match &file.data {
-        Data::Inline { .. } if offset < length => (vec![(offset, ByteSize::new(length - offset))], 0),
-        Data::Inline { .. } => (Vec::new(), 0),
-        Data::Blocks { extents, .. } => {
+        FileData::Inline { .. } if offset < length => (vec![(offset, ByteSize::new(length - offset))], 0),
+        FileData::Inline { .. } => (Vec::new(), 0),
+        FileData::Blocks { extents, .. } => {
             let (found, _) = located(view, row.inode, (offset, length), limit + 1)?;
             let range = |block: LocatedBlock| {
                 let start = block.offset.max(offset);
@@ -251,15 +252,15 @@ pub fn extents(
     Ok(ExtentMap { attributes, data, count, more })
 }
 
-/// At most `limit` extents that hold bytes of `from..end`, and how far they are all there are.
+/// Returns at most `limit` extents that overlap `from..end`, and the offset up to which the list is complete.
 fn located(
     view: &impl View,
     inode: InodeId,
     (from, end): (u64, u64),
     limit: usize,
 ) -> Result<(Vec<LocatedBlock>, u64), ViewError> {
-    let mut range = Range { from: key::extent(inode, from), to: key::extent(inode, end) };
-    // The one before may reach into the range.
+    let mut range = KeyRange { from: key::extent(inode, from), to: key::extent(inode, end) };
+    // The preceding extent may reach into the range.
     if let Some((key, _)) = view.last(&key::extent(inode, 0), &range.from)? {
         range.from = key;
     }
@@ -275,7 +276,7 @@ fn located(
         for (key, value) in page {
             let offset = key::offset_of(&key)?;
             let extent: ExtentRow = codec::decode(&key, &value)?;
-            let row: BlockRow = view.need(&key::block(extent.block))?;
+            let row: BlockRow = view.require(&key::block(extent.block))?;
             let length = if extent.length == ByteSize::ZERO { row.length } else { extent.length };
             if length == ByteSize::ZERO || offset.saturating_add(length.get()) <= from || offset >= end {
                 continue;
@@ -299,8 +300,7 @@ fn located(
     }
 }
 
-/// Where an inode is now, as a path from the root: by the first of its names, if it has several. None if it has none that
-/// is in the tree.
+/// Returns the absolute path of an inode by its first name in the tree, or `None` if it has no such name.
 pub fn path(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
     resolve::path_to(view, inode)
 }

@@ -49,7 +49,8 @@ pub enum HistoryState {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HistoryPage {
-    /// In the order of the keys, and the versions of a key newest first. A change of the null version may repeat one.
+    /// The items in key order, with the versions of each key newest first. A version may be listed twice if the null
+    /// version changes.
     pub items: Vec<HistoryItem>,
     /// The position after which the next page begins, if there is one.
     pub resume: Option<Vec<u8>>,
@@ -87,7 +88,7 @@ pub fn history(
             page.into_iter().map(|(row_key, _)| row_key).collect()
         }
         HistorySelection::ChangedSince(since) => {
-            snapshots::need(view, directory, *since)?;
+            snapshots::require(view, directory, *since)?;
             let other = SnapshotView::open(view, caller, directory, *since)?;
             let keys = changed_keys(view, directory, (*since, snapshot), &[&range.from], after)?;
             for row_key in &keys {

@@ -46,7 +46,7 @@ pub fn paths_in_snapshots(
 }
 
 fn path(view: &impl View, (directory, snapshot): (InodeId, SnapshotId), file: InodeId) -> Result<Vec<u8>, QueryError> {
-    let name = snapshots::need(view, directory, snapshot)?.snapshot.name;
+    let name = snapshots::require(view, directory, snapshot)?.snapshot.name;
     let past = SnapshotView::open(view, Caller::SYSTEM, directory, snapshot)?;
     let inside = path_in_snapshot(&past, Caller::SYSTEM, file)?;
     let top = resolve::path_to(view, directory)?.unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Whom public keys identify.
+//! Resolves public keys to identities.
 
 use types::{NodeId, Timestamp};
 
@@ -6,25 +6,25 @@ use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow, PublicKey, Ui
 use crate::model::{Principal, Rows, UserRow, View, ViewError, key};
 use crate::rules::identities;
 
-/// Whom a public key identifies.
+/// The identity that a public key authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Identity {
     Node {
         name: String,
-        /// Absent until the datanode has registered.
+        /// The id of its datanode, once that has registered.
         datanode: Option<NodeId>,
     },
     User {
         access_key: String,
         principal: Principal,
-        /// For whom it acts besides itself.
+        /// The other uids on whose behalf the key may act.
         acts_for: Vec<UidRange>,
     },
-    /// The key may register that of the node with this name, and do nothing else.
+    /// An invitation, which can only register the key of the named node.
     Invitation {
         name: String,
     },
-    /// An invitation whose time is over, or in whose place there is another one.
+    /// An invitation that has expired or was replaced.
     Expired,
     /// The key was removed, or its user is disabled.
     Revoked,
@@ -40,7 +40,7 @@ pub fn identity(view: &impl View, public: &PublicKey, now: Timestamp) -> Result<
             Some(_) | None => Identity::Revoked,
         },
         Some(KeyHolder::Invitation { name }) => match view.row::<InvitationRow>(&key::invitation(&name))? {
-            Some(row) if row.key == *public && !identities::is_over(&row, now) => Identity::Invitation { name },
+            Some(row) if row.key == *public && !identities::is_expired(&row, now) => Identity::Invitation { name },
             Some(_) | None => Identity::Expired,
         },
         Some(KeyHolder::AccessKey { .. }) => user(view, public)?,
@@ -51,7 +51,7 @@ fn user(view: &impl View, public: &PublicKey) -> Result<Identity, ViewError> {
     let Some((access_key, row)) = identities::access_key_with(view, public)? else { return Ok(Identity::Revoked) };
     let principal = match row.user {
         None => row.principal,
-        Some(name) => match view.need::<UserRow>(&key::user(&name))? {
+        Some(name) => match view.require::<UserRow>(&key::user(&name))? {
             UserRow { disabled: true, .. } => return Ok(Identity::Revoked),
             row => row.principal,
         },
@@ -65,11 +65,11 @@ fn user(view: &impl View, public: &PublicKey) -> Result<Identity, ViewError> {
 pub struct KeyedNode {
     pub name: String,
     pub key: PublicKey,
-    /// Absent until the datanode has registered.
+    /// The id of its datanode, once that has registered.
     pub datanode: Option<NodeId>,
 }
 
-/// Every node with a key, in the order of their names.
+/// Returns all nodes that have a key, sorted by name.
 pub fn keyed_nodes(view: &impl View) -> Result<Vec<KeyedNode>, ViewError> {
     let nodes = identities::nodes(view)?.into_iter();
     Ok(nodes.map(|(name, NodeKeyRow { key, datanode })| KeyedNode { name, key, datanode }).collect())

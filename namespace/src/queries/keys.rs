@@ -1,58 +1,58 @@
-//! Questions about buckets, the objects in them, and access keys.
+//! Queries about buckets, objects, users and access keys.
 
 use types::lifecycle::LifecycleRule;
 use types::versioning::Versioning;
 use types::{Timestamp, VersionId};
 
 use crate::model::{
-    AccessKeyRow, Attributes, Body, BucketRow, BucketSetting, DirectoryRow, Error, InodeRow, ObjectVersion, QueryError,
-    Right, Rows, UserRow, View, ViewError, codec, key,
+    AccessKeyRow, Attributes, BucketRow, BucketSetting, DirectoryRow, Error, InodeBody, InodeRow, ObjectVersion,
+    QueryError, Right, Rows, UserRow, View, ViewError, codec, key,
 };
 use crate::queries::files::{self, Content, MAX_PAGE, OpenedFile};
 use crate::rules::access::{self, Caller};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::versions::lifecycle::BucketRules;
 use crate::rules::versions::{self, KeyVersions};
 use crate::rules::{access_keys, resolve, upload, users, xattr};
 
-/// An object as a reader needs it.
+/// The metadata and content locations of an object, for a reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenedObject {
     pub opened: OpenedFile,
     pub etag: String,
-    /// Whether the content is the one that etag and properties were given with.
+    /// Whether the content is unchanged since the etag and properties were stored.
     pub as_given: bool,
-    /// What its writer wanted kept with it; empty if nothing.
+    /// The opaque metadata from its writer, which may be empty.
     pub properties: Vec<u8>,
-    /// Its tags, as the attribute holds them; empty if it has none.
+    /// The raw value of the tags attribute, or empty if there are no tags.
     pub tags: Vec<u8>,
-    /// What is known about its parts, if that was asked for and still is so; empty for an object in one piece.
+    /// The part list. It is empty unless it was requested and the object is an unchanged multipart upload.
     pub part_list: Vec<u8>,
 }
 
-/// An access key with the principal that counts now.
+/// An access key with its effective principal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FoundKey {
     pub row: AccessKeyRow,
-    /// It signs nothing: its user is disabled.
+    /// Whether the key's user is disabled, in which case the key must be rejected.
     pub disabled: bool,
 }
 
-/// A bucket, and its directory.
+/// A bucket with the attributes of its directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bucket {
     pub name: String,
     pub created: Timestamp,
     pub attributes: Attributes,
-    /// Only where one bucket is asked for, by its owner.
+    /// The S3 settings. They are returned only to the owner, and not in listings.
     pub settings: Vec<(BucketSetting, Vec<u8>)>,
     pub versioning: Option<Versioning>,
-    /// Returned under the same condition as `settings`.
+    /// The lifecycle rules, returned under the same conditions as `settings`.
     pub lifecycle: Vec<LifecycleRule>,
 }
 
-/// The object at a key of a bucket, and where the bytes `[offset, offset + length)` of it are, as for [`super::open`]. What is
-/// known about its parts is told only if that is asked for.
+/// Returns the object at a key with the locations of the bytes `[offset, offset + length)`, like [`super::open`]. The
+/// part list is included only with `with_parts`.
 pub fn open_key(
     view: &impl View,
     caller: Caller<'_>,
@@ -63,7 +63,7 @@ pub fn open_key(
     with_parts: bool,
 ) -> Result<OpenedObject, QueryError> {
     let record = bucket::open(view, caller, bucket)?;
-    let key = Key::parse(bucket, key)?;
+    let key = ObjectKey::parse(bucket, key)?;
     let Some((_, row)) = bucket::lookup(view, caller, &record, &key)? else {
         return Err(Error::NotFound { place: key.show() }.into());
     };
@@ -88,7 +88,7 @@ pub fn open_version(
     with_parts: bool,
 ) -> Result<OpenedVersion, QueryError> {
     let record = bucket::open(view, caller, bucket)?;
-    let key = Key::parse(bucket, key)?;
+    let key = ObjectKey::parse(bucket, key)?;
     let is_versioned = versions::versioning(view, record.inode)?.is_some();
     let all = match is_versioned {
         true => KeyVersions::load(view, caller, &record, &key)?,
@@ -114,7 +114,7 @@ pub fn open_version(
 fn open_row(
     view: &impl View,
     caller: Caller<'_>,
-    key: &Key,
+    key: &ObjectKey,
     row: &InodeRow,
     (offset, length): (u64, u64),
     with_parts: bool,
@@ -122,24 +122,24 @@ fn open_row(
     caller.check(row, Right::Read, || key.show())?;
     let attributes = files::attributes(view, row)?;
     let (content, changes) = match &row.body {
-        Body::Directory | Body::Special(_) => (Content::Inline(Vec::new()), 0),
-        Body::Symlink(link) => (Content::Inline(link.target.clone()), 0),
-        Body::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
+        InodeBody::Directory | InodeBody::Special(_) => (Content::Inline(Vec::new()), 0),
+        InodeBody::Symlink(link) => (Content::Inline(link.target.clone()), 0),
+        InodeBody::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
     };
     let opened = OpenedFile { attributes, content, changes, rewrites: None };
     let etag = bucket::etag(row)?;
-    let as_given = bucket::is_as_given(row)?;
+    let as_given = bucket::has_original_content(row)?;
     let properties = bucket::properties(view, row)?;
     let tags = xattr::stored(view, row, bucket::TAGS)?;
     let part_list = if with_parts && as_given { upload::part_list(view, row)? } else { Vec::new() };
     Ok(OpenedObject { opened, etag, as_given, properties, tags: tags.unwrap_or_default(), part_list })
 }
 
-/// A bucket that the caller can get to, with its directory.
+/// Returns a bucket. Fails if it does not exist or the caller cannot reach it.
 pub fn bucket(view: &impl View, caller: Caller<'_>, name: &str) -> Result<Bucket, QueryError> {
     let row = bucket::open(view, caller, name)?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
-    let mut bucket = described(view, name.to_owned(), row)?;
+    let mut bucket = describe_bucket(view, name.to_owned(), row)?;
     if caller.owns(&entry) {
         bucket.lifecycle = BucketRules::load(view, name)?.map(|found| found.rules).unwrap_or_default();
         for setting in BucketSetting::ALL {
@@ -149,7 +149,7 @@ pub fn bucket(view: &impl View, caller: Caller<'_>, name: &str) -> Result<Bucket
     Ok(bucket)
 }
 
-/// At most `limit` buckets, in the order of their names, that follow `after`.
+/// Returns at most `limit` buckets that follow `after`, sorted by name.
 pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket>, ViewError> {
     let mut range = key::buckets().after(key::bucket(after));
     let mut buckets = Vec::new();
@@ -161,33 +161,33 @@ pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket
         for (key, value) in page {
             let row: BucketRow = codec::decode(&key, &value)?;
             if resolve::is_attached(view, row.inode)? {
-                buckets.push(described(view, key::text_of(&key)?, row)?);
+                buckets.push(describe_bucket(view, key::text_of(&key)?, row)?);
             }
         }
     }
     Ok(buckets)
 }
 
-fn described(view: &impl View, name: String, row: BucketRow) -> Result<Bucket, ViewError> {
-    let directory: DirectoryRow = view.need(&key::directory(row.inode))?;
+fn describe_bucket(view: &impl View, name: String, row: BucketRow) -> Result<Bucket, ViewError> {
+    let directory: DirectoryRow = view.require(&key::directory(row.inode))?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
     let attributes = entry.attributes(Some(&directory));
     let versioning = directory.protection().versioning;
     Ok(Bucket { name, created: row.created, attributes, settings: Vec::new(), versioning, lifecycle: Vec::new() })
 }
 
-/// An access key. Only the superuser sees them.
+/// Returns an access key. Requires the superuser.
 pub fn access_key(view: &impl View, caller: Caller<'_>, id: &str) -> Result<FoundKey, QueryError> {
     access_keys::check_rights(caller, id)?;
     let row: Option<AccessKeyRow> = view.row(&key::access_key(id))?;
     let row = row.ok_or_else(|| Error::NotFound { place: format!("access key {id}") })?;
-    Ok(of_user(view, row)?)
+    Ok(resolve_user(view, row)?)
 }
 
-/// The key as its user is now (invariant 3 of module `users`).
-fn of_user(view: &impl View, mut row: AccessKeyRow) -> Result<FoundKey, ViewError> {
+/// Applies the current principal and state of the key's user (invariant 3 of module `users`).
+fn resolve_user(view: &impl View, mut row: AccessKeyRow) -> Result<FoundKey, ViewError> {
     let user: Option<UserRow> = match &row.user {
-        Some(name) => Some(view.need(&key::user(name))?),
+        Some(name) => Some(view.require(&key::user(name))?),
         None => None,
     };
     let disabled = user.as_ref().is_some_and(|user| user.disabled);
@@ -197,17 +197,17 @@ fn of_user(view: &impl View, mut row: AccessKeyRow) -> Result<FoundKey, ViewErro
     Ok(FoundKey { row, disabled })
 }
 
-/// A user of the cluster. Anybody may know.
+/// Returns a user. This needs no permission.
 pub fn user(view: &impl View, name: &str) -> Result<UserRow, QueryError> {
-    users::need(view, name)
+    users::require(view, name)
 }
 
-/// At most `limit` users, in the order of their names, that follow `after`.
+/// Returns at most `limit` users that follow `after`, sorted by name.
 pub fn users(view: &impl View, after: &str, limit: usize) -> Result<Vec<(String, UserRow)>, ViewError> {
     users::page(view, after, limit.min(MAX_PAGE))
 }
 
-/// At most `limit` access keys, in the order of their names, that follow `after`.
+/// Returns at most `limit` access keys that follow `after`, sorted by id. Requires the superuser.
 pub fn access_keys(
     view: &impl View,
     caller: Caller<'_>,
@@ -216,7 +216,8 @@ pub fn access_keys(
 ) -> Result<Vec<(String, FoundKey)>, QueryError> {
     access_keys::check_rights(caller, after)?;
     let rows = view.page(&key::access_keys().after(key::access_key(after)), limit.min(MAX_PAGE))?;
-    let rows =
-        rows.into_iter().map(|(key, value)| Ok((key::text_of(&key)?, of_user(view, codec::decode(&key, &value)?)?)));
+    let rows = rows
+        .into_iter()
+        .map(|(key, value)| Ok((key::text_of(&key)?, resolve_user(view, codec::decode(&key, &value)?)?)));
     Ok(rows.collect::<Result<_, ViewError>>()?)
 }

@@ -1,4 +1,4 @@
-//! Questions about a state that change nothing. Any member answers them.
+//! Read-only queries of the state. Any member can serve them.
 
 mod blocks;
 mod classes;

@@ -4,7 +4,7 @@ use types::{BlockId, ByteSize, InodeId, SessionId, Timestamp};
 
 use crate::model::identity::SessionOwner;
 use crate::model::{
-    BlockRow, Data, Error, HeldLock, JournalRow, LeaseRow, LockOwner, LockRequest, Origin, QueryError, Reply, Rows,
+    BlockRow, Error, FileData, HeldLock, JournalRow, LeaseRow, LockOwner, LockRequest, Origin, QueryError, Reply, Rows,
     View, ViewError, Where, key,
 };
 use crate::queries::files;
@@ -13,22 +13,22 @@ use crate::rules::home::InodeLocation;
 use crate::rules::locks::LockTable;
 use crate::rules::{journals, results};
 
-/// The first lock of another that keeps an owner of a session from locking what it wishes; none if nothing does.
+/// Returns the lowest lock of another owner that conflicts with `request`, or `None` if there is no conflict.
 pub fn lock_holder(
     view: &impl View,
     caller: Caller<'_>,
     session: SessionId,
     inode: InodeId,
-    wish: &LockRequest,
+    request: &LockRequest,
 ) -> Result<Option<HeldLock>, QueryError> {
     files::find(view, caller, &Where { base: inode, path: Vec::new() })?;
-    let owner = LockOwner { session, owner: wish.owner };
-    let Some(kind) = wish.kind else { return Ok(None) };
-    let table = LockTable::load(view, inode, wish.family)?;
-    Ok(table.conflicts(owner, wish.range, kind).min_by_key(|held| held.range.first))
+    let owner = LockOwner { session, owner: request.owner };
+    let Some(kind) = request.kind else { return Ok(None) };
+    let table = LockTable::load(view, inode, request.family)?;
+    Ok(table.conflicts(owner, request.range, kind).min_by_key(|held| held.range.first))
 }
 
-/// At most `limit` sessions that are not ended yet, in the order of their ids, that follow `after`.
+/// Returns at most `limit` existing sessions that follow `after`, in id order.
 pub fn sessions(view: &impl View, after: Option<SessionId>, limit: usize) -> Result<Vec<SessionId>, ViewError> {
     let mut range = key::sessions();
     if let Some(after) = after {
@@ -38,12 +38,12 @@ pub fn sessions(view: &impl View, after: Option<SessionId>, limit: usize) -> Res
     rows.iter().map(|(key, _)| Ok(SessionId::new(key::number_of(key)?))).collect()
 }
 
-/// To whom a session belongs; none if that is not known, or the session has ended.
+/// Returns the owner of a session, or `None` if it is unknown or the session has ended.
 pub fn owner_of(view: &impl View, session: SessionId) -> Result<Option<SessionOwner>, ViewError> {
     Ok(view.session(session)?.and_then(|row| row.owner))
 }
 
-/// What the client of a session said that it is.
+/// Returns the description that the client supplied, or `None` if the session has ended.
 pub fn client_of(view: &impl View, session: SessionId) -> Result<Option<String>, ViewError> {
     Ok(view.session(session)?.map(|row| row.client))
 }
@@ -54,7 +54,7 @@ pub struct SessionSummary {
     pub client: String,
     pub opened: Timestamp,
     pub open_files: u32,
-    /// Locked ranges.
+    /// The number of locked ranges.
     pub locks: u32,
     /// The first files on which it holds locks.
     pub locked: Vec<InodeId>,
@@ -83,38 +83,38 @@ pub fn session_summary(
 pub struct UnclosedFile {
     pub block: BlockId,
     pub row: BlockRow,
-    /// The block is at most so long.
+    /// The maximum length of the block.
     pub block_size: ByteSize,
-    /// So many bytes at the beginning of the block are kept elsewhere too, and outlive it.
+    /// The length of the block's prefix that is also stored elsewhere, and survives its loss.
     pub kept_inline: ByteSize,
     /// Present if the block is a write journal.
     pub journal: Option<JournalRow>,
 }
 
-/// At most `limit` files that wait to be recovered, in the order of their inodes, that follow `after`.
+/// Returns at most `limit` files that await recovery and follow `after`, in inode order.
 pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Result<Vec<UnclosedFile>, ViewError> {
     let mut found = Vec::new();
     for inode in open_files(view, LeaseRow::RECOVERY, after, limit)? {
-        let lease: LeaseRow = view.need(&key::lease(inode))?;
+        let lease: LeaseRow = view.require(&key::lease(inode))?;
         let Some(number) = lease.block else { continue };
         let row = match files::find(view, Caller::SYSTEM, &Where { base: inode, path: Vec::new() }) {
             Ok(row) => row,
             Err(QueryError::Refused(_)) => match InodeLocation::of(view, inode)? {
                 Some((InodeLocation::Entry(slot), row)) if crate::rules::trash::holds(view, slot.directory)? => row,
-                // In a removed tree, and freed with it.
+                // The file is in a removed subtree, and is freed with it.
                 Some(_) | None => continue,
             },
             Err(QueryError::View(error)) => return Err(error),
         };
-        let file = row.need_file()?;
+        let file = row.require_file()?;
         let kept_inline = match &file.data {
-            Data::Blocks { .. } => ByteSize::ZERO,
-            Data::Inline { content, .. } => ByteSize::new(content.len() as u64),
+            FileData::Blocks { .. } => ByteSize::ZERO,
+            FileData::Inline { content, .. } => ByteSize::new(content.len() as u64),
         };
         let block = BlockId::new(inode, number);
         found.push(UnclosedFile {
             block,
-            row: view.need(&key::block(block))?,
+            row: view.require(&key::block(block))?,
             block_size: file.block_size,
             kept_inline,
             journal: None,
@@ -128,13 +128,13 @@ pub fn recovering_journals(view: &impl View, limit: usize) -> Result<Vec<Unclose
     let unclosed = |journal: JournalRow| {
         let block = journal.block;
         let kept_inline = ByteSize::new(journal.checkpoint);
-        let row = view.need(&key::block(block))?;
+        let row = view.require(&key::block(block))?;
         Ok(UnclosedFile { block, row, block_size: types::journal::MAX_LENGTH, kept_inline, journal: Some(journal) })
     };
     journals::of_session(view, LeaseRow::RECOVERY, limit)?.into_iter().map(unclosed).collect()
 }
 
-/// At most `limit` files that a session writes, in the order of their inodes, that follow `after`.
+/// Returns at most `limit` files that a session is writing and that follow `after`, in inode order.
 pub fn open_files(
     view: &impl View,
     session: SessionId,
@@ -148,19 +148,19 @@ pub fn open_files(
     view.page(&range, limit)?.iter().map(|(key, _)| key::inode_of_session(key)).collect()
 }
 
-/// Who writes a file, if a client does.
+/// Returns the session that owns the lease of a file, or `None` if there is no lease or the file is being recovered.
 pub fn writer(view: &impl View, inode: InodeId) -> Result<Option<SessionId>, ViewError> {
     let lease = view.lease(inode)?;
     Ok(lease.filter(|lease| !lease.is_recovering()).map(|lease| lease.owner()))
 }
 
-/// Who writes the file at a place, if a client does.
+/// Like [`writer`], but resolves a path first.
 pub fn holder(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Option<SessionId>, QueryError> {
     let row = files::find(view, caller, place)?;
     Ok(writer(view, row.inode)?)
 }
 
-/// The stored answer of an operation, if its session still has it.
+/// Returns the stored result of an operation, if its session still has it.
 pub fn known_result(view: &impl View, origin: Origin) -> Result<Option<Result<Reply, Error>>, ViewError> {
     results::known_result(view, origin)
 }

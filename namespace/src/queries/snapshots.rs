@@ -25,7 +25,7 @@ const NAME_PAGE: usize = if cfg!(test) { 2 } else { 1000 };
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotDirectory {
     pub attributes: Attributes,
-    /// Its present path.
+    /// The current path of the directory.
     pub path: Vec<u8>,
     pub settings: SnapshotSettings,
     /// The snapshots that the query selects, oldest first.
@@ -121,9 +121,9 @@ pub fn snapshot_space(
     let mut heirs = HeirFinder::new(directory, snapshot);
     for (read, (index_key, _)) in (1..).zip(view.page(&range, SPACE_PAGE)?) {
         let key = key::indexed_key(&index_key)?;
-        let row: PreservedRow = view.need(&key::preserved(directory, key, snapshot))?;
+        let row: PreservedRow = view.require(&key::preserved(directory, key, snapshot))?;
         if let Some(block) = preserve::block_of(key, &row)? {
-            let block: BlockRow = view.need(&key::block(block))?;
+            let block: BlockRow = view.require(&key::block(block))?;
             let share = block.snapshot_bytes() / block.preserved.map_or(1, |preserved| preserved.count.max(1));
             space.held += share;
             if share > 0 && heirs.of_row(view, key)?.is_none() {

@@ -1,4 +1,4 @@
-//! Questions about the trash.
+//! Queries about the trash.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -7,14 +7,14 @@ use types::{Timestamp, TrashId};
 
 use crate::model::stripe::StripeRow;
 use crate::model::{
-    Attributes, Body, DirectoryRow, ExtentRow, QueryError, Rows, SOFT_DELETED_UID, TrashRow, Usage, View, ViewError,
-    codec, key,
+    Attributes, DirectoryRow, ExtentRow, InodeBody, QueryError, Rows, SOFT_DELETED_UID, TrashRow, Usage, View,
+    ViewError, codec, key,
 };
 use crate::queries::files::{self, MAX_PAGE};
 use crate::rules::access::Caller;
 use crate::rules::trash;
 
-/// Something that was removed and can be had back.
+/// A restorable item in the trash.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrashItem {
     pub uid: u32,
@@ -23,8 +23,8 @@ pub struct TrashItem {
     pub attributes: Attributes,
 }
 
-/// At most `limit` items in the trash that follow `after`, of one user or of all, and whether there are more. Each user
-/// sees his own; the superuser sees all.
+/// Returns at most `limit` trash items that follow `after`, and whether there are more. A `uid` of `None` selects all
+/// users. Only the superuser can list the items of other users.
 pub fn trash(
     view: &impl View,
     caller: Caller<'_>,
@@ -37,7 +37,7 @@ pub fn trash(
     }
     let mut range = uid.map_or_else(key::all_trash, key::trash_of);
     if let Some((uid, item)) = after {
-        // What follows, but nothing from before the range.
+        // The marker must not widen the range to the items of other users.
         range.from = range.from.max(key::successor(&key::trash_item(uid, item)));
     }
     let limit = limit.clamp(1, MAX_PAGE);
@@ -52,15 +52,15 @@ pub fn trash(
     Ok((page.into_iter().map(trashed).collect::<Result<_, ViewError>>()?, more))
 }
 
-/// Whether there is work for `ExpireTrash`.
+/// Returns whether any trash item has expired at `now`.
 pub fn trash_is_due(view: &impl View, now: Timestamp) -> Result<bool, ViewError> {
     Ok(!view.page(&key::trash_due_by(now), 1)?.is_empty())
 }
 
-/// The sums over all that is in the trash.
+/// Returns the total usage of the trash.
 pub fn trash_usage(view: &impl View) -> Result<Usage, ViewError> {
     Ok(match trash::top(view)? {
-        Some(top) => view.need::<DirectoryRow>(&key::directory(top))?.usage,
+        Some(top) => view.require::<DirectoryRow>(&key::directory(top))?.usage,
         None => Usage::default(),
     })
 }
@@ -77,8 +77,8 @@ pub fn coded_trash_correction(view: &impl View, mut limit: usize) -> Result<i64,
         for (key, value) in entries {
             let row = view.entry_of(&key, &value)?;
             let file = match &row.body {
-                Body::File(file) if row.links() == 1 => file,
-                Body::Directory => {
+                InodeBody::File(file) if row.links() == 1 => file,
+                InodeBody::Directory => {
                     directories.push(row.inode);
                     continue;
                 }
@@ -90,7 +90,7 @@ pub fn coded_trash_correction(view: &impl View, mut limit: usize) -> Result<i64,
                 let Some(stripe) = view.block(extent.block)?.and_then(|block| block.stripe) else { continue };
                 let code = match codes.entry(stripe) {
                     Entry::Occupied(known) => *known.get(),
-                    Entry::Vacant(new) => *new.insert(view.need::<StripeRow>(&key::stripe(stripe))?.code()),
+                    Entry::Vacant(new) => *new.insert(view.require::<StripeRow>(&key::stripe(stripe))?.code()),
                 };
                 let length = extent.length.get();
                 let coded = code.map_or(length, |code| length * code.width() as u64 / code.data() as u64);

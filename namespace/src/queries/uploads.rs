@@ -1,4 +1,4 @@
-//! Questions about multipart uploads.
+//! Queries about multipart uploads.
 
 use types::storage_class::ClassId;
 use types::{ByteSize, InodeId, Timestamp};
@@ -7,29 +7,29 @@ use crate::model::{PartRow, QueryError, Right, Rows, UploadName, UploadRow, View
 use crate::rules::access::{self, Caller};
 use crate::rules::{bucket, resolve, upload};
 
-/// The most uploads and prefixes, or parts, of one answer.
+/// The maximum number of uploads and prefixes, or of parts, in one page.
 pub const MAX_UPLOADS: usize = 1000;
-/// What uploads or parts were given to keep may be long: an answer that has so many bytes of it ends, and more follow.
+/// The total size of rows, in bytes, at which a page ends early. Properties of uploads and parts can be large.
 const MAX_BYTES: usize = 1 << 20;
-/// Rows read at a time.
+/// The number of rows in one read.
 const PAGE: usize = 128;
 
-/// Which uploads are asked for. What is empty does not count.
+/// The filter and position for listing uploads. Empty fields are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct UploadQuery<'a> {
     pub prefix: &'a [u8],
-    /// Uploads to keys with this behind the prefix are told as one prefix, which ends with it.
+    /// The delimiter. Keys that contain it after the prefix are grouped into a common prefix that ends with it.
     pub delimiter: &'a [u8],
-    /// Uploads to keys up to this are left out,
+    /// The key marker. Uploads to keys up to and including it are skipped.
     pub after: &'a [u8],
-    /// but for those to this very key whose ids are higher than this.
+    /// The id marker. If set, uploads to the key `after` with a greater id are included.
     pub after_id: Option<InodeId>,
     pub max: usize,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct UploadPage {
-    /// In the order of their keys, and those of one key in that of their beginning.
+    /// The items, sorted by key and then by creation order.
     pub items: Vec<UploadItem>,
     pub more: bool,
 }
@@ -40,26 +40,26 @@ pub enum UploadItem {
     Prefix(Vec<u8>),
 }
 
-/// An upload under way.
+/// A multipart upload in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Upload {
     pub key: Vec<u8>,
     pub id: InodeId,
     pub initiated: Timestamp,
-    /// Who began it.
+    /// The user who created the upload.
     pub uid: u32,
     pub gid: u32,
-    /// What was said when it was begun.
+    /// The opaque metadata that was supplied at creation.
     pub properties: Vec<u8>,
     /// The class of the object, if the upload names one.
     pub class: Option<ClassId>,
 }
 
-/// An upload, and some of its parts.
+/// An upload with one page of its parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Parts {
     pub upload: Upload,
-    /// In the order of their numbers.
+    /// The parts, sorted by number.
     pub parts: Vec<Part>,
     pub more: bool,
 }
@@ -74,7 +74,7 @@ pub struct Part {
     pub properties: Vec<u8>,
 }
 
-/// One page of the uploads of a bucket.
+/// Returns one page of the uploads of a bucket.
 pub fn uploads(
     view: &impl View,
     caller: Caller<'_>,
@@ -100,10 +100,10 @@ pub fn uploads(
         for (row_key, value) in rows {
             let (_, name, id) = key::upload_of(&row_key)?;
             range.from = key::successor(&row_key);
-            let rolled = rolled_up(name, query).map(<[u8]>::to_vec);
-            let item = match rolled {
+            let common = common_prefix(name, query).map(<[u8]>::to_vec);
+            let item = match common {
                 Some(prefix) => {
-                    // Whatever else has that prefix says nothing more.
+                    // Skip the remaining keys with this prefix.
                     range.from = key::uploads(record.inode, &prefix).to;
                     (prefix.as_slice() > query.after).then_some(UploadItem::Prefix(prefix))
                 }
@@ -132,17 +132,17 @@ pub fn uploads(
     }
 }
 
-/// The first row that may be told of, if a marker says so.
+/// Returns the first row key after the markers of the query, or `None` if it has no key marker.
 fn start(directory: InodeId, query: &UploadQuery<'_>) -> Option<Vec<u8>> {
     match (query.after, query.after_id) {
         (b"", _) => None,
         (after, Some(id)) => Some(key::successor(&key::upload(directory, after, id))),
-        (after, None) => Some(key::behind_uploads(directory, after)),
+        (after, None) => Some(key::after_uploads(directory, after)),
     }
 }
 
-/// The common prefix that stands for a key, if one does.
-fn rolled_up<'k>(name: &'k [u8], query: &UploadQuery<'_>) -> Option<&'k [u8]> {
+/// Returns the common prefix into which a key is grouped, if any.
+fn common_prefix<'k>(name: &'k [u8], query: &UploadQuery<'_>) -> Option<&'k [u8]> {
     let UploadQuery { prefix, delimiter, .. } = *query;
     if delimiter.is_empty() {
         return None;
@@ -156,7 +156,7 @@ fn upload_of(name: &[u8], id: InodeId, row: UploadRow) -> Upload {
     Upload { key: name.to_vec(), id, initiated, uid, gid, properties, class }
 }
 
-/// An upload, and at most `limit` of its parts that follow the number `after`.
+/// Returns an upload and at most `limit` of its parts with numbers greater than `after`.
 pub fn parts(
     view: &impl View,
     caller: Caller<'_>,
@@ -165,7 +165,7 @@ pub fn parts(
     limit: usize,
 ) -> Result<Parts, QueryError> {
     let (bucket, key, row) = upload::find(view, caller, name)?;
-    upload::check_look(view, caller, &bucket, &key, &row)?;
+    upload::check_list_parts(view, caller, &bucket, &key, &row)?;
     let limit = limit.min(MAX_UPLOADS);
     let range = key::parts(name.id).after(key::part(name.id, after));
     let mut rows = view.page(&range, limit + 1)?;
@@ -187,17 +187,17 @@ pub fn parts(
     Ok(Parts { upload: upload_of(&name.key, name.id, row), parts, more })
 }
 
-/// An upload that has no future, as the leader names it.
+/// The identity of an upload for the leader to expire.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AbandonedUpload {
-    /// Of the bucket.
+    /// The directory of the bucket.
     pub directory: InodeId,
     pub key: Vec<u8>,
     pub id: InodeId,
 }
 
-/// Looks at no more than `limit` uploads behind `after`. Gives those begun at `before` or earlier, or whose bucket is gone,
-/// and where to go on, unless that was the last one.
+/// Scans at most `limit` uploads after `after`. Returns those that were created at or before `before` or whose bucket
+/// no longer exists, and the position to resume from, which is `None` at the end.
 pub fn abandoned_uploads(
     view: &impl View,
     after: Option<&AbandonedUpload>,

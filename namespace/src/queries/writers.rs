@@ -31,7 +31,7 @@ pub fn written_file(
     let lease = view.lease(inode)?.filter(|lease| session.is_some() && lease.writer == session);
     let lease = lease.ok_or(Error::LeaseLost { inode })?;
     if for_block {
-        let file = row.need_file()?;
+        let file = row.require_file()?;
         quota::check_room(view, slot.directory, file.block_size.get() * u64::from(file.replication))?;
     }
     Ok(WrittenFile { attributes: row.attributes(None), grant: lease.grant, has_streamed: lease.is_relayed.is_some() })

@@ -1,12 +1,12 @@
-//! Access keys: the names under which S3 clients sign, and whose requests they are.
+//! Validation of the access keys with which S3 clients sign requests.
 
 use crate::model::limits::MAX_ACTS_FOR;
 use crate::model::{AccessKeyRow, Error};
 use crate::rules::access::Caller;
 
-/// Bytes of an access key's name: AWS has 16 to 128, and people bring short ones along.
+/// The allowed length of an id, in bytes. AWS uses 16 to 128, but imported ids can be shorter.
 const ID_LENGTH: std::ops::RangeInclusive<usize> = 3..=128;
-/// Of the sealed secret.
+/// The maximum length of the sealed secret, in bytes.
 const MAX_SEALED: usize = 1024;
 const MAX_GROUPS: usize = 1024;
 
@@ -25,7 +25,8 @@ pub(crate) fn check(id: &str, row: &AccessKeyRow) -> Result<(), Error> {
     Ok(())
 }
 
-/// Keys are the superuser's to give, take and read: who has the sealed secret and its key can be its user.
+/// Fails unless the caller is a superuser. This also applies to reading, because a sealed secret and its sealing key
+/// suffice to impersonate the user.
 pub(crate) fn check_rights(caller: Caller<'_>, id: &str) -> Result<(), Error> {
     caller.check_superuser(|| format!("access key {id}"))
 }

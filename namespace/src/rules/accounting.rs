@@ -1,16 +1,18 @@
-//! The sums that every directory keeps over what lies below it (invariant 3).
+//! Maintains the usage that every directory stores for its subtree (invariant 3).
 
 use std::collections::BTreeMap;
 
 use types::InodeId;
 
-use crate::model::{AncestryProperty, Body, DirectoryRow, Rows, UsageChange, View, ViewError, holds_for_ancestry, key};
+use crate::model::{
+    AncestryProperty, DirectoryRow, InodeBody, Rows, UsageChange, View, ViewError, holds_for_ancestry, key,
+};
 use crate::rules::transaction::Transaction;
 
 /// A change of one directory's own entries.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct EntryCountChange {
-    /// Whether the times of the directory change: not when something below changed, and the entries did not.
+    /// Whether to update the times of the directory. Not set if only something deeper in the subtree changed.
     touched: bool,
     number: i64,
     subdirectories: i64,
@@ -18,38 +20,38 @@ pub(crate) struct EntryCountChange {
 
 impl EntryCountChange {
     pub(crate) const SAME: Self = Self { touched: false, number: 0, subdirectories: 0 };
-    /// One replaced or renamed: the number does not change.
+    /// An entry was replaced or renamed, so only the times change.
     pub(crate) const TOUCHED: Self = Self { touched: true, ..Self::SAME };
 
-    pub(crate) fn added(body: &Body) -> Self {
-        Self { touched: true, number: 1, subdirectories: i64::from(*body == Body::Directory) }
+    pub(crate) fn added(body: &InodeBody) -> Self {
+        Self { touched: true, number: 1, subdirectories: i64::from(*body == InodeBody::Directory) }
     }
 
-    pub(crate) fn removed(body: &Body) -> Self {
-        Self { touched: true, number: -1, subdirectories: -i64::from(*body == Body::Directory) }
+    pub(crate) fn removed(body: &InodeBody) -> Self {
+        Self { touched: true, number: -1, subdirectories: -i64::from(*body == InodeBody::Directory) }
     }
 
-    pub(crate) fn exchanged(old: &Body, new: &Body) -> Self {
+    pub(crate) fn exchanged(old: &InodeBody, new: &InodeBody) -> Self {
         let old = Self::removed(old);
         let new = Self::added(new);
         Self { touched: true, number: 0, subdirectories: old.subdirectories + new.subdirectories }
     }
 }
 
-/// Applies a change inside `directory` to its sums and to those of all directories above. In a removed tree it ends at
-/// the top of that.
+/// Applies a change inside `directory` to its usage and that of all its ancestors. In a removed subtree, it stops at
+/// the top of that subtree.
 pub(crate) fn account<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,
     entries: EntryCountChange,
     delta: UsageChange,
 ) -> Result<(), ViewError> {
-    if !entries.touched && delta.is_nothing() {
+    if !entries.touched && delta.is_zero() {
         return Ok(());
     }
     let Some(row) = txn.rows.directory(directory)? else { return Ok(()) };
     let mut at = add(txn, directory, row, entries, delta)?;
-    if delta.is_nothing() {
+    if delta.is_zero() {
         return Ok(());
     }
     if let Some(unsettled) = &mut txn.unsettled
@@ -101,7 +103,7 @@ pub(crate) fn settle<V: View>(
     Ok(())
 }
 
-/// Changes the sums of one directory, and returns its parent.
+/// Updates the usage of one directory, and returns its parent.
 fn add<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,
@@ -113,7 +115,7 @@ fn add<V: View>(
         row.mtime = txn.now;
         row.ctime = txn.now;
     }
-    // Stands in for what an old row does not count.
+    // A placeholder for old rows that have no subdirectory count.
     let mut unknown = u64::from(u32::MAX);
     let mut protection = row.protection();
     let usage = &mut row.usage;
@@ -141,7 +143,8 @@ fn add<V: View>(
     Ok(row.parent)
 }
 
-/// A file below `directory` got longer, or wants another number of replicas.
+/// Applies a usage change that leaves the entries of `directory` unchanged, such as a new file length or replication
+/// factor.
 pub(crate) fn account_change<V: View>(
     txn: &mut Transaction<'_, V>,
     directory: InodeId,
@@ -159,9 +162,9 @@ pub(crate) fn account_guarded<V: View>(
     account_change(txn, directory, UsageChange { guarded, ..UsageChange::default() })
 }
 
-/// Something below `from` counts below `to` from now on, although nobody moved it there. The sums of `from` are the
-/// caller's, as for any name that goes.
-pub(crate) fn hand_over<V: View>(
+/// Adds usage to `to` after a file's counting directory has changed from `from`, and exempts it from quotas. The caller
+/// subtracts it from `from`, as for any removed name.
+pub(crate) fn transfer_usage<V: View>(
     txn: &mut Transaction<'_, V>,
     from: InodeId,
     to: InodeId,
@@ -172,7 +175,7 @@ pub(crate) fn hand_over<V: View>(
         let mut at = directory;
         while let Some(row) = txn.rows.directory(at)? {
             if row.quota.is_some() {
-                txn.note_handed_over(at, delta.files, delta.raw_bytes);
+                txn.record_transferred_usage(at, delta.files, delta.raw_bytes);
             }
             at = row.parent;
         }

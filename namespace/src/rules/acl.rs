@@ -1,60 +1,60 @@
 //! Permissions by mode or access control list, and what new objects inherit. As on Linux, see acl(5).
 //!
-//! 1. A list that says no more than the mode is not kept. Where one is kept, the mode shows it.
-//! 2. The first that fits decides: the owner, a user by name, a group with all that is asked for, others. The mask bounds
-//!    all but the owner and others.
-//! 3. What is made in a directory with a default list gets that list, less what the mode that was asked for lacks, and
-//!    loses nothing to a umask; a new directory gets it as its default list too.
+//! 1. A list that is equivalent to a mode is not stored. If a list is stored, the mode mirrors it.
+//! 2. The first matching class decides: the owner, a named user, the groups, others. One group entry must grant all
+//!    requested permissions. The mask limits all entries except those of the owner and others.
+//! 3. A new inode in a directory with a default list inherits that list, limited by the requested mode but not by the
+//!    umask. A new directory also inherits it as its default list.
 
 use types::acl::{Acl, Permissions};
 
-use crate::model::{Body, InodeRow, Principal};
+use crate::model::{InodeBody, InodeRow, Principal};
 
 /// Read, write and execute of owner, group and others.
 pub(crate) const PERMISSIONS: u32 = 0o777;
 
-/// Whether what `row` is of grants the principal all that it asks for (invariant 2).
-pub(crate) fn grants(principal: &Principal, row: &InodeRow, asked: Permissions) -> bool {
+/// Returns whether the inode grants the principal all requested permissions (invariant 2).
+pub(crate) fn grants(principal: &Principal, row: &InodeRow, requested: Permissions) -> bool {
     let Some(acl) = &row.acl else {
-        // An owner has no more than the owner's bits.
+        // Only the owner bits apply to the owner, even if other bits grant more.
         let class = match principal.uid == row.uid {
             true => 6,
             false if principal.is_in(row.gid) => 3,
             false => 0,
         };
-        return Permissions::of_bits(row.mode >> class).contain(asked);
+        return Permissions::of_bits(row.mode >> class).contain(requested);
     };
     if principal.uid == row.uid {
-        return acl.owner().contain(asked);
+        return acl.owner().contain(requested);
     }
     let mask = acl.mask().unwrap_or(Permissions::ALL);
     if let Ok(at) = acl.users().binary_search_by_key(&principal.uid, |user| user.id) {
-        return acl.users()[at].permissions.and(mask).contain(asked);
+        return acl.users()[at].permissions.and(mask).contain(requested);
     }
-    let own = principal.is_in(row.gid).then(|| acl.group());
+    let owning_group = principal.is_in(row.gid).then(|| acl.group());
     let named = acl.groups().iter().filter(|group| principal.is_in(group.id)).map(|group| group.permissions);
-    let mut groups = own.into_iter().chain(named).peekable();
+    let mut groups = owning_group.into_iter().chain(named).peekable();
     match groups.peek() {
-        Some(_) => groups.any(|granted| granted.and(mask).contain(asked)),
-        None => acl.others().contain(asked),
+        Some(_) => groups.any(|granted| granted.and(mask).contain(requested)),
+        None => acl.others().contain(requested),
     }
 }
 
-/// Gives something new what its directory hands down (invariant 3).
-pub(crate) fn inherit(holder: &InodeRow, row: &mut InodeRow) {
+/// Applies the default list of the parent directory to a new inode (invariant 3).
+pub(crate) fn inherit(parent: &InodeRow, row: &mut InodeRow) {
     let withheld = row.withheld.take().unwrap_or(0);
-    let Some(default) = &holder.default_acl else { return };
+    let Some(default) = &parent.default_acl else { return };
     match row.body {
-        Body::Symlink(_) => return,
-        Body::Directory => row.default_acl = Some(default.clone()),
-        Body::File(_) | Body::Special(_) => {}
+        InodeBody::Symlink(_) => return,
+        InodeBody::Directory => row.default_acl = Some(default.clone()),
+        InodeBody::File(_) | InodeBody::Special(_) => {}
     }
     let acl = default.limited_to(row.mode | withheld);
     row.mode = row.mode & !PERMISSIONS | acl.mode();
     row.acl = extended(acl);
 }
 
-/// Invariant 1.
+/// Returns the list to store, or `None` if it is equivalent to a mode (invariant 1).
 pub(crate) fn extended(acl: Acl) -> Option<Box<Acl>> {
     acl.is_extended().then(|| Box::new(acl))
 }

@@ -2,7 +2,7 @@
 
 use types::acl::{ACCESS_ACL, Acl, DEFAULT_ACL};
 
-use crate::model::{Body, Error, InodeRow, XattrMode, path};
+use crate::model::{Error, InodeBody, InodeRow, XattrMode, path};
 use crate::rules::access::Caller;
 use crate::rules::acl::{self, PERMISSIONS};
 
@@ -13,7 +13,7 @@ pub(crate) enum AclKind {
 }
 
 impl AclKind {
-    /// The list that an extended attribute of this name stands for.
+    /// Returns the kind of list that an attribute name refers to, if any.
     pub(crate) fn of(name: &[u8]) -> Option<Self> {
         match name {
             ACCESS_ACL => Some(Self::Access),
@@ -37,60 +37,59 @@ impl AclKind {
     }
 }
 
-/// The names of the extended attributes that stand for lists.
+/// Returns the attribute names of the lists that the inode has.
 pub(crate) fn names(row: &InodeRow) -> impl Iterator<Item = Vec<u8>> {
     let both = [AclKind::Access, AclKind::Default].into_iter();
-    both.filter(|which| which.in_row(row).is_some()).map(|which| which.name().to_vec())
+    both.filter(|kind| kind.in_row(row).is_some()).map(|kind| kind.name().to_vec())
 }
 
-/// A list in the form of an extended attribute. Everybody who finds the object may see it.
-pub(crate) fn get(row: &InodeRow, which: AclKind, place: impl Fn() -> String) -> Result<Vec<u8>, Error> {
-    if matches!(row.body, Body::Symlink(_)) {
+/// Returns a list as an attribute value. This needs no permission on the inode itself.
+pub(crate) fn get(row: &InodeRow, kind: AclKind, place: impl Fn() -> String) -> Result<Vec<u8>, Error> {
+    if matches!(row.body, InodeBody::Symlink(_)) {
         return Err(Error::AclOfSymlink { place: place() });
     }
-    which
-        .in_row(row)
+    kind.in_row(row)
         .map(Acl::to_xattr)
-        .ok_or_else(|| Error::NoXattr { place: place(), name: path::show_xattr_name(which.name()) })
+        .ok_or_else(|| Error::NoXattr { place: place(), name: path::show_xattr_name(kind.name()) })
 }
 
-/// Whether the list may be there already, as for other attributes.
+/// Checks the precondition `mode` against the presence of the list, as for other attributes.
 pub(crate) fn check_presence(
     row: &InodeRow,
-    which: AclKind,
+    kind: AclKind,
     mode: XattrMode,
     place: impl Fn() -> String,
 ) -> Result<(), Error> {
-    let name = || path::show_xattr_name(which.name());
-    match (which.in_row(row), mode) {
+    let name = || path::show_xattr_name(kind.name());
+    match (kind.in_row(row), mode) {
         (Some(_), XattrMode::Create) => Err(Error::XattrExists { place: place(), name: name() }),
         (None, XattrMode::Replace) => Err(Error::NoXattr { place: place(), name: name() }),
         (Some(_) | None, _) => Ok(()),
     }
 }
 
-/// Sets a list that comes in the form of an extended attribute; one without entries takes it away. It is the owner's to
-/// change. The mode follows, and loses setgid where the caller could not set that.
+/// Sets a list from an attribute value, or removes it if the value has no entries. Only the owner may do so. An access
+/// list also updates the mode, and clears setgid if the caller could not set it.
 pub(crate) fn set(
     caller: Caller<'_>,
     row: &mut InodeRow,
-    which: AclKind,
+    kind: AclKind,
     value: &[u8],
     place: impl Fn() -> String,
 ) -> Result<(), Error> {
     let acl = Acl::of_xattr(value).map_err(|reason| Error::BadAcl { place: place(), reason: reason.to_string() })?;
-    let Some(acl) = acl else { return remove(caller, row, which, place) };
-    if matches!(row.body, Body::Symlink(_)) {
+    let Some(acl) = acl else { return remove(caller, row, kind, place) };
+    if matches!(row.body, InodeBody::Symlink(_)) {
         return Err(Error::AclOfSymlink { place: place() });
     }
-    if which == AclKind::Default && row.body != Body::Directory {
+    if kind == AclKind::Default && row.body != InodeBody::Directory {
         return Err(Error::DefaultAclOfFile { place: place() });
     }
     caller.check_owner(row, &place)?;
-    match which {
+    match kind {
         AclKind::Default => row.default_acl = Some(Box::new(acl)),
         AclKind::Access => {
-            row.mode = caller.settable(row.mode & !PERMISSIONS | acl.mode(), row.gid);
+            row.mode = caller.permitted_mode(row.mode & !PERMISSIONS | acl.mode(), row.gid);
             row.withheld = None;
             row.acl = acl::extended(acl);
         }
@@ -98,21 +97,21 @@ pub(crate) fn set(
     Ok(())
 }
 
-/// Takes a list away, if there is one; what the mode shows stays.
+/// Removes a list if it exists. The mode is unchanged.
 pub(crate) fn remove(
     caller: Caller<'_>,
     row: &mut InodeRow,
-    which: AclKind,
+    kind: AclKind,
     place: impl Fn() -> String,
 ) -> Result<(), Error> {
-    if matches!(row.body, Body::Symlink(_)) {
+    if matches!(row.body, InodeBody::Symlink(_)) {
         return Err(Error::AclOfSymlink { place: place() });
     }
-    if which == AclKind::Default && row.body != Body::Directory {
+    if kind == AclKind::Default && row.body != InodeBody::Directory {
         return Ok(());
     }
     caller.check_owner(row, &place)?;
-    match which {
+    match kind {
         AclKind::Default => row.default_acl = None,
         AclKind::Access => row.acl = None,
     }

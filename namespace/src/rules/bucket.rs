@@ -1,11 +1,11 @@
-//! Buckets and keys: the names that objects have for S3, on the same directories and files.
+//! Maps S3 buckets and keys onto directories and files.
 //!
-//! 1. A bucket is a directory with a record; a key is a path below it, and means one inode or none. A key that ends with a
-//!    slash means a directory.
-//! 2. Nothing is rewritten: an empty component, `.`, `..` or a NUL in a key is refused.
-//! 3. A directory that was made only because a key needed it is *implicit*: it is no object itself, and goes with the last
-//!    object in it that is removed by its key.
-//! 4. An etag given by a writer holds as long as the content is the one that it was given for.
+//! 1. A bucket is a directory with a bucket row. A key is a path below it, and refers to at most one inode. A key that
+//!    ends with a slash refers to a directory.
+//! 2. Keys are not normalized: an empty component, `.`, `..` or a NUL is refused.
+//! 3. A directory that was created only because a key needed it is *implicit*. It is not an object, and it is removed
+//!    when the last object in it is deleted by key.
+//! 4. An etag supplied by a writer is valid until the content changes.
 //! 5. From level 3 on, whatever is listed is an object: a symbolic link holds its target, and a special file is empty.
 
 use minicbor::{Decode, Encode};
@@ -13,34 +13,34 @@ use types::{ClusterLevel, InodeId, Path, PathError};
 
 use crate::model::limits::MAX_XATTR_VALUE;
 use crate::model::{
-    Attribute, Body, BucketRow, Condition, DirectoryRow, EntryRef, Error, InodeRow, Outcome, Right, Rows, View,
+    Attribute, BucketRow, Condition, DirectoryRow, EntryRef, Error, InodeBody, InodeRow, Outcome, Right, Rows, View,
     ViewError, Where, XattrMode, codec, key,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree, xattr};
 
-/// Of a key, in bytes, as for S3 itself.
+/// The maximum length of a key, in bytes, as in S3.
 pub(crate) const MAX_KEY: usize = 1024;
-/// Of a bucket's name.
+/// The maximum length of a bucket name.
 pub(crate) const MAX_BUCKET: usize = 63;
 pub(crate) const MIN_BUCKET: usize = 3;
 
 /// The level from which keys refer to exactly what listings show.
 const KEYS_AS_LISTED: ClusterLevel = ClusterLevel::new(3);
-/// The most empty directories that one object can replace.
+/// The maximum number of empty directories that one object can replace.
 const MAX_UNLISTED: usize = 128;
 
 /// The attribute of a file that holds an [`EtagRow`].
 const ETAG: &[u8] = b"trusted.s3.etag";
-/// The attribute that holds what the writer of an object wants kept with it.
+/// The attribute that holds the opaque metadata of an object.
 pub(crate) const PROPERTIES: &[u8] = b"trusted.s3.properties";
 /// The attribute that holds the tags of an object.
 pub(crate) const TAGS: &[u8] = b"user.s3.tags";
-/// What an object without content has.
+/// The etag of an empty object.
 const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
-/// An etag, and the content that it was made for.
+/// An etag with the version of the content for which it is valid.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 struct EtagRow {
     #[n(0)]
@@ -50,21 +50,21 @@ struct EtagRow {
     changes: u64,
 }
 
-/// A key in its parts.
+/// A parsed object key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Key {
+pub(crate) struct ObjectKey {
     bucket: String,
     pub(crate) path: Path,
-    /// It ends with a slash.
+    /// Whether the key ends with a slash.
     pub(crate) is_directory: bool,
 }
 
-impl Key {
-    /// Reads a key as it is (invariant 2).
+impl ObjectKey {
+    /// Parses a key without normalizing it (invariant 2).
     pub(crate) fn parse(bucket: &str, bytes: &[u8]) -> Result<Self, Error> {
-        let refused = |reason: String| {
-            let shown = &bytes[..bytes.len().min(200)];
-            Error::BadKey { key: String::from_utf8_lossy(shown).into_owned(), reason }
+        let invalid = |reason: String| {
+            let prefix = &bytes[..bytes.len().min(200)];
+            Error::BadKey { key: String::from_utf8_lossy(prefix).into_owned(), reason }
         };
         if bytes.len() > MAX_KEY {
             let reason = PathError::PathTooLong { length: bytes.len() }.to_string();
@@ -75,9 +75,9 @@ impl Key {
             None => (bytes, false),
         };
         if names.split(|byte| *byte == b'/').any(<[u8]>::is_empty) {
-            return Err(refused(PathError::EmptyName.to_string()));
+            return Err(invalid(PathError::EmptyName.to_string()));
         }
-        let path = Path::parse(names).map_err(|reason| refused(reason.to_string()))?;
+        let path = Path::parse(names).map_err(|reason| invalid(reason.to_string()))?;
         Ok(Self { bucket: bucket.to_owned(), path, is_directory })
     }
 
@@ -90,18 +90,18 @@ impl Key {
         [&self.path.to_bytes()[1..], if self.is_directory { b"/" } else { b"" }].concat()
     }
 
-    /// As error messages show it.
+    /// Formats the bucket and key for error messages.
     pub(crate) fn show(&self) -> String {
         self.show_names(self.path.names().len())
     }
 
     pub(crate) fn show_names(&self, count: usize) -> String {
-        let mut shown = self.bucket.clone();
+        let mut text = self.bucket.clone();
         for name in &self.path.names()[..count] {
-            shown.push('/');
-            shown.push_str(&name.to_string());
+            text.push('/');
+            text.push_str(&name.to_string());
         }
-        shown
+        text
     }
 
     pub(crate) fn place(&self, bucket: &BucketRow) -> Where {
@@ -109,31 +109,31 @@ impl Key {
     }
 }
 
-/// A bucket that the caller can get to.
+/// Returns a bucket. Fails if it does not exist or the caller cannot search the path to it.
 pub(crate) fn open(view: &impl View, caller: Caller<'_>, name: &str) -> Outcome<BucketRow> {
     let bucket = find(view, name)?.ok_or_else(|| Error::NoSuchBucket { bucket: name.to_owned() })?;
-    caller.check_way(view, bucket.inode)?;
+    caller.check_ancestors(view, bucket.inode)?;
     Ok(bucket)
 }
 
-/// A bucket whose directory is still there.
+/// Returns a bucket, or `None` if it does not exist or its directory was removed.
 pub(crate) fn find(view: &impl View, name: &str) -> Result<Option<BucketRow>, ViewError> {
     let Some(bucket) = view.row::<BucketRow>(&key::bucket(name))? else { return Ok(None) };
     Ok(if resolve::is_attached(view, bucket.inode)? { Some(bucket) } else { None })
 }
 
-/// The object at a key, if there is one.
+/// Returns the entry and inode of the object at a key, if there is one.
 pub(crate) fn lookup(
     view: &impl View,
     caller: Caller<'_>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<Option<(EntryRef, InodeRow)>> {
     let Some((last, parents)) = key.path.names().split_last() else { return Ok(None) };
     let mut directory = bucket.inode;
     for (at, name) in parents.iter().enumerate() {
         directory = match view.entry(directory, name.as_bytes())? {
-            Some(row) if row.body == Body::Directory => {
+            Some(row) if row.body == InodeBody::Directory => {
                 caller.check(&row, Right::Search, || key.show_names(at + 1))?;
                 row.inode
             }
@@ -142,9 +142,9 @@ pub(crate) fn lookup(
     }
     let Some(row) = view.entry(directory, last.as_bytes())? else { return Ok(None) };
     let is_object = match row.body {
-        Body::File(_) => !key.is_directory,
-        Body::Symlink(_) | Body::Special(_) => !key.is_directory && has_keys_as_listed(view)?,
-        Body::Directory => key.is_directory && !view.need::<DirectoryRow>(&key::directory(row.inode))?.implicit,
+        InodeBody::File(_) => !key.is_directory,
+        InodeBody::Symlink(_) | InodeBody::Special(_) => !key.is_directory && has_keys_as_listed(view)?,
+        InodeBody::Directory => key.is_directory && !view.require::<DirectoryRow>(&key::directory(row.inode))?.implicit,
     };
     Ok(is_object.then(|| (EntryRef { directory, name: last.as_bytes().to_vec() }, row)))
 }
@@ -153,31 +153,32 @@ fn has_keys_as_listed(view: &impl View) -> Result<bool, ViewError> {
     Ok(view.system()?.is_some_and(|system| system.level >= KEYS_AS_LISTED))
 }
 
-/// The etag of what an inode holds now.
+/// Returns the etag of the current content of an inode.
 pub(crate) fn etag(row: &InodeRow) -> Result<String, ViewError> {
     let file = match &row.body {
-        Body::File(file) => file,
-        Body::Symlink(_) => return Ok(format!("{}-0", row.inode.get())),
-        Body::Directory | Body::Special(_) => return Ok(EMPTY_ETAG.to_owned()),
+        InodeBody::File(file) => file,
+        InodeBody::Symlink(_) => return Ok(format!("{}-0", row.inode.get())),
+        InodeBody::Directory | InodeBody::Special(_) => return Ok(EMPTY_ETAG.to_owned()),
     };
-    if let Some(given) = given_etag(row)?.filter(|given| given.changes == file.changes) {
-        return Ok(given.etag);
+    if let Some(etag_row) = stored_etag(row)?.filter(|etag_row| etag_row.changes == file.changes) {
+        return Ok(etag_row.etag);
     }
     Ok(format!("{}-{}", row.inode.get(), file.changes))
 }
 
-/// Whether what was given with the content still belongs to it (invariant 4).
-pub(crate) fn is_as_given(row: &InodeRow) -> Result<bool, ViewError> {
-    let Body::File(file) = &row.body else { return Ok(true) };
-    Ok(given_etag(row)?.is_some_and(|given| given.changes == file.changes))
+/// Returns whether the content is unchanged since its writer supplied an etag (invariant 4). Always `true` for
+/// non-files.
+pub(crate) fn has_original_content(row: &InodeRow) -> Result<bool, ViewError> {
+    let InodeBody::File(file) = &row.body else { return Ok(true) };
+    Ok(stored_etag(row)?.is_some_and(|etag_row| etag_row.changes == file.changes))
 }
 
-/// What the writer of an object wanted kept with it.
+/// Returns the opaque metadata of an object, which is empty if it has none.
 pub(crate) fn properties(view: &impl View, row: &InodeRow) -> Result<Vec<u8>, ViewError> {
     xattr::stored(view, row, PROPERTIES).map(Option::unwrap_or_default)
 }
 
-fn given_etag(row: &InodeRow) -> Result<Option<EtagRow>, ViewError> {
+fn stored_etag(row: &InodeRow) -> Result<Option<EtagRow>, ViewError> {
     let found = row.xattrs.iter().flatten().find(|xattr| xattr.name == ETAG);
     match found.and_then(|xattr| xattr.value.as_ref()) {
         Some(value) => Ok(Some(codec::decode(ETAG, value)?)),
@@ -185,8 +186,8 @@ fn given_etag(row: &InodeRow) -> Result<Option<EtagRow>, ViewError> {
     }
 }
 
-/// Gives a file that is about to be placed its etag and what else belongs to it. The etag comes first: it must be short
-/// enough to stand in the row, where listings find it.
+/// Stores the etag, properties and attributes of a new object. The etag is stored first, so that it fits into the inode
+/// row, where listings read it.
 pub(crate) fn describe<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &mut InodeRow,
@@ -195,9 +196,9 @@ pub(crate) fn describe<V: View>(
     attributes: &[Attribute],
     place: impl Fn() -> String,
 ) -> Outcome<()> {
-    if let (Some(etag), Body::File(file)) = (etag, &row.body) {
-        let given = codec::encode(&EtagRow { etag: etag.to_owned(), changes: file.changes });
-        xattr::put(txn, row, ETAG, &given);
+    if let (Some(etag), InodeBody::File(file)) = (etag, &row.body) {
+        let etag_row = codec::encode(&EtagRow { etag: etag.to_owned(), changes: file.changes });
+        xattr::put(txn, row, ETAG, &etag_row);
     }
     if properties.len() > MAX_XATTR_VALUE {
         let name = String::from_utf8_lossy(PROPERTIES).into_owned();
@@ -213,8 +214,9 @@ pub(crate) fn describe<V: View>(
     Ok(())
 }
 
-/// Refuses unless `condition` holds of what is at a key. There is nothing to match where there is nothing.
-pub(crate) fn check(condition: Option<&Condition>, found: Option<&InodeRow>, key: &Key) -> Outcome<()> {
+/// Fails unless `condition` holds for the object `found`. A condition that needs an object fails with `NotFound` if
+/// there is none.
+pub(crate) fn check(condition: Option<&Condition>, found: Option<&InodeRow>, key: &ObjectKey) -> Outcome<()> {
     let failed = || Error::PreconditionFailed { place: key.show() };
     match (condition, found) {
         (None, _) | (Some(Condition::Absent), None) | (Some(Condition::Exists), Some(_)) => Ok(()),
@@ -232,11 +234,11 @@ pub(crate) fn check(condition: Option<&Condition>, found: Option<&InodeRow>, key
     }
 }
 
-/// The slot of a key, whose missing directories are made (invariant 3).
+/// Returns the slot of a key, and creates its missing parents as implicit directories (invariant 3).
 pub(crate) fn slot_of<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     owner: (u32, u32),
 ) -> Outcome<EntryRef> {
     let names = key.path.names();
@@ -244,7 +246,7 @@ pub(crate) fn slot_of<V: View>(
     let mut directory = bucket.inode;
     for (at, name) in parents.iter().enumerate() {
         directory = match txn.rows.entry(directory, name.as_bytes())? {
-            Some(row) if row.body == Body::Directory => {
+            Some(row) if row.body == InodeBody::Directory => {
                 txn.caller.check(&row, Right::Search, || key.show_names(at + 1))?;
                 row.inode
             }
@@ -252,20 +254,20 @@ pub(crate) fn slot_of<V: View>(
             None => {
                 txn.caller.check_add(&txn.rows, directory, || key.show_names(at))?;
                 let slot = EntryRef { directory, name: name.as_bytes().to_vec() };
-                let made = tree::add_directory(txn, &slot, tree::parent(owner))?;
-                set_implicit(txn, made.inode, true)?;
-                made.inode
+                let created = tree::add_directory(txn, &slot, tree::parent(owner))?;
+                set_implicit(txn, created.inode, true)?;
+                created.inode
             }
         };
     }
     Ok(EntryRef { directory, name: last.as_bytes().to_vec() })
 }
 
-/// As [`slot_of`], for a file. Removes a directory in the slot that no listing shows.
+/// Like [`slot_of`], but for a file: also removes a directory in the slot that no listing shows.
 pub(crate) fn slot_for_file<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     owner: (u32, u32),
 ) -> Outcome<EntryRef> {
     let slot = slot_of(txn, bucket, key, owner)?;
@@ -281,18 +283,18 @@ pub(crate) fn slot_for_file<V: View>(
 ///
 /// Another interface leaves such a tree when it removes the last file below a prefix.
 pub(crate) fn unlisted_tree(view: &impl View, top: &InodeRow) -> Result<Option<Vec<InodeId>>, ViewError> {
-    if top.body != Body::Directory || !has_keys_as_listed(view)? {
+    if top.body != InodeBody::Directory || !has_keys_as_listed(view)? {
         return Ok(None);
     }
     let mut tree = vec![top.inode];
     let mut next = 0;
     while let Some(&directory) = tree.get(next) {
-        if !view.need::<DirectoryRow>(&key::directory(directory))?.is_disposable() {
+        if !view.require::<DirectoryRow>(&key::directory(directory))?.is_disposable() {
             return Ok(None);
         }
         for (key, value) in view.page(&key::entries(directory), MAX_UNLISTED)? {
             let row = view.entry_of(&key, &value)?;
-            if row.body != Body::Directory || tree.len() == MAX_UNLISTED {
+            if row.body != InodeBody::Directory || tree.len() == MAX_UNLISTED {
                 return Ok(None);
             }
             tree.push(row.inode);
@@ -303,14 +305,15 @@ pub(crate) fn unlisted_tree(view: &impl View, top: &InodeRow) -> Result<Option<V
 }
 
 impl DirectoryRow {
-    /// Whether it exists only for the keys in it. One that has a policy, snapshots or versioning was made for more than these.
+    /// Returns whether the directory exists only for the keys in it. One with a policy, snapshots or versioning does
+    /// not.
     const fn is_disposable(&self) -> bool {
         self.implicit && self.policy.is_none() && self.protection.is_none()
     }
 }
 
 fn remove_directory<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<()> {
-    let row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
+    let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     let (entry, _) = access::directory_entry(&txn.rows, directory)?;
     let place = Where { base: directory, path: Vec::new() };
     let slot = EntryRef { directory: row.parent, name: row.name };
@@ -323,19 +326,19 @@ pub(crate) fn set_implicit<V: View>(
     directory: InodeId,
     implicit: bool,
 ) -> Result<(), ViewError> {
-    let row: DirectoryRow = txn.rows.need(&key::directory(directory))?;
+    let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     if row.implicit != implicit {
         txn.put_directory(directory, &DirectoryRow { implicit, ..row });
     }
     Ok(())
 }
 
-/// Removes implicit directories that have become empty, from `directory` up to `top`, which stays. One that the caller may
-/// not remove stays, with those above it.
+/// Removes empty implicit directories from `directory` up to, but excluding, `top`. Stops at the first one that the
+/// caller may not remove.
 pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, top: InodeId, directory: InodeId) -> Outcome<()> {
     let mut at = directory;
     while at != top {
-        let row: DirectoryRow = txn.rows.need(&key::directory(at))?;
+        let row: DirectoryRow = txn.rows.require(&key::directory(at))?;
         if !row.is_disposable() || row.usage.entries > 0 {
             break;
         }

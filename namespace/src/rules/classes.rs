@@ -48,7 +48,7 @@ pub(crate) fn change_file<V: View>(
     class: Option<ClassId>,
     (offset, limit): (u64, usize),
 ) -> Result<Option<u64>, ViewError> {
-    let file = row.need_file_mut()?;
+    let file = row.require_file_mut()?;
     if file.class != class {
         (file.class, file.ctime) = (class, txn.now);
         home.put(txn, row);
@@ -65,7 +65,7 @@ pub(crate) fn change_blocks<V: View>(
     class: Option<ClassId>,
 ) -> Result<(), ViewError> {
     for block in blocks {
-        let row: BlockRow = txn.rows.need(&key::block(block))?;
+        let row: BlockRow = txn.rows.require(&key::block(block))?;
         if row.class != class {
             txn.put_block(block, &BlockRow { class, ..row });
         }
@@ -83,7 +83,7 @@ pub(crate) fn extents_from(
     // A compaction between two steps may have joined extents on both sides of the offset.
     let reaching = extents::before(view, inode, offset)?.filter(|(start, extent)| start + extent.length.get() > offset);
     let from = key::extent(inode, reaching.map_or(offset, |(start, _)| start));
-    let mut page = view.page(&key::Range { from, ..key::extents(inode) }, limit + 1)?;
+    let mut page = view.page(&key::KeyRange { from, ..key::extents(inode) }, limit + 1)?;
     let next = if page.len() > limit { page.pop() } else { None };
     let found = page.iter().map(|(key, value)| codec::decode(key, value)).collect::<Result<_, _>>()?;
     Ok((found, next.map(|(key, _)| key::offset_of(&key)).transpose()?))

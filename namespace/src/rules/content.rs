@@ -1,14 +1,14 @@
-//! The content of a file as whoever may write it changes it, without holding its lease.
+//! Changes to the content of a file that need write permission but no lease.
 //!
-//! How it is stored follows from what is asked, and from nothing else:
+//! The representation of the content depends only on the commands:
 //!
-//! 1. A file stored inline stays so under edits that bring bytes, holes and truncation, while it is no longer than the
-//!    limit that the command carries. So does a file without extents whose writer never asked for a block: an empty one.
-//! 2. Edits that bring blocks, and cloned or appended extents, make a file one of blocks. What it held inline must be
-//!    covered by them, or be nothing: it is never turned into a block here.
-//! 3. A file stored in blocks stays so, and takes no bytes.
+//! 1. An inline file stays inline under byte edits, hole punching and truncation, as long as it fits the limit in the
+//!    command. A file without extents whose writer never allocated a block counts as an empty inline file.
+//! 2. Block edits, clones and concatenation convert a file to blocks. They must overwrite all inline content, because
+//!    this crate never turns inline bytes into a block.
+//! 3. A file stored in blocks stays in blocks, and refuses byte edits.
 //!
-//! Each refusal names the way out. A writer with a lease of its own keeps everybody else from the file.
+//! Each error includes a remedy. While a session holds the lease, no other session can change the file.
 
 use std::time::Duration;
 
@@ -16,8 +16,8 @@ use types::{ByteSize, InodeId};
 
 use crate::model::limits::{MAX_EXTENTS, MAX_FILE, MAX_INLINE};
 use crate::model::{
-    Body, ContentTerms, Data, Error, FileBody, InodeRow, LeaseRow, Outcome, Reply, Right, Rows, UsageChange, View,
-    Where, key, path,
+    ContentTerms, Error, FileBody, FileData, InodeBody, InodeRow, LeaseRow, Outcome, Reply, Right, Rows, UsageChange,
+    View, Where, key, path,
 };
 use crate::rules::extents::Splice;
 use crate::rules::home::InodeLocation;
@@ -30,7 +30,8 @@ impl ContentTerms {
     }
 }
 
-pub(crate) struct Content {
+/// A file that is loaded for a change of its content.
+pub(crate) struct ContentEditor {
     pub(crate) row: InodeRow,
     pub(crate) home: InodeLocation,
     counted: UsageChange,
@@ -40,9 +41,9 @@ pub(crate) struct Content {
     keeps_bytes: Option<bool>,
 }
 
-impl Content {
-    /// A file that the caller may change. The session that holds its lease may too, between blocks. A named writer needs
-    /// the lease, and no other right.
+impl ContentEditor {
+    /// Loads a file that the caller may change. The lease holder may change it too, unless a block is open. A named
+    /// writer needs the lease, and no other permission.
     pub(crate) fn to_change<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
         let content = Self::find(txn, place)?;
         if txn.gateway.is_some() {
@@ -50,7 +51,8 @@ impl Content {
             let lease = content.lease(txn)?.filter(|lease| Some(lease.session) == txn.session);
             return content.check_no_open_block(Some(lease.ok_or(Error::LeaseLost { inode })?));
         }
-        // An owner who has the file open was let in when it was opened, maybe as who made it, whatever its mode says.
+        // An owner with an open handle was authorized at open, possibly as the creator, so the mode is not checked
+        // again.
         let is_open = match txn.session {
             Some(session) => txn.rows.get(&key::handle(content.row.inode, session))?.is_some(),
             None => false,
@@ -69,7 +71,7 @@ impl Content {
         }
     }
 
-    /// A file whose extents the caller may share: nothing of them is being written.
+    /// Loads a file whose extents are to be shared. Fails if the caller cannot read it or a block is open.
     pub(crate) fn to_share<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
         let content = Self::find(txn, place)?;
         txn.caller.check(&content.row, Right::Read, || path::show(place))?;
@@ -84,19 +86,19 @@ impl Content {
 
     fn find<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
         let (home, row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
-        if !matches!(row.body, Body::File(_)) {
+        if !matches!(row.body, InodeBody::File(_)) {
             return Err(resolve::not_a_file(place, &row)?.into());
         }
         Self::new(home, row)
     }
 
     fn new(home: InodeLocation, row: InodeRow) -> Outcome<Self> {
-        let file = row.need_file()?;
+        let file = row.require_file()?;
         Ok(Self { counted: UsageChange::file(file), old_length: file.length.get(), keeps_bytes: None, home, row })
     }
 
     fn lease<V: View>(&self, txn: &Transaction<'_, V>) -> Outcome<Option<LeaseRow>> {
-        let writing = self.row.need_file()?.writing;
+        let writing = self.row.require_file()?.writing;
         Ok(if writing { txn.rows.lease(self.row.inode)? } else { None })
     }
 
@@ -108,46 +110,48 @@ impl Content {
     }
 
     pub(crate) fn file(&self) -> Outcome<&FileBody> {
-        Ok(self.row.need_file()?)
+        Ok(self.row.require_file()?)
     }
 
-    /// The bytes of a file that is stored inline or could be: one that never had an extent, nor a block of its writer.
+    /// Returns the inline content, or `None` for a file in blocks. A file without extents whose writer never allocated
+    /// a block counts as empty inline content.
     pub(crate) fn inline(&self) -> Outcome<Option<&[u8]>> {
         Ok(match &self.file()?.data {
-            Data::Inline { content, .. } => Some(content),
-            Data::Blocks { next_block: 0, extents: 0 } => Some(&[]),
-            Data::Blocks { .. } => None,
+            FileData::Inline { content, .. } => Some(content),
+            FileData::Blocks { next_block: 0, extents: 0 } => Some(&[]),
+            FileData::Blocks { .. } => None,
         })
     }
 
-    /// Whether it is a file of blocks already, or holds nothing that would stand in the way of becoming one. Bytes that
-    /// are overwritten, `covered` from the start on, do not.
+    /// Fails if the file has inline content beyond the first `covered` bytes, which the change overwrites. A conversion
+    /// to blocks would lose that content.
     pub(crate) fn check_can_hold_extents(&self, covered: u64) -> Outcome<()> {
         match &self.file()?.data {
-            Data::Inline { content, .. } if (content.len() as u64) > covered => {
+            FileData::Inline { content, .. } if (content.len() as u64) > covered => {
                 let length = ByteSize::new(content.len() as u64);
                 Err(Error::InlineInTheWay { inode: self.row.inode, length }.into())
             }
-            Data::Inline { .. } | Data::Blocks { .. } => Ok(()),
+            FileData::Inline { .. } | FileData::Blocks { .. } => Ok(()),
         }
     }
 
-    /// Refuses unless the file holds exactly this inline: a writer that turns it into a block must not lose what another
-    /// wrote meanwhile. Such a conversion does not count as a rewrite.
+    /// Fails unless the inline content equals `expected`, so that a writer that converts it to a block cannot lose a
+    /// concurrent write. Such a conversion does not count as a rewrite.
     pub(crate) fn check_inline(&mut self, expected: &[u8]) -> Outcome<()> {
         self.keeps_bytes = Some(true);
         let inode = self.row.inode;
         match &self.file()?.data {
-            Data::Inline { content, .. } if content == expected => Ok(()),
-            Data::Inline { content, .. } => {
+            FileData::Inline { content, .. } if content == expected => Ok(()),
+            FileData::Inline { content, .. } => {
                 Err(Error::InlineInTheWay { inode, length: ByteSize::new(content.len() as u64) }.into())
             }
-            Data::Blocks { .. } => Err(Error::StoredInBlocks { inode }.into()),
+            FileData::Blocks { .. } => Err(Error::StoredInBlocks { inode }.into()),
         }
     }
 
-    /// Refuses bytes for a file of blocks, and more than are stored inline. Gives the content to change.
-    pub(crate) fn inline_of(&self, length: u64, terms: &ContentTerms) -> Outcome<Vec<u8>> {
+    /// Returns a copy of the inline content, resized to `length`. Fails if the file is stored in blocks or `length`
+    /// exceeds the inline limit.
+    pub(crate) fn resized_inline(&self, length: u64, terms: &ContentTerms) -> Outcome<Vec<u8>> {
         let limit = terms.inline_max();
         let Some(content) = self.inline()? else {
             return Err(Error::StoredInBlocks { inode: self.row.inode }.into());
@@ -163,13 +167,13 @@ impl Content {
     pub(crate) fn store_inline(&mut self, content: Vec<u8>) -> Outcome<()> {
         // Hadoop's client repeats the last partial chunk after each flush.
         self.keeps_bytes = self.inline()?.map(|old| content.starts_with(old));
-        let file = self.row.need_file_mut()?;
+        let file = self.row.require_file_mut()?;
         file.length = ByteSize::new(content.len() as u64);
         let next_block = match &file.data {
-            Data::Inline { next_block, .. } => *next_block,
-            Data::Blocks { .. } => None,
+            FileData::Inline { next_block, .. } => *next_block,
+            FileData::Blocks { .. } => None,
         };
-        file.data = Data::Inline { content, next_block };
+        file.data = FileData::Inline { content, next_block };
         Ok(())
     }
 
@@ -177,47 +181,47 @@ impl Content {
         self.splice_after(txn, Duration::from_nanos(terms.grace_nanos))
     }
 
-    /// A change of its extents; blocks that die with it leave the disks after `grace`.
+    /// Starts a change of the extents. The replicas of blocks that it frees are deleted after `grace`.
     pub(crate) fn splice_after<V: View>(&self, txn: &Transaction<'_, V>, grace: Duration) -> Outcome<Splice> {
         let file = self.file()?;
         let extents = match &file.data {
-            Data::Blocks { extents, .. } => {
+            FileData::Blocks { extents, .. } => {
                 (*extents, file.length.get().saturating_sub(file.holes.unwrap_or_default().get()))
             }
-            Data::Inline { .. } => (0, 0),
+            FileData::Inline { .. } => (0, 0),
         };
         let due = txn.now.saturating_add(grace);
         Ok(Splice::new(self.row.inode, extents, due, MAX_EXTENTS as usize))
     }
 
-    /// It has these extents from now on, and this length.
+    /// Records the result of a splice and the new file length in the inode row.
     pub(crate) fn store_extents(&mut self, splice: &Splice, length: u64) -> Outcome<()> {
-        let file = self.row.need_file_mut()?;
+        let file = self.row.require_file_mut()?;
         let next_block = match &file.data {
-            Data::Blocks { next_block, .. } => *next_block,
-            Data::Inline { next_block, .. } => next_block.unwrap_or(0),
+            FileData::Blocks { next_block, .. } => *next_block,
+            FileData::Inline { next_block, .. } => next_block.unwrap_or(0),
         };
         file.length = ByteSize::new(length);
-        file.data = Data::Blocks { next_block, extents: splice.extents };
+        file.data = FileData::Blocks { next_block, extents: splice.extents };
         file.holes = Some(ByteSize::new(length.saturating_sub(splice.held))).filter(|holes| *holes > ByteSize::ZERO);
         Ok(())
     }
 
-    /// Writes the file back, and the sums above it. Gives the answer: where the change began, and where to go on with
-    /// the rest of it.
+    /// Stores the file and updates the usage of its ancestors. The reply carries the `offset` of the change and the
+    /// position `next` at which to resume.
     pub(crate) fn save<V: View>(
         mut self,
         txn: &mut Transaction<'_, V>,
         terms: &ContentTerms,
         (offset, next): (u64, Option<u64>),
     ) -> Outcome<Reply> {
-        // As on Linux, nobody but the superuser changes what a privileged program is and leaves it privileged.
-        if terms.clear_suid || !txn.caller.is_unlimited() {
+        // As on Linux, a write by an unprivileged user clears setuid and setgid.
+        if terms.clear_suid || !txn.caller.is_superuser() {
             self.row.mode = access::without_privileges(self.row.mode);
         }
         xattr::drop_capabilities(txn, &mut self.row);
         let now = txn.now;
-        let file = self.row.need_file_mut()?;
+        let file = self.row.require_file_mut()?;
         file.changes += 1;
         if txn.level() >= FileBody::COUNTS_REWRITES && !self.keeps_bytes.unwrap_or(offset >= self.old_length) {
             *file.rewrites.get_or_insert(0) += 1;
@@ -232,12 +236,12 @@ impl Content {
         Ok(Reply::Written { attributes: self.row.attributes(None), offset, next })
     }
 
-    /// Writes the file back after a change of how it is stored, which nobody can see in it.
+    /// Stores the file after a change of its representation only. Times and usage are unchanged.
     pub(crate) fn save_unchanged<V: View>(self, txn: &mut Transaction<'_, V>) {
         self.home.put(txn, &self.row);
     }
 
-    /// The end of a range, if a file may be that long.
+    /// Returns the end of a range. Fails if it exceeds the maximum file length.
     pub(crate) fn end(&self, offset: u64, length: u64) -> Outcome<u64> {
         let end = offset.checked_add(length).filter(|end| *end <= MAX_FILE.get());
         Ok(end.ok_or(Error::FileTooLarge { inode: self.row.inode, limit: MAX_FILE })?)

@@ -1,8 +1,8 @@
-//! Finds the delegations that stand in the way of an operation. They are derived from the rows that it reads and writes, so a new
-//! operation cannot forget them.
+//! Finds the delegations that conflict with an operation. They are derived from the rows that it reads and writes, so a
+//! new operation cannot omit the check.
 //!
-//! 1. An operation conflicts with the delegation of a directory whose row or entries it reads. Whatever reaches an object below does so:
-//!    by a path it reads entries, and by an inode number the rows of all directories above.
+//! 1. An operation conflicts with the delegation of a directory whose row or entries it reads. Every access to a
+//!    descendant does so: a path lookup reads entries, and a lookup by inode reads the rows of all ancestors.
 //! 2. A command conflicts with all delegations below a directory that it moves or removes, or whose rights, quota or policy it changes.
 //!    From level 3 on, the same holds if it nearly fills the quota, changes its versioning or takes a snapshot of it.
 //! 3. An operation conflicts with the write journal of a file whose row it reads.
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use types::{ClusterLevel, InodeId, SessionId};
 
 use crate::model::{
-    Body, Delegation, DirectoryRow, EntryRow, InodeRow, Page, Row, Rows, View, ViewError, Write, codec, key,
+    Delegation, DirectoryRow, EntryRow, InodeBody, InodeRow, Page, Row, Rows, View, ViewError, Write, codec, key,
 };
 use crate::rules::{delegations, journals};
 
@@ -25,7 +25,7 @@ const RECALLS_AT_TIGHT_QUOTA: ClusterLevel = ClusterLevel::new(3);
 #[derive(Debug)]
 pub struct DelegationGuard<'a, V> {
     view: &'a V,
-    /// None: nothing can conflict.
+    /// The directories that were read, or `None` if no delegation can conflict.
     read: Option<RefCell<BTreeSet<InodeId>>>,
     /// The inodes whose rows were read. `None` while there are no journals.
     files: Option<RefCell<BTreeSet<InodeId>>>,
@@ -38,7 +38,7 @@ impl<'a, V: View> DelegationGuard<'a, V> {
         Ok(Self { view, read: delegations.map(|_| RefCell::default()), files: journals.map(|_| RefCell::default()) })
     }
 
-    /// For an operation that waits for no delegation.
+    /// Returns a guard that never reports a conflict.
     pub(crate) const fn disabled(view: &'a V) -> Self {
         Self { view, read: None, files: None }
     }
@@ -100,7 +100,7 @@ fn directory_conflicts(
 fn changed_tree(before: &impl View, Write { key, value }: &Write) -> Result<Option<InodeId>, ViewError> {
     match (key.first(), value) {
         (Some(b'n'), _) => {
-            let Some(EntryRow::Inode(old @ InodeRow { body: Body::Directory, .. })) = before.row(key)? else {
+            let Some(EntryRow::Inode(old @ InodeRow { body: InodeBody::Directory, .. })) = before.row(key)? else {
                 return Ok(None);
             };
             let rights = |row: &InodeRow| (row.inode, row.mode, row.uid, row.gid, row.acl.clone());

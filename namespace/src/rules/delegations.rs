@@ -13,9 +13,9 @@ use crate::model::{
 use crate::rules::inode_numbers;
 use crate::rules::transaction::Transaction;
 
-/// A holder that has fewer inode numbers left gets so many more.
+/// The number of inode numbers that are added to a reservation when it has fewer than this left.
 const RESERVED: u64 = 2 * deferred::QUEUE_CHANGES as u64;
-/// A quota must have room for the full queues of so many clients.
+/// The number of full client queues for which a quota must have room.
 const QUEUES: u64 = 4;
 
 /// Returns the session to which a directory is delegated.
@@ -23,11 +23,11 @@ pub fn holder_of(view: &impl View, directory: InodeId) -> Result<Option<SessionI
     Ok(view.row::<DelegationRow>(&key::delegation(directory))?.map(|row| row.session))
 }
 
-/// Returns the delegations below a directory; of very many, the first ones.
+/// Returns the delegations below a directory, up to the limit of one bounded step.
 pub fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegation>, ViewError> {
     let delegation = |(mark, _): (Vec<u8>, _)| {
         let directory = key::inode_of_session(&mark)?;
-        Ok(Delegation { directory, session: view.need::<DelegationRow>(&key::delegation(directory))?.session })
+        Ok(Delegation { directory, session: view.require::<DelegationRow>(&key::delegation(directory))?.session })
     };
     view.page(&key::delegations_below(ancestor), MAX_STEP as usize)?.into_iter().map(delegation).collect()
 }
@@ -37,7 +37,7 @@ pub fn granted_until(view: &impl View, time: Timestamp) -> Result<Vec<Delegation
     let mut found = Vec::new();
     for (mark, _) in view.page(&key::delegations_below(InodeId::ROOT), usize::MAX)? {
         let directory = key::inode_of_session(&mark)?;
-        let DelegationRow { session, granted, .. } = view.need(&key::delegation(directory))?;
+        let DelegationRow { session, granted, .. } = view.require(&key::delegation(directory))?;
         found.extend((granted <= time).then_some(Delegation { directory, session }));
     }
     Ok(found)
@@ -67,7 +67,7 @@ pub(crate) fn remove<V: View>(
     directory: InodeId,
 ) -> Result<(), ViewError> {
     if holder.directories.remove(&directory) {
-        let row: DelegationRow = txn.rows.need(&key::delegation(directory))?;
+        let row: DelegationRow = txn.rows.require(&key::delegation(directory))?;
         row.ancestors.iter().for_each(|ancestor| txn.remove(key::delegation_below(*ancestor, directory)));
         txn.remove(key::delegation(directory));
         txn.system.delegations = txn.system.delegations.filter(|count| *count > 1).map(|count| count - 1);
@@ -87,9 +87,9 @@ pub(crate) fn revoke<V: View>(txn: &mut Transaction<'_, V>, session: SessionId) 
 
 /// Stores the row of a holder, with enough inode numbers for a full queue.
 pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mut holder: HolderRow) -> Reservation {
-    let left: u64 = holder.inodes.iter().map(|range| range.end.get() - range.start.get()).sum();
+    let remaining: u64 = holder.inodes.iter().map(|range| range.end.get() - range.start.get()).sum();
     let more = inode_numbers::available(&txn.system, RESERVED);
-    if left < RESERVED && more > 0 && !holder.directories.is_empty() {
+    if remaining < RESERVED && more > 0 && !holder.directories.is_empty() {
         let start = txn.system.next_inode;
         txn.system.next_inode = InodeId::new(start.get() + more);
         holder.inodes.push(InodeRange { start, end: txn.system.next_inode });
@@ -98,7 +98,7 @@ pub(crate) fn save<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, mu
     Reservation { time: txn.now, inodes: holder.inodes }
 }
 
-/// Whether a quota at or above a directory might refuse changes that clients have already acknowledged.
+/// Returns whether a quota at or above a directory might refuse changes that clients have already acknowledged.
 pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
@@ -110,7 +110,7 @@ pub(crate) fn is_quota_tight(view: &impl View, directory: InodeId) -> Result<boo
     Ok(false)
 }
 
-/// The same for the quota of this directory alone.
+/// Returns whether the quota of this directory alone is too tight for deferred changes.
 pub(crate) fn has_tight_quota(row: &DirectoryRow) -> bool {
     let quota = row.quota.unwrap_or_default();
     let lacks = |kind: QuotaKind, limit: Option<u64>, queue: u64| {

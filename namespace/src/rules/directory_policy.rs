@@ -1,20 +1,20 @@
 //! The policy of a directory for new files below it: replication, rack spread and storage class.
 //!
-//! 1. The nearest directory above that says something decides, for each field by itself.
-//! 2. It decides when a file is made. The file keeps what it was made with, wherever it is moved and whatever is said later.
-//! 3. The system row counts the directories that say something: while there are none, nobody looks for one.
+//! 1. Each field comes from the nearest ancestor that sets it.
+//! 2. The policy applies at creation. A file keeps its values when it is moved or the policy changes.
+//! 3. The system row counts the directories with a policy. While there are none, lookups are skipped.
 
 use types::InodeId;
 
 use crate::model::{
-    Body, DirectoryPolicy, EffectivePolicy, Error, InheritedPolicy, IntendedPath, Outcome, QueryError, Right, Rows,
-    View, ViewError, Where,
+    DirectoryPolicy, EffectivePolicy, Error, InheritedPolicy, InodeBody, IntendedPath, Outcome, QueryError, Right,
+    Rows, View, ViewError, Where,
 };
 use crate::rules::access::Caller;
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::resolve;
 
-/// What holds in a directory (invariant 1).
+/// Returns the policy in effect in a directory (invariant 1).
 pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedPolicy, ViewError> {
     let mut found = InheritedPolicy::default();
     let mut at = directory;
@@ -31,10 +31,10 @@ pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedP
     Ok(found)
 }
 
-/// What holds for files that are made in a directory.
+/// Returns the policy for new files in a directory, with the paths that it is inherited from.
 pub fn in_force(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<EffectivePolicy, QueryError> {
     let (_, row) = resolve::find(view, caller, place)?;
-    if row.body != Body::Directory {
+    if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
     }
     let InheritedPolicy { replication, spread, class } = nearest(view, row.inode)?;
@@ -46,14 +46,15 @@ pub fn in_force(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<E
     })
 }
 
-/// What a file that is to be at `aim` inherits. Directories that are not there yet will say nothing. Whoever may not get to
-/// the place is told nothing, and is refused by the command that makes the file. Refused here for a symbolic link on the way
-/// only, so that the client looks where it leads.
-pub fn of_new_file(view: &impl View, caller: Caller<'_>, aim: &IntendedPath) -> Result<DirectoryPolicy, QueryError> {
+/// Returns the policy that a new file at `target` would inherit from its existing ancestors.
+///
+/// If the caller cannot reach the path, returns the empty policy, and the command that creates the file reports the
+/// error. The only refusal is for a symbolic link in the path, so that the client can follow it.
+pub fn of_new_file(view: &impl View, caller: Caller<'_>, target: &IntendedPath) -> Result<DirectoryPolicy, QueryError> {
     if view.system()?.is_none_or(|system| system.policies.is_none()) {
         return Ok(DirectoryPolicy::default());
     }
-    match directory_of(view, caller, aim) {
+    match directory_of(view, caller, target) {
         Ok(directory) => Ok(nearest(view, directory)?.policy()),
         Err(QueryError::Refused(error)) if !matches!(error, Error::SymlinkOnTheWay { .. }) => {
             Ok(DirectoryPolicy::default())
@@ -62,16 +63,18 @@ pub fn of_new_file(view: &impl View, caller: Caller<'_>, aim: &IntendedPath) -> 
     }
 }
 
-/// The lowest directory on the way to a place that is there.
-fn directory_of(view: &impl View, caller: Caller<'_>, aim: &IntendedPath) -> Outcome<InodeId> {
-    let (mut directory, path) = match aim {
+/// Returns the deepest existing directory on the path to `target`.
+fn directory_of(view: &impl View, caller: Caller<'_>, target: &IntendedPath) -> Outcome<InodeId> {
+    let (mut directory, path) = match target {
         IntendedPath::Place(place) => (resolve::base_directory(view, caller, place.base)?, resolve::parse(place)?),
-        IntendedPath::Key { bucket, key } => (bucket::open(view, caller, bucket)?.inode, Key::parse(bucket, key)?.path),
+        IntendedPath::Key { bucket, key } => {
+            (bucket::open(view, caller, bucket)?.inode, ObjectKey::parse(bucket, key)?.path)
+        }
     };
     let parents = path.names().len().saturating_sub(1);
     for (at, name) in path.names()[..parents].iter().enumerate() {
-        match (view.entry(directory, name.as_bytes())?, aim) {
-            (Some(row), _) if row.body == Body::Directory => {
+        match (view.entry(directory, name.as_bytes())?, target) {
+            (Some(row), _) if row.body == InodeBody::Directory => {
                 caller.check(&row, Right::Search, || String::from_utf8_lossy(name.as_bytes()).into_owned())?;
                 directory = row.inode;
             }

@@ -1,11 +1,11 @@
-//! Time to live and policy of a directory, with the marks and counters that find them.
+//! Changes the TTL and policy of a directory, and maintains their index and counter.
 
 use types::InodeId;
 
 use crate::model::{DirectoryPolicy, DirectoryRow, DirectorySetting, View, key};
 use crate::rules::transaction::Transaction;
 
-/// Has a directory say something else.
+/// Changes one field of a directory's policy and stores the directory.
 pub(crate) fn set_policy<V: View>(
     txn: &mut Transaction<'_, V>,
     inode: InodeId,
@@ -24,7 +24,7 @@ pub(crate) fn set_policy<V: View>(
     txn.put_directory(inode, directory);
     match (before, directory.policy) {
         (None, Some(_)) => txn.system.policies = Some(txn.system.policies.unwrap_or(0) + 1),
-        (Some(_), None) => count_one_less(txn),
+        (Some(_), None) => decrement_policy_count(txn),
         (None, None) | (Some(_), Some(_)) => {}
     }
 }
@@ -35,19 +35,19 @@ pub(crate) fn forget<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, dire
         txn.remove(key::ttl_directory(inode));
     }
     if directory.policy.is_some() {
-        count_one_less(txn);
+        decrement_policy_count(txn);
     }
     if directory.protection().allows_snapshots {
         txn.remove(key::snapshot_settings(inode));
     }
 }
 
-fn count_one_less<V: View>(txn: &mut Transaction<'_, V>) {
-    let left = txn.system.policies.and_then(|count| count.checked_sub(1)).expect("this one was counted");
-    txn.system.policies = (left > 0).then_some(left);
+fn decrement_policy_count<V: View>(txn: &mut Transaction<'_, V>) {
+    let remaining = txn.system.policies.and_then(|count| count.checked_sub(1)).expect("this one was counted");
+    txn.system.policies = (remaining > 0).then_some(remaining);
 }
 
-/// Gives a directory a time to live, or takes it away.
+/// Sets or clears the TTL of a directory and stores the directory.
 pub(crate) fn set_ttl<V: View>(
     txn: &mut Transaction<'_, V>,
     inode: InodeId,

@@ -1,13 +1,13 @@
-//! What a file contains: extents over blocks, by offset. What none holds is a hole, and reads as zeros.
+//! The extents of a file, by offset. A range without an extent is a hole, and reads as zeros.
 //!
-//! 1. Extents of a file do not overlap, and none ends behind its length. None is empty but that of a block being written,
-//!    whose row knows how much of it is visible.
-//! 2. The live bytes of a block are those that extents hold, of all files together. At zero it is dropped in the same command,
-//!    unless a snapshot has preserved an extent in it or it is in a stripe.
+//! 1. The extents of a file do not overlap or end beyond its length. Only the extent of an open block is empty; the
+//!    block row has its visible length.
+//! 2. The live bytes of a block are the total length of the extents that refer to it, over all files. At zero it is
+//!    dropped in the same command, unless a snapshot has preserved an extent in it or it is in a stripe.
 
 use types::{BlockId, BlockOffset, ByteSize, InodeId, Timestamp};
 
-use crate::model::key::{self, Range};
+use crate::model::key::{self, KeyRange};
 use crate::model::{
     BlockRequirements, BlockRow, BlockState, DeletedReplica, Effect, ExtentRow, Rows, View, ViewError, codec,
 };
@@ -17,27 +17,27 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug)]
 pub(crate) struct Splice {
     inode: InodeId,
-    /// How many extents the file has.
+    /// The number of extents of the file.
     pub(crate) extents: u64,
-    /// How many bytes they hold.
+    /// The total length of the extents, in bytes.
     pub(crate) held: u64,
-    /// When the replicas of a block that dies leave the disks: a reader may have its place still.
+    /// The time at which the replicas of freed blocks are deleted. Readers may still have their locations until then.
     due: Timestamp,
-    /// Extents that may be taken out yet.
-    left: usize,
+    /// The number of extents that may still be removed.
+    remaining: usize,
 }
 
 impl Splice {
     pub(crate) const fn new(inode: InodeId, (extents, held): (u64, u64), due: Timestamp, limit: usize) -> Self {
-        Self { inode, extents, held, due, left: limit }
+        Self { inode, extents, held, due, remaining: limit }
     }
 
     /// Lifts the limit on the extents that are taken out, for a change that must not fail.
     pub(crate) const fn without_limit(self) -> Self {
-        Self { left: usize::MAX - 1, ..self }
+        Self { remaining: usize::MAX - 1, ..self }
     }
 
-    /// Makes `from..to` a hole, as far as the limit lets it. Gives where it got to.
+    /// Turns `from..to` into a hole. Returns the offset that was reached, which is less than `to` if the limit was hit.
     pub(crate) fn clear<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
@@ -47,12 +47,12 @@ impl Splice {
         if from >= to {
             return Ok(to);
         }
-        self.cut(txn, from)?;
-        self.cut(txn, to)?;
-        let range = Range { from: key::extent(self.inode, from), to: key::extent(self.inode, to) };
-        let mut page = txn.rows.page(&range, self.left + 1)?;
-        let reached = page.get(self.left).map_or(Ok(to), |(key, _)| key::offset_of(key))?;
-        page.truncate(self.left);
+        self.split_at(txn, from)?;
+        self.split_at(txn, to)?;
+        let range = KeyRange { from: key::extent(self.inode, from), to: key::extent(self.inode, to) };
+        let mut page = txn.rows.page(&range, self.remaining + 1)?;
+        let reached = page.get(self.remaining).map_or(Ok(to), |(key, _)| key::offset_of(key))?;
+        page.truncate(self.remaining);
         let mut removed: Vec<ExtentRow> = Vec::with_capacity(page.len());
         for (key, value) in page {
             removed.push(codec::decode(&key, &value)?);
@@ -62,23 +62,23 @@ impl Splice {
         for run in removed.chunk_by(|first, second| first.block == second.block) {
             let bytes = run.iter().map(|extent| extent.length.get()).sum();
             release(txn, run[0].block, ByteSize::new(bytes), self.due)?;
-            // Fewer than are there where holes were not counted yet.
+            // Saturates, because the count is inexact for files that predate hole counting.
             self.held = self.held.saturating_sub(bytes);
         }
         self.extents -= removed.len() as u64;
-        self.left -= removed.len();
+        self.remaining -= removed.len();
         Ok(reached)
     }
 
-    /// Puts an extent where nothing is.
+    /// Inserts an extent into a hole.
     pub(crate) fn insert<V: View>(&mut self, txn: &mut Transaction<'_, V>, offset: u64, extent: ExtentRow) {
         txn.put(key::extent(self.inode, offset), &extent);
         self.extents += 1;
         self.held += extent.length.get();
     }
 
-    /// Sees to it that no extent lies on both sides of `at`.
-    fn cut<V: View>(&mut self, txn: &mut Transaction<'_, V>, at: u64) -> Result<(), ViewError> {
+    /// Splits the extent that spans `at`, if there is one.
+    fn split_at<V: View>(&mut self, txn: &mut Transaction<'_, V>, at: u64) -> Result<(), ViewError> {
         let Some((offset, extent)) = before(&txn.rows, self.inode, at)? else { return Ok(()) };
         if offset + extent.length.get() <= at {
             return Ok(());
@@ -86,13 +86,13 @@ impl Splice {
         let head = at - offset;
         self.held = self.held.saturating_sub(extent.length.get() - head);
         txn.put(key::extent(self.inode, offset), &ExtentRow { length: ByteSize::new(head), ..extent });
-        self.insert(txn, at, part(&extent, head, extent.length.get()));
+        self.insert(txn, at, slice(&extent, head, extent.length.get()));
         Ok(())
     }
 }
 
-/// The bytes `from..to` of an extent.
-fn part(extent: &ExtentRow, from: u64, to: u64) -> ExtentRow {
+/// Returns the bytes `from..to` of an extent, relative to its start.
+fn slice(extent: &ExtentRow, from: u64, to: u64) -> ExtentRow {
     ExtentRow {
         block: extent.block,
         length: ByteSize::new(to - from),
@@ -100,13 +100,14 @@ fn part(extent: &ExtentRow, from: u64, to: u64) -> ExtentRow {
     }
 }
 
-/// The last extent that begins before `offset`.
+/// Returns the last extent that starts before `offset`, with its offset.
 pub(crate) fn before(view: &impl View, inode: InodeId, offset: u64) -> Result<Option<(u64, ExtentRow)>, ViewError> {
     let last = view.last(&key::extent(inode, 0), &key::extent(inode, offset))?;
     last.map(|(key, value)| Ok((key::offset_of(&key)?, codec::decode(&key, &value)?))).transpose()
 }
 
-/// At most `limit` extents that hold bytes of `from..to`, cut to that range. None of them is of a block being written.
+/// Returns at most `limit` extents that overlap `from..to`, clipped to that range. The range must not include an open
+/// block.
 pub(crate) fn within(
     view: &impl View,
     inode: InodeId,
@@ -121,39 +122,40 @@ pub(crate) fn within(
         && offset + extent.length.get() > from
     {
         let end = extent.length.get().min(to - offset);
-        found.push((from, part(&extent, from - offset, end)));
+        found.push((from, slice(&extent, from - offset, end)));
     }
-    let range = Range { from: key::extent(inode, from), to: key::extent(inode, to) };
+    let range = KeyRange { from: key::extent(inode, from), to: key::extent(inode, to) };
     for (key, value) in view.page(&range, limit - found.len())? {
         let offset = key::offset_of(&key)?;
         let extent: ExtentRow = codec::decode(&key, &value)?;
-        found.push((offset, part(&extent, 0, extent.length.get().min(to - offset))));
+        found.push((offset, slice(&extent, 0, extent.length.get().min(to - offset))));
     }
     Ok(found)
 }
 
-/// A block is held by one more extent, of a file that asks this of it. It never wants less than another file does.
+/// Adds the bytes of a new extent to a block, and raises its requirements to at least `wanted`.
 pub(crate) fn hold<V: View>(
     txn: &mut Transaction<'_, V>,
     block: BlockId,
     bytes: ByteSize,
     wanted: BlockRequirements,
 ) -> Result<(), ViewError> {
-    let mut row: BlockRow = txn.rows.need(&key::block(block))?;
+    let mut row: BlockRow = txn.rows.require(&key::block(block))?;
     row.live = ByteSize::new(row.live.get() + bytes.get());
-    raise(txn, block, &mut row, wanted);
+    raise_requirements(txn, block, &mut row, wanted);
     txn.put_block(block, &row);
     Ok(())
 }
 
-/// A block is in a file that asks this of it.
-pub(crate) fn raise<V: View>(
+/// Raises the requirements of a block to at least `wanted`, and requests repair if it lacks replicas. The caller stores
+/// the row.
+pub(crate) fn raise_requirements<V: View>(
     txn: &mut Transaction<'_, V>,
     block: BlockId,
     row: &mut BlockRow,
     wanted: BlockRequirements,
 ) {
-    row.set_wanted(row.wanted().and(wanted));
+    row.set_requirements(row.requirements().and(wanted));
     if row.missing() > 0 {
         txn.effect(Effect::ReplicationShort(block));
     }
@@ -167,24 +169,25 @@ pub(crate) fn release<V: View>(
     due: Timestamp,
 ) -> Result<(), ViewError> {
     let key = key::block(block);
-    let mut row: BlockRow = txn.rows.need(&key)?;
-    let left = row.live.get().checked_sub(bytes.get()).ok_or_else(|| ViewError::Row {
+    let mut row: BlockRow = txn.rows.require(&key)?;
+    let remaining = row.live.get().checked_sub(bytes.get()).ok_or_else(|| ViewError::Row {
         key: key::show(&key),
         reason: format!("{} live bytes are fewer than those of removed extents, {bytes}", row.live),
     })?;
-    if row.state == BlockState::Writing || (left == 0 && txn.system.snapshots.is_none()) {
+    if row.state == BlockState::Writing || (remaining == 0 && txn.system.snapshots.is_none()) {
         drop_block(txn, block, &row, due);
         return Ok(());
     }
-    row.live = ByteSize::new(left);
+    row.live = ByteSize::new(remaining);
     txn.put_block(block, &row);
-    if left == 0 {
+    if remaining == 0 {
         txn.release_later(block, due);
     }
     Ok(())
 }
 
-/// A block goes, and its replicas leave the disks at `due`. A member of a stripe is only marked as dead, because the others need it.
+/// Removes a block and schedules the deletion of its replicas at `due`. A member of a stripe is only marked as dead,
+/// because the other members need it.
 pub(crate) fn drop_block<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: &BlockRow, due: Timestamp) {
     if row.stripe.is_some() {
         let dead = BlockRow { live: ByteSize::ZERO, dead_at: Some(txn.now), delete_at: Some(due), ..row.clone() };
@@ -192,7 +195,7 @@ pub(crate) fn drop_block<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, 
         return;
     }
     let removed = DeletedReplica { due, block, generation: row.newest_generation() };
-    // Those that are leaving have their removal scheduled already.
+    // Leaving replicas are already scheduled for removal.
     for location in row.replicas.iter().chain(&row.bad) {
         txn.schedule_removal(*location, &removed, Some(row.length));
     }

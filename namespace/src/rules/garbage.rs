@@ -1,8 +1,8 @@
-//! Objects that garbage collection has to free.
+//! Queues removed inodes for garbage collection.
 
 use types::InodeId;
 
-use crate::model::{Data, Effect, FileBody, GarbageRow, View, key};
+use crate::model::{Effect, FileBody, FileData, GarbageRow, View, key};
 use crate::rules::transaction::Transaction;
 
 /// Leaves the extents of a file to garbage collection, if it has any.
@@ -13,8 +13,8 @@ pub(crate) fn add_file_garbage<V: View>(
     never_named: bool,
 ) {
     match file.data {
-        Data::Blocks { extents: 0, .. } | Data::Inline { next_block: None, .. } => {}
-        Data::Blocks { .. } | Data::Inline { .. } => add_garbage(txn, inode, GarbageRow::file(never_named)),
+        FileData::Blocks { extents: 0, .. } | FileData::Inline { next_block: None, .. } => {}
+        FileData::Blocks { .. } | FileData::Inline { .. } => add_garbage(txn, inode, GarbageRow::file(never_named)),
     }
 }
 

@@ -1,9 +1,10 @@
-//! Files that sessions have open, counted, so that a file which loses its last name lives on until it is closed.
+//! Counts the open handles of sessions, so that a file that loses its last name survives until it is closed.
 //!
-//! 1. A file without a name is under `h` with no link, and lives as long as a session has it open or holds its lease.
+//! 1. An unnamed file has a shared row (`h`) and no link. It exists as long as a session has it open or holds its
+//!    lease.
 //! 2. The last close of a file without a name makes it garbage; so does the end of the last session that had it open.
-//! 3. An open file in a removed tree is found by its number alone. Garbage collection takes it out of the tree when it
-//!    comes by.
+//! 3. An open file in a removed subtree can only be found by inode number. Garbage collection detaches it from that
+//!    subtree.
 
 use types::{InodeId, SessionId};
 
@@ -12,7 +13,7 @@ use crate::model::{ClosedHandles, Error, HandlesRow, InodeRow, Outcome, Rows, Se
 use crate::rules::transaction::Transaction;
 use crate::rules::{garbage, writer, xattr};
 
-/// One more handle of a session.
+/// Adds a handle of a session on a file. Fails if a limit on handles is reached.
 pub(crate) fn open<V: View>(
     txn: &mut Transaction<'_, V>,
     session: SessionId,
@@ -23,7 +24,7 @@ pub(crate) fn open<V: View>(
     let HandlesRow { count, writers } = match txn.rows.row(&key)? {
         Some(row) => row,
         None => {
-            let mut row: SessionRow = txn.rows.need(&key::session(session))?;
+            let mut row: SessionRow = txn.rows.require(&key::session(session))?;
             if row.open_files >= MAX_HANDLES_OF_SESSION {
                 return Err(Error::TooManyOpen { session, limit: MAX_HANDLES_OF_SESSION }.into());
             }
@@ -41,7 +42,7 @@ pub(crate) fn open<V: View>(
     Ok(())
 }
 
-/// So many handles of a session fewer.
+/// Closes handles of a session on a file. Fails if the session has fewer handles.
 pub(crate) fn close<V: View>(
     txn: &mut Transaction<'_, V>,
     session: SessionId,
@@ -53,44 +54,44 @@ pub(crate) fn close<V: View>(
         None => Err(Error::NotOpen { session, inode }.into()),
         Some(_) if held.count == 0 && writers.is_some() => Err(Error::NotOpen { session, inode }.into()),
         Some(0) => {
-            let mut row: SessionRow = txn.rows.need(&key::session(session))?;
+            let mut row: SessionRow = txn.rows.require(&key::session(session))?;
             row.open_files = row.open_files.saturating_sub(1);
             txn.put(key::session(session), &row);
-            Ok(forget(txn, session, inode)?)
+            Ok(remove_handles(txn, session, inode)?)
         }
-        Some(left) => {
-            let writers = held.writers.unwrap_or(0).saturating_sub(writers.unwrap_or(0)).min(left);
-            txn.put(key, &HandlesRow { count: left, writers: (writers > 0).then_some(writers) });
+        Some(remaining) => {
+            let writers = held.writers.unwrap_or(0).saturating_sub(writers.unwrap_or(0)).min(remaining);
+            txn.put(key, &HandlesRow { count: remaining, writers: (writers > 0).then_some(writers) });
             Ok(())
         }
     }
 }
 
-/// Closes what is left of an ended session's files, at most `budget`. True: none is left.
+/// Closes at most `budget` files of an ended session, and reduces `budget`. Returns `true` if none remain.
 pub(crate) fn close_session<V: View>(
     txn: &mut Transaction<'_, V>,
     session: SessionId,
     budget: &mut usize,
 ) -> Result<bool, ViewError> {
     let opened = txn.rows.page(&key::opened_inodes(session), *budget + 1)?;
-    let all = opened.len() <= *budget;
+    let is_done = opened.len() <= *budget;
     for (key, _) in opened.into_iter().take(*budget) {
-        forget(txn, session, key::inode_of_session(&key)?)?;
+        remove_handles(txn, session, key::inode_of_session(&key)?)?;
         *budget -= 1;
     }
-    Ok(all)
+    Ok(is_done)
 }
 
-/// The session has the file open no more (invariant 2).
-fn forget<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
+/// Removes all handles of a session on a file, and frees the file if it is unnamed and unused (invariant 2).
+fn remove_handles<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: InodeId) -> Result<(), ViewError> {
     txn.remove(key::handle(inode, session));
     txn.remove(key::opened_inode(session, inode));
     if rows::is_open(&txn.rows, inode)? {
         return Ok(());
     }
     let Some(row) = txn.rows.shared(inode)?.filter(|row| row.links() == 0) else { return Ok(()) };
-    let file = row.need_file()?;
-    // With a lease, its end decides.
+    let file = row.require_file()?;
+    // A leased file is freed when its lease ends.
     if !file.writing {
         txn.remove(key::shared(inode));
         xattr::drop_all(txn, &row);
@@ -99,11 +100,14 @@ fn forget<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, inode: Inod
     Ok(())
 }
 
-/// Keeps a file that loses its last name, if a session has it open. A writer under a lease loses that all the same; an
-/// open block is left to recovery. The rows of the name are the caller's, and must still be there.
-pub(crate) fn keep<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Result<bool, ViewError> {
+/// Keeps a file that loses its last name if it is open, or if a snapshot may show its open block. Returns whether it
+/// was kept.
+///
+/// A writer loses its lease regardless, and an open block goes to recovery. The rows of the name must still exist; the
+/// caller removes them.
+pub(crate) fn keep_if_open<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Result<bool, ViewError> {
     let inode = row.inode;
-    let lease = if row.need_file()?.writing { txn.rows.lease(inode)? } else { None };
+    let lease = if row.require_file()?.writing { txn.rows.lease(inode)? } else { None };
     // A snapshot may show bytes of the open block, which therefore has to be recovered and not dropped.
     let is_preserved = lease.as_ref().is_some_and(|lease| lease.block.is_some())
         && txn.system.snapshots.is_some_and(|totals| totals.newest.get() > inode.get());
@@ -111,9 +115,9 @@ pub(crate) fn keep<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Res
         return Ok(false);
     }
     let mut row = row.clone();
-    let recovering = lease.is_some_and(|lease| writer::pass_on(txn, inode, lease));
+    let recovering = lease.is_some_and(|lease| writer::revoke_lease(txn, inode, lease));
     let now = txn.now;
-    let file = row.need_file_mut()?;
+    let file = row.require_file_mut()?;
     file.writing = recovering;
     file.ctime = now;
     row.names = Some(0);
@@ -121,11 +125,11 @@ pub(crate) fn keep<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Res
     Ok(true)
 }
 
-/// What a file that loses its last name leaves: its lease ends, its blocks become garbage unless a session has it open.
-/// The entry, which must still be there, and the sums are the caller's.
+/// Handles the removal of a file's last name: ends its lease, and turns its blocks into garbage unless it is open. The
+/// entry must still exist; the caller removes it and updates the usage.
 pub(crate) fn drop_file<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -> Result<(), ViewError> {
     let inode = row.inode;
-    let kept = keep(txn, row)?;
+    let kept = keep_if_open(txn, row)?;
     txn.remove(key::link(inode));
     if kept {
         return Ok(());
@@ -133,7 +137,7 @@ pub(crate) fn drop_file<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) -
     if row.names.is_some() {
         txn.remove(key::shared(inode));
     }
-    let file = row.need_file()?;
+    let file = row.require_file()?;
     xattr::drop_all(txn, row);
     if file.writing
         && let Some(lease) = txn.rows.lease(inode)?

@@ -1,29 +1,32 @@
-//! Where the row of an inode is, and how it is written back.
+//! Locates the row of an inode and writes it back.
 //!
-//! 1. An inode with one name has its row in the entry of that name. `i`, for a directory `d`, leads from its number there.
-//! 2. One with several names, or without any, has its row under `h`, which knows how many there are. It stays there.
-//! 3. A file counts in the sums of one directory: that of its only name, or of the one that its `i` row has.
+//! 1. An inode with one name is stored in its entry. Its `i` row, or `d` row for a directory, leads from its number to
+//!    the entry.
+//! 2. An inode with several names or none has a shared row (`h`) with its link count. It stays there if only one name
+//!    remains.
+//! 3. A file counts toward the usage of one directory: the one in its `i` row.
 
 use types::InodeId;
 
 use crate::model::{EntryRef, InodeRow, Rows, View, ViewError};
 use crate::rules::transaction::Transaction;
 
+/// The place where the row of an inode is stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum InodeLocation {
     /// The entry of its only name.
     Entry(EntryRef),
-    /// A row of its own.
+    /// A shared row (`h`).
     Shared,
 }
 
 impl InodeLocation {
-    /// Where the row is that was found under a name.
+    /// Returns the location of a row that was found under `slot`.
     pub(crate) fn at(slot: &EntryRef, row: &InodeRow) -> Self {
         if row.names.is_some() { Self::Shared } else { Self::Entry(slot.clone()) }
     }
 
-    /// An inode by its number, also in a removed tree.
+    /// Looks up an inode by number, even in a removed subtree.
     pub(crate) fn of(view: &impl View, inode: InodeId) -> Result<Option<(Self, InodeRow)>, ViewError> {
         let slot = match view.link(inode)? {
             Some(link) => Some(EntryRef { directory: link.parent, name: link.name }),
@@ -36,8 +39,8 @@ impl InodeLocation {
         Ok(row.map(|row| (Self::at(&slot, &row), row)))
     }
 
-    /// An inode that another row says is there.
-    pub(crate) fn need(view: &impl View, inode: InodeId) -> Result<(Self, InodeRow), ViewError> {
+    /// Looks up an inode that another row refers to. A missing inode is reported as damage.
+    pub(crate) fn require(view: &impl View, inode: InodeId) -> Result<(Self, InodeRow), ViewError> {
         let missing = || ViewError::Row { key: inode.to_string(), reason: "the inode has no row".to_owned() };
         Self::of(view, inode)?.ok_or_else(missing)
     }
@@ -49,7 +52,7 @@ impl InodeLocation {
         }
     }
 
-    /// The directory in whose sums the file counts (invariant 3); none for one without a name.
+    /// Returns the counting directory of the file (invariant 3), or `None` if it has no name.
     pub(crate) fn counted_in(&self, view: &impl View, inode: InodeId) -> Result<Option<InodeId>, ViewError> {
         match self {
             Self::Entry(slot) => Ok(Some(slot.directory)),

@@ -1,4 +1,4 @@
-//! Keys of nodes and users, as commands give them and take them away.
+//! Registration and lookup of the public keys of nodes and users.
 
 use types::Timestamp;
 
@@ -7,22 +7,26 @@ use crate::model::limits::MAX_NODE_KEYS;
 use crate::model::{AccessKeyRow, Error, Outcome, Rows, View, ViewError, codec, key};
 use crate::rules::transaction::Transaction;
 
-/// Bytes of a node's name.
+/// The maximum length of a node name, in bytes.
 const MAX_NAME: usize = 64;
 
-/// Refuses a node's name that could be taken for the number of a datanode, or that is awkward to write.
+/// Fails if a node name could be mistaken for a datanode id, is too long, or contains special characters.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
-    let begins = name.bytes().next().is_some_and(|first| first.is_ascii_alphanumeric());
-    let legal = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
+    let has_valid_start = name.bytes().next().is_some_and(|first| first.is_ascii_alphanumeric());
+    let has_valid_bytes = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
     let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
-    if begins && legal && !is_number && name.len() <= MAX_NAME {
+    if has_valid_start && has_valid_bytes && !is_number && name.len() <= MAX_NAME {
         return Ok(());
     }
     Err(Error::BadNodeName { name: name.chars().take(MAX_NAME).collect(), limit: MAX_NAME as u32 })
 }
 
-/// Gives a public key to its holder. No key is given twice.
-pub(crate) fn give<V: View>(txn: &mut Transaction<'_, V>, public: &PublicKey, holder: &KeyHolder) -> Outcome<()> {
+/// Assigns a public key to its holder. Fails if the key was ever assigned before.
+pub(crate) fn register_key<V: View>(
+    txn: &mut Transaction<'_, V>,
+    public: &PublicKey,
+    holder: &KeyHolder,
+) -> Outcome<()> {
     let key = key::identity(public);
     if txn.rows.get(&key)?.is_some() {
         return Err(Error::KeyPairKnown.into());
@@ -31,14 +35,14 @@ pub(crate) fn give<V: View>(txn: &mut Transaction<'_, V>, public: &PublicKey, ho
     Ok(())
 }
 
-/// The node whose key this is, unless it was revoked.
+/// Returns the node that has this key, or `None` if the key is unknown or revoked.
 pub(crate) fn node_with_key(view: &impl View, public: &PublicKey) -> Result<Option<(String, NodeKeyRow)>, ViewError> {
     let Some(KeyHolder::Node { name }) = view.row(&key::identity(public))? else { return Ok(None) };
     let row: Option<NodeKeyRow> = view.row(&key::node_key(&name))?;
     Ok(row.filter(|row| row.key == *public).map(|row| (name, row)))
 }
 
-/// The access key that was made with this key pair, unless it was removed.
+/// Returns the access key that has this key pair, or `None` if it is unknown or removed.
 pub(crate) fn access_key_with(
     view: &impl View,
     public: &PublicKey,
@@ -49,31 +53,31 @@ pub(crate) fn access_key_with(
     Ok(row.filter(has_key).map(|row| (id, row)))
 }
 
-/// Every node with a key, in the order of their names.
+/// Returns all nodes that have a key, sorted by name.
 pub(crate) fn nodes(view: &impl View) -> Result<Vec<(String, NodeKeyRow)>, ViewError> {
     let rows = view.page(&key::node_keys(), MAX_NODE_KEYS)?;
     rows.into_iter().map(|(key, value)| Ok((key::text_of(&key)?, codec::decode(&key, &value)?))).collect()
 }
 
-/// Refuses another node or invitation where there are as many as there may be.
-pub(crate) fn check_room(view: &impl View, range: &key::Range) -> Outcome<()> {
+/// Fails if `range` already holds the maximum number of node keys or invitations.
+pub(crate) fn check_room(view: &impl View, range: &key::KeyRange) -> Outcome<()> {
     if view.page(range, MAX_NODE_KEYS)?.len() < MAX_NODE_KEYS {
         return Ok(());
     }
     Err(Error::TooManyNodeKeys { limit: MAX_NODE_KEYS as u32 }.into())
 }
 
-/// Removes the invitations whose time is over.
+/// Removes expired invitations.
 pub(crate) fn drop_expired<V: View>(txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
     for (key, value) in txn.rows.page(&key::invitations(), MAX_NODE_KEYS)? {
         let row: InvitationRow = codec::decode(&key, &value)?;
-        if is_over(&row, txn.now) {
+        if is_expired(&row, txn.now) {
             txn.remove(key);
         }
     }
     Ok(())
 }
 
-pub(crate) fn is_over(invitation: &InvitationRow, now: Timestamp) -> bool {
+pub(crate) fn is_expired(invitation: &InvitationRow, now: Timestamp) -> bool {
     invitation.expires <= now
 }

@@ -10,9 +10,10 @@ use types::journal::MAX_PER_SESSION;
 use types::{BlockId, InodeId, SessionId};
 
 use crate::model::{
-    BlockRow, Data, Delegation, JournalError, JournalRow, LeaseRow, Outcome, Rows, View, ViewError, codec, key, rows,
+    BlockRow, Delegation, FileData, JournalError, JournalRow, LeaseRow, Outcome, Rows, View, ViewError, codec, key,
+    rows,
 };
-use crate::rules::content::Content;
+use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, resolve};
 
@@ -58,13 +59,13 @@ pub(crate) fn below(view: &impl View, ancestor: InodeId) -> Result<Vec<Delegatio
         let only = view.link(journal.directory)?.map(|link| link.parent);
         let others = rows::names_of(view, journal.directory)?.into_iter().map(|name| name.directory);
         for parent in only.into_iter().chain(others) {
-            found.extend(resolve::lies_in(view, parent, ancestor)?.then_some(journal));
+            found.extend(resolve::is_within(view, parent, ancestor)?.then_some(journal));
         }
     }
     Ok(found)
 }
 
-fn in_range(view: &impl View, range: &key::Range, limit: usize) -> Result<Vec<Delegation>, ViewError> {
+fn in_range(view: &impl View, range: &key::KeyRange, limit: usize) -> Result<Vec<Delegation>, ViewError> {
     let page = view.page(range, limit)?;
     page.iter().map(|(key, value)| codec::decode(key, value).map(|journal| as_delegation(&journal))).collect()
 }
@@ -76,7 +77,7 @@ fn as_delegation(journal: &JournalRow) -> Delegation {
 /// Returns at most `limit` journals of a session.
 pub(crate) fn of_session(view: &impl View, session: SessionId, limit: usize) -> Result<Vec<JournalRow>, ViewError> {
     let marks = view.page(&key::journals_of_session(session), limit)?;
-    marks.iter().map(|(mark, _)| view.need(&key::journal(key::inode_of_session(mark)?))).collect()
+    marks.iter().map(|(mark, _)| view.require(&key::journal(key::inode_of_session(mark)?))).collect()
 }
 
 /// Returns the journal in `block`, if `session` holds it.
@@ -106,14 +107,14 @@ pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow
 
 /// Removes a journal and its block.
 pub(crate) fn discard<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) -> Result<(), ViewError> {
-    let block: BlockRow = txn.rows.need(&key::block(journal.block))?;
+    let block: BlockRow = txn.rows.require(&key::block(journal.block))?;
     extents::drop_block(txn, journal.block, &block, txn.now);
     remove(txn, journal);
     Ok(())
 }
 
 /// Takes a journal from its writer. One without a checkpoint has no records, so it needs no recovery.
-pub(crate) fn hand_over<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) -> Result<(), ViewError> {
+pub(crate) fn transfer_usage<V: View>(txn: &mut Transaction<'_, V>, journal: &JournalRow) -> Result<(), ViewError> {
     if journal.checkpoint == 0 {
         return discard(txn, journal);
     }
@@ -127,14 +128,14 @@ pub(crate) fn hand_over_all<V: View>(txn: &mut Transaction<'_, V>, session: Sess
     if txn.system.journals.is_none() {
         return Ok(());
     }
-    of_session(&txn.rows, session, MAX_PER_SESSION)?.iter().try_for_each(|journal| hand_over(txn, journal))
+    of_session(&txn.rows, session, MAX_PER_SESSION)?.iter().try_for_each(|journal| transfer_usage(txn, journal))
 }
 
 /// Returns the file into which a journal is replayed. Returns `None` if the file was removed, or if the writer of the journal has opened
 /// it as a stream.
-pub(crate) fn target(view: &impl View, journal: &JournalRow) -> Outcome<Option<Content>> {
-    let Some(content) = Content::by_number(view, journal.block.inode())? else { return Ok(None) };
+pub(crate) fn target(view: &impl View, journal: &JournalRow) -> Outcome<Option<ContentEditor>> {
+    let Some(content) = ContentEditor::by_number(view, journal.block.inode())? else { return Ok(None) };
     let file = content.file()?;
-    let takes_extents = !file.writing && matches!(file.data, Data::Blocks { .. });
+    let takes_extents = !file.writing && matches!(file.data, FileData::Blocks { .. });
     Ok(takes_extents.then_some(content))
 }

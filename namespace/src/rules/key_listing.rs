@@ -1,44 +1,44 @@
-//! The keys of a bucket in the byte order of whole keys, straight from the directories.
+//! Lists the keys of a bucket in byte order, directly from the directory entries.
 //!
-//! The entries of a directory are stored in the order of their names, while a directory `foo` stands for keys that begin
-//! with `foo/`: `foo-1` and `foo.txt` come before them. So a directory that is met is kept *pending* until no later entry
-//! can come before it. Pending directories of one directory are each the beginning of the next, hence few.
+//! Entries are stored in name order, but the keys in a directory `foo` start with `foo/`, so `foo-1` and `foo.txt` sort
+//! before them. A subdirectory is therefore kept *pending* until no later entry can sort before it. The name of each
+//! pending directory is a prefix of the next, so there are few of them.
 //!
-//! 1. Keys come in byte order, each once, and all that are there throughout.
-//! 2. What is held is bounded by the depth of the tree, not by the size of a directory.
-//! 3. A call reads a bounded number of rows, and says where to go on.
+//! 1. Keys are returned in byte order. Every key that exists throughout the listing is returned exactly once.
+//! 2. Memory is bounded by the depth of the tree, not by the size of a directory.
+//! 3. A call reads a bounded number of rows, and returns the position to resume from.
 
 use std::collections::VecDeque;
 
 use types::{InodeId, VersionId};
 
-use crate::model::key::{self, Range};
-use crate::model::{Attributes, Body, DirectoryRow, InodeRow, Outcome, QueryError, Right, Rows, View};
+use crate::model::key::{self, KeyRange};
+use crate::model::{Attributes, DirectoryRow, InodeBody, InodeRow, Outcome, QueryError, Right, Rows, View};
 use crate::rules::access::{self, Caller};
 use crate::rules::bucket;
 
-/// The most keys and prefixes of one answer.
+/// The maximum number of keys and prefixes in one page.
 pub const MAX_KEYS: usize = 1000;
-/// Rows that one call reads (invariant 3).
+/// The number of rows after which one call stops reading (invariant 3).
 const MAX_READ: usize = 20_000;
-/// Entries read at a time.
+/// The number of entries in one read.
 const PAGE: usize = 128;
 const SLASH: u8 = b'/';
 
-/// Which keys are asked for. What is empty does not count.
+/// The filter and position for listing keys. Empty fields are ignored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyQuery<'a> {
     pub prefix: &'a [u8],
-    /// Keys with this behind the prefix are told as one prefix, which ends with it.
+    /// The delimiter. Keys that contain it after the prefix are grouped into a common prefix that ends with it.
     pub delimiter: &'a [u8],
-    /// Keys and prefixes up to this are left out.
+    /// The marker. Keys and prefixes up to and including it are skipped.
     pub after: &'a [u8],
     pub max: usize,
 }
 
 impl KeyQuery<'_> {
-    /// The common prefix that stands for a key, if one does.
-    pub(crate) fn rolled_up<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
+    /// Returns the common prefix into which a key is grouped, if any.
+    pub(crate) fn common_prefix<'k>(&self, key: &'k [u8]) -> Option<&'k [u8]> {
         let KeyQuery { prefix, delimiter, .. } = *self;
         if delimiter.is_empty() {
             return None;
@@ -52,7 +52,7 @@ impl KeyQuery<'_> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyPage {
     pub items: Vec<KeyItem>,
-    /// Where to go on, if there is or may be more.
+    /// The marker for the next page, or `None` if the listing is complete.
     pub resume: Option<Vec<u8>>,
 }
 
@@ -77,72 +77,72 @@ impl KeyItem {
     }
 }
 
-/// One page of the keys of a bucket.
+/// Returns one page of the keys of a bucket.
 pub fn list(view: &impl View, caller: Caller<'_>, bucket: &str, query: &KeyQuery<'_>) -> Result<KeyPage, QueryError> {
     let bucket = bucket::open(view, caller, bucket)?;
     let max = query.max.min(MAX_KEYS);
-    let nothing = KeyPage { items: Vec::new(), resume: None };
+    let empty = KeyPage { items: Vec::new(), resume: None };
     if max == 0 {
-        return Ok(nothing);
+        return Ok(empty);
     }
     let path = Vec::new();
     let frames = Vec::new();
     let position = query.after.to_vec();
-    let mut walk = Walk { view, caller, query, path, frames, read: 0, position };
+    let mut walk = KeyWalk { view, caller, query, path, frames, rows_read: 0, position };
     if !walk.start(bucket.inode)? {
-        return Ok(nothing);
+        return Ok(empty);
     }
     let mut items: Vec<KeyItem> = Vec::new();
-    while walk.read < MAX_READ {
+    while walk.rows_read < MAX_READ {
         let last = items.last().map(KeyItem::key).unwrap_or_default();
         let last = if last.is_empty() { query.after } else { last };
         let Some(item) = walk.next(last)? else { return Ok(KeyPage { items, resume: None }) };
         match item {
-            Step::Item(_) if items.len() == max => {
+            ListingStep::Item(_) if items.len() == max => {
                 let resume = items.last().map(|item| item.key().to_vec());
                 return Ok(KeyPage { items, resume });
             }
-            Step::Item(item) => items.push(item),
-            Step::Nothing => {}
+            ListingStep::Item(item) => items.push(item),
+            ListingStep::Skipped => {}
         }
     }
     Ok(KeyPage { items, resume: Some(walk.position) })
 }
 
-/// What one step of the walk came to.
+/// The result of one step of the walk.
 #[expect(clippy::large_enum_variant, reason = "one at a time")]
-enum Step {
+enum ListingStep {
     Item(KeyItem),
-    /// Something that is no key, or one that was told of already.
-    Nothing,
+    /// The entry is not a key, or its common prefix was already listed.
+    Skipped,
 }
 
 /// A directory that is being listed.
-struct Frame {
-    /// How much of the path leads here, the slash included.
+struct ListingFrame {
+    /// The length of the directory's path, including the trailing slash.
     path: usize,
-    range: Range,
+    range: KeyRange,
     page: VecDeque<(Vec<u8>, InodeRow)>,
     /// Whether entries may follow the page.
     more: bool,
-    /// Directories whose keys come behind entries that are still to be looked at; the next one last.
+    /// A stack of subdirectories whose keys sort after entries that have not been visited yet.
     pending: Vec<(Vec<u8>, InodeRow)>,
 }
 
-struct Walk<'a, V> {
+struct KeyWalk<'a, V> {
     view: &'a V,
     caller: Caller<'a>,
     query: &'a KeyQuery<'a>,
-    /// Of the last frame: empty, or ending with a slash.
+    /// The path of the top frame. It is empty or ends with a slash.
     path: Vec<u8>,
-    frames: Vec<Frame>,
-    read: usize,
-    /// No key up to this is still to come.
+    frames: Vec<ListingFrame>,
+    rows_read: usize,
+    /// The key up to which the walk is complete.
     position: Vec<u8>,
 }
 
-impl<V: View> Walk<'_, V> {
-    /// Goes to the first key to look at; false if there is none.
+impl<V: View> KeyWalk<'_, V> {
+    /// Positions the walk at the first candidate key. Returns `false` if no key can match.
     fn start(&mut self, bucket: InodeId) -> Outcome<bool> {
         let KeyQuery { prefix, after, .. } = *self.query;
         let base = prefix.iter().rposition(|byte| *byte == SLASH).map_or(0, |slash| slash + 1);
@@ -151,22 +151,22 @@ impl<V: View> Walk<'_, V> {
         let mut directory = bucket;
         for name in base.split_inclusive(|byte| *byte == SLASH) {
             let row = self.entry(directory, &name[..name.len() - 1])?;
-            let Some(row) = row.filter(|row| row.body == Body::Directory) else { return Ok(false) };
+            let Some(row) = row.filter(|row| row.body == InodeBody::Directory) else { return Ok(false) };
             self.caller.check(&row, Right::Search, || show(&self.path, name))?;
             self.path.extend_from_slice(name);
             directory = row.inode;
             top = Some(row);
         }
         if after < prefix {
-            // The directory that the prefix names is a key of its own, told of before what is in it.
+            // The directory that the prefix names is a key itself, and is listed before its contents.
             match top.filter(|_| name_prefix.is_empty()) {
                 Some(row) => {
-                    let name = self.leave_name();
-                    let range = Range { from: Vec::new(), to: Vec::new() };
+                    let name = self.pop_name();
+                    let range = KeyRange { from: Vec::new(), to: Vec::new() };
                     let path = self.path.len();
                     let page = VecDeque::new();
                     let pending = vec![(name, row)];
-                    self.frames.push(Frame { path, range, page, more: false, pending });
+                    self.frames.push(ListingFrame { path, range, page, more: false, pending });
                 }
                 None => self.enter(directory, name_prefix, None)?,
             }
@@ -179,20 +179,21 @@ impl<V: View> Walk<'_, V> {
         Ok(true)
     }
 
-    /// Takes the last name off the path.
-    fn leave_name(&mut self) -> Vec<u8> {
+    /// Removes the last component from the path and returns it.
+    fn pop_name(&mut self) -> Vec<u8> {
         self.path.pop();
         let start = self.path.iter().rposition(|byte| *byte == SLASH).map_or(0, |slash| slash + 1);
         self.path.split_off(start)
     }
 
-    /// Begins to list a directory whose path is the present one: names that begin with `prefix` and follow `after`.
+    /// Pushes a frame for the directory at the current path, limited to names that start with `prefix` and follow
+    /// `after`.
     fn enter(&mut self, directory: InodeId, prefix: &[u8], after: Option<&[u8]>) -> Outcome<()> {
-        if !self.caller.is_unlimited() {
-            let shown = || show(&self.path, b"");
+        if !self.caller.is_superuser() {
+            let display = || show(&self.path, b"");
             let row = access::directory_entry(self.view, directory)?.0;
-            self.caller.check(&row, Right::Read, shown)?;
-            self.caller.check(&row, Right::Search, shown)?;
+            self.caller.check(&row, Right::Read, display)?;
+            self.caller.check(&row, Right::Search, display)?;
         }
         let mut range = key::entries_with(directory, prefix);
         if let Some(after) = after {
@@ -201,27 +202,29 @@ impl<V: View> Walk<'_, V> {
         let path = self.path.len();
         let page = VecDeque::new();
         let pending = Vec::new();
-        self.frames.push(Frame { path, range, page, more: true, pending });
+        self.frames.push(ListingFrame { path, range, page, more: true, pending });
         Ok(())
     }
 
-    /// Begins behind a key of the directory whose path is the present one.
+    /// Positions the walk after the key `after`, which is relative to the directory at the current path.
     fn seek(&mut self, directory: InodeId, prefix: &[u8], after: &[u8]) -> Outcome<()> {
         let mut directory = directory;
         let mut prefix = prefix;
         let mut after = after;
         loop {
-            // No name is longer, so no entry is asked for that cannot be there.
+            // Lookups below are limited to `MAX_NAME` bytes, because no entry has a longer name.
             let slash = after.iter().position(|byte| *byte == SLASH);
             let name = &after[..slash.unwrap_or(after.len())];
             self.enter(directory, prefix, Some(after).filter(|after| !after.is_empty()))?;
-            // Directories whose name is a beginning of this one come behind it, if what follows is less than a slash.
+            // A directory whose name is a prefix of this name sorts after it if the next byte is less than a slash.
             for length in prefix.len().max(1)..=name.len().min(types::MAX_NAME) {
                 let is_whole = length == name.len();
                 if !is_whole && name[length] >= SLASH || is_whole && slash.is_some() {
                     continue;
                 }
-                if let Some(row) = self.entry(directory, &name[..length])?.filter(|row| row.body == Body::Directory) {
+                if let Some(row) =
+                    self.entry(directory, &name[..length])?.filter(|row| row.body == InodeBody::Directory)
+                {
                     let frame = self.frames.last_mut().expect("entered above");
                     frame.pending.push((name[..length].to_vec(), row));
                 }
@@ -230,26 +233,26 @@ impl<V: View> Walk<'_, V> {
             if name.is_empty() || name.len() > types::MAX_NAME {
                 return Ok(());
             }
-            let below = self.entry(directory, name)?.filter(|row| row.body == Body::Directory);
-            let Some(below) = below else { return Ok(()) };
+            let child = self.entry(directory, name)?.filter(|row| row.body == InodeBody::Directory);
+            let Some(child) = child else { return Ok(()) };
             self.path.extend_from_slice(&after[..=slash]);
-            (directory, prefix, after) = (below.inode, b"", &after[slash + 1..]);
+            (directory, prefix, after) = (child.inode, b"", &after[slash + 1..]);
         }
     }
 
     fn entry(&mut self, directory: InodeId, name: &[u8]) -> Outcome<Option<InodeRow>> {
-        self.read += 1;
+        self.rows_read += 1;
         Ok(self.view.entry(directory, name)?)
     }
 
-    /// The next key; `told` is the last one that the caller knows of, or wants to know nothing up to.
-    fn next(&mut self, told: &[u8]) -> Outcome<Option<Step>> {
+    /// Advances the walk, or returns `None` at its end. `last_listed` is the last key in the page, or the marker.
+    fn next(&mut self, last_listed: &[u8]) -> Outcome<Option<ListingStep>> {
         loop {
             let Some(frame) = self.frames.last_mut() else { return Ok(None) };
             self.path.truncate(frame.path);
             if frame.page.is_empty() && frame.more {
                 let rows = self.view.page(&frame.range, PAGE)?;
-                self.read += rows.len().max(1);
+                self.rows_read += rows.len().max(1);
                 frame.more = rows.len() == PAGE;
                 if let Some((last, _)) = rows.last() {
                     frame.range.from = key::successor(last);
@@ -263,87 +266,92 @@ impl<V: View> Walk<'_, V> {
                 && next.is_none_or(|name| !comes_before(name, pending))
             {
                 let (name, row) = frame.pending.pop().expect("it was just looked at");
-                return self.descend(&name, &row, told).map(Some);
+                return self.descend(&name, &row, last_listed).map(Some);
             }
             match frame.page.pop_front() {
                 None => drop(self.frames.pop()),
-                Some((name, row)) if row.body == Body::Directory => frame.pending.push((name, row)),
+                Some((name, row)) if row.body == InodeBody::Directory => frame.pending.push((name, row)),
                 Some((name, row)) => {
                     self.path.extend_from_slice(&name);
                     self.position.clone_from(&self.path);
                     let key = self.path.clone();
-                    return self.file(key, &row, told).map(Some);
+                    return self.file(key, &row, last_listed).map(Some);
                 }
             }
         }
     }
 
-    fn file(&self, key: Vec<u8>, row: &InodeRow, told: &[u8]) -> Outcome<Step> {
-        if let Some(rolled) = self.query.rolled_up(&key) {
-            return Ok(Self::prefix(rolled, told));
+    fn file(&self, key: Vec<u8>, row: &InodeRow, last_listed: &[u8]) -> Outcome<ListingStep> {
+        if let Some(common) = self.query.common_prefix(&key) {
+            return Ok(Self::prefix(common, last_listed));
         }
         let version = row.version.as_ref().filter(|version| !version.is_null).map(|version| version.id);
-        Ok(Step::Item(KeyItem::Object { key, attributes: row.attributes(None), etag: bucket::etag(row)?, version }))
+        Ok(ListingStep::Item(KeyItem::Object {
+            key,
+            attributes: row.attributes(None),
+            etag: bucket::etag(row)?,
+            version,
+        }))
     }
 
-    /// A common prefix is told once, and not when it does not follow what is known.
-    fn prefix(rolled: &[u8], told: &[u8]) -> Step {
-        if rolled > told { Step::Item(KeyItem::Prefix(rolled.to_vec())) } else { Step::Nothing }
+    /// Returns a common prefix only if it sorts after `last_listed`, so that it is listed once.
+    fn prefix(common: &[u8], last_listed: &[u8]) -> ListingStep {
+        if common > last_listed { ListingStep::Item(KeyItem::Prefix(common.to_vec())) } else { ListingStep::Skipped }
     }
 
-    /// The turn of a directory has come: its own key, if it has one, and then what is in it.
-    fn descend(&mut self, name: &[u8], row: &InodeRow, told: &[u8]) -> Outcome<Step> {
-        self.read += 1;
+    /// Visits a pending directory: returns its own key, if it has one, and queues its contents.
+    fn descend(&mut self, name: &[u8], row: &InodeRow, last_listed: &[u8]) -> Outcome<ListingStep> {
+        self.rows_read += 1;
         self.path.extend_from_slice(name);
         self.path.push(SLASH);
         self.position.clone_from(&self.path);
-        let directory: DirectoryRow = self.view.need(&key::directory(row.inode))?;
-        if let Some(rolled) = self.query.rolled_up(&self.path) {
-            // Whatever is in it has that prefix too: there is no need to look, as long as there is something.
-            let rolled = rolled.to_vec();
-            if rolled.as_slice() <= told || !self.holds_a_key(row.inode, &directory)? {
-                return Ok(Step::Nothing);
+        let directory: DirectoryRow = self.view.require(&key::directory(row.inode))?;
+        if let Some(common) = self.query.common_prefix(&self.path) {
+            // All keys in the directory share this prefix, so it is enough to know that one exists.
+            let common = common.to_vec();
+            if common.as_slice() <= last_listed || !self.contains_key(row.inode, &directory)? {
+                return Ok(ListingStep::Skipped);
             }
-            return Ok(Step::Item(KeyItem::Prefix(rolled)));
+            return Ok(ListingStep::Item(KeyItem::Prefix(common)));
         }
         let key = self.path.clone();
         if directory.usage.entries > 0 {
             self.enter(row.inode, b"", None)?;
         }
         if directory.implicit {
-            return Ok(Step::Nothing);
+            return Ok(ListingStep::Skipped);
         }
         let attributes = row.attributes(Some(&directory));
-        Ok(Step::Item(KeyItem::Object { key, attributes, etag: bucket::etag(row)?, version: None }))
+        Ok(ListingStep::Item(KeyItem::Object { key, attributes, etag: bucket::etag(row)?, version: None }))
     }
 
-    /// Whether any key begins with the path of a directory. One with very many implicit directories and no file below
-    /// counts as if there were.
-    fn holds_a_key(&mut self, inode: InodeId, directory: &DirectoryRow) -> Outcome<bool> {
+    /// Returns whether any key starts with the path of a directory. Assumes so if there are too many empty implicit
+    /// directories to check.
+    fn contains_key(&mut self, inode: InodeId, directory: &DirectoryRow) -> Outcome<bool> {
         if !directory.implicit || directory.usage.files > 0 {
             return Ok(true);
         }
-        let mut left = vec![inode];
-        while let Some(inode) = left.pop() {
+        let mut unvisited = vec![inode];
+        while let Some(inode) = unvisited.pop() {
             let entries = self.view.page(&key::entries(inode), PAGE)?;
-            self.read += entries.len().max(1);
-            if entries.len() == PAGE || self.read >= MAX_READ {
+            self.rows_read += entries.len().max(1);
+            if entries.len() == PAGE || self.rows_read >= MAX_READ {
                 return Ok(true);
             }
             for (key, value) in entries {
                 let row = self.view.entry_of(&key, &value)?;
-                let below: DirectoryRow = self.view.need(&key::directory(row.inode))?;
-                if !below.implicit {
+                let child: DirectoryRow = self.view.require(&key::directory(row.inode))?;
+                if !child.implicit {
                     return Ok(true);
                 }
-                left.push(row.inode);
+                unvisited.push(row.inode);
             }
         }
         Ok(false)
     }
 }
 
-/// Whether the key of an entry comes before the keys of a directory that was met earlier, and so has a lesser name.
+/// Returns whether the entry `name` sorts before the keys in `directory`, whose name is smaller.
 fn comes_before(name: &[u8], directory: &[u8]) -> bool {
     name.strip_prefix(directory).and_then(<[u8]>::first).is_some_and(|next| *next < SLASH)
 }

@@ -1,4 +1,4 @@
-//! Locks of sessions: all of one inode, their rows, and how many each session holds.
+//! The lock table of an inode, its rows, and the lock counts of sessions.
 
 use types::{ClusterLevel, InodeId, SessionId};
 
@@ -18,22 +18,22 @@ pub struct LockTable {
 }
 
 impl LockTable {
-    /// The table as it stands in a state.
+    /// Reads the table from a state.
     pub fn load(view: &impl View, inode: InodeId, family: LockFamily) -> Result<Self, ViewError> {
         let mut rows = Vec::new();
         // Each family has its own limit. Members of older versions read only as many rows as one of them may have.
         let reads_all = view.system()?.is_some_and(|system| system.level >= ALL_ROWS_SINCE);
         let limit = if reads_all { usize::MAX } else { MAX_LOCKS_OF_INODE as usize };
         for (key, value) in view.page(&key::locks(inode), limit)? {
-            let (of, owner) = key::lock_of(&key)?;
-            if of == family {
+            let (row_family, owner) = key::lock_of(&key)?;
+            if row_family == family {
                 rows.push((owner, codec::decode(&key, &value)?));
             }
         }
         Ok(Self { rows })
     }
 
-    /// The locks of others that stand in the way, one of each owner.
+    /// Returns the conflicting locks of other owners, at most one for each owner.
     pub fn conflicts(
         &self,
         owner: LockOwner,
@@ -46,8 +46,8 @@ impl LockTable {
         })
     }
 
-    /// Locks or unlocks a range for an owner, whatever others hold. Whether something became weaker.
-    pub fn set(&mut self, owner: LockOwner, wish: &LockRequest) -> bool {
+    /// Locks or unlocks a range without checking for conflicts. Returns whether any lock was released or downgraded.
+    pub fn set(&mut self, owner: LockOwner, request: &LockRequest) -> bool {
         let at = match self.rows.iter().position(|(holder, _)| *holder == owner) {
             Some(at) => at,
             None => {
@@ -56,18 +56,18 @@ impl LockTable {
             }
         };
         let row = &mut self.rows[at].1;
-        // Linux does not say who unlocks.
-        if wish.kind.is_some() {
-            row.pid = wish.pid;
+        // Linux supplies no pid with an unlock.
+        if request.kind.is_some() {
+            row.pid = request.pid;
         }
-        let weaker = row.set(wish.range, wish.kind);
+        let weakened = row.set(request.range, request.kind);
         if row.held.is_empty() {
             self.rows.remove(at);
         }
-        weaker
+        weakened
     }
 
-    /// Every range that somebody holds.
+    /// Returns the number of locked ranges of all owners.
     pub(crate) fn len(&self) -> usize {
         self.rows.iter().map(|(_, row)| row.held.len()).sum()
     }
@@ -77,7 +77,7 @@ impl LockTable {
     }
 }
 
-/// Takes away what is left of an ended session's locks, at most `budget` owners on inodes. True: none is left.
+/// Removes at most `budget` lock rows of an ended session, and reduces `budget`. Returns `true` if none remain.
 pub(crate) fn release_session<V: View>(
     txn: &mut Transaction<'_, V>,
     session: SessionId,
@@ -87,20 +87,20 @@ pub(crate) fn release_session<V: View>(
         let Some((marked, _)) = txn.rows.page(&key::locked_inodes(session), 1)?.pop() else { return Ok(true) };
         let inode = key::inode_of_session(&marked)?;
         let rows = txn.rows.page(&key::locks_of_session(inode, session), *budget + 1)?;
-        let all = rows.len() <= *budget;
+        let is_done = rows.len() <= *budget;
         for (key, _) in rows.into_iter().take(*budget) {
             txn.remove(key);
             *budget -= 1;
         }
         txn.effect(Effect::LocksReleased(inode));
-        if all {
+        if is_done {
             txn.remove(marked);
         }
     }
     Ok(txn.rows.page(&key::locked_inodes(session), 1)?.is_empty())
 }
 
-/// Writes what an owner holds, and whether its session holds anything on that inode.
+/// Stores the locks of an owner, and updates the session's index of locked inodes.
 pub(crate) fn put<V: View>(
     txn: &mut Transaction<'_, V>,
     inode: InodeId,
@@ -122,11 +122,11 @@ pub(crate) fn put<V: View>(
     Ok(())
 }
 
-/// Corrects the number of locks that the session of an owner holds.
+/// Adds `change` to the lock count of the owner's session.
 pub(crate) fn count<V: View>(txn: &mut Transaction<'_, V>, owner: LockOwner, change: i64) -> Result<(), ViewError> {
     if change != 0 {
         let key = key::session(owner.session);
-        let mut row: SessionRow = txn.rows.need(&key)?;
+        let mut row: SessionRow = txn.rows.require(&key)?;
         row.locks = row.locks.saturating_add_signed(i32::try_from(change).expect("limits keep it small"));
         txn.put(key, &row);
     }

@@ -80,7 +80,7 @@ struct WantedMargins {
 
 impl WantedMargins {
     fn of(&self, row: &BlockRow) -> Margin {
-        Margin::wanted(row, &self.classes.goal(row, self.now), row.spread.unwrap_or(self.rule))
+        Margin::requirements(row, &self.classes.goal(row, self.now), row.spread.unwrap_or(self.rule))
     }
 }
 

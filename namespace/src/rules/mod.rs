@@ -1,5 +1,5 @@
-//! What commands and queries have in common: who may do what, how a place is found, and how rows that belong together change
-//! together. Uses `model`.
+//! Logic that commands and queries share: permissions, path resolution, and consistent updates of related rows. Depends
+//! only on `model`.
 
 pub(crate) mod access;
 pub(crate) mod access_keys;

@@ -30,8 +30,8 @@ pub(crate) fn check_grant(view: &impl View, (inode, number): (InodeId, u64)) -> 
     let Some(lease) = view.lease(inode)? else { return Err(Error::LeaseLost { inode }.into()) };
     let matches = match lease.grant {
         Some(grant) if number == LeaseGrant::UNWRITTEN => {
-            let (_, row) = InodeLocation::need(view, inode)?;
-            lease.is_relayed.is_none() && row.need_file()?.length == grant.start
+            let (_, row) = InodeLocation::require(view, inode)?;
+            lease.is_relayed.is_none() && row.require_file()?.length == grant.start
         }
         Some(grant) => grant.number == number,
         None => number == LeaseGrant::UNWRITTEN,

@@ -1,20 +1,19 @@
-//! The names of what is no directory: one, several, or none left.
+//! Adds, moves and removes the names of non-directory inodes, including hard links.
 //!
-//! 1. Each name of an inode with a row under `h` has a back link under `p`, and the row has their number.
-//! 2. An inode counts once, in the directory that its `i` row has. When that name goes, another takes over what it counts:
-//!    the first in the order of the back links that is still in the tree, else the first.
-//! 3. What a name takes over is no growth to a quota: nobody added anything.
+//! 1. Each name of an inode with a shared row (`h`) has a back link (`p`), and the row has the link count.
+//! 2. An inode counts once, in the directory of its `i` row. When that name is removed, its usage moves to the first
+//!    back link that is still in the tree, or else to the first back link.
+//! 3. Usage that moves in this way is exempt from quotas, because no data was added.
 
 use types::InodeId;
 
 use crate::model::limits::MAX_LINKS;
-use crate::model::{Body, EntryRef, Error, InodeRow, Outcome, Rows, UsageChange, View, ViewError, key, rows};
+use crate::model::{EntryRef, Error, InodeBody, InodeRow, Outcome, Rows, UsageChange, View, ViewError, key, rows};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, handles, resolve, xattr};
 
-/// Gives what is in the tree under `first` another name. The slot is empty, and the sums of its directory are the
-/// caller's.
+/// Adds a hard link at `slot`, which must be empty. The caller updates the usage of its directory.
 pub(crate) fn add<V: View>(
     txn: &mut Transaction<'_, V>,
     home: &InodeLocation,
@@ -28,20 +27,20 @@ pub(crate) fn add<V: View>(
     row.names = Some(row.links() + 1);
     row.set_ctime(txn.now);
     if let InodeLocation::Entry(first) = home {
-        refer(txn, row.inode, first);
+        put_reference(txn, row.inode, first);
     }
-    refer(txn, row.inode, slot);
+    put_reference(txn, row.inode, slot);
     txn.put_shared(row);
     Ok(())
 }
 
-fn refer<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, slot: &EntryRef) {
+fn put_reference<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, slot: &EntryRef) {
     txn.put(key::entry(slot.directory, &slot.name), &inode);
     txn.mark(key::back_link(inode, slot));
 }
 
-/// Writes what was under one name under another, with the way back. Gives what moves between the sums of the two
-/// directories, which are the caller's, and so is the old entry.
+/// Writes the entry and back link of a name that moves from `from` to `to`. Returns the usage that moves with it. The
+/// caller removes the old entry and updates both directories.
 pub(crate) fn put<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &InodeRow,
@@ -51,22 +50,22 @@ pub(crate) fn put<V: View>(
     if row.names.is_none() {
         txn.put_entry(to.directory, &to.name, row);
         txn.put_link(row.inode, to.directory, &to.name);
-        return Ok(UsageChange::of_one(&row.body));
+        return Ok(UsageChange::of_inode(&row.body));
     }
     txn.remove(key::back_link(row.inode, from));
-    refer(txn, row.inode, to);
+    put_reference(txn, row.inode, to);
     txn.put_shared(row);
-    if counts_at(txn, row.inode, from)? {
+    if is_counted_at(txn, row.inode, from)? {
         txn.put_link(row.inode, to.directory, &to.name);
-        Ok(UsageChange::of_one(&row.body))
+        Ok(UsageChange::of_inode(&row.body))
     } else {
         Ok(UsageChange::default())
     }
 }
 
-/// Takes one name away, and what it stood for with the last. Gives what leaves the sums of the directory; they are the
-/// caller's, and so is the entry, which must still be there.
-pub(crate) fn drop_one<V: View>(
+/// Removes one name, and with the last name the inode. Returns the usage to subtract from the directory. The entry must
+/// still exist; the caller removes it and updates the usage.
+pub(crate) fn unlink<V: View>(
     txn: &mut Transaction<'_, V>,
     slot: &EntryRef,
     row: &InodeRow,
@@ -80,36 +79,41 @@ pub(crate) fn drop_one<V: View>(
         row.names = Some(row.links() - 1);
         row.set_ctime(txn.now);
         txn.put_shared(&row);
-        return hand_over(txn, slot, &row);
+        return transfer_usage(txn, slot, &row);
     }
     match &row.body {
-        Body::File(_) => handles::drop_file(txn, row)?,
-        Body::Symlink(_) | Body::Special(_) => {
+        InodeBody::File(_) => handles::drop_file(txn, row)?,
+        InodeBody::Symlink(_) | InodeBody::Special(_) => {
             txn.remove(key::link(inode));
             if row.names.is_some() {
                 txn.remove(key::shared(inode));
             }
             xattr::drop_all(txn, row);
         }
-        Body::Directory => {
+        InodeBody::Directory => {
             let reason = "a directory was taken for one of several names".to_owned();
             return Err(ViewError::Row { key: inode.to_string(), reason });
         }
     }
-    Ok(UsageChange::of_one(&row.body))
+    Ok(UsageChange::of_inode(&row.body))
 }
 
-/// Invariant 2.
-fn hand_over<V: View>(txn: &mut Transaction<'_, V>, gone: &EntryRef, row: &InodeRow) -> Result<UsageChange, ViewError> {
+/// Moves the usage of an inode to another name if `removed` was its counting name (invariant 2). Returns the usage that
+/// moved.
+fn transfer_usage<V: View>(
+    txn: &mut Transaction<'_, V>,
+    removed: &EntryRef,
+    row: &InodeRow,
+) -> Result<UsageChange, ViewError> {
     let inode = row.inode;
-    if !counts_at(txn, inode, gone)? {
+    if !is_counted_at(txn, inode, removed)? {
         return Ok(UsageChange::default());
     }
     let names = rows::names_of(&txn.rows, inode)?;
-    let mut heir = None;
+    let mut successor = None;
     for slot in &names {
         if resolve::is_attached(&txn.rows, slot.directory)? {
-            heir = Some(slot);
+            successor = Some(slot);
             break;
         }
     }
@@ -117,14 +121,14 @@ fn hand_over<V: View>(txn: &mut Transaction<'_, V>, gone: &EntryRef, row: &Inode
         key: inode.to_string(),
         reason: "its link count includes names that do not exist".to_owned(),
     };
-    let heir = heir.or(names.first()).ok_or_else(missing)?;
-    let delta = UsageChange::of_one(&row.body);
-    txn.put_link(inode, heir.directory, &heir.name);
-    accounting::hand_over(txn, gone.directory, heir.directory, delta)?;
+    let successor = successor.or(names.first()).ok_or_else(missing)?;
+    let delta = UsageChange::of_inode(&row.body);
+    txn.put_link(inode, successor.directory, &successor.name);
+    accounting::transfer_usage(txn, removed.directory, successor.directory, delta)?;
     Ok(delta)
 }
 
-fn counts_at<V: View>(txn: &Transaction<'_, V>, inode: InodeId, slot: &EntryRef) -> Result<bool, ViewError> {
+fn is_counted_at<V: View>(txn: &Transaction<'_, V>, inode: InodeId, slot: &EntryRef) -> Result<bool, ViewError> {
     let link = txn.rows.link(inode)?;
     Ok(link.is_some_and(|link| link.parent == slot.directory && link.name == slot.name))
 }

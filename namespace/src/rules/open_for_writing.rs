@@ -2,12 +2,12 @@
 
 use types::SessionId;
 
-use crate::model::{Body, HandlesRow, InodeRow, Rows, View, ViewError, codec, key};
+use crate::model::{HandlesRow, InodeBody, InodeRow, Rows, View, ViewError, codec, key};
 use crate::rules::journals;
 
 /// Returns a session that has a file open for writing. Below level 4, only a lease counts.
 pub(crate) fn by(view: &impl View, row: &InodeRow) -> Result<Option<SessionId>, ViewError> {
-    let Body::File(file) = &row.body else { return Ok(None) };
+    let InodeBody::File(file) = &row.body else { return Ok(None) };
     if file.writing {
         return Ok(view.lease(row.inode)?.map(|lease| lease.session));
     }

@@ -1,7 +1,7 @@
-//! Blocks allocated in advance: of a session, written once, and of no file until a command commits them.
+//! Preallocated blocks, which belong to a session until a command commits them to a file. Each is written once.
 //!
-//! Such a block has an `a` row under its session. It ends in one of three ways: committed into a file, released, or freed
-//! with the session. Nobody has seen a byte of one that is not committed.
+//! Such a block has an `a` row under its session. It is eventually committed, released, or freed with the session. Its
+//! bytes are invisible until it is committed.
 
 use types::storage_class::ClassId;
 use types::{BlockId, ByteSize, SessionId};
@@ -14,20 +14,20 @@ use crate::model::{
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, extents, writer};
 
-/// Allocates one block for each of the chains. Their ids are those of an inode that no file gets.
+/// Allocates one block for each pipeline. The block ids use a fresh inode number that no file gets.
 pub(crate) fn allocate<V: View>(
     txn: &mut Transaction<'_, V>,
     wanted: u8,
-    chains: &[Vec<BlockLocation>],
+    pipelines: &[Vec<BlockLocation>],
 ) -> Outcome<Vec<NewBlock>> {
-    let session = txn.need_session()?;
-    if chains.is_empty() || chains.len() > MAX_ALLOCATED {
-        return Err(Error::BadAllocation { count: clamped(chains.len()), limit: clamped(MAX_ALLOCATED) }.into());
+    let session = txn.require_session()?;
+    if pipelines.is_empty() || pipelines.len() > MAX_ALLOCATED {
+        return Err(Error::BadAllocation { count: clamped(pipelines.len()), limit: clamped(MAX_ALLOCATED) }.into());
     }
-    use_allowance(txn, session, clamped(chains.len()))?;
+    use_allowance(txn, session, clamped(pipelines.len()))?;
     let inode = txn.next_inode();
     let mut blocks = Vec::new();
-    for (number, targets) in (0..).zip(chains) {
+    for (number, targets) in (0..).zip(pipelines) {
         writer::check_targets(inode, targets)?;
         let block = BlockId::new(inode, number);
         let row = BlockRow::new(txn.first_generation(), BlockState::Pending, wanted, targets.clone());
@@ -43,30 +43,34 @@ pub(crate) fn allocate<V: View>(
 ///
 /// Counting them passes over the deleted rows of all its recent blocks, so one count covers as many allocations as possible.
 fn use_allowance<V: View>(txn: &mut Transaction<'_, V>, session: SessionId, count: u32) -> Outcome<()> {
-    let row: SessionRow = txn.rows.need(&key::session(session))?;
+    let row: SessionRow = txn.rows.require(&key::session(session))?;
     let limit = clamped(MAX_PENDING);
     let allowance = match row.allowance {
         Some(allowance) if allowance >= count => allowance,
         Some(_) | None => limit - clamped(txn.rows.page(&key::pending_of(session), MAX_PENDING)?.len()),
     };
-    let left = allowance.checked_sub(count).ok_or(Error::TooManyPending { session, limit })?;
+    let remaining = allowance.checked_sub(count).ok_or(Error::TooManyPending { session, limit })?;
     if txn.level() >= SessionRow::ALLOWANCE_SINCE {
-        txn.put(key::session(session), &SessionRow { allowance: Some(left), ..row });
+        txn.put(key::session(session), &SessionRow { allowance: Some(remaining), ..row });
     }
     Ok(())
 }
 
-/// How a block that becomes part of a file must be.
+/// The requirements for committing a preallocated block to a file.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct CommitTerms {
+pub(crate) struct CommitRequirements {
     pub(crate) wanted: BlockRequirements,
     pub(crate) class: Option<ClassId>,
     pub(crate) min_replicas: u8,
     pub(crate) longest: ByteSize,
 }
 
-/// Makes a block of the session one of a file, as it was written. Extents that hold it come in the same command.
-pub(crate) fn commit<V: View>(txn: &mut Transaction<'_, V>, done: &BlockDone, terms: &CommitTerms) -> Outcome<()> {
+/// Commits a preallocated block of the session. The same command must add the extents that refer to it.
+pub(crate) fn commit<V: View>(
+    txn: &mut Transaction<'_, V>,
+    done: &BlockDone,
+    terms: &CommitRequirements,
+) -> Outcome<()> {
     let block = done.block;
     let (key, mut row) = of_session(txn, block)?;
     if row.generation != done.generation {
@@ -80,10 +84,10 @@ pub(crate) fn commit<V: View>(txn: &mut Transaction<'_, V>, done: &BlockDone, te
     classes::mark_committed(txn, &mut row);
     row.class = terms.class;
     row.length = done.length;
-    row.set_wanted(terms.wanted);
+    row.set_requirements(terms.wanted);
     row.replicas = kept;
     let generation = row.generation;
-    txn.give_up(block, &mut row, generation, unfinished);
+    txn.discard_replicas(block, &mut row, generation, unfinished);
     txn.remove(key);
     txn.put_block(block, &row);
     if row.missing() > 0 {
@@ -92,7 +96,7 @@ pub(crate) fn commit<V: View>(txn: &mut Transaction<'_, V>, done: &BlockDone, te
     Ok(())
 }
 
-/// Gives a block back that is not wanted any more.
+/// Frees a preallocated block that the session no longer needs.
 pub(crate) fn release<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> Outcome<()> {
     let row = take(txn, block)?;
     extents::drop_block(txn, block, &row, txn.now);
@@ -106,30 +110,30 @@ pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, block: BlockId) -> Out
     Ok(row)
 }
 
-/// Frees what is left of an ended session's blocks, at most `budget`. True: none is left.
+/// Frees at most `budget` blocks of an ended session, and reduces `budget`. Returns `true` if none remain.
 pub(crate) fn free_session<V: View>(
     txn: &mut Transaction<'_, V>,
     session: SessionId,
     budget: &mut usize,
 ) -> Result<bool, ViewError> {
     let page = txn.rows.page(&key::pending_of(session), *budget + 1)?;
-    let all = page.len() <= *budget;
+    let is_done = page.len() <= *budget;
     for (key, _) in page.into_iter().take(*budget) {
         let block = key::pending_block(&key)?;
-        let row: BlockRow = txn.rows.need(&key::block(block))?;
+        let row: BlockRow = txn.rows.require(&key::block(block))?;
         txn.remove(key);
         extents::drop_block(txn, block, &row, txn.now);
         *budget -= 1;
     }
-    Ok(all)
+    Ok(is_done)
 }
 
 fn of_session<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Vec<u8>, BlockRow)> {
-    let key = key::pending(txn.need_session()?, block);
+    let key = key::pending(txn.require_session()?, block);
     if txn.rows.get(&key)?.is_none() {
         return Err(Error::NotPending { block }.into());
     }
-    Ok((key, txn.rows.need(&key::block(block))?))
+    Ok((key, txn.rows.require(&key::block(block))?))
 }
 
 fn clamped(count: usize) -> u32 {

@@ -5,7 +5,7 @@
 use types::{InodeId, SNAPSHOT_DIRECTORY, Timestamp};
 
 use crate::model::{
-    Body, BucketRow, Data, DirectoryRow, EntryRow, InodeRow, Outcome, Rows, SnapshotError, SnapshotSettings,
+    BucketRow, DirectoryRow, EntryRow, FileData, InodeBody, InodeRow, Outcome, Rows, SnapshotError, SnapshotSettings,
     VersionError, View, ViewError, Where, codec, key, path,
 };
 use crate::rules::home::InodeLocation;
@@ -72,14 +72,14 @@ fn immutable(view: &impl View, inode: InodeId) -> Result<VersionError, ViewError
 
 /// Returns whether two rows differ only in rights, tags, access times, the layout of extents, the storage class, or by more replicas.
 fn is_same_version(old: &InodeRow, new: &InodeRow) -> bool {
-    let replication = |row: &InodeRow| row.need_file().map_or(0, |file| file.replication);
+    let replication = |row: &InodeRow| row.require_file().map_or(0, |file| file.replication);
     let essence = |row: &InodeRow| {
         let mut row = InodeRow { mode: 0, acl: None, atime: Timestamp::EPOCH, withheld: None, ..row.clone() };
         row.set_ctime(Timestamp::EPOCH);
         row.xattrs.get_or_insert_default().retain(|xattr| !MUTABLE_XATTRS.contains(&xattr.name.as_slice()));
-        if let Body::File(file) = &mut row.body {
+        if let InodeBody::File(file) = &mut row.body {
             (file.replication, file.holes, file.class) = (0, None, None);
-            if let Data::Blocks { extents, .. } = &mut file.data {
+            if let FileData::Blocks { extents, .. } = &mut file.data {
                 *extents = 0;
             }
         }
@@ -96,14 +96,14 @@ pub(crate) fn check_removal(view: &impl View, place: &Where, top: InodeId) -> Ou
     let place = path::show(place);
     for (key, value) in view.page(&key::all_snapshot_settings(), usize::MAX)? {
         let (directory, settings): (_, SnapshotSettings) = (key::owner_of(&key)?, codec::decode(&key, &value)?);
-        if settings.count > 0 && resolve::lies_in(view, directory, top)? {
+        if settings.count > 0 && resolve::is_within(view, directory, top)? {
             return Err(SnapshotError::HasSnapshots { place, directory: resolve::path_of(view, directory)? }.into());
         }
     }
     for (key, value) in view.page(&key::buckets(), usize::MAX)? {
         let bucket: BucketRow = codec::decode(&key, &value)?;
         if view.directory(bucket.inode)?.is_some_and(|row| row.protection().versioning.is_some())
-            && resolve::lies_in(view, bucket.inode, top)?
+            && resolve::is_within(view, bucket.inode, top)?
         {
             return Err(VersionError::HasVersionedBucket { place, bucket: key::text_of(&key)? }.into());
         }

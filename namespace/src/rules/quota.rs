@@ -1,7 +1,7 @@
-//! Bounds on what lies below a directory, held against the exact sums that it keeps.
+//! Enforces the quotas of directories against their exact usage.
 //!
-//! A command is refused when a sum is over its bound afterwards and has grown. One that takes something away succeeds even
-//! where the bound was set lower than what was there, and so does a move inside the directory.
+//! A command is refused if it increases a counter and leaves it above the limit. Removals and moves within the
+//! directory therefore succeed even if the quota is already exceeded.
 
 use types::InodeId;
 
@@ -9,15 +9,15 @@ use crate::model::{Error, Outcome, QuotaKind, Rows, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, standby};
 
-/// Refuses a command that made something grow beyond its quota (invariant 10). Only the end counts: what a command takes from
-/// one place to put it into another is no growth of what holds both.
+/// Fails if the command has increased usage beyond a quota (invariant 10). Only the net change counts, so a move does
+/// not affect a common ancestor.
 pub(crate) fn check_all<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
     txn.watched_quotas()
-        .try_for_each(|(directory, handed_over)| check(txn.rows.base(), &txn.rows, directory, handed_over))
+        .try_for_each(|(directory, transferred)| check(txn.rows.base(), &txn.rows, directory, transferred))
 }
 
-/// Refuses a command that takes the state from `before` to `after`, if that breaks the quota of `directory`.
-/// `handed_over` are the files and raw bytes that count there now although nobody added them.
+/// Fails if the change from `before` to `after` violates the quota of `directory`. `files` and `raw_bytes` are the
+/// usage that was transferred from removed hard links, which is exempt.
 fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_bytes): (i64, i64)) -> Outcome<()> {
     let Some(row) = after.directory(directory)? else { return Ok(()) };
     let Some(quota) = row.quota else { return Ok(()) };
@@ -25,11 +25,11 @@ fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_
     old.files = old.files.saturating_add_signed(files.max(0));
     old.raw_bytes = old.raw_bytes.saturating_add_signed(raw_bytes.max(0));
     for (counted, limit) in [(QuotaKind::RawBytes, quota.raw_bytes), (QuotaKind::Inodes, quota.inodes)] {
-        let had = counted.of(&old);
+        let previous = counted.of(&old);
         let needed = counted.of(&row.usage);
         if let Some(limit) = limit
             && needed > limit
-            && needed > had
+            && needed > previous
             && !standby::suspends_quota(after, directory)?
         {
             let place = resolve::path_of(after, directory)?;
@@ -39,7 +39,7 @@ fn check(before: &impl View, after: &impl View, directory: InodeId, (files, raw_
     Ok(())
 }
 
-/// Refuses unless the quotas at and above a directory have room for so many more raw bytes.
+/// Fails unless the quotas at and above a directory have room for `raw_bytes` more bytes.
 pub(crate) fn check_room(view: &impl View, directory: InodeId, raw_bytes: u64) -> Outcome<()> {
     let mut at = directory;
     while let Some(row) = view.directory(at)? {

@@ -1,11 +1,11 @@
-//! Replicas of a block that is written to its end: those that count, the damaged, and those on their way out.
+//! Helpers for the good, damaged and leaving replicas of a committed block.
 
 use types::{BlockId, GenStamp, StorageId};
 
 use crate::model::{BlockLocation, BlockRow, BlockState, Error, Outcome, Rows, View};
 use crate::rules::transaction::Transaction;
 
-/// The row of a committed block, if the caller knows its generation.
+/// Returns the row of a block. Fails unless it is committed at `generation`.
 pub(crate) fn committed<V: View>(txn: &Transaction<'_, V>, block: BlockId, generation: GenStamp) -> Outcome<BlockRow> {
     let row = txn.rows.block(block)?.ok_or(Error::NoSuchBlock { block })?;
     if row.generation != generation {
@@ -17,16 +17,16 @@ pub(crate) fn committed<V: View>(txn: &Transaction<'_, V>, block: BlockId, gener
     }
 }
 
-/// Takes the replica on a storage out of a list.
+/// Removes the replica on a storage from a list, and returns it.
 pub(crate) fn take(list: &mut Vec<BlockLocation>, storage: StorageId) -> Option<BlockLocation> {
     let at = list.iter().position(|location| location.storage == storage)?;
     Some(list.remove(at))
 }
 
-/// Sends damaged replicas off once enough good ones exist.
+/// Schedules the deletion of damaged replicas once enough good ones exist.
 pub(crate) fn drop_bad_if_enough<V: View>(txn: &mut Transaction<'_, V>, block: BlockId, row: &mut BlockRow) {
     if row.missing() == 0 && row.is_readable() {
         let bad = std::mem::take(&mut row.bad);
-        txn.give_up(block, row, row.generation, bad);
+        txn.discard_replicas(block, row, row.generation, bad);
     }
 }

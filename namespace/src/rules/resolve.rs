@@ -1,10 +1,9 @@
-//! From a place to what is there. A directory that was removed with what it holds is not found, although its rows are
-//! still there until garbage collection comes by.
+//! Path resolution. A removed subtree is not found, although its rows remain until garbage collection frees them.
 
 use types::{InodeId, Path};
 
 use crate::model::{
-    AncestryProperty, Body, EntryRef, Error, InodeRow, Outcome, QueryError, Right, Rows, View, ViewError, Where,
+    AncestryProperty, EntryRef, Error, InodeBody, InodeRow, Outcome, QueryError, Right, Rows, View, ViewError, Where,
     holds_for_ancestry, key, path, rows,
 };
 use crate::rules::access::{self, Caller};
@@ -14,12 +13,12 @@ pub(crate) fn parse(place: &Where) -> Outcome<Path> {
     Path::parse(&place.path).map_err(|reason| Error::path(&place.path, &reason).into())
 }
 
-/// How many names the path of a place has.
+/// Returns the number of components in a path.
 pub(crate) fn count(place: &Where) -> Outcome<usize> {
     Ok(parse(place)?.names().len())
 }
 
-/// The directory of a slot that `place` means, as error messages show it.
+/// Formats the parent directory of `place` for error messages.
 pub(crate) fn show_parent(place: &Where, slot: &EntryRef) -> String {
     match Path::parse(&place.path) {
         Ok(path) if !path.is_root() => path::show_names(place.base, &path, path.names().len() - 1),
@@ -27,46 +26,46 @@ pub(crate) fn show_parent(place: &Where, slot: &EntryRef) -> String {
     }
 }
 
-/// The slot that a place means. Every directory on the way must be there, and let the caller through.
+/// Resolves a path to a slot, which may be empty. Every parent must exist and be searchable by the caller.
 pub(crate) fn slot(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<EntryRef> {
     let path = parse(place)?;
     let Some(name) = path.last() else { return slot_of_inode(view, caller, place.base) };
     let mut directory = base_directory(view, caller, place.base)?;
     let parents = path.names().len() - 1;
     for (at, parent) in path.names()[..parents].iter().enumerate() {
-        let shown = || path::show_names(place.base, &path, at + 1);
+        let display = || path::show_names(place.base, &path, at + 1);
         directory = match view.entry(directory, parent.as_bytes())? {
-            Some(row) if row.body == Body::Directory => {
-                caller.check(&row, Right::Search, shown)?;
+            Some(row) if row.body == InodeBody::Directory => {
+                caller.check(&row, Right::Search, display)?;
                 row.inode
             }
             Some(row) => return Err(not_a_directory(place, at + 1, &row).into()),
-            None => return Err(Error::NotFound { place: shown() }.into()),
+            None => return Err(Error::NotFound { place: display() }.into()),
         };
     }
     Ok(EntryRef { directory, name: name.as_bytes().to_vec() })
 }
 
-/// Why the way ends at what the first `names` names of a place lead to.
+/// Returns the error for a path whose first `names` components lead to `row`, which is not a directory.
 pub(crate) fn not_a_directory(place: &Where, names: usize, row: &InodeRow) -> Error {
-    if let Body::Symlink(link) = &row.body {
+    if let InodeBody::Symlink(link) = &row.body {
         let names = u32::try_from(names).expect("a path has few names");
         return Error::SymlinkOnTheWay { place: place.clone(), names, target: link.target.clone() };
     }
-    let shown = Path::parse(&place.path).map(|path| path::show_names(place.base, &path, names));
-    Error::NotDirectory { place: shown.unwrap_or_else(|_| path::show(place)) }
+    let display = Path::parse(&place.path).map(|path| path::show_names(place.base, &path, names));
+    Error::NotDirectory { place: display.unwrap_or_else(|_| path::show(place)) }
 }
 
-/// Why there are no bytes at a place.
+/// Returns the error for accessing the content of an inode that is not a regular file.
 pub(crate) fn not_a_file(place: &Where, row: &InodeRow) -> Outcome<Error> {
     Ok(match &row.body {
-        Body::Directory => Error::IsDirectory { place: path::show(place) },
-        Body::Symlink(_) => not_a_directory(place, count(place)?, row),
-        Body::File(_) | Body::Special(_) => Error::NotAFile { place: path::show(place) },
+        InodeBody::Directory => Error::IsDirectory { place: path::show(place) },
+        InodeBody::Symlink(_) => not_a_directory(place, count(place)?, row),
+        InodeBody::File(_) | InodeBody::Special(_) => Error::NotAFile { place: path::show(place) },
     })
 }
 
-/// What is at a place.
+/// Resolves a path to its entry and inode. Fails with `NotFound` if it does not exist.
 pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<(EntryRef, InodeRow)> {
     let slot = slot(view, caller, place)?;
     let Some(row) = view.entry(slot.directory, &slot.name)? else {
@@ -79,38 +78,38 @@ pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Outco
     Ok((slot, row))
 }
 
-/// The inode at a place, even a file without a name, and where its row is.
+/// Resolves a path to an inode and its location. An inode number also finds unnamed files.
 pub(crate) fn find_inode(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<(InodeLocation, InodeRow)> {
     match find(view, caller, place) {
-        Err(QueryError::Refused(Error::NotFound { place: shown })) => {
+        Err(QueryError::Refused(Error::NotFound { place: display })) => {
             let shared = if place.path.is_empty() { view.shared(place.base)? } else { None };
             if let Some(unnamed) = shared.filter(|row| row.links() == 0) {
                 return Ok((InodeLocation::Shared, unnamed));
             }
-            // In a removed tree, a file that is open somewhere.
+            // An open file is found even in a removed subtree.
             let open = if place.path.is_empty() && rows::is_open(view, place.base)? {
                 InodeLocation::of(view, place.base)?
             } else {
                 None
             };
-            open.ok_or_else(|| Error::NotFound { place: shown }.into())
+            open.ok_or_else(|| Error::NotFound { place: display }.into())
         }
         found => found.map(|(slot, row)| (InodeLocation::at(&slot, &row), row)),
     }
 }
 
-/// The directory that a path starts from, which must let the caller through like all those above it.
+/// Returns `base` if it is a directory in the tree, and the caller can search it and its ancestors.
 pub(crate) fn base_directory(view: &impl View, caller: Caller<'_>, base: InodeId) -> Outcome<InodeId> {
     if base == InodeId::ROOT || is_attached(view, base)? {
-        caller.check_way(view, base)?;
+        caller.check_ancestors(view, base)?;
         return Ok(base);
     }
     let place = base.to_string();
-    let there = match view.shared(base)?.is_some_and(|row| row.links() == 0) {
+    let exists = match view.shared(base)?.is_some_and(|row| row.links() == 0) {
         true => Ok(()),
         false => slot_of_inode(view, Caller::SYSTEM, base).map(drop),
     };
-    Err(match there {
+    Err(match exists {
         Ok(()) => Error::NotDirectory { place }.into(),
         Err(error) => error,
     })
@@ -130,22 +129,22 @@ fn slot_of_inode(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Outcom
     }
     let Some(slot) = first_slot(view, inode)? else { return Err(Error::NotFound { place: inode.to_string() }.into()) };
     let first = match is_attached(view, slot.directory)? {
-        true => caller.check_way_to_inode(view, slot.directory).map(|()| slot),
+        true => caller.check_ancestors_of_inode(view, slot.directory).map(|()| slot),
         false => Err(Error::NotFound { place: inode.to_string() }.into()),
     };
     if first.is_ok() || view.directory(inode)?.is_some() {
         return first;
     }
-    // Any of several names does.
+    // One reachable hard link is enough.
     for slot in rows::names_of(view, inode)? {
-        if is_attached(view, slot.directory)? && caller.check_way_to_inode(view, slot.directory).is_ok() {
+        if is_attached(view, slot.directory)? && caller.check_ancestors_of_inode(view, slot.directory).is_ok() {
             return Ok(slot);
         }
     }
     first
 }
 
-/// The path of a directory, as error messages show it.
+/// Formats the path of a directory for error messages.
 pub(crate) fn path_of(view: &impl View, directory: InodeId) -> Result<String, ViewError> {
     let mut path = String::new();
     let mut at = directory;
@@ -157,7 +156,7 @@ pub(crate) fn path_of(view: &impl View, directory: InodeId) -> Result<String, Vi
     Ok(if path.is_empty() { "/".to_owned() } else { path })
 }
 
-/// Where an inode is now, by one of its names; none if it has none in the tree.
+/// Returns one current path of an inode, or `None` if it has no name in the tree.
 pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
     let slot = match slot_of_inode(view, Caller::SYSTEM, inode) {
         Ok(slot) => slot,
@@ -174,7 +173,7 @@ pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>
     Ok(Some(names.iter().rev().flat_map(|name| [b"/", &name[..]].concat()).collect()))
 }
 
-/// Whether a directory hangs below the root, rather than in a removed tree.
+/// Returns whether a directory is reachable from the root, and not in a removed subtree or the trash.
 pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
     let parent = |at| match at {
         InodeId::ROOT => Ok(Some(InodeId::NONE)),
@@ -185,7 +184,7 @@ pub(crate) fn is_attached(view: &impl View, directory: InodeId) -> Result<bool, 
 }
 
 /// Returns whether `directory` is `ancestor` or below it.
-pub(crate) fn lies_in(view: &impl View, directory: InodeId, ancestor: InodeId) -> Result<bool, ViewError> {
+pub(crate) fn is_within(view: &impl View, directory: InodeId, ancestor: InodeId) -> Result<bool, ViewError> {
     let mut at = directory;
     while at != ancestor {
         match view.directory(at)? {

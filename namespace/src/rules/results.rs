@@ -3,7 +3,7 @@
 use crate::model::limits::RESULT_SLOTS;
 use crate::model::{Error, Origin, Reply, ResultRow, Rows, View, ViewError, key};
 
-/// The stored answer of an operation, if its session still has it.
+/// Returns the stored result of an operation, if its session still has it.
 pub(crate) fn known_result(view: &impl View, origin: Origin) -> Result<Option<Result<Reply, Error>>, ViewError> {
     let stored: Option<ResultRow> = view.row(&slot_key(origin))?;
     Ok(stored.filter(|stored| stored.sequence == origin.sequence).map(|stored| stored.result))

@@ -17,10 +17,10 @@ pub(crate) mod view;
 
 use types::{InodeId, Name, SNAPSHOT_DIRECTORY, SnapshotId};
 
-use crate::model::key::Range;
+use crate::model::key::KeyRange;
 use crate::model::limits::MAX_SNAPSHOTS;
 use crate::model::{
-    Body, GarbageRow, InodeRow, Outcome, Rows, SnapshotError, SnapshotOrigin, SnapshotRow, SnapshotSchedule,
+    GarbageRow, InodeBody, InodeRow, Outcome, Rows, SnapshotError, SnapshotOrigin, SnapshotRow, SnapshotSchedule,
     SnapshotSettings, TreeSnapshot, View, ViewError, Where, codec, key, path,
 };
 use crate::rules::access::Caller;
@@ -45,7 +45,7 @@ pub(crate) enum SnapshotCause {
 /// Returns the directory at a place.
 pub(crate) fn find_directory(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<InodeRow> {
     let (_, row) = resolve::find(view, caller, place)?;
-    if row.body != Body::Directory {
+    if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
     }
     Ok(row)
@@ -196,11 +196,11 @@ pub(crate) fn id_of(view: &impl View, directory: InodeId, name: &str) -> Result<
 
 /// Returns the snapshot of a name.
 pub(crate) fn named(view: &impl View, directory: InodeId, name: &str) -> Result<Option<SnapshotRow>, ViewError> {
-    id_of(view, directory, name)?.map(|id| view.need(&key::snapshot(directory, id))).transpose()
+    id_of(view, directory, name)?.map(|id| view.require(&key::snapshot(directory, id))).transpose()
 }
 
 /// Returns a snapshot that has not been deleted.
-pub(crate) fn need(view: &impl View, directory: InodeId, id: SnapshotId) -> Outcome<SnapshotRow> {
+pub(crate) fn require(view: &impl View, directory: InodeId, id: SnapshotId) -> Outcome<SnapshotRow> {
     let row: Option<SnapshotRow> = view.row(&key::snapshot(directory, id))?;
     Ok(row.filter(|row| !row.is_deleted).ok_or(SnapshotError::Deleted)?)
 }
@@ -227,7 +227,7 @@ pub(crate) fn newest_before(
     directory: InodeId,
     bound: SnapshotId,
 ) -> Result<Option<SnapshotRow>, ViewError> {
-    let mut range = Range { to: key::snapshot(directory, bound), ..key::snapshots(directory) };
+    let mut range = KeyRange { to: key::snapshot(directory, bound), ..key::snapshots(directory) };
     while let Some((key, value)) = view.last(&range.from, &range.to)? {
         let row: SnapshotRow = codec::decode(&key, &value)?;
         if !row.is_deleted {

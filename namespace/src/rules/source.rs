@@ -3,10 +3,11 @@
 use types::{InodeId, SnapshotId};
 
 use crate::model::{
-    BlockState, Body, BucketRow, Data, Error, ExtentRow, InodeRow, Outcome, Right, Rows, Source, View, Where, path,
+    BlockState, BucketRow, Error, ExtentRow, FileData, InodeBody, InodeRow, Outcome, Right, Rows, Source, View, Where,
+    path,
 };
 use crate::rules::access::Caller;
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::transaction::Transaction;
@@ -47,24 +48,26 @@ fn read_object(
     source: &Source,
     range: (u64, u64),
 ) -> Outcome<SourceObject> {
-    let key = Key::parse(&source.bucket, &source.key)?;
+    let key = ObjectKey::parse(&source.bucket, &source.key)?;
     let changed = || Error::SourceChanged { place: key.show() };
     let row = find_object(view, caller, bucket, &key, source.inode)?.ok_or_else(changed)?;
     caller.check(&row, Right::Read, || key.show())?;
     if bucket::etag(&row)? != source.etag {
         return Err(changed().into());
     }
-    let Body::File(file) = &row.body else { return Err(Error::NotAFile { place: key.show() }.into()) };
+    let InodeBody::File(file) = &row.body else { return Err(Error::NotAFile { place: key.show() }.into()) };
     if let Some(lease) = if file.writing { view.lease(row.inode)? } else { None }
         && lease.block.is_some()
     {
         return Err(Error::LeaseHeld { place: key.show(), holder: lease.session, soft_limit: None }.into());
     }
     let extents = match file.data {
-        Data::Blocks { .. } => upload::extents_to_share(view, row.inode, (range.0, range.1.min(file.length.get())))?,
-        Data::Inline { .. } => Vec::new(),
+        FileData::Blocks { .. } => {
+            upload::extents_to_share(view, row.inode, (range.0, range.1.min(file.length.get())))?
+        }
+        FileData::Inline { .. } => Vec::new(),
     };
-    let part_list = if bucket::is_as_given(&row)? { upload::part_list(view, &row)? } else { Vec::new() };
+    let part_list = if bucket::has_original_content(&row)? { upload::part_list(view, &row)? } else { Vec::new() };
     Ok(SourceObject { row, extents, part_list })
 }
 
@@ -73,7 +76,7 @@ fn find_object(
     view: &impl View,
     caller: Caller<'_>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     inode: InodeId,
 ) -> Outcome<Option<InodeRow>> {
     let all = KeyVersions::load(view, caller, bucket, key)?;
@@ -95,7 +98,7 @@ pub(crate) fn of_snapshot<'a, V: View>(
 ) -> Outcome<(SnapshotView<'a, V>, InodeRow)> {
     let view = SnapshotView::open(view, caller, directory, snapshot)?;
     let (_, row) = resolve::find(&view, caller, place)?;
-    if !matches!(row.body, Body::File(_)) {
+    if !matches!(row.body, InodeBody::File(_)) {
         return Err(resolve::not_a_file(place, &row)?.into());
     }
     caller.check(&row, Right::Read, || path::show(place))?;

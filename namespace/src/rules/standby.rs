@@ -9,7 +9,7 @@ fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(InodeId, Stan
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
         if row.protection().allows_snapshots
-            && let Some(standby) = view.need::<SnapshotSettings>(&key::snapshot_settings(at))?.standby
+            && let Some(standby) = view.require::<SnapshotSettings>(&key::snapshot_settings(at))?.standby
         {
             return Ok(Some((at, standby)));
         }

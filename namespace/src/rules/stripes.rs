@@ -42,7 +42,7 @@ pub(crate) fn release<V: View>(
 ) -> Outcome<Vec<BlockId>> {
     let mut short = Vec::new();
     for block in members {
-        let row: BlockRow = txn.rows.need(&key::block(block))?;
+        let row: BlockRow = txn.rows.require(&key::block(block))?;
         match row.delete_at {
             _ if row.stripe.is_some() => {}
             Some(due) => extents::drop_block(txn, block, &row, due.max(earliest.unwrap_or_default())),

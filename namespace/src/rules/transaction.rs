@@ -1,4 +1,4 @@
-//! One command at work: the state with what the command has written so far, and what it leaves for the leader.
+//! The transaction in which a command runs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,18 @@ use crate::model::{
 };
 use crate::rules::access::Caller;
 
+/// The state with the pending writes of one command, and the effects that it leaves for the leader.
 pub(crate) struct Transaction<'a, V> {
-    /// Reads see what was written before.
+    /// The state, including the writes of this transaction.
     pub(crate) rows: Overlay<'a, V>,
     pub(crate) system: SystemRow,
     /// The time of the command, never before that of an earlier one (invariant 8).
     pub(crate) now: Timestamp,
-    /// Who asks, if a client does.
+    /// The requesting session, if a client sent the command.
     pub(crate) session: Option<SessionId>,
     /// The session that has sent the command, if `session` is that of a named writer.
     pub(crate) gateway: Option<SessionId>,
-    /// On whose behalf.
+    /// The caller whose permissions apply.
     pub(crate) caller: Caller<'a>,
     /// The number of the next new inode, if a client has chosen it.
     pub(crate) reserved_inode: Option<InodeId>,
@@ -35,14 +36,14 @@ pub(crate) struct Transaction<'a, V> {
     effects: Vec<Effect>,
     /// Blocks that are dropped at the end unless a snapshot needs them, and the times at which their replicas are deleted.
     released: BTreeMap<BlockId, Timestamp>,
-    /// Directories with a quota whose sums were written.
+    /// The directories with a quota whose usage has changed.
     quotas: BTreeSet<InodeId>,
-    /// Of directories with a quota: files and raw bytes that count there now since another name went.
-    handed_over: BTreeMap<InodeId, (i64, i64)>,
+    /// For each directory with a quota, the files and raw bytes that were transferred to it from removed hard links.
+    transferred: BTreeMap<InodeId, (i64, i64)>,
 }
 
-/// The result of a part of a command, which succeeds or fails by itself.
-pub(crate) struct Step {
+/// The changes of a nested transaction, which succeeds or fails independently.
+pub(crate) struct NestedChanges {
     system: SystemRow,
     writes: Vec<Write>,
     released: BTreeMap<BlockId, Timestamp>,
@@ -99,16 +100,21 @@ impl<'a, V: View> Transaction<'a, V> {
             effects: Vec::new(),
             released: BTreeMap::new(),
             quotas: BTreeSet::new(),
-            handed_over: BTreeMap::new(),
+            transferred: BTreeMap::new(),
         }
     }
 
     /// Ends a transaction that runs on the rows of another, for [`Self::absorb`].
-    pub(crate) fn into_step(self) -> Step {
-        Step { system: self.system, writes: self.rows.into_writes(), released: self.released, effects: self.effects }
+    pub(crate) fn into_step(self) -> NestedChanges {
+        NestedChanges {
+            system: self.system,
+            writes: self.rows.into_writes(),
+            released: self.released,
+            effects: self.effects,
+        }
     }
 
-    pub(crate) fn absorb(&mut self, step: Step) {
+    pub(crate) fn absorb(&mut self, step: NestedChanges) {
         self.system = step.system;
         self.rows.absorb(step.writes);
         step.released.into_iter().for_each(|(block, due)| self.release_later(block, due));
@@ -125,7 +131,7 @@ impl<'a, V: View> Transaction<'a, V> {
         std::mem::take(&mut self.released)
     }
 
-    /// Has the quota of a directory checked at the end.
+    /// Registers a directory whose quota is checked at the end of the command.
     pub(crate) fn watch_quota(&mut self, directory: InodeId) {
         self.quotas.insert(directory);
     }
@@ -135,20 +141,20 @@ impl<'a, V: View> Transaction<'a, V> {
         self.quotas.clear();
     }
 
-    /// What counts in another directory since a name went is no growth there.
-    pub(crate) fn note_handed_over(&mut self, directory: InodeId, files: i64, raw_bytes: i64) {
-        let (all_files, all_bytes) = self.handed_over.entry(directory).or_default();
+    /// Exempts from the quota of a directory the usage that was transferred from a removed hard link.
+    pub(crate) fn record_transferred_usage(&mut self, directory: InodeId, files: i64, raw_bytes: i64) {
+        let (all_files, all_bytes) = self.transferred.entry(directory).or_default();
         *all_files += files;
         *all_bytes += raw_bytes;
     }
 
-    /// Directories with a quota whose sums were written, and what was handed over to each.
+    /// Returns the directories whose quotas need a check, each with its transferred files and raw bytes.
     pub(crate) fn watched_quotas(&self) -> impl Iterator<Item = (InodeId, (i64, i64))> + '_ {
-        let handed_over = |directory| self.handed_over.get(directory).copied().unwrap_or_default();
-        self.quotas.iter().map(move |directory| (*directory, handed_over(directory)))
+        let transferred = |directory| self.transferred.get(directory).copied().unwrap_or_default();
+        self.quotas.iter().map(move |directory| (*directory, transferred(directory)))
     }
 
-    /// Closes the books: a command that wrote something has moved the clock and maybe the counters.
+    /// Ends the transaction. If it wrote anything, also stores the system row with the new time and counters.
     pub(crate) fn finish(mut self, reply: Reply) -> Applied {
         if !self.rows.is_empty() {
             self.system.time = self.now;
@@ -157,14 +163,14 @@ impl<'a, V: View> Transaction<'a, V> {
         Applied { reply: Ok(reply), writes: self.rows.into_writes(), effects: self.effects }
     }
 
-    /// Names the group whose members may do everything, or none.
+    /// Sets or clears the supergroup.
     pub(crate) fn set_supergroup(&mut self, gid: Option<u32>) {
         self.system.supergroup = gid;
-        // Only a command that writes something writes the row that this stands in.
+        // `finish` stores the system row only if there is already a write.
         self.rows.put(key::SYSTEM.to_vec(), codec::encode(&self.system));
     }
 
-    /// The level of the cluster. What a command does may depend on it.
+    /// Returns the cluster level, on which the behaviour of a command may depend.
     pub(crate) const fn level(&self) -> ClusterLevel {
         self.system.level
     }
@@ -183,21 +189,21 @@ impl<'a, V: View> Transaction<'a, V> {
         }
     }
 
-    /// The session that asks.
-    pub(crate) fn need_session(&self) -> Outcome<SessionId> {
+    /// Returns the requesting session. Fails if the command has none.
+    pub(crate) fn require_session(&self) -> Outcome<SessionId> {
         Ok(self.session.ok_or(Error::SessionNeeded)?)
     }
 
-    /// Returns a new lease of the session that asks, for a file of this length.
+    /// Returns a new lease of the requesting session, for a file of length `start`.
     pub(crate) fn new_lease(&mut self, start: ByteSize) -> Outcome<LeaseRow> {
-        let session = self.need_session()?;
+        let session = self.require_session()?;
         let writer = self.gateway.map(|_| session);
         let is_numbered = writer.is_some() && self.level() >= LeaseGrant::SINCE;
         let grant = is_numbered.then(|| LeaseGrant { number: self.next_inode().get(), start });
         Ok(LeaseRow { writer, grant, ..LeaseRow::new(session) })
     }
 
-    /// The generation that a new block starts with.
+    /// Returns the initial generation of a new block.
     pub(crate) fn first_generation(&self) -> GenStamp {
         self.system.first_generation.unwrap_or(GenStamp::FIRST)
     }
@@ -227,7 +233,7 @@ impl<'a, V: View> Transaction<'a, V> {
         self.put(key::entry(directory, name), row);
     }
 
-    /// The row of an inode with several names or none, which has their number.
+    /// Stores the shared row of an inode with several names or none. Its link count must be set.
     pub(crate) fn put_shared(&mut self, row: &InodeRow) {
         debug_assert!(row.names.is_some(), "a row under `h` counts its names");
         self.put(key::shared(row.inode), row);
@@ -249,13 +255,13 @@ impl<'a, V: View> Transaction<'a, V> {
         self.put(key::lease(inode), row);
     }
 
-    /// Ends a lease, whoever held it.
+    /// Removes a lease and its entry in the index of `holder`.
     pub(crate) fn remove_lease(&mut self, inode: InodeId, holder: SessionId) {
         self.remove(key::lease(inode));
         self.remove(key::open_file(holder, inode));
     }
 
-    /// Has a replica deleted from its disk at `replica.due`. Its length is for those who ask what it takes.
+    /// Schedules the deletion of a replica at `replica.due`. The length is stored for space reports.
     pub(crate) fn schedule_removal(
         &mut self,
         location: BlockLocation,
@@ -270,9 +276,9 @@ impl<'a, V: View> Transaction<'a, V> {
         self.effect(Effect::ReplicasToDelete(location.storage));
     }
 
-    /// Gives up replicas of a block that lives on: they leave the disks now, and their storages get no copy until they
-    /// have (invariant 7). `generation` is the one that those replicas have.
-    pub(crate) fn give_up(
+    /// Schedules the immediate deletion of some replicas of a live block. Their storages receive no new copy until the
+    /// deletion is confirmed (invariant 7). `generation` is the generation of those replicas.
+    pub(crate) fn discard_replicas(
         &mut self,
         block: BlockId,
         row: &mut BlockRow,
@@ -286,7 +292,8 @@ impl<'a, V: View> Transaction<'a, V> {
         }
     }
 
-    /// The replicas of `row` on these storages, and the others.
+    /// Partitions the replicas of `row` into those on `storages` and the rest. Fails if one of the storages has no
+    /// replica.
     pub(crate) fn split(
         row: &BlockRow,
         block: BlockId,

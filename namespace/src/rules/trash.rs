@@ -1,13 +1,14 @@
-//! What was removed and can be had back for a while: a tree of its own, beside that of the root.
+//! The trash: a separate tree in which removed files stay restorable until they expire.
 //!
-//! 1. An item is what one command moved here: its row under `t`, its mark under `T` and its entry in the directory of the
-//!    trash, whose name is its number; all three or none. No two have the same number, ever.
-//! 2. What is in the trash is found neither by path nor by inode; only a restore takes it out again. A writer that has it
-//!    open goes on, and so does who reads it.
-//! 3. It counts in the sums of the directory of the trash and in no other, so in no quota: to remove makes room at once,
-//!    and to restore is to add.
-//! 4. An item belongs to whom removed it. Only that user and the superuser see it, restore it or remove it for good. What
-//!    users removed for good belongs to [`SOFT_DELETED_UID`], and so to the superuser alone, whatever number a user claims.
+//! 1. An item is the subtree that one command moved here. It always has a `t` row, a `T` index row, and an entry named
+//!    after its id in the trash directory. Ids are never reused.
+//! 2. Items cannot be found by path or inode until they are restored. Readers and writers that have a file open can
+//!    continue.
+//! 3. Items count only toward the trash directory, and so toward no quota. Removing frees quota immediately, and
+//!    restoring consumes it.
+//! 4. An item belongs to the user who removed it. Only that user and the superuser can list, restore or purge it.
+//!    Soft-deleted items belong to [`SOFT_DELETED_UID`] and are accessible only to the superuser, even if a user claims
+//!    that uid.
 
 use std::time::Duration;
 
@@ -15,42 +16,42 @@ use types::{InodeId, MAX_PATH, Timestamp, TrashId};
 
 use crate::model::limits::MAX_STEP;
 use crate::model::{
-    Body, DirectoryRow, EntryRef, Error, InodeRow, Outcome, Ownership, Page, Rows, SOFT_DELETED_UID, TrashRow, View,
-    ViewError, Where, key, path, rows,
+    DirectoryRow, EntryRef, Error, InodeBody, InodeRow, Outcome, Ownership, Page, Rows, SOFT_DELETED_UID, TrashRow,
+    View, ViewError, Where, key, path, rows,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{protection, resolve, tree};
 
-/// The name of the directory of the trash, in the directory that has the root too: no path leads there.
-const TOP: &[u8] = b"trash";
-const TOP_MODE: u32 = 0o700;
+/// The name of the trash directory. It is a sibling of the root, so no path reaches it.
+const TRASH_NAME: &[u8] = b"trash";
+const TRASH_MODE: u32 = 0o700;
 
-/// The directory of the trash, once something was removed.
+/// Returns the trash directory, or `None` if the trash has never been used.
 pub(crate) fn top(view: &impl View) -> Result<Option<InodeId>, ViewError> {
-    Ok(view.entry(InodeId::NONE, TOP)?.map(|row| row.inode))
+    Ok(view.entry(InodeId::NONE, TRASH_NAME)?.map(|row| row.inode))
 }
 
-fn make_top<V: View>(txn: &mut Transaction<'_, V>) -> Result<InodeId, ViewError> {
+fn ensure_directory<V: View>(txn: &mut Transaction<'_, V>) -> Result<InodeId, ViewError> {
     if let Some(top) = top(&txn.rows)? {
         return Ok(top);
     }
-    let slot = EntryRef { directory: InodeId::NONE, name: TOP.to_vec() };
-    Ok(tree::add_directory(txn, &slot, Ownership { uid: 0, gid: 0, mode: TOP_MODE, umask: None })?.inode)
+    let slot = EntryRef { directory: InodeId::NONE, name: TRASH_NAME.to_vec() };
+    Ok(tree::add_directory(txn, &slot, Ownership { uid: 0, gid: 0, mode: TRASH_MODE, umask: None })?.inode)
 }
 
 fn slot_of(top: InodeId, item: TrashId) -> EntryRef {
     EntryRef { directory: top, name: item.get().to_string().into_bytes() }
 }
 
-/// Whether a directory lies in the trash.
+/// Returns whether a directory is in the trash.
 pub(crate) fn holds(view: &impl View, directory: InodeId) -> Result<bool, ViewError> {
     let Some(top) = top(view)? else { return Ok(false) };
-    resolve::lies_in(view, directory, top)
+    resolve::is_within(view, directory, top)
 }
 
-/// Whether a file has other names in the tree: then the one that goes takes nothing with it that is worth keeping.
+/// Returns whether a file has another name in the tree. Removing this name then loses no data.
 pub(crate) fn has_other_names(view: &impl View, slot: &EntryRef, row: &InodeRow) -> Result<bool, ViewError> {
-    if row.links() < 2 || row.body == Body::Directory {
+    if row.links() < 2 || row.body == InodeBody::Directory {
         return Ok(false);
     }
     for other in rows::names_of(view, row.inode)? {
@@ -61,7 +62,8 @@ pub(crate) fn has_other_names(view: &impl View, slot: &EntryRef, row: &InodeRow)
     Ok(false)
 }
 
-/// Moves what is in a slot to the trash of the caller: O(depth), whatever is below.
+/// Moves an entry to the caller's trash in O(depth), regardless of the size of its subtree. Returns the item and its
+/// expiry time.
 pub(crate) fn put<V: View>(
     txn: &mut Transaction<'_, V>,
     slot: &EntryRef,
@@ -72,8 +74,8 @@ pub(crate) fn put<V: View>(
     put_for(txn, uid, slot, row, keep)
 }
 
-/// Takes what is in a slot out of the tree for good, as far as users can tell: what has content is kept for a while. What
-/// somebody writes, or has open, or finds under another name, is treated as ever: its life does not end here.
+/// Deletes an entry, but lets the superuser restore it for `keep` if it has content. A file that is open, being written
+/// or hard-linked is unlinked as usual.
 pub(crate) fn soft_delete<V: View>(
     txn: &mut Transaction<'_, V>,
     place: &Where,
@@ -84,13 +86,13 @@ pub(crate) fn soft_delete<V: View>(
 ) -> Outcome<()> {
     let is_kept = !keep.is_zero()
         && match &row.body {
-            Body::Directory => {
-                recursive && txn.rows.need::<DirectoryRow>(&key::directory(row.inode))?.usage.entries > 0
+            InodeBody::Directory => {
+                recursive && txn.rows.require::<DirectoryRow>(&key::directory(row.inode))?.usage.entries > 0
             }
-            Body::File(file) => {
+            InodeBody::File(file) => {
                 file.length.get() > 0 && !file.writing && row.links() < 2 && !rows::is_open(&txn.rows, row.inode)?
             }
-            Body::Symlink(_) | Body::Special(_) => false,
+            InodeBody::Symlink(_) | InodeBody::Special(_) => false,
         };
     if is_kept {
         put_for(txn, SOFT_DELETED_UID, slot, row, keep)?;
@@ -106,28 +108,28 @@ fn put_for<V: View>(
     mut row: InodeRow,
     keep: Duration,
 ) -> Outcome<(TrashId, Timestamp)> {
-    let from = origin(&txn.rows, slot)?;
-    if row.body == Body::Directory {
+    let from = original_path(&txn.rows, slot)?;
+    if row.body == InodeBody::Directory {
         protection::check_removal(&txn.rows, &from, row.inode)?;
     }
-    let top = make_top(txn)?;
-    // Numbers of inodes are handed out once, and so is this one.
+    let top = ensure_directory(txn)?;
+    // Inode numbers are never reused, so they also serve as item ids.
     let item = TrashId::new(txn.next_inode().get());
     tree::relocate(txn, &mut row, slot, &slot_of(top, item))?;
     let due = txn.now.saturating_add(keep);
-    let kept = TrashRow { from, directory: slot.directory, removed: txn.now, due };
-    txn.put(key::trash_item(uid, item), &kept);
+    let record = TrashRow { from, directory: slot.directory, removed: txn.now, due };
+    txn.put(key::trash_item(uid, item), &record);
     txn.mark(key::trash_due(due, uid, item));
     Ok((item, due))
 }
 
-/// The path of a slot in the tree.
-fn origin(view: &impl View, slot: &EntryRef) -> Result<Where, ViewError> {
+/// Returns the absolute path of a slot, or its name relative to its directory if that path is too long.
+fn original_path(view: &impl View, slot: &EntryRef) -> Result<Where, ViewError> {
     let mut names = vec![slot.name.clone()];
     let mut length = slot.name.len() + 1;
     let mut at = slot.directory;
     while at != InodeId::ROOT {
-        let row: DirectoryRow = view.need(&key::directory(at))?;
+        let row: DirectoryRow = view.require(&key::directory(at))?;
         length += row.name.len() + 1;
         if length > MAX_PATH {
             return Ok(Where { base: slot.directory, path: slot.name.clone() });
@@ -139,7 +141,7 @@ fn origin(view: &impl View, slot: &EntryRef) -> Result<Where, ViewError> {
     Ok(Where { base: InodeId::ROOT, path })
 }
 
-/// Takes an item back into the tree, to where it was or to `to`. Nothing may be there.
+/// Restores an item to `to`, or to its original path. Fails if the destination exists.
 pub(crate) fn restore<V: View>(
     txn: &mut Transaction<'_, V>,
     (uid, item): (u32, TrashId),
@@ -147,8 +149,8 @@ pub(crate) fn restore<V: View>(
     parents: bool,
 ) -> Outcome<InodeRow> {
     check_owner(txn, uid)?;
-    let (from, mut row, kept) = find(txn, uid, item)?;
-    let place = to.unwrap_or(&kept.from);
+    let (from, mut row, record) = find(txn, uid, item)?;
+    let place = to.unwrap_or(&record.from);
     let slot = if parents {
         let owner = txn.caller.ownership(Ownership { uid: row.uid, gid: row.gid, mode: 0, umask: None });
         tree::slot_with_parents(txn, place, (owner.uid, owner.gid))?
@@ -162,15 +164,15 @@ pub(crate) fn restore<V: View>(
         return Err(Error::Exists { place: path::show(place) }.into());
     }
     tree::check_add(txn, place, &slot)?;
-    if slot.directory != kept.directory {
-        tree::check_other_parent(txn, place, &row)?;
+    if slot.directory != record.directory {
+        tree::check_reparent(txn, place, &row)?;
     }
     tree::relocate(txn, &mut row, &from, &slot)?;
-    forget(txn, uid, item, &kept);
+    remove_record(txn, uid, item, &record);
     Ok(row)
 }
 
-/// Removes for good what a user has here, one item or the first few. True: there is more.
+/// Permanently deletes one item of a user, or the oldest `limit` items. Returns `true` if another step is needed.
 pub(crate) fn empty<V: View>(
     txn: &mut Transaction<'_, V>,
     uid: u32,
@@ -188,7 +190,7 @@ pub(crate) fn empty<V: View>(
     Ok(!txn.rows.page(&range, 1)?.is_empty())
 }
 
-/// Removes for good what is due. True: there is more.
+/// Permanently deletes at most `limit` expired items. Returns `true` if more have expired.
 pub(crate) fn expire<V: View>(txn: &mut Transaction<'_, V>, limit: u32) -> Outcome<bool> {
     let range = key::trash_due_by(txn.now);
     let page = txn.rows.page(&range, bounded(limit))?;
@@ -212,21 +214,21 @@ fn purge_all<V: View>(
 }
 
 fn purge<V: View>(txn: &mut Transaction<'_, V>, uid: u32, item: TrashId) -> Outcome<()> {
-    let (slot, row, kept) = find(txn, uid, item)?;
-    tree::detach(txn, &kept.from, &slot, &row, true)?;
-    forget(txn, uid, item, &kept);
+    let (slot, row, record) = find(txn, uid, item)?;
+    tree::detach(txn, &record.from, &slot, &row, true)?;
+    remove_record(txn, uid, item, &record);
     Ok(())
 }
 
 fn find<V: View>(txn: &Transaction<'_, V>, uid: u32, item: TrashId) -> Outcome<(EntryRef, InodeRow, TrashRow)> {
-    let Some(kept) = txn.rows.row::<TrashRow>(&key::trash_item(uid, item))? else {
+    let Some(record) = txn.rows.row::<TrashRow>(&key::trash_item(uid, item))? else {
         return Err(Error::NoSuchTrash { uid, item }.into());
     };
     let (slot, row) = entry_of(&txn.rows, item)?;
-    Ok((slot, row, kept))
+    Ok((slot, row, record))
 }
 
-/// What an item is.
+/// Returns the entry and inode of an item.
 pub(crate) fn entry_of(view: &impl View, item: TrashId) -> Result<(EntryRef, InodeRow), ViewError> {
     let missing = || ViewError::Row { key: item.to_string(), reason: "it is not in the trash".to_owned() };
     let slot = slot_of(top(view)?.ok_or_else(missing)?, item);
@@ -234,12 +236,12 @@ pub(crate) fn entry_of(view: &impl View, item: TrashId) -> Result<(EntryRef, Ino
     Ok((slot, row))
 }
 
-fn forget<V: View>(txn: &mut Transaction<'_, V>, uid: u32, item: TrashId, kept: &TrashRow) {
+fn remove_record<V: View>(txn: &mut Transaction<'_, V>, uid: u32, item: TrashId, record: &TrashRow) {
     txn.remove(key::trash_item(uid, item));
-    txn.remove(key::trash_due(kept.due, uid, item));
+    txn.remove(key::trash_due(record.due, uid, item));
 }
 
-/// Invariant 4.
+/// Fails unless the caller may access the trash of `uid` (invariant 4).
 fn check_owner<V: View>(txn: &Transaction<'_, V>, uid: u32) -> Result<(), Error> {
     if uid != SOFT_DELETED_UID && txn.caller.uid() == uid {
         Ok(())

@@ -1,33 +1,33 @@
-//! Changes of the tree: entries come, go and move, and every directory above keeps its sums (invariant 3).
+//! Adds, removes and moves directory entries, and keeps the usage of all ancestors exact (invariant 3).
 
 use types::{ByteSize, InodeId, Timestamp};
 
 use crate::model::{
-    Body, Data, Destination, DirectoryRow, EntryRef, Error, FileBody, GarbageRow, InodeRow, Layout, Outcome, Ownership,
-    Right, Rows, Usage, UsageChange, View, ViewError, Where, key, limits, path,
+    Destination, DirectoryRow, EntryRef, Error, FileBody, FileData, GarbageRow, InodeBody, InodeRow, Layout, Outcome,
+    Ownership, Right, Rows, Usage, UsageChange, View, ViewError, Where, key, limits, path,
 };
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, directory_settings, garbage, names, protection, resolve, xattr};
 
-/// The mode of parents that are made because they are missing, where no default access control list decides.
+/// The mode of automatically created parents. The umask applies unless there is a default access control list.
 const PARENT_MODE: u32 = 0o777;
 const PARENT_UMASK: u32 = 0o022;
 
-/// Of parents that are made because they are missing.
+/// Returns the ownership of automatically created parents.
 pub(crate) const fn parent((uid, gid): (u32, u32)) -> Ownership {
     Ownership { uid, gid, mode: PARENT_MODE, umask: Some(PARENT_UMASK) }
 }
 
-/// Puts a new directory into an empty slot.
+/// Creates a directory in an empty slot.
 pub(crate) fn add_directory<V: View>(
     txn: &mut Transaction<'_, V>,
     slot: &EntryRef,
     ownership: Ownership,
 ) -> Result<InodeRow, ViewError> {
     let inode = txn.next_inode();
-    let mut row = InodeRow::new(inode, ownership, txn.now, Body::Directory);
+    let mut row = InodeRow::new(inode, ownership, txn.now, InodeBody::Directory);
     if !slot.is_root() {
         txn.caller.inherit(&txn.rows, slot.directory, &mut row)?;
     }
@@ -50,7 +50,7 @@ pub(crate) fn add_directory<V: View>(
     Ok(row)
 }
 
-/// The slot of a place whose missing parents are made, which the caller must be allowed to do.
+/// Resolves a path to a slot, and creates missing parents with the caller's permissions.
 pub(crate) fn slot_with_parents<V: View>(
     txn: &mut Transaction<'_, V>,
     place: &Where,
@@ -61,7 +61,7 @@ pub(crate) fn slot_with_parents<V: View>(
     let mut directory = resolve::base_directory(&txn.rows, txn.caller, place.base)?;
     for (at, name) in path.names()[..path.names().len() - 1].iter().enumerate() {
         directory = match txn.rows.entry(directory, name.as_bytes())? {
-            Some(row) if row.body == Body::Directory => {
+            Some(row) if row.body == InodeBody::Directory => {
                 txn.caller.check(&row, Right::Search, || path::show_names(place.base, &path, at + 1))?;
                 row.inode
             }
@@ -76,8 +76,8 @@ pub(crate) fn slot_with_parents<V: View>(
     Ok(EntryRef { directory, name: last.as_bytes().to_vec() })
 }
 
-/// Puts a new file at its destination, in place of one that is there if that is asked for. Replacing is removing and
-/// adding, as with rename(2): it takes the right to change the directory, whatever the mode of the file.
+/// Links a new file at its destination, replacing an existing file if requested. As with rename(2), replacing needs
+/// write permission on the directory, not on the file.
 pub(crate) fn place_file<V: View>(
     txn: &mut Transaction<'_, V>,
     destination: &Destination,
@@ -93,7 +93,7 @@ pub(crate) fn place_file<V: View>(
     Ok(slot)
 }
 
-/// Puts a new file into a slot, in place of one that is there if `overwrite`; `place` is what a refusal names.
+/// Links a new file into a slot, replacing an existing file if `overwrite` is set. `place` is the path for errors.
 pub(crate) fn place_in_slot<V: View>(
     txn: &mut Transaction<'_, V>,
     place: &Where,
@@ -102,18 +102,18 @@ pub(crate) fn place_in_slot<V: View>(
     row: &mut InodeRow,
 ) -> Outcome<()> {
     let mut entries = EntryCountChange::added(&row.body);
-    let mut delta = UsageChange::of_one(&row.body);
+    let mut delta = UsageChange::of_inode(&row.body);
     match txn.rows.entry(slot.directory, &slot.name)? {
         None => check_add(txn, place, slot)?,
         Some(_) if !overwrite => return Err(Error::Exists { place: path::show(place) }.into()),
-        Some(InodeRow { body: Body::Directory, .. }) => {
+        Some(InodeRow { body: InodeBody::Directory, .. }) => {
             return Err(Error::IsDirectory { place: path::show(place) }.into());
         }
         Some(target) => {
             check_remove(txn, place, slot, &target)?;
             check_not_written_by_another(txn, place, &target)?;
             entries = EntryCountChange::TOUCHED;
-            delta = delta.plus(names::drop_one(txn, slot, &target)?.negated());
+            delta = delta.plus(names::unlink(txn, slot, &target)?.negated());
         }
     }
     txn.caller.inherit(&txn.rows, slot.directory, row)?;
@@ -123,20 +123,24 @@ pub(crate) fn place_in_slot<V: View>(
     Ok(())
 }
 
-/// Puts something new that is no directory into an empty slot.
-pub(crate) fn add_one<V: View>(txn: &mut Transaction<'_, V>, place: &Where, row: &mut InodeRow) -> Outcome<()> {
+/// Links a new non-directory inode at a path, which must not exist.
+pub(crate) fn add_non_directory<V: View>(
+    txn: &mut Transaction<'_, V>,
+    place: &Where,
+    row: &mut InodeRow,
+) -> Outcome<()> {
     let slot = empty_slot(txn, place)?;
     txn.caller.inherit(&txn.rows, slot.directory, row)?;
     txn.put_entry(slot.directory, &slot.name, row);
     txn.put_link(row.inode, slot.directory, &slot.name);
-    accounting::account(txn, slot.directory, EntryCountChange::added(&row.body), UsageChange::of_one(&row.body))?;
+    accounting::account(txn, slot.directory, EntryCountChange::added(&row.body), UsageChange::of_inode(&row.body))?;
     Ok(())
 }
 
-/// Gives what is no directory one more name. It counts where it did.
+/// Creates a hard link. The counting directory of the inode does not change.
 pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &Where) -> Outcome<InodeRow> {
     let (slot, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
-    if row.body == Body::Directory {
+    if row.body == InodeBody::Directory {
         return Err(Error::LinkDirectory { place: path::show(from) }.into());
     }
     let home = InodeLocation::at(&slot, &row);
@@ -146,7 +150,7 @@ pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: 
     Ok(row)
 }
 
-/// A place where nothing is, and where the caller may put something.
+/// Resolves a path that must not exist, and checks that the caller may create it.
 fn empty_slot<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<EntryRef> {
     let slot = resolve::slot(&txn.rows, txn.caller, place)?;
     if txn.rows.entry(slot.directory, &slot.name)?.is_some() {
@@ -156,12 +160,12 @@ fn empty_slot<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Entry
     Ok(slot)
 }
 
-/// Refuses unless the caller may put something into an empty slot.
+/// Fails unless the caller may create an entry in a slot.
 pub(crate) fn check_add<V: View>(txn: &Transaction<'_, V>, place: &Where, slot: &EntryRef) -> Outcome<()> {
     txn.caller.check_add(&txn.rows, slot.directory, || resolve::show_parent(place, slot))
 }
 
-/// Refuses unless the caller may take what is in a slot out of it.
+/// Fails unless the caller may remove the entry in a slot.
 pub(crate) fn check_remove<V: View>(
     txn: &Transaction<'_, V>,
     place: &Where,
@@ -169,13 +173,13 @@ pub(crate) fn check_remove<V: View>(
     row: &InodeRow,
 ) -> Outcome<()> {
     let parent = || resolve::show_parent(place, slot);
-    let shown = || path::show(place);
-    txn.caller.check_remove(&txn.rows, slot.directory, row, parent, shown)
+    let display = || path::show(place);
+    txn.caller.check_remove(&txn.rows, slot.directory, row, parent, display)
 }
 
-/// Refuses to replace a file under the hands of another session. As in HDFS, a named writer loses its file.
+/// Fails if another session is writing or recovering the file. As in HDFS, the file of a named writer can be replaced.
 fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &Where, row: &InodeRow) -> Outcome<()> {
-    let writing = matches!(&row.body, Body::File(file) if file.writing);
+    let writing = matches!(&row.body, InodeBody::File(file) if file.writing);
     let lease = if writing { txn.rows.lease(row.inode)? } else { None };
     match lease {
         Some(lease) if lease.writer.is_some() => Ok(()),
@@ -189,7 +193,7 @@ fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &Where
     }
 }
 
-/// Takes what is in a slot out of the tree: O(depth), whatever is below.
+/// Removes an entry from the tree in O(depth). A subtree is left to garbage collection.
 pub(crate) fn detach<V: View>(
     txn: &mut Transaction<'_, V>,
     place: &Where,
@@ -198,11 +202,11 @@ pub(crate) fn detach<V: View>(
     recursive: bool,
 ) -> Outcome<()> {
     let delta = match &row.body {
-        Body::File(_) | Body::Symlink(_) | Body::Special(_) => names::drop_one(txn, slot, row)?,
-        Body::Directory => {
+        InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => names::unlink(txn, slot, row)?,
+        InodeBody::Directory => {
             protection::check_removal(&txn.rows, place, row.inode)?;
             xattr::drop_all(txn, row);
-            let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+            let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
             if directory.usage.entries == 0 {
                 directory_settings::forget(txn, row.inode, &directory);
                 txn.remove(key::directory(row.inode));
@@ -221,7 +225,7 @@ pub(crate) fn detach<V: View>(
     Ok(())
 }
 
-/// Moves what is at one place to another. O(depth): the tree below does not change.
+/// Moves an entry in O(depth). The rows of its subtree do not change.
 pub(crate) fn rename<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &Where, overwrite: bool) -> Outcome<()> {
     let (old, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
     let new = resolve::slot(&txn.rows, txn.caller, to)?;
@@ -231,8 +235,8 @@ pub(crate) fn rename<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &W
     if old == new {
         return Ok(());
     }
-    let is_directory = row.body == Body::Directory;
-    if is_directory && resolve::lies_in(&txn.rows, new.directory, row.inode)? {
+    let is_directory = row.body == InodeBody::Directory;
+    if is_directory && resolve::is_within(&txn.rows, new.directory, row.inode)? {
         return Err(Error::Cycle { from: path::show(from), to: path::show(to) }.into());
     }
     let target = txn.rows.entry(new.directory, &new.name)?;
@@ -250,7 +254,7 @@ pub(crate) fn rename<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &W
         None => check_add(txn, to, &new)?,
     }
     if old.directory != new.directory {
-        check_other_parent(txn, from, &row)?;
+        check_reparent(txn, from, &row)?;
     }
     if let Some(target) = target {
         replace_by_move(txn, to, &new, &target, is_directory)?;
@@ -265,7 +269,7 @@ pub(crate) fn rename<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &W
     Ok(())
 }
 
-/// Takes what is in one slot to another, which is empty. O(depth), and nothing is checked.
+/// Moves an entry to an empty slot in O(depth), without any checks.
 pub(crate) fn relocate<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &mut InodeRow,
@@ -278,7 +282,7 @@ pub(crate) fn relocate<V: View>(
     accounting::account(txn, to.directory, EntryCountChange::added(&row.body), delta)
 }
 
-/// Puts each of two objects in the place of the other, at once.
+/// Atomically swaps two entries.
 pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, second: &Where) -> Outcome<()> {
     let (first_slot, mut first_row) = resolve::find(&txn.rows, txn.caller, first)?;
     let (second_slot, mut second_row) = resolve::find(&txn.rows, txn.caller, second)?;
@@ -291,7 +295,7 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, sec
     for (moved, to, from_place, to_place) in
         [(&first_row, &second_slot, first, second), (&second_row, &first_slot, second, first)]
     {
-        if moved.body == Body::Directory && resolve::lies_in(&txn.rows, to.directory, moved.inode)? {
+        if moved.body == InodeBody::Directory && resolve::is_within(&txn.rows, to.directory, moved.inode)? {
             return Err(Error::Cycle { from: path::show(from_place), to: path::show(to_place) }.into());
         }
     }
@@ -299,8 +303,8 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, sec
     check_remove(txn, second, &second_slot, &second_row)?;
     let same_directory = first_slot.directory == second_slot.directory;
     if !same_directory {
-        check_other_parent(txn, first, &first_row)?;
-        check_other_parent(txn, second, &second_row)?;
+        check_reparent(txn, first, &first_row)?;
+        check_reparent(txn, second, &second_row)?;
     }
     let first_delta = put_at(txn, &mut first_row, &first_slot, &second_slot)?;
     let second_delta = put_at(txn, &mut second_row, &second_slot, &first_slot)?;
@@ -316,16 +320,16 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, sec
     Ok(())
 }
 
-/// Refuses to move a directory elsewhere unless the caller may change it: what `..` in it means changes.
-pub(crate) fn check_other_parent<V: View>(txn: &Transaction<'_, V>, place: &Where, row: &InodeRow) -> Outcome<()> {
-    if row.body == Body::Directory {
+/// Fails if `row` is a directory that the caller cannot write. Moving it to another parent changes its `..`.
+pub(crate) fn check_reparent<V: View>(txn: &Transaction<'_, V>, place: &Where, row: &InodeRow) -> Outcome<()> {
+    if row.body == InodeBody::Directory {
         txn.caller.check(row, Right::Write, || path::show(place))?;
     }
     Ok(())
 }
 
-/// Writes what is in another slot from now on, and the way back from its inode. The directories are the caller's, by
-/// what is given back.
+/// Writes the new entry and back link of a moved inode. Returns the usage that the caller must move between the
+/// directories.
 fn put_at<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &mut InodeRow,
@@ -333,8 +337,8 @@ fn put_at<V: View>(
     to: &EntryRef,
 ) -> Result<UsageChange, ViewError> {
     match &row.body {
-        Body::Directory => {
-            let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        InodeBody::Directory => {
+            let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
             directory.parent = to.directory;
             directory.name.clone_from(&to.name);
             directory.ctime = txn.now;
@@ -342,14 +346,15 @@ fn put_at<V: View>(
             txn.put_entry(to.directory, &to.name, row);
             Ok(UsageChange::directory(&directory))
         }
-        Body::File(_) | Body::Symlink(_) | Body::Special(_) => {
+        InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => {
             row.set_ctime(txn.now);
             names::put(txn, row, from, to)
         }
     }
 }
 
-/// Makes room for what is moved: a directory gives way to a directory if it is empty, and anything else to anything else.
+/// Removes the target of a rename. A directory can only replace an empty directory, and a non-directory only a
+/// non-directory.
 fn replace_by_move<V: View>(
     txn: &mut Transaction<'_, V>,
     to: &Where,
@@ -358,7 +363,7 @@ fn replace_by_move<V: View>(
     moves_directory: bool,
 ) -> Outcome<()> {
     let place = || path::show(to);
-    match (moves_directory, target.body == Body::Directory) {
+    match (moves_directory, target.body == InodeBody::Directory) {
         (false, true) => Err(Error::IsDirectory { place: place() }.into()),
         (true, false) => Err(Error::NotDirectory { place: place() }.into()),
         (false, false) => {
@@ -369,17 +374,17 @@ fn replace_by_move<V: View>(
     }
 }
 
-/// A new file's row, before anything is written.
-pub(crate) struct NewFile {
+/// The parameters for the row of a new file.
+pub(crate) struct NewFileSpec {
     pub(crate) ownership: Ownership,
     pub(crate) layout: Layout,
     pub(crate) mtime: Timestamp,
     pub(crate) writing: bool,
     pub(crate) length: ByteSize,
-    pub(crate) data: Data,
+    pub(crate) data: FileData,
 }
 
-pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, new: NewFile) -> Outcome<InodeRow> {
+pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, new: NewFileSpec) -> Outcome<InodeRow> {
     check_mode(new.ownership.mode)?;
     check_replication(new.layout.replication)?;
     classes::check(&txn.rows, new.layout.class)?;
@@ -402,7 +407,7 @@ pub(crate) fn new_file<V: View>(txn: &mut Transaction<'_, V>, new: NewFile) -> O
         rewrites: None,
     };
     let ownership = txn.caller.ownership(new.ownership);
-    Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, Body::File(file)))
+    Ok(InodeRow::new(txn.next_inode(), ownership, txn.now, InodeBody::File(file)))
 }
 
 pub(crate) fn check_mode(mode: u32) -> Outcome<()> {

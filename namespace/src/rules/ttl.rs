@@ -1,61 +1,59 @@
-//! Directories in which things grow old: what is in one that has a time to live is removed when its modification lies
-//! further back than that.
+//! Removes files whose mtime is older than the TTL of their directory.
 //!
-//! 1. The nearest directory above that has a time to live decides, and no other.
-//! 2. A directory with a time to live has a mark under `z`, by which the leader finds it.
-//! 3. What a walk found is looked at again by the command, at its own time: what was changed, moved or opened for writing
-//!    meanwhile stays.
-//! 4. Directories stay, but those that only the keys of objects needed go with the last of them, up to the directory with
-//!    the time to live.
+//! 1. Only the TTL of the nearest ancestor that has one applies.
+//! 2. A directory with a TTL has an index row (`z`), by which the leader finds it.
+//! 3. The command rechecks each file that a walk found, so a file that was changed, moved or opened for writing since
+//!    then is kept.
+//! 4. Directories are kept, except that implicit ones below the TTL directory are removed with their last object.
 
 use std::time::Duration;
 
 use types::{InodeId, Timestamp};
 
-use crate::model::{Body, EntryRef, ExpiredFile, InodeRow, Outcome, Rows, View, ViewError, Where, key};
+use crate::model::{EntryRef, ExpiredFile, InodeBody, InodeRow, Outcome, Rows, View, ViewError, Where, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, resolve, standby, tree};
 
-/// A walk over everything that can grow old, in bounded steps. It may be dropped at any time, and begun anew.
+/// An incremental scan for expired files. It can be dropped and restarted at any time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Walk {
-    /// The directory with a time to live that is walked, or was last.
+    /// The TTL directory that is being scanned, or was scanned last.
     top: Option<InodeId>,
     ttl: Duration,
-    /// Directories below it that are left to look at, from behind these names. The last comes first.
-    left: Vec<(InodeId, Vec<u8>)>,
+    /// A stack of directories that remain to be scanned, each with the name to resume after.
+    pending: Vec<(InodeId, Vec<u8>)>,
 }
 
-/// What one step of a walk found.
+/// The result of one step of a walk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Step {
     pub aged: Vec<ExpiredFile>,
-    /// The walk has been everywhere.
+    /// Whether the walk is complete.
     pub over: bool,
 }
 
 impl Walk {
-    /// Looks at about `budget` more entries. Changes between two steps may hide something from this walk; it is met by the
-    /// next one.
+    /// Scans about `budget` more entries. A file that is missed because of concurrent changes is found by the next
+    /// walk.
     pub fn step(&mut self, view: &impl View, now: Timestamp, budget: usize) -> Result<Step, ViewError> {
         let mut step = Step::default();
         let mut budget = budget.max(1);
         while budget > 0 {
-            let Some((directory, after)) = self.left.pop() else {
-                if !self.next_top(view)? {
+            let Some((directory, after)) = self.pending.pop() else {
+                if !self.next_ttl_directory(view)? {
                     step.over = true;
                     break;
                 }
                 budget -= 1;
                 continue;
             };
-            let looked_at = self.look(view, (directory, after), now, budget, &mut step.aged)?;
-            budget = budget.saturating_sub(looked_at + 1);
+            let scanned = self.scan_page(view, (directory, after), now, budget, &mut step.aged)?;
+            budget = budget.saturating_sub(scanned + 1);
         }
         Ok(step)
     }
 
-    fn next_top(&mut self, view: &impl View) -> Result<bool, ViewError> {
+    fn next_ttl_directory(&mut self, view: &impl View) -> Result<bool, ViewError> {
         let mut range = key::ttl_directories();
         if let Some(top) = self.top {
             range = range.after(key::ttl_directory(top));
@@ -69,13 +67,13 @@ impl Walk {
             && !standby::contains(view, top)?
         {
             self.ttl = ttl;
-            self.left.push((top, Vec::new()));
+            self.pending.push((top, Vec::new()));
         }
         Ok(true)
     }
 
-    /// Looks at one page of a directory: how many entries it had.
-    fn look(
+    /// Scans one page of a directory, and returns the number of entries in it.
+    fn scan_page(
         &mut self,
         view: &impl View,
         (directory, after): (InodeId, Vec<u8>),
@@ -88,42 +86,42 @@ impl Walk {
             range = range.after(key::entry(directory, &after));
         }
         let page = view.page(&range, limit)?;
-        let looked_at = page.len();
-        let mut below = Vec::new();
+        let scanned = page.len();
+        let mut subdirectories = Vec::new();
         for (at, (key, value)) in page.iter().enumerate() {
             let row = view.entry_of(key, value)?;
             let name = key::name_of(key)?.to_vec();
             if at + 1 == limit {
-                self.left.push((directory, name.clone()));
+                self.pending.push((directory, name.clone()));
             }
-            if row.body == Body::Directory {
-                // One with a time of its own is walked apart (invariant 1).
+            if row.body == InodeBody::Directory {
+                // A subdirectory with its own TTL is scanned separately (invariant 1).
                 if view.directory(row.inode)?.is_some_and(|row| row.ttl().is_none()) {
-                    below.push((row.inode, Vec::new()));
+                    subdirectories.push((row.inode, Vec::new()));
                 }
-            } else if is_aged(&row, self.ttl, now) {
+            } else if is_expired(&row, self.ttl, now) {
                 aged.push(ExpiredFile { directory, name, inode: row.inode });
             }
         }
-        self.left.append(&mut below);
-        Ok(looked_at)
+        self.pending.append(&mut subdirectories);
+        Ok(scanned)
     }
 }
 
-/// Whether something that is no directory, and that nobody writes, is older than it may be.
-fn is_aged(row: &InodeRow, ttl: Duration, now: Timestamp) -> bool {
+/// Returns whether an inode has reached the TTL. Directories, versions and files being written never expire.
+fn is_expired(row: &InodeRow, ttl: Duration, now: Timestamp) -> bool {
     let mtime = match &row.body {
         _ if row.version.is_some() => return false,
-        Body::Directory => return false,
-        Body::File(file) if file.writing => return false,
-        Body::File(file) => file.mtime,
-        Body::Symlink(link) => link.mtime,
-        Body::Special(special) => special.mtime,
+        InodeBody::Directory => return false,
+        InodeBody::File(file) if file.writing => return false,
+        InodeBody::File(file) => file.mtime,
+        InodeBody::Symlink(link) => link.mtime,
+        InodeBody::Special(special) => special.mtime,
     };
     mtime.saturating_add(ttl) <= now
 }
 
-/// The time to live that holds in a directory, and the directory that has it. None in what is not in the tree.
+/// Returns the nearest directory with a TTL at or above `directory`, and that TTL. Returns `None` outside the tree.
 pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(InodeId, Duration)>, ViewError> {
     let mut at = directory;
     while let Some(row) = view.directory(at)? {
@@ -135,14 +133,14 @@ pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<Option<(In
     Ok(None)
 }
 
-/// Removes something that is still where it was found, and still too old. What it left empty may go with it.
+/// Removes a file if it is still under the same name and still expired, and prunes empty implicit directories.
 pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, aged: &ExpiredFile) -> Outcome<()> {
     let slot = EntryRef { directory: aged.directory, name: aged.name.clone() };
     let Some(row) = txn.rows.entry(slot.directory, &slot.name)?.filter(|row| row.inode == aged.inode) else {
         return Ok(());
     };
     let Some((top, ttl)) = nearest(&txn.rows, slot.directory)? else { return Ok(()) };
-    if !is_aged(&row, ttl, txn.now) || standby::contains(&txn.rows, top)? {
+    if !is_expired(&row, ttl, txn.now) || standby::contains(&txn.rows, top)? {
         return Ok(());
     }
     let place = Where { base: slot.directory, path: slot.name.clone() };

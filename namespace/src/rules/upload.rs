@@ -1,62 +1,66 @@
-//! Multipart uploads: objects that arrive in parts, in any order, and are put together when all are there.
+//! Multipart uploads, whose parts arrive in any order and are assembled into an object on completion.
 //!
-//! 1. An upload is found by bucket, key and id. The id is the number of the inode that its object will have: who finds that
-//!    inode at the key knows that this upload was completed.
-//! 2. A part is no file. Nothing but its upload leads to it, it has no name, and it is in the sums of no directory until it is in an object.
-//!    It holds extents, under an inode number of its own.
-//! 3. A part that is put again takes the place of the former one, which becomes garbage in the same command.
+//! 1. An upload is identified by bucket, key and id. The id is the inode number of the future object, so finding that
+//!    inode at the key proves that the upload was completed.
+//! 2. A part is not a file: it has no name, is reachable only through its upload, and counts toward no directory. It
+//!    holds extents under its own inode number.
+//! 3. Uploading a part again replaces the earlier one, which becomes garbage in the same command.
 //! 4. Completing moves extents, and copies no byte. Parts that the object does not use become garbage in the same command.
 
 use types::{ClusterLevel, InodeId};
 
 use crate::model::limits::{MAX_OBJECT_EXTENTS, MAX_PART_LIST, MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
-    BlockRequirements, Body, BucketRow, Error, ExtentRow, GarbageRow, InodeRow, Outcome, PartRow, QueryError,
+    BlockRequirements, BucketRow, Error, ExtentRow, GarbageRow, InodeBody, InodeRow, Outcome, PartRow, QueryError,
     QuotaKind, Rows, UploadName, UploadRow, View, ViewError, codec, key,
 };
 use crate::rules::access::{self, Caller};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_end::KeyEnd;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, garbage, resolve, xattr};
 
-/// The attributes of an object that tell of its parts begin so; a number follows.
+/// The prefix of the numbered attributes that store the part list of an object.
 const PART_LIST: &str = "trusted.s3.parts.";
 /// The level from which parts must fit into the quotas of their bucket.
 const PARTS_IN_QUOTA: ClusterLevel = ClusterLevel::new(3);
-/// Rows that are read at a time.
+/// The number of rows in one read.
 const PAGE: usize = 1000;
 
-/// An upload that the caller can get to.
-pub(crate) fn find(view: &impl View, caller: Caller<'_>, name: &UploadName) -> Outcome<(BucketRow, Key, UploadRow)> {
+/// Returns an upload with its bucket and key. Fails if it does not exist or the caller cannot reach the bucket.
+pub(crate) fn find(
+    view: &impl View,
+    caller: Caller<'_>,
+    name: &UploadName,
+) -> Outcome<(BucketRow, ObjectKey, UploadRow)> {
     let bucket = bucket::open(view, caller, &name.bucket)?;
-    let key = Key::parse(&name.bucket, &name.key)?;
+    let key = ObjectKey::parse(&name.bucket, &name.key)?;
     let row = view.row(&key::upload(bucket.inode, &name.key, name.id))?;
     let row = row.ok_or_else(|| Error::NoSuchUpload { place: key.show() })?;
     Ok((bucket, key, row))
 }
 
-/// Refuses unless the caller may put an object at the key, as far as that can be told before it is done.
-pub(crate) fn check_put(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &Key) -> Outcome<()> {
+/// Fails unless the caller may put an object at the key, as far as that can be checked beforehand.
+pub(crate) fn check_put(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &ObjectKey) -> Outcome<()> {
     if key.is_directory {
         return Err(Error::IsDirectory { place: key.show() }.into());
     }
     let end = KeyEnd::find(view, caller, bucket, key)?;
     match &end.entry {
         Some(_) if !end.is_complete => Err(Error::NotDirectory { place: key.show_names(end.depth + 1) }.into()),
-        Some(row) if row.body == Body::Directory && bucket::unlisted_tree(view, row)?.is_none() => {
+        Some(row) if row.body == InodeBody::Directory && bucket::unlisted_tree(view, row)?.is_none() => {
             Err(Error::IsDirectory { place: key.show() }.into())
         }
         Some(_) | None => end.check_change(view, caller, key),
     }
 }
 
-/// Refuses everybody but who began the upload and who owns the bucket.
+/// Fails unless the caller created the upload, owns the bucket, or is a superuser.
 pub(crate) fn check_manage(
     view: &impl View,
     caller: Caller<'_>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     upload: &UploadRow,
 ) -> Outcome<()> {
     if caller.ids().0 == upload.uid {
@@ -66,17 +70,17 @@ pub(crate) fn check_manage(
     Ok(caller.check_owner(&directory, || key.show())?)
 }
 
-/// As [`check_manage`], and whoever may add to it may look too.
-pub(crate) fn check_look(
+/// Like [`check_manage`], but also admits callers who may put an object at the key.
+pub(crate) fn check_list_parts(
     view: &impl View,
     caller: Caller<'_>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     upload: &UploadRow,
 ) -> Outcome<()> {
     match check_manage(view, caller, bucket, key, upload) {
         Err(QueryError::Refused(_)) => check_put(view, caller, bucket, key),
-        known => known,
+        result => result,
     }
 }
 
@@ -111,7 +115,7 @@ fn raw_bytes_of_bucket(view: &impl View, bucket: InodeId) -> Result<u64, ViewErr
 }
 
 /// Returns the bytes of the parts in a range of keys, with all replicas.
-pub(crate) fn raw_bytes(view: &impl View, mut parts: key::Range) -> Result<u64, ViewError> {
+pub(crate) fn raw_bytes(view: &impl View, mut parts: key::KeyRange) -> Result<u64, ViewError> {
     let mut total: u64 = 0;
     loop {
         let mut page = view.page(&parts, PAGE)?;
@@ -127,7 +131,7 @@ pub(crate) fn raw_bytes(view: &impl View, mut parts: key::Range) -> Result<u64, 
     }
 }
 
-/// An upload is over: what is left of its parts becomes garbage.
+/// Removes an upload, and turns its remaining parts into garbage.
 pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, row_key: Vec<u8>, id: InodeId) -> Result<(), ViewError> {
     for (part_key, value) in txn.rows.page(&key::parts(id), usize::from(MAX_PARTS))? {
         let part: PartRow = codec::decode(&part_key, &value)?;
@@ -138,7 +142,7 @@ pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, row_key: Vec<u8>, id: I
     Ok(())
 }
 
-/// Leaves the extents of a part to garbage collection. It was never seen, so its replicas have no grace.
+/// Leaves the extents of a part to garbage collection. It was never visible, so its replicas get no grace period.
 pub(crate) fn free<V: View>(txn: &mut Transaction<'_, V>, part: &PartRow) {
     if part.extents > 0 {
         garbage::add_garbage(txn, part.inode, GarbageRow::file(true));
@@ -170,12 +174,12 @@ pub(crate) fn share<V: View>(
     Ok(count)
 }
 
-/// Keeps what is to be known about the parts of an object, in attributes of its inode.
+/// Stores the part list of an object in attributes of its inode.
 pub(crate) fn put_part_list<V: View>(
     txn: &mut Transaction<'_, V>,
     row: &mut InodeRow,
     list: &[u8],
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<()> {
     if list.len() > MAX_PART_LIST {
         let name = PART_LIST.to_owned();
@@ -188,7 +192,7 @@ pub(crate) fn put_part_list<V: View>(
     Ok(())
 }
 
-/// What is known about the parts of an object; empty if it was stored in one piece.
+/// Returns the part list of an object, which is empty if it was not a multipart upload.
 pub(crate) fn part_list(view: &impl View, row: &InodeRow) -> Result<Vec<u8>, ViewError> {
     let mut list = Vec::new();
     for at in 0..MAX_PART_LIST.div_ceil(MAX_XATTR_VALUE) {

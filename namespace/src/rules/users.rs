@@ -1,27 +1,27 @@
 //! Users of the cluster: names for principals, which access keys follow.
 //!
-//! 1. A name means one user, and no two users have one uid.
-//! 2. A key of a user has a mark under `v`. The user is there as long as there is one.
-//! 3. Whoever looks such a key up is told what the user is at that moment, and whether it is disabled.
+//! 1. Names and uids of users are unique.
+//! 2. Each access key of a user has an index row (`v`). The user exists as long as it has a key.
+//! 3. A lookup of such a key returns the current principal of the user, and whether the user is disabled.
 
 use crate::model::limits::{MAX_USER_GROUPS, MAX_USERS};
 use crate::model::{Error, Outcome, QueryError, Rows, UserRow, View, ViewError, codec, key};
 
-/// Bytes of a name.
+/// The maximum length of a user name, in bytes.
 const MAX_NAME: usize = 64;
 
-/// Refuses a name that could be taken for a number, or that is awkward to write.
+/// Fails if a name could be mistaken for a number, is too long, or contains special characters.
 pub(crate) fn check_name(name: &str) -> Result<(), Error> {
-    let begins = name.bytes().next().is_some_and(|first| first.is_ascii_alphabetic() || first == b'_');
-    let legal = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
-    if begins && legal && name.len() <= MAX_NAME {
+    let has_valid_start = name.bytes().next().is_some_and(|first| first.is_ascii_alphabetic() || first == b'_');
+    let has_valid_bytes = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-' | b'.'));
+    if has_valid_start && has_valid_bytes && name.len() <= MAX_NAME {
         return Ok(());
     }
     let reason = format!("choose up to {MAX_NAME} letters, digits and _ - . that begin with a letter or _");
     Err(Error::BadUser { name: name.chars().take(MAX_NAME).collect(), reason })
 }
 
-/// Refuses what a user cannot be besides those that are there.
+/// Fails if storing the user would exceed a limit or duplicate another user's uid.
 pub(crate) fn check(view: &impl View, name: &str, row: &UserRow) -> Outcome<()> {
     let bad = |reason| Error::BadUser { name: name.to_owned(), reason };
     if row.principal.groups.len() > MAX_USER_GROUPS {
@@ -51,8 +51,8 @@ pub(crate) fn page(view: &impl View, after: &str, limit: usize) -> Result<Vec<(S
     rows.into_iter().map(|(key, value)| Ok((key::text_of(&key)?, codec::decode(&key, &value)?))).collect()
 }
 
-/// A user that must be there.
-pub(crate) fn need(view: &impl View, name: &str) -> Result<UserRow, QueryError> {
+/// Returns a user. Fails with `NotFound` if it does not exist.
+pub(crate) fn require(view: &impl View, name: &str) -> Result<UserRow, QueryError> {
     let row = view.row(&key::user(name))?;
     Ok(row.ok_or_else(|| Error::NotFound { place: format!("user {name}") })?)
 }

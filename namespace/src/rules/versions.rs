@@ -22,7 +22,7 @@ use crate::model::{
     BucketRow, EntryRef, InodeRow, ObjectVersion, Outcome, Rows, VersionError, VersionRow, View, ViewError, codec, key,
 };
 use crate::rules::access::{self, Caller};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_end::KeyEnd;
 
 /// Returns the versioning state of a bucket, if it was ever configured.
@@ -50,7 +50,7 @@ pub(crate) struct KeyVersions {
 }
 
 impl KeyVersions {
-    pub(crate) fn load(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &Key) -> Outcome<Self> {
+    pub(crate) fn load(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &ObjectKey) -> Outcome<Self> {
         let all = Self::without_history(view, caller, bucket, key)?;
         Ok(Self { null: view.row(&key::null_version(bucket.inode, &all.key))?, ..all })
     }
@@ -60,7 +60,7 @@ impl KeyVersions {
         view: &impl View,
         caller: Caller<'_>,
         bucket: &BucketRow,
-        key: &Key,
+        key: &ObjectKey,
     ) -> Outcome<Self> {
         let current = bucket::lookup(view, caller, bucket, key)?;
         Ok(Self { bucket: bucket.inode, key: key.to_bytes(), current, null: None })
@@ -105,8 +105,8 @@ impl KeyVersions {
         row: VersionRow,
         is_latest: bool,
     ) -> Result<StoredVersion, ViewError> {
-        let shown = if self.null == Some(id) && !self.is_current_null() { VersionId::NULL } else { id };
-        from_history(view, self.bucket, (id, row), shown, is_latest)
+        let listed_id = if self.null == Some(id) && !self.is_current_null() { VersionId::NULL } else { id };
+        from_history(view, self.bucket, (id, row), listed_id, is_latest)
     }
 }
 
@@ -119,19 +119,19 @@ fn from_history(
     view: &impl View,
     bucket: InodeId,
     (id, history): (VersionId, VersionRow),
-    shown: VersionId,
+    listed_id: VersionId,
     is_latest: bool,
 ) -> Result<StoredVersion, ViewError> {
     if history.inode.is_none() {
         let lock = ObjectLock::default();
         let modified = history.since;
         let uid = history.uid;
-        let version = ObjectVersion { id: shown, is_marker: true, is_latest, lock, modified, uid };
+        let version = ObjectVersion { id: listed_id, is_marker: true, is_latest, lock, modified, uid };
         return Ok(StoredVersion { version, file: None, history: Some((id, history)) });
     }
     let slot = noncurrent_slot(bucket, id, &history);
-    let row: InodeRow = view.need(&key::entry(slot.directory, &slot.name))?;
-    let version = describe(view, &row, shown, is_latest)?;
+    let row: InodeRow = view.require(&key::entry(slot.directory, &slot.name))?;
+    let version = describe(view, &row, listed_id, is_latest)?;
     Ok(StoredVersion { version, file: Some((slot, row)), history: Some((id, history)) })
 }
 
@@ -162,7 +162,7 @@ pub(crate) fn check_access(
     caller: Caller<'_>,
     found: &StoredVersion,
     bucket: InodeId,
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<()> {
     match found.history {
         Some((_, row)) if caller.uid() != row.uid => check_bucket_owner(view, caller, bucket, key.bucket()),
@@ -176,7 +176,7 @@ pub(crate) fn check_purge(
     caller: Caller<'_>,
     found: &StoredVersion,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<()> {
     if caller.uid() != found.version.uid {
         check_bucket_owner(view, caller, bucket.inode, key.bucket())?;
@@ -184,6 +184,6 @@ pub(crate) fn check_purge(
     KeyEnd::find(view, caller, bucket, key)?.check_change(view, caller, key)
 }
 
-pub(crate) fn not_found(key: &Key) -> VersionError {
+pub(crate) fn not_found(key: &ObjectKey) -> VersionError {
     VersionError::NotFound { place: key.show() }
 }

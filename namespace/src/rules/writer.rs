@@ -6,38 +6,40 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, SessionId};
 
 use crate::model::limits::{MAX_FILE, MAX_REPLICATION};
 use crate::model::{
-    BlockDone, BlockLocation, BlockRow, BlockState, Data, DeletedReplica, Effect, Error, ExtentRow, FileBody, Holder,
-    InodeRow, LeaseRow, NewBlock, Outcome, Rows, ShortBlock, UsageChange, View, ViewError, Where, key, path, rows,
+    BlockDone, BlockLocation, BlockRow, BlockState, DeletedReplica, Effect, Error, ExtentRow, FileBody, FileData,
+    Holder, InodeRow, LeaseRow, NewBlock, Outcome, Rows, UnderReplicatedBlock, UsageChange, View, ViewError, Where,
+    key, path, rows,
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, classes, garbage, xattr};
 
-pub(crate) struct OpenFile {
+/// A leased file that is loaded for a change.
+pub(crate) struct FileUnderLease {
     pub(crate) row: InodeRow,
     pub(crate) lease: LeaseRow,
     pub(crate) home: InodeLocation,
-    /// The file as its directories have it in their sums.
+    /// The usage of the file that its ancestors currently include.
     counted: UsageChange,
 }
 
-impl OpenFile {
-    /// A file that was just made and is in no row yet.
+impl FileUnderLease {
+    /// Wraps a new file that has not been stored yet.
     pub(crate) fn create(row: InodeRow, lease: LeaseRow) -> Result<Self, ViewError> {
-        let counted = UsageChange::file(row.need_file()?);
+        let counted = UsageChange::file(row.require_file()?);
         Ok(Self { row, lease, home: InodeLocation::Shared, counted })
     }
 
-    /// The file that the asking session has open for writing.
+    /// Loads a file whose lease the requesting session holds. Fails with `LeaseLost` otherwise.
     pub(crate) fn of_session<V: View>(txn: &Transaction<'_, V>, inode: InodeId) -> Outcome<Self> {
-        let session = txn.need_session()?;
+        let session = txn.require_session()?;
         match txn.rows.lease(inode)? {
             Some(lease) if lease.session == session => Ok(Self::load(txn, inode, lease)?),
             _ => Err(Error::LeaseLost { inode }.into()),
         }
     }
 
-    /// The file of a lost writer whose open block is being recovered, and that block.
+    /// Loads the file of a lost writer, and the row of the block that is being recovered.
     pub(crate) fn of_recovery<V: View>(txn: &Transaction<'_, V>, block: BlockId) -> Outcome<(Self, BlockRow)> {
         let lease = txn.rows.lease(block.inode())?.filter(LeaseRow::is_recovering);
         let lease = lease.ok_or(Error::LeaseLost { inode: block.inode() })?;
@@ -46,10 +48,10 @@ impl OpenFile {
         Ok((open, row))
     }
 
-    /// The file under a lease that was read already.
+    /// Loads the file of a lease that the caller has already read.
     pub(crate) fn load<V: View>(txn: &Transaction<'_, V>, inode: InodeId, lease: LeaseRow) -> Result<Self, ViewError> {
-        let (home, row) = InodeLocation::need(&txn.rows, inode)?;
-        let counted = UsageChange::file(row.need_file()?);
+        let (home, row) = InodeLocation::require(&txn.rows, inode)?;
+        let counted = UsageChange::file(row.require_file()?);
         Ok(Self { row, lease, home, counted })
     }
 
@@ -61,14 +63,15 @@ impl OpenFile {
         self.row.inode
     }
 
-    /// The block being written.
+    /// Returns the block that is being written, if any.
     pub(crate) fn open_block(&self) -> Option<BlockId> {
         self.lease.block.map(|number| BlockId::new(self.inode(), number))
     }
 
-    /// Writes the file back, and the lease as long as there is one.
+    /// Stores the file and updates the usage of its ancestors. Stores the lease too, or removes it if the file is
+    /// closed.
     pub(crate) fn save<V: View>(self, txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
-        let file = self.row.need_file()?;
+        let file = self.row.require_file()?;
         if file.writing {
             txn.put_lease(self.inode(), &self.lease);
         } else {
@@ -93,16 +96,16 @@ impl OpenFile {
         }
         let inode = self.inode();
         check_targets(inode, targets)?;
-        let file = self.row.need_file_mut()?;
+        let file = self.row.require_file_mut()?;
         let too_large = Error::FileTooLarge { inode, limit: MAX_FILE };
         let (number, start) = match &mut file.data {
-            Data::Blocks { next_block, extents } => {
+            FileData::Blocks { next_block, extents } => {
                 let number = *next_block;
                 *next_block = number.checked_add(1).ok_or(too_large)?;
                 *extents += 1;
                 (number, file.length.get())
             }
-            Data::Inline { next_block, .. } => {
+            FileData::Inline { next_block, .. } => {
                 let number = next_block.unwrap_or(0);
                 *next_block = Some(number.checked_add(1).ok_or(too_large)?);
                 (number, 0)
@@ -116,15 +119,15 @@ impl OpenFile {
         Ok(NewBlock { block, generation: row.generation, targets: row.replicas })
     }
 
-    /// The row of the block being written, if that is `block`.
+    /// Returns the row of `block`. Fails unless it is the open block.
     pub(crate) fn writing_block<V: View>(&self, txn: &Transaction<'_, V>, block: BlockId) -> Outcome<BlockRow> {
         if self.open_block() != Some(block) {
             return Err(Error::NotLastBlock { block }.into());
         }
-        Ok(txn.rows.need(&key::block(block))?)
+        Ok(txn.rows.require(&key::block(block))?)
     }
 
-    /// The row of the block being written, if a writer that knows it at `generation` is up to date.
+    /// Returns the row of `block`. Fails unless it is the open block and has `generation`.
     pub(crate) fn current_block<V: View>(
         &self,
         txn: &Transaction<'_, V>,
@@ -138,14 +141,14 @@ impl OpenFile {
         Ok(row)
     }
 
-    /// Makes more of the block being written visible. Less is no error: an earlier flush came late.
+    /// Raises the visible length of the open block. A shorter length comes from a delayed flush and is ignored.
     pub(crate) fn extend<V: View>(&mut self, txn: &mut Transaction<'_, V>, written: &BlockDone) -> Outcome<()> {
         let mut row = self.current_block(txn, written.block, written.generation)?;
         let (kept, _) = Transaction::<V>::split(&row, written.block, &written.replicas)?;
         if kept.is_empty() {
             return Err(Error::NotEnoughReplicas { block: written.block, finished: 0, needed: 1 }.into());
         }
-        self.check_short(txn)?;
+        self.check_min_replicas(txn)?;
         if written.length > row.length && !self.is_covered_inline(written.length)? {
             self.grow(txn, written, &row)?;
             row.length = written.length;
@@ -155,17 +158,17 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Whether all of the first `length` bytes of the open block are in the inode row, and shown from there.
+    /// Returns whether the first `length` bytes of the open block are still served from the inline content.
     pub(crate) fn is_covered_inline(&self, length: ByteSize) -> Result<bool, ViewError> {
-        Ok(match &self.row.need_file()?.data {
-            Data::Blocks { .. } => false,
-            Data::Inline { content, .. } => length.get() <= content.len() as u64,
+        Ok(match &self.row.require_file()?.data {
+            FileData::Blocks { .. } => false,
+            FileData::Inline { content, .. } => length.get() <= content.len() as u64,
         })
     }
 
-    /// Refuses while a block of the file, committed in need, has fewer replicas than promised.
-    pub(crate) fn check_short<V: View>(&self, txn: &Transaction<'_, V>) -> Outcome<()> {
-        for ShortBlock { number, needed } in self.lease.short.iter().flatten() {
+    /// Fails while a block from [`Self::finish_block_degraded`] has fewer than its minimum number of replicas.
+    pub(crate) fn check_min_replicas<V: View>(&self, txn: &Transaction<'_, V>) -> Outcome<()> {
+        for UnderReplicatedBlock { number, needed } in self.lease.short.iter().flatten() {
             let block = BlockId::new(self.inode(), *number);
             // It may have been overwritten since.
             let Some(row) = txn.rows.block(block)? else { continue };
@@ -178,25 +181,25 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Commits the block being written as [`Self::finish_block`] does, with fewer replicas if need be: another block goes
-    /// on where there are datanodes, while this one is copied. The file cannot be closed before that.
-    pub(crate) fn finish_block_in_need<V: View>(
+    /// Like [`Self::finish_block`], but accepts a single replica, so that the writer can continue on other datanodes
+    /// while this block is repaired. The file cannot be closed until then.
+    pub(crate) fn finish_block_degraded<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
         done: &BlockDone,
         min_replicas: u8,
     ) -> Outcome<()> {
-        let needed = min_replicas.min(self.row.need_file()?.replication).max(1);
+        let needed = min_replicas.min(self.row.require_file()?.replication).max(1);
         let finished = done.replicas.iter().collect::<BTreeSet<_>>().len();
         self.finish_block(txn, done, 1)?;
         if finished < usize::from(needed) {
-            let short = ShortBlock { number: done.block.number(), needed };
+            let short = UnderReplicatedBlock { number: done.block.number(), needed };
             self.lease.short.get_or_insert_default().push(short);
         }
         Ok(())
     }
 
-    /// Commits the block being written as its writer left it, or drops it when nothing was written into it.
+    /// Commits the open block as reported by its writer, or drops it if it is empty.
     pub(crate) fn finish_block<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
@@ -218,12 +221,12 @@ impl OpenFile {
         row.live = done.length;
         row.replicas = kept;
         let generation = row.generation;
-        txn.give_up(block, &mut row, generation, unfinished);
+        txn.discard_replicas(block, &mut row, generation, unfinished);
         self.commit_block(txn, block, row)?;
         Ok(())
     }
 
-    /// Commits the last block, and closes the content as of now.
+    /// Commits the last block, marks the file as closed, and updates its times.
     pub(crate) fn finish_content<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
@@ -235,25 +238,25 @@ impl OpenFile {
             (None, Some(block)) => return Err(Error::BlockOpen { block }.into()),
             (None, None) => {}
         }
-        self.check_short(txn)?;
-        let file = self.row.need_file_mut()?;
+        self.check_min_replicas(txn)?;
+        let file = self.row.require_file_mut()?;
         file.writing = false;
         file.mtime = txn.now;
         file.ctime = txn.now;
         Ok(())
     }
 
-    /// Takes the file from its holder. True: a block was open, and the leader has to recover it before the file is closed.
+    /// Revokes the lease. Returns `true` if a block is open, which the leader must recover before the file is closed.
     pub(crate) fn take_over<V: View>(self, txn: &mut Transaction<'_, V>) -> Result<bool, ViewError> {
-        if pass_on(txn, self.inode(), self.lease.clone()) {
+        if revoke_lease(txn, self.inode(), self.lease.clone()) {
             return Ok(true);
         }
         self.close(txn)?;
         Ok(false)
     }
 
-    /// Takes the lease from a session that no longer writes. It returns to its named writer, if it has one, and ends otherwise.
-    /// True: a block is open, and the leader has to recover it first.
+    /// Takes the lease from a session that no longer writes. It returns to its named writer, if it has one, and ends
+    /// otherwise. Returns `true` if a block is open, which the leader must recover first.
     pub(crate) fn release<V: View>(mut self, txn: &mut Transaction<'_, V>) -> Result<bool, ViewError> {
         let Some(writer) = self.lease.writer else { return self.take_over(txn) };
         let is_open = self.lease.block.is_some();
@@ -269,17 +272,17 @@ impl OpenFile {
         self.lease.session = session;
     }
 
-    /// Ends the lease. A file that lost its last name, and that nobody has open, goes with it.
+    /// Ends the lease. Also frees the file if it has no name and no open handle.
     pub(crate) fn close<V: View>(mut self, txn: &mut Transaction<'_, V>) -> Result<(), ViewError> {
         let inode = self.inode();
         if !self.has_name() && !rows::is_open(&txn.rows, inode)? {
             txn.remove(key::shared(inode));
             txn.remove_lease(inode, self.lease.session);
             xattr::drop_all(txn, &self.row);
-            garbage::add_file_garbage(txn, inode, self.row.need_file()?, false);
+            garbage::add_file_garbage(txn, inode, self.row.require_file()?, false);
             return Ok(());
         }
-        self.row.need_file_mut()?.writing = false;
+        self.row.require_file_mut()?.writing = false;
         self.save(txn)
     }
 
@@ -289,7 +292,7 @@ impl OpenFile {
         txn.remove(key::shared(inode));
         xattr::drop_all(txn, &self.row);
         txn.remove_lease(inode, self.lease.session);
-        garbage::add_file_garbage(txn, inode, self.row.need_file()?, true);
+        garbage::add_file_garbage(txn, inode, self.row.require_file()?, true);
         Ok(())
     }
 
@@ -311,11 +314,11 @@ impl OpenFile {
         row.generation = generation;
         row.recovery = None;
         row.replicas = kept;
-        txn.give_up(block, &mut row, generation, left_out);
+        txn.discard_replicas(block, &mut row, generation, left_out);
         Ok(self.commit_block(txn, block, row)?)
     }
 
-    /// The block being written goes: nobody has seen a byte of it.
+    /// Drops the open block, which must have no visible bytes.
     pub(crate) fn drop_block<V: View>(
         &mut self,
         txn: &mut Transaction<'_, V>,
@@ -329,14 +332,14 @@ impl OpenFile {
         }
         txn.remove(key::block(block));
         let inode = self.inode();
-        let start = match &mut self.row.need_file_mut()?.data {
-            Data::Blocks { extents, .. } => {
+        let start = match &mut self.row.require_file_mut()?.data {
+            FileData::Blocks { extents, .. } => {
                 *extents -= 1;
                 None
             }
-            Data::Inline { .. } => Some(0),
+            FileData::Inline { .. } => Some(0),
         };
-        let start = start.unwrap_or(self.row.need_file()?.length.get());
+        let start = start.unwrap_or(self.row.require_file()?.length.get());
         txn.remove(key::extent(inode, start));
         txn.system.blocks -= 1;
         self.lease.block = None;
@@ -350,7 +353,7 @@ impl OpenFile {
         mut row: BlockRow,
     ) -> Result<(), ViewError> {
         classes::mark_committed(txn, &mut row);
-        let start = self.row.need_file()?.length.get() - row.length.get();
+        let start = self.row.require_file()?.length.get() - row.length.get();
         let extent = ExtentRow { block, length: row.length, block_offset: BlockOffset::ZERO };
         txn.put(key::extent(self.inode(), start), &extent);
         txn.put_block(block, &row);
@@ -361,10 +364,10 @@ impl OpenFile {
         Ok(())
     }
 
-    /// Lengthens the file to where its last block ends now.
+    /// Extends the file to the new end of its last block.
     fn grow<V: View>(&mut self, txn: &Transaction<'_, V>, written: &BlockDone, row: &BlockRow) -> Outcome<()> {
         let inode = self.inode();
-        let file = self.row.need_file_mut()?;
+        let file = self.row.require_file_mut()?;
         if written.length > file.block_size {
             let block = written.block;
             let length = written.length;
@@ -372,13 +375,13 @@ impl OpenFile {
             return Err(Error::BlockLength { block, length, limit }.into());
         }
         let start = match &file.data {
-            Data::Blocks { .. } => file.length.get() - row.length.get(),
-            Data::Inline { content, .. } if written.length.get() < content.len() as u64 => {
+            FileData::Blocks { .. } => file.length.get() - row.length.get(),
+            FileData::Inline { content, .. } if written.length.get() < content.len() as u64 => {
                 return Err(Error::BlockVisible { block: written.block, length: file.length }.into());
             }
-            Data::Inline { next_block, .. } => {
+            FileData::Inline { next_block, .. } => {
                 let next_block = next_block.expect("the block that repeats the content has a number");
-                file.data = Data::Blocks { next_block, extents: 1 };
+                file.data = FileData::Blocks { next_block, extents: 1 };
                 0
             }
         };
@@ -410,7 +413,7 @@ pub(crate) fn add_block<V: View>(
     row
 }
 
-/// Refuses a pipeline that names no node, too many, or one twice.
+/// Fails if a pipeline is empty, too long, or contains a datanode twice.
 pub(crate) fn check_targets(inode: InodeId, targets: &[BlockLocation]) -> Outcome<()> {
     let distinct = |at: usize| targets[..at].iter().all(|earlier| earlier.node != targets[at].node);
     if targets.is_empty() || targets.len() > usize::from(MAX_REPLICATION) || !(0..targets.len()).all(distinct) {
@@ -419,7 +422,7 @@ pub(crate) fn check_targets(inode: InodeId, targets: &[BlockLocation]) -> Outcom
     Ok(())
 }
 
-/// Refuses to commit a block with fewer finished replicas than it takes.
+/// Fails if a block has too few finalized replicas to be committed.
 pub(crate) fn check_finished(block: BlockId, finished: usize, min_replicas: u8, wanted: u8) -> Outcome<()> {
     let needed = usize::from(min_replicas.min(wanted).max(1));
     if finished < needed {
@@ -430,8 +433,8 @@ pub(crate) fn check_finished(block: BlockId, finished: usize, min_replicas: u8, 
     Ok(())
 }
 
-/// Takes a lease from its holder. True: a block is open, and the lease is the recovery's now.
-pub(crate) fn pass_on<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, mut lease: LeaseRow) -> bool {
+/// Takes a lease from its holder. Returns `true` if a block is open, in which case the lease passes to recovery.
+pub(crate) fn revoke_lease<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, mut lease: LeaseRow) -> bool {
     txn.remove_lease(inode, lease.session);
     if lease.block.is_none() {
         return false;
@@ -442,7 +445,7 @@ pub(crate) fn pass_on<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId, mut
     true
 }
 
-/// Refuses to take a lease whose holder was heard not long enough ago.
+/// Fails unless the soft limit of the current lease holder has passed.
 pub(crate) fn check_soft_limit<V: View>(
     txn: &Transaction<'_, V>,
     place: &Where,

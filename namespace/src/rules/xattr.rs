@@ -1,12 +1,13 @@
-//! Extended attributes: names and short values stand in the row of the inode, long values in rows of their own.
+//! Extended attributes. Names and short values are stored in the inode row, and long values in separate rows.
 //!
-//! The first part of a name decides who may do what, as on Linux: `user.` goes by the mode of the object, `trusted.` is
-//! for the superuser and hidden from others, `security.` is read by all and written by the superuser. Access control lists
-//! are reached as `system.posix_acl_access` and `system.posix_acl_default` (module `acl`).
+//! As on Linux, the prefix of a name determines the permissions: `user.` follows the mode of the inode, `trusted.` is
+//! visible only to the superuser, and `security.` is readable by all and writable by the superuser. Access control
+//! lists appear as `system.posix_acl_access` and `system.posix_acl_default` (module `acl`).
 
 use crate::model::limits::{MAX_XATTR_NAME, MAX_XATTR_VALUE, MAX_XATTRS, SMALL_XATTR, SMALL_XATTRS};
 use crate::model::{
-    Body, DirectoryRow, Error, InodeRow, Outcome, Right, Rows, View, ViewError, Xattr, XattrMode, XattrRow, key, path,
+    DirectoryRow, Error, InodeBody, InodeRow, Outcome, Right, Rows, View, ViewError, Xattr, XattrMode, XattrRow, key,
+    path,
 };
 use crate::rules::access::Caller;
 use crate::rules::acl_xattr::{self, AclKind};
@@ -14,18 +15,22 @@ use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Class {
+enum XattrNamespace {
     User,
     Trusted,
     Security,
 }
 
-fn class(name: &[u8]) -> Result<Class, Error> {
-    let class = [(&b"user."[..], Class::User), (b"trusted.", Class::Trusted), (b"security.", Class::Security)]
-        .into_iter()
-        .find(|(prefix, _)| name.starts_with(prefix) && name.len() > prefix.len());
-    match class {
-        Some((_, class)) if name.len() <= MAX_XATTR_NAME && !name.contains(&0) => Ok(class),
+fn namespace_of(name: &[u8]) -> Result<XattrNamespace, Error> {
+    let namespace = [
+        (&b"user."[..], XattrNamespace::User),
+        (b"trusted.", XattrNamespace::Trusted),
+        (b"security.", XattrNamespace::Security),
+    ]
+    .into_iter()
+    .find(|(prefix, _)| name.starts_with(prefix) && name.len() > prefix.len());
+    match namespace {
+        Some((_, namespace)) if name.len() <= MAX_XATTR_NAME && !name.contains(&0) => Ok(namespace),
         _ => Err(Error::XattrName { name: path::show_xattr_name(name) }),
     }
 }
@@ -38,9 +43,9 @@ pub(crate) fn set<V: View>(
     mode: XattrMode,
     place: impl Fn() -> String,
 ) -> Outcome<()> {
-    if let Some(which) = AclKind::of(name) {
-        acl_xattr::check_presence(row, which, mode, &place)?;
-        return Ok(acl_xattr::set(txn.caller, row, which, value, &place)?);
+    if let Some(kind) = AclKind::of(name) {
+        acl_xattr::check_presence(row, kind, mode, &place)?;
+        return Ok(acl_xattr::set(txn.caller, row, kind, value, &place)?);
     }
     check_change(txn.caller, row, name, &place)?;
     if value.len() > MAX_XATTR_VALUE {
@@ -69,7 +74,7 @@ pub(crate) fn set<V: View>(
     Ok(())
 }
 
-/// Sets an attribute, whoever asks. The name is legal and the value not too long.
+/// Sets an attribute without checking permissions. The caller must have validated the name and the length.
 pub(crate) fn put<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8], value: &[u8]) {
     let inode = row.inode;
     let xattrs = row.xattrs.get_or_insert_default();
@@ -99,8 +104,8 @@ pub(crate) fn remove<V: View>(
     name: &[u8],
     place: impl Fn() -> String,
 ) -> Outcome<()> {
-    if let Some(which) = AclKind::of(name) {
-        return Ok(acl_xattr::remove(txn.caller, row, which, &place)?);
+    if let Some(kind) = AclKind::of(name) {
+        return Ok(acl_xattr::remove(txn.caller, row, kind, &place)?);
     }
     check_change(txn.caller, row, name, &place)?;
     if take(txn, row, name) {
@@ -110,7 +115,7 @@ pub(crate) fn remove<V: View>(
     }
 }
 
-/// Removes an attribute, whoever asks; false if there is none.
+/// Removes an attribute without checking permissions. Returns whether it existed.
 pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, name: &[u8]) -> bool {
     let mut xattrs = row.xattrs.take().unwrap_or_default();
     let found = xattrs.iter().position(|xattr| xattr.name == name);
@@ -123,30 +128,30 @@ pub(crate) fn take<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow, na
     found.is_some()
 }
 
-/// As on Linux, a program loses its capabilities when it is changed or given to another, whoever does that.
+/// Removes the file capabilities. As on Linux, any change of content or owner does so, even by the superuser.
 pub(crate) fn drop_capabilities<V: View>(txn: &mut Transaction<'_, V>, row: &mut InodeRow) {
     if row.xattrs.is_some() {
         take(txn, row, b"security.capability");
     }
 }
 
-/// The long values of an inode that goes.
+/// Removes the rows of the long values of an inode that is being deleted.
 pub(crate) fn drop_all<V: View>(txn: &mut Transaction<'_, V>, row: &InodeRow) {
     for xattr in row.xattrs.iter().flatten().filter(|xattr| xattr.value.is_none()) {
         txn.remove(key::xattr(row.inode, &xattr.name));
     }
 }
 
-/// Writes an inode back whose attributes were changed.
+/// Stores an inode after an attribute change, and updates its ctime.
 pub(crate) fn save<V: View>(
     txn: &mut Transaction<'_, V>,
     home: &InodeLocation,
     mut row: InodeRow,
 ) -> Result<(), ViewError> {
     match &row.body {
-        Body::File(_) | Body::Symlink(_) | Body::Special(_) => row.set_ctime(txn.now),
-        Body::Directory => {
-            let mut directory: DirectoryRow = txn.rows.need(&key::directory(row.inode))?;
+        InodeBody::File(_) | InodeBody::Symlink(_) | InodeBody::Special(_) => row.set_ctime(txn.now),
+        InodeBody::Directory => {
+            let mut directory: DirectoryRow = txn.rows.require(&key::directory(row.inode))?;
             directory.ctime = txn.now;
             txn.put_directory(row.inode, &directory);
         }
@@ -155,11 +160,13 @@ pub(crate) fn save<V: View>(
     Ok(())
 }
 
-/// The names that the caller may know of.
+/// Returns the sorted attribute names that are visible to the caller.
 pub(crate) fn names(caller: Caller<'_>, row: &InodeRow) -> Vec<Vec<u8>> {
     let all = row.xattrs.iter().flatten().map(|xattr| &xattr.name);
-    let seen = all.filter(|name| class(name) != Ok(Class::Trusted) || caller.check_superuser(String::new).is_ok());
-    let mut names: Vec<Vec<u8>> = seen.cloned().chain(acl_xattr::names(row)).collect();
+    let visible = all.filter(|name| {
+        namespace_of(name) != Ok(XattrNamespace::Trusted) || caller.check_superuser(String::new).is_ok()
+    });
+    let mut names: Vec<Vec<u8>> = visible.cloned().chain(acl_xattr::names(row)).collect();
     names.sort_unstable();
     names
 }
@@ -171,34 +178,36 @@ pub(crate) fn get(
     name: &[u8],
     place: impl Fn() -> String,
 ) -> Outcome<Vec<u8>> {
-    if let Some(which) = AclKind::of(name) {
-        return Ok(acl_xattr::get(row, which, &place)?);
+    if let Some(kind) = AclKind::of(name) {
+        return Ok(acl_xattr::get(row, kind, &place)?);
     }
-    match class(name)? {
-        Class::User => caller.check(row, Right::Read, &place)?,
-        Class::Trusted => caller.check_superuser(&place)?,
-        Class::Security => {}
+    match namespace_of(name)? {
+        XattrNamespace::User => caller.check(row, Right::Read, &place)?,
+        XattrNamespace::Trusted => caller.check_superuser(&place)?,
+        XattrNamespace::Security => {}
     }
     stored(view, row, name)?.ok_or_else(|| Error::NoXattr { place: place(), name: path::show_xattr_name(name) }.into())
 }
 
-/// The value of an attribute, whoever asks.
+/// Returns the value of an attribute without checking permissions.
 pub(crate) fn stored(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Option<Vec<u8>>, ViewError> {
     match row.xattrs.iter().flatten().find(|xattr| xattr.name == name) {
         Some(Xattr { value: Some(value), .. }) => Ok(Some(value.clone())),
-        Some(Xattr { value: None, .. }) => long(view, row, name).map(Some),
+        Some(Xattr { value: None, .. }) => read_long_value(view, row, name).map(Some),
         None => Ok(None),
     }
 }
 
-fn long(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Vec<u8>, ViewError> {
-    Ok(view.need::<XattrRow>(&key::xattr(row.inode, name))?.value)
+fn read_long_value(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Vec<u8>, ViewError> {
+    Ok(view.require::<XattrRow>(&key::xattr(row.inode, name))?.value)
 }
 
 fn check_change(caller: Caller<'_>, row: &InodeRow, name: &[u8], place: &impl Fn() -> String) -> Result<(), Error> {
-    match class(name)? {
-        Class::User if !matches!(row.body, Body::File(_) | Body::Directory) => Err(Error::UserXattr { place: place() }),
-        Class::User => caller.check(row, Right::Write, place),
-        Class::Trusted | Class::Security => caller.check_superuser(place),
+    match namespace_of(name)? {
+        XattrNamespace::User if !matches!(row.body, InodeBody::File(_) | InodeBody::Directory) => {
+            Err(Error::UserXattr { place: place() })
+        }
+        XattrNamespace::User => caller.check(row, Right::Write, place),
+        XattrNamespace::Trusted | XattrNamespace::Security => caller.check_superuser(place),
     }
 }

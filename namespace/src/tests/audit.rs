@@ -1,4 +1,4 @@
-//! The entry of each command in the audit log. The names are an interface.
+//! Tests the audit log entry of each command. The operation names must stay stable.
 
 use std::collections::BTreeSet;
 
@@ -355,7 +355,7 @@ fn standby(is_standby: bool) -> SetStandby {
     SetStandby { place: at("/d"), is_standby, has_classes: false, has_own_quota: false }
 }
 
-/// Places as paths or inodes, keys as `bucket:key`, texts in quotes.
+/// Formats an entry: places as paths or inodes, keys as `bucket:key`, texts in quotes.
 fn show(operation: &AuditedOperation) -> String {
     let subjects: Vec<String> = operation
         .subjects

@@ -1,4 +1,4 @@
-//! The list of commands.
+//! Tests that the list of commands is complete and valid.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -7,9 +7,9 @@ use types::ClusterLevel;
 
 use crate::command::LIST;
 
-/// A file without a line is not compiled.
+/// A file that is missing from the list would silently not be compiled.
 #[test]
-fn every_file_of_a_command_has_a_line_in_the_list() {
+fn every_command_file_is_listed() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/commands");
     let files = folder.read_dir().expect("the folder of the commands").map(|file| {
         let path = file.expect("a file").path();
@@ -22,7 +22,7 @@ fn every_file_of_a_command_has_a_line_in_the_list() {
 }
 
 #[test]
-fn every_command_belongs_to_a_level_that_this_program_supports() {
+fn every_command_has_a_supported_level() {
     for (number, since, module) in LIST {
         let level = ClusterLevel::new(*since);
         assert!((ClusterLevel::FIRST..=ClusterLevel::HIGHEST).contains(&level), "{number}, {module}: {since}");

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::Rows;
+use super::DecodedRows;
 use crate::model::class::{self, ClassTable, MAX_CLASSES};
-use crate::model::{BlockState, Body, MemoryView, Rows as _, View, key};
+use crate::model::{BlockState, InodeBody, MemoryView, Rows as _, View, key};
 
 /// Checks that the classes are valid, that rows name only these, and that none of this is stored below its level.
-pub(super) fn check(state: &MemoryView, rows: &Rows) {
+pub(super) fn check(state: &MemoryView, rows: &DecodedRows) {
     let table = ClassTable::load(state).expect("the classes are readable");
     let names: BTreeSet<&str> = table.classes.iter().map(|class| class.name.as_str()).collect();
     assert_eq!(names.len(), table.classes.len(), "two classes have one name");
@@ -16,8 +16,8 @@ pub(super) fn check(state: &MemoryView, rows: &Rows) {
     assert_eq!(table.check(table.default), Ok(()));
 
     let files = rows.entries.values().chain(rows.unnamed.values()).filter_map(|row| match &row.body {
-        Body::File(file) => file.class,
-        Body::Directory | Body::Symlink(_) | Body::Special(_) => None,
+        InodeBody::File(file) => file.class,
+        InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => None,
     });
     let policies = rows.directories.values().filter_map(|row| row.policy?.class);
     let named: BTreeSet<_> = files.chain(policies).chain(rows.blocks.values().filter_map(|row| row.class)).collect();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::BlockId;
 
-use super::get;
+use super::decode;
 use crate::model::{BlockState, JournalRow, LeaseRow, MemoryView, Rows, key};
 
 /// Checks the journals, and returns their blocks.
@@ -13,7 +13,7 @@ pub(super) fn check(state: &MemoryView) -> BTreeSet<BlockId> {
     let mut marks = BTreeSet::new();
     let mut blocks = BTreeSet::new();
     for (key, value) in tagged(b'L') {
-        let JournalRow { session, block, checkpoint, .. } = get(key, value);
+        let JournalRow { session, block, checkpoint, .. } = decode(key, value);
         assert_eq!(*key, key::journal(block.inode()));
         let is_held = state.session(session).expect("readable").is_some_and(|row| !row.ending);
         assert!(is_held || (session == LeaseRow::RECOVERY && checkpoint > 0), "the journal {block} has no holder");

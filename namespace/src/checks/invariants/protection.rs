@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use minicbor::Decode;
 use types::{BlockId, InodeId, SnapshotId, VersionId};
 
-use super::get;
+use super::decode;
 use crate::model::{
     BlockRow, DirectoryRow, EntryRow, GarbageRow, HoldersRow, MemoryView, PreservedRow, Rows, SnapshotRow,
     SnapshotSettings, SystemRow, VersionRow, key,
@@ -30,7 +30,7 @@ fn keys(state: &MemoryView, tag: u8) -> impl Iterator<Item = &Vec<u8>> {
 }
 
 fn rows<T: for<'b> Decode<'b, ()>>(state: &MemoryView, tag: u8) -> impl Iterator<Item = (&Vec<u8>, T)> {
-    keys(state, tag).map(|key| (key, get(key, &state.rows()[key])))
+    keys(state, tag).map(|key| (key, decode(key, &state.rows()[key])))
 }
 
 fn owner(key: &[u8]) -> InodeId {
@@ -130,10 +130,10 @@ fn check_versions(state: &MemoryView, system: &SystemRow) {
         let value = &state.rows()[key];
         match key::version_of(key).expect("a key") {
             (object, None) => {
-                assert!(state.rows().contains_key(&key::version(bucket, object, get::<VersionId>(key, value))))
+                assert!(state.rows().contains_key(&key::version(bucket, object, decode::<VersionId>(key, value))))
             }
             (_, Some(id)) => {
-                let row = get::<VersionRow>(key, value);
+                let row = decode::<VersionRow>(key, value);
                 let entry = key::entry(bucket, &versions::noncurrent_slot(bucket, id, &row).name);
                 listed.extend(row.inode.map(|inode| (entry, inode)));
             }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{BlockId, StripeId};
 
-use super::number;
+use super::leading_number;
 use crate::model::stripe::{Stripe, padded, parity_length};
 use crate::model::{BlockRow, BlockState, MemoryView};
 
@@ -13,7 +13,7 @@ pub(super) fn check(state: &MemoryView, blocks: &BTreeMap<BlockId, BlockRow>) ->
     let mut listed = BTreeMap::new();
     let mut unheld = BTreeSet::new();
     for (key, _) in state.rows().range(vec![b'1']..vec![b'2']) {
-        let id = StripeId::new(number(key));
+        let id = StripeId::new(leading_number(key));
         let stripe = Stripe::load(state, id).expect("all its blocks exist").expect("it has a row");
         let nodes: BTreeSet<_> = stripe.columns.iter().map(|column| column.home.node).collect();
         assert_eq!(nodes.len(), stripe.code.width(), "homes of {id} share a datanode");

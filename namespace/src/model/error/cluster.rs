@@ -36,7 +36,7 @@ subject! {
         remedy ("choose 0.1% to 100%, and 1MiB or more");
     BadPolicy = 248 { 0 policy: String, 1 reason: String } => Code::InvalidArgument,
         ("invalid value for {policy}: {reason}");
-    /// Needs level 4.
+    /// Returned only at cluster level 4 or higher.
     InodeNumbersExhausted = 400 => Code::NoSpace,
         ("the cluster has used all its inode numbers"), remedy ("copy the data to a new cluster");
 }

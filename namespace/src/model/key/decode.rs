@@ -1,4 +1,4 @@
-//! Reads the parts of keys.
+//! Parses the components of keys.
 
 use types::{BlockId, GenStamp, InodeId, SessionId, StorageId, Timestamp, TrashId};
 
@@ -8,13 +8,13 @@ use crate::model::lock::{LockFamily, LockOwner};
 use crate::model::path::EntryRef;
 use crate::model::view::ViewError;
 
-/// Reads the numbers of a key back.
-pub(super) struct Reader<'a> {
+/// A cursor over the components of a key, starting after the tag.
+pub(super) struct KeyReader<'a> {
     key: &'a [u8],
     pub(super) rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> KeyReader<'a> {
     pub(super) fn new(key: &'a [u8]) -> Self {
         Self { key, rest: key.get(1..).unwrap_or_default() }
     }
@@ -49,71 +49,71 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// The inode that a key begins with.
+/// Returns the inode that follows the tag.
 pub(crate) fn owner_of(key: &[u8]) -> Result<InodeId, ViewError> {
-    Reader::new(key).u64().map(InodeId::new)
+    KeyReader::new(key).u64().map(InodeId::new)
 }
 
-/// The name in the key of a directory entry.
+/// Returns the name in the key of a directory entry.
 pub(crate) fn name_of(key: &[u8]) -> Result<&[u8], ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     Ok(reader.rest)
 }
 
-/// The name that a back link leads to.
+/// Returns the entry that a back link points to.
 pub(crate) fn back_link_of(key: &[u8]) -> Result<EntryRef, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let directory = InodeId::new(reader.u64()?);
     Ok(EntryRef { directory, name: reader.rest.to_vec() })
 }
 
 pub(crate) fn block_of(key: &[u8]) -> Result<BlockId, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     let block = reader.block()?;
     reader.end(block)
 }
 
-/// Owner and id of an item in the trash.
+/// Returns the owner and id in the key of a trash item.
 pub(crate) fn trash_of_key(key: &[u8]) -> Result<(u32, TrashId), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     let owned = (reader.u32()?, TrashId::new(reader.u64()?));
     reader.end(owned)
 }
 
-/// The same, of the key that says when it goes.
+/// Returns the owner and id in a key of the trash expiry index.
 pub(crate) fn trash_of_due(key: &[u8]) -> Result<(u32, TrashId), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let owned = (reader.u32()?, TrashId::new(reader.u64()?));
     reader.end(owned)
 }
 
-/// The offset in the key of an extent.
+/// Returns the file offset in the key of an extent.
 pub(crate) fn offset_of(key: &[u8]) -> Result<u64, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let offset = reader.u64()?;
     reader.end(offset)
 }
 
 pub(crate) fn storage_of(key: &[u8]) -> Result<StorageId, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     let storage = StorageId::from_bytes(reader.take()?);
     reader.end(storage)
 }
 
-/// The number in a key that holds one.
+/// Returns the number in a key that consists of a tag and one number.
 pub(crate) fn number_of(key: &[u8]) -> Result<u64, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     let number = reader.u64()?;
     reader.end(number)
 }
 
-/// The family and owner in the key of locks.
+/// Returns the family and owner in the key of a lock row.
 pub(crate) fn lock_of(key: &[u8]) -> Result<(LockFamily, LockOwner), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let session = SessionId::new(reader.u64()?);
     let [family] = reader.take::<1>()?;
@@ -122,9 +122,9 @@ pub(crate) fn lock_of(key: &[u8]) -> Result<(LockFamily, LockOwner), ViewError> 
     reader.end((family, owner))
 }
 
-/// The inode in a key of a number and an inode.
+/// Returns the inode in a key that consists of a tag, a number and an inode.
 pub(crate) fn inode_of_session(key: &[u8]) -> Result<InodeId, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let inode = InodeId::new(reader.u64()?);
     reader.end(inode)
@@ -132,23 +132,23 @@ pub(crate) fn inode_of_session(key: &[u8]) -> Result<InodeId, ViewError> {
 
 /// Returns the session in the key of a handle.
 pub(crate) fn session_of_handle(key: &[u8]) -> Result<SessionId, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let session = SessionId::new(reader.u64()?);
     reader.end(session)
 }
 
-/// The block in the key of one that was allocated in advance.
+/// Returns the block in the key of a preallocated block.
 pub(crate) fn pending_block(key: &[u8]) -> Result<BlockId, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let block = reader.block()?;
     reader.end(block)
 }
 
-/// The directory of the bucket, the key and the id of an upload.
+/// Returns the bucket directory, the object key and the id in the key of an upload.
 pub(crate) fn upload_of(key: &[u8]) -> Result<(InodeId, &[u8], InodeId), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     let directory = InodeId::new(reader.u64()?);
     match reader.rest.split_last_chunk::<8>() {
         Some(([name @ .., 0], id)) => Ok((directory, name, InodeId::new(u64::from_be_bytes(*id)))),
@@ -156,16 +156,16 @@ pub(crate) fn upload_of(key: &[u8]) -> Result<(InodeId, &[u8], InodeId), ViewErr
     }
 }
 
-/// The upload and the number of a part.
+/// Returns the upload and the part number in the key of a part.
 pub(crate) fn part_of(key: &[u8]) -> Result<(InodeId, u16), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     let upload = InodeId::new(reader.u64()?);
     let number = u16::from_be_bytes(reader.take()?);
     reader.end((upload, number))
 }
 
 pub(crate) fn removal_of(key: &[u8]) -> Result<DeletedReplica, ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.take::<16>()?;
     let due = Timestamp::from_nanos(reader.u64()?);
     let block = reader.block()?;
@@ -174,5 +174,5 @@ pub(crate) fn removal_of(key: &[u8]) -> Result<DeletedReplica, ViewError> {
 }
 
 pub(crate) fn storage_of_removal(key: &[u8]) -> Result<StorageId, ViewError> {
-    Reader::new(key).take().map(StorageId::from_bytes)
+    KeyReader::new(key).take().map(StorageId::from_bytes)
 }

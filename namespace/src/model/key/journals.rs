@@ -2,25 +2,25 @@
 
 use types::{InodeId, SessionId};
 
-use super::{Range, number, tagged};
+use super::{KeyRange, number, tagged};
 
 pub(crate) fn journal(inode: InodeId) -> Vec<u8> {
     number(b'L', inode.get())
 }
 
-pub(crate) fn all_journals() -> Range {
-    Range::under(vec![b'L'])
+pub(crate) fn all_journals() -> KeyRange {
+    KeyRange::under(vec![b'L'])
 }
 
 /// Returns the range of the journals of the inodes `first..=last`.
-pub(crate) fn journals_between(first: InodeId, last: InodeId) -> Range {
-    Range { from: journal(first), to: Range::under(journal(last)).to }
+pub(crate) fn journals_between(first: InodeId, last: InodeId) -> KeyRange {
+    KeyRange { from: journal(first), to: KeyRange::under(journal(last)).to }
 }
 
 pub(crate) fn journal_of_session(session: SessionId, inode: InodeId) -> Vec<u8> {
     tagged(b'G', &[&session.get().to_be_bytes(), &inode.get().to_be_bytes()])
 }
 
-pub(crate) fn journals_of_session(session: SessionId) -> Range {
-    Range::under(number(b'G', session.get()))
+pub(crate) fn journals_of_session(session: SessionId) -> KeyRange {
+    KeyRange::under(number(b'G', session.get()))
 }

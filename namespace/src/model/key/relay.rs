@@ -1,6 +1,6 @@
 //! The keys of named writers and of the results of calls. The table in the parent module lists them.
 
-use super::{Range, tagged};
+use super::{KeyRange, tagged};
 use crate::model::relay::CallId;
 
 pub(crate) fn writer(uid: u32, name: &str) -> Vec<u8> {
@@ -11,10 +11,10 @@ pub(crate) fn call(period: u32, uid: u32, call: CallId) -> Vec<u8> {
     tagged(b'@', &[&period.to_be_bytes(), &uid.to_be_bytes(), &call.client, &call.number.to_be_bytes()])
 }
 
-pub(crate) fn calls_before(period: u32) -> Range {
-    Range { from: vec![b'@'], to: tagged(b'@', &[&period.to_be_bytes()]) }
+pub(crate) fn calls_before(period: u32) -> KeyRange {
+    KeyRange { from: vec![b'@'], to: tagged(b'@', &[&period.to_be_bytes()]) }
 }
 
-pub(crate) fn leases() -> Range {
-    Range::under(vec![b'l'])
+pub(crate) fn leases() -> KeyRange {
+    KeyRange::under(vec![b'l'])
 }

@@ -2,24 +2,24 @@
 
 use types::{BlockId, StorageId};
 
-use super::decode::Reader;
-use super::{Range, block_part, tagged};
+use super::decode::KeyReader;
+use super::{KeyRange, block_part, tagged};
 use crate::model::view::ViewError;
 
 pub(crate) fn indexed_replica(storage: StorageId, block: BlockId) -> Vec<u8> {
     tagged(b'9', &[storage.as_bytes(), &block_part(block)])
 }
 
-pub(crate) fn indexed_replicas(storage: StorageId) -> Range {
-    Range::under(tagged(b'9', &[storage.as_bytes()]))
+pub(crate) fn indexed_replicas(storage: StorageId) -> KeyRange {
+    KeyRange::under(tagged(b'9', &[storage.as_bytes()]))
 }
 
-pub(crate) fn all_indexed_replicas() -> Range {
-    Range::under(vec![b'9'])
+pub(crate) fn all_indexed_replicas() -> KeyRange {
+    KeyRange::under(vec![b'9'])
 }
 
 pub(crate) fn indexed_replica_of(key: &[u8]) -> Result<(StorageId, BlockId), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     let replica = (StorageId::from_bytes(reader.take()?), reader.block()?);
     reader.end(replica)
 }
@@ -28,8 +28,8 @@ pub(crate) fn volume_bytes(storage: StorageId) -> Vec<u8> {
     tagged(b'0', &[storage.as_bytes()])
 }
 
-pub(crate) fn all_volume_bytes() -> Range {
-    Range::under(vec![b'0'])
+pub(crate) fn all_volume_bytes() -> KeyRange {
+    KeyRange::under(vec![b'0'])
 }
 
 pub(crate) fn volume_owner(storage: StorageId) -> Vec<u8> {

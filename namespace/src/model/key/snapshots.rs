@@ -2,7 +2,7 @@
 
 use types::{InodeId, SnapshotId};
 
-use super::{Range, Reader, number, tagged};
+use super::{KeyRange, KeyReader, number, tagged};
 use crate::model::view::ViewError;
 
 /// The tags of the rows that describe a tree, in byte order. The inode that such a key begins with is its *owner*.
@@ -17,8 +17,8 @@ pub(crate) fn snapshot_settings(directory: InodeId) -> Vec<u8> {
     number(b'C', directory.get())
 }
 
-pub(crate) fn all_snapshot_settings() -> Range {
-    Range::under(vec![b'C'])
+pub(crate) fn all_snapshot_settings() -> KeyRange {
+    KeyRange::under(vec![b'C'])
 }
 
 pub(crate) fn snapshot_name(directory: InodeId, name: &str) -> Vec<u8> {
@@ -29,8 +29,8 @@ pub(crate) fn snapshot(directory: InodeId, snapshot: SnapshotId) -> Vec<u8> {
     tagged(b'Z', &[&directory.get().to_be_bytes(), &snapshot.get().to_be_bytes()])
 }
 
-pub(crate) fn snapshots(directory: InodeId) -> Range {
-    Range::under(number(b'Z', directory.get()))
+pub(crate) fn snapshots(directory: InodeId) -> KeyRange {
+    KeyRange::under(number(b'Z', directory.get()))
 }
 
 pub(crate) fn holders(inode: InodeId) -> Vec<u8> {
@@ -43,8 +43,11 @@ pub(crate) fn preserved(directory: InodeId, key: &[u8], snapshot: SnapshotId) ->
 }
 
 /// Returns the range of the preserved rows of one key, from a snapshot on.
-pub(crate) fn preserved_since(directory: InodeId, key: &[u8], snapshot: SnapshotId) -> Range {
-    Range { from: preserved(directory, key, snapshot), to: tagged(b'O', &[&directory.get().to_be_bytes(), key, &[1]]) }
+pub(crate) fn preserved_since(directory: InodeId, key: &[u8], snapshot: SnapshotId) -> KeyRange {
+    KeyRange {
+        from: preserved(directory, key, snapshot),
+        to: tagged(b'O', &[&directory.get().to_be_bytes(), key, &[1]]),
+    }
 }
 
 /// Returns a bound for the preserved rows of a range of keys. If `key` ends with a zero, rows of the key before it follow the bound.
@@ -54,7 +57,7 @@ pub(crate) fn preserved_bound(directory: InodeId, key: &[u8]) -> Vec<u8> {
 
 /// Returns the original key and the snapshot of a preserved row.
 pub(crate) fn preserved_of(key: &[u8]) -> Result<(&[u8], SnapshotId), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     match reader.rest.split_last_chunk::<8>() {
         Some(([original @ .., 0], id)) => Ok((original, SnapshotId::new(u64::from_be_bytes(*id)))),
@@ -67,8 +70,8 @@ pub(crate) fn snapshot_index(snapshot: SnapshotId, key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the range of a snapshot's index for the keys that begin with `prefix`.
-pub(crate) fn snapshot_index_with(snapshot: SnapshotId, prefix: &[u8]) -> Range {
-    Range::under(snapshot_index(snapshot, prefix))
+pub(crate) fn snapshot_index_with(snapshot: SnapshotId, prefix: &[u8]) -> KeyRange {
+    KeyRange::under(snapshot_index(snapshot, prefix))
 }
 
 /// Returns the key that a row of the index refers to.
@@ -77,6 +80,6 @@ pub(crate) fn indexed_key(key: &[u8]) -> Result<&[u8], ViewError> {
 }
 
 /// Returns the range of the preserved extents of all snapshots of a directory.
-pub(crate) fn preserved_extents(directory: InodeId) -> Range {
-    Range::under(preserved_bound(directory, b"e"))
+pub(crate) fn preserved_extents(directory: InodeId) -> KeyRange {
+    KeyRange::under(preserved_bound(directory, b"e"))
 }

@@ -2,7 +2,7 @@
 
 use types::{StorageId, StripeId};
 
-use super::{Range, tagged};
+use super::{KeyRange, tagged};
 
 pub(crate) fn stripe(stripe: StripeId) -> Vec<u8> {
     tagged(b'1', &[&stripe.get().to_be_bytes()])
@@ -12,6 +12,6 @@ pub(crate) fn reconciled_volume(storage: StorageId) -> Vec<u8> {
     tagged(b'3', &[storage.as_bytes()])
 }
 
-pub(crate) fn reconciled_volumes() -> Range {
-    Range::under(vec![b'3'])
+pub(crate) fn reconciled_volumes() -> KeyRange {
+    KeyRange::under(vec![b'3'])
 }

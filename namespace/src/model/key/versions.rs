@@ -2,7 +2,7 @@
 
 use types::{InodeId, VersionId};
 
-use super::{Range, Reader, tagged};
+use super::{KeyRange, KeyReader, tagged};
 use crate::model::view::ViewError;
 
 /// Returns the name of a noncurrent version in the directory of its bucket. It begins with a zero, so no path or listing reaches it.
@@ -28,18 +28,18 @@ pub(crate) fn null_version(bucket: InodeId, key: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the range of the noncurrent versions and delete markers of one key.
-pub(crate) fn versions(bucket: InodeId, key: &[u8]) -> Range {
-    Range::under(null_version(bucket, key)).after(null_version(bucket, key))
+pub(crate) fn versions(bucket: InodeId, key: &[u8]) -> KeyRange {
+    KeyRange::under(null_version(bucket, key)).after(null_version(bucket, key))
 }
 
 /// Returns the range of all version rows of the keys that begin with `prefix`.
-pub(crate) fn versions_with(bucket: InodeId, prefix: &[u8]) -> Range {
-    Range::under(tagged(b'y', &[&bucket.get().to_be_bytes(), prefix]))
+pub(crate) fn versions_with(bucket: InodeId, prefix: &[u8]) -> KeyRange {
+    KeyRange::under(tagged(b'y', &[&bucket.get().to_be_bytes(), prefix]))
 }
 
 /// Returns the object key of a version row, and its id unless the row names the null version.
 pub(crate) fn version_of(key: &[u8]) -> Result<(&[u8], Option<VersionId>), ViewError> {
-    let mut reader = Reader::new(key);
+    let mut reader = KeyReader::new(key);
     reader.u64()?;
     let end = reader.rest.iter().position(|byte| *byte == 0).ok_or_else(|| reader.damaged())?;
     let object = &reader.rest[..end];
@@ -55,6 +55,6 @@ pub(crate) fn lifecycle(bucket: &str) -> Vec<u8> {
     tagged(b'%', &[bucket.as_bytes()])
 }
 
-pub(crate) fn lifecycles() -> Range {
-    Range::under(vec![b'%'])
+pub(crate) fn lifecycles() -> KeyRange {
+    KeyRange::under(vec![b'%'])
 }

@@ -1,29 +1,31 @@
-//! How much of its bandwidth a balance may use on a datanode: all of it while what clients ask there takes as long as usual, and
-//! less while it takes much longer.
+//! Throttles a balance on a datanode while client requests there are much slower than usual.
 //!
-//! 1. The share never falls below [`LEAST`]: a balance comes to its end whatever clients do.
-//! 2. It is halved at every look at which clients suffer, and grows by a tenth of the bandwidth at every other.
-//! 3. What is usual is learnt within seconds when requests become faster, and within minutes when they become slower: neither a
-//!    balance that lasts, nor a disk that has become slower for good, is taken for the other.
+//! 1. The share of the bandwidth never falls below [`LEAST`], so a balance finishes under any client load.
+//! 2. The share is halved for each sample with slow requests, and grows by a tenth of the bandwidth for every other
+//!    sample.
+//! 3. The baseline latency falls within seconds but rises only over minutes. A slowdown caused by the balance thus
+//!    keeps being detected, while a permanently slower disk eventually becomes the baseline.
 
 use std::time::Duration;
 
-/// Parts of a thousand.
+/// The full bandwidth, in thousandths.
 pub const WHOLE: u32 = 1000;
-/// The least share (invariant 1).
+/// The minimum share, in thousandths (invariant 1).
 pub const LEAST: u32 = 100;
-const STEP: u32 = 100;
-/// Requests that take so many times as long as usual suffer,
-const MUCH: u32 = 3;
-/// if that is by more than this: people do not notice less, and disks are that uneven.
-const NOTICEABLE: Duration = Duration::from_millis(15);
-/// Fewer requests between two looks say nothing.
-const FEW: u64 = 4;
-/// What is usual comes nearer by this part of the distance, if requests are faster, and if they are slower.
-const FASTER: u32 = 8;
-const SLOWER: u32 = 256;
+const SHARE_STEP: u32 = 100;
+/// The multiple of the baseline latency above which requests count as slow.
+const SLOWDOWN_FACTOR: u32 = 3;
+/// The minimum excess latency that counts as slow. Less is within the normal jitter of disks, and users do not notice
+/// it.
+const MIN_SLOWDOWN: Duration = Duration::from_millis(15);
+/// The minimum number of requests for a meaningful sample.
+const MIN_REQUESTS: u64 = 4;
+/// The baseline moves toward a faster sample by the difference divided by this.
+const DECAY_DIVISOR: u32 = 8;
+/// The baseline moves toward a slower sample by the difference divided by this.
+const RISE_DIVISOR: u32 = 256;
 
-/// Requests of clients since the look before, and the time that they took together.
+/// The number and total duration of client requests since the previous sample.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct ClientLoad {
     pub requests: u64,
@@ -32,7 +34,7 @@ pub struct ClientLoad {
 
 impl ClientLoad {
     fn mean(self) -> Option<Duration> {
-        (self.requests >= FEW).then(|| {
+        (self.requests >= MIN_REQUESTS).then(|| {
             let nanos = self.took.as_nanos() / u128::from(self.requests);
             Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
         })
@@ -54,7 +56,7 @@ impl Kind {
     }
 }
 
-/// Why a balance is held back.
+/// The observation that caused a balance to be throttled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ThrottleReason {
     pub kind: Kind,
@@ -62,13 +64,13 @@ pub struct ThrottleReason {
     pub usually: Duration,
 }
 
-/// Of one datanode.
+/// The balance throttle of one datanode.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Foreground {
     reads: Option<Duration>,
     writes: Option<Duration>,
     share: u32,
-    /// What was seen last that held the balance back.
+    /// The most recent observation that reduced the share.
     why: Option<ThrottleReason>,
 }
 
@@ -79,38 +81,38 @@ impl Default for Foreground {
 }
 
 impl Foreground {
-    /// Takes in what clients asked since the last look.
+    /// Updates the share with the client requests since the previous sample.
     pub fn look(&mut self, reads: ClientLoad, writes: ClientLoad) {
-        let reads = suffering(Kind::Reads, &mut self.reads, reads);
-        let writes = suffering(Kind::Writes, &mut self.writes, writes);
-        // Invariants 1 and 2.
+        let reads = detect_slowdown(Kind::Reads, &mut self.reads, reads);
+        let writes = detect_slowdown(Kind::Writes, &mut self.writes, writes);
+        // Multiplicative decrease and additive increase (invariants 1 and 2).
         match reads.or(writes) {
-            Some(why) => (self.share, self.why) = ((self.share / 2).max(LEAST), Some(why)),
-            None => self.share = (self.share + STEP).min(WHOLE),
+            Some(reason) => (self.share, self.why) = ((self.share / 2).max(LEAST), Some(reason)),
+            None => self.share = (self.share + SHARE_STEP).min(WHOLE),
         }
     }
 
-    /// Parts of a thousand of the bandwidth.
+    /// Returns the share of the bandwidth that the balance may use, in thousandths.
     pub const fn share(&self) -> u32 {
         self.share
     }
 
-    /// Why it is not the whole, as it was seen last.
+    /// Returns the latest reason for throttling, or `None` at the full share.
     pub fn why(&self) -> Option<ThrottleReason> {
         self.why.filter(|_| self.share < WHOLE)
     }
 }
 
-/// Compares requests with what is usual, and learns from them.
-fn suffering(kind: Kind, usual: &mut Option<Duration>, served: ClientLoad) -> Option<ThrottleReason> {
+/// Compares a sample with the baseline latency, and updates the baseline.
+fn detect_slowdown(kind: Kind, baseline_slot: &mut Option<Duration>, served: ClientLoad) -> Option<ThrottleReason> {
     let takes = served.mean()?;
-    let usually = *usual.get_or_insert(takes);
-    // Invariant 3.
-    *usual = Some(match takes.checked_sub(usually) {
-        Some(slower) => usually + slower / SLOWER,
-        None => usually - (usually - takes) / FASTER,
+    let usually = *baseline_slot.get_or_insert(takes);
+    // The baseline rises slowly and falls quickly (invariant 3).
+    *baseline_slot = Some(match takes.checked_sub(usually) {
+        Some(slower) => usually + slower / RISE_DIVISOR,
+        None => usually - (usually - takes) / DECAY_DIVISOR,
     });
-    (takes > usually.saturating_mul(MUCH) && takes > usually + NOTICEABLE).then_some(ThrottleReason {
+    (takes > usually.saturating_mul(SLOWDOWN_FACTOR) && takes > usually + MIN_SLOWDOWN).then_some(ThrottleReason {
         kind,
         takes,
         usually,
@@ -129,9 +131,9 @@ mod tests {
         ClientLoad { requests: 10, took: Duration::from_millis(10 * millis) }
     }
 
-    /// Invariants 1 and 2.
+    /// Checks invariants 1 and 2.
     #[test]
-    fn a_balance_yields_while_clients_suffer_and_comes_back_when_they_do_not() {
+    fn share_shrinks_under_slow_requests_and_recovers() {
         let mut node = Foreground::default();
         node.look(served(5), NONE);
         assert_eq!((node.share(), node.why()), (WHOLE, None));
@@ -140,29 +142,29 @@ mod tests {
             node.share()
         });
         assert_eq!(slower, [500, 250, 125, 100, 100]);
-        let why = node.why().expect("it is held back");
-        assert_eq!((why.kind, why.takes), (Kind::Reads, Duration::from_millis(40)));
-        assert!(why.usually < Duration::from_millis(6), "{why:?}");
+        let reason = node.why().expect("it is held back");
+        assert_eq!((reason.kind, reason.takes), (Kind::Reads, Duration::from_millis(40)));
+        assert!(reason.usually < Duration::from_millis(6), "{reason:?}");
         node.look(served(5), NONE);
-        assert_eq!((node.share(), node.why()), (200, Some(why)), "it tells of what was seen last");
+        assert_eq!((node.share(), node.why()), (200, Some(reason)), "it tells of what was seen last");
         (0..8).for_each(|_| node.look(NONE, NONE));
         assert_eq!((node.share(), node.why()), (WHOLE, None), "nobody asks: nobody suffers");
     }
 
     #[test]
-    fn a_few_requests_and_differences_that_nobody_notices_hold_nothing_back() {
+    fn small_samples_and_small_slowdowns_do_not_throttle() {
         let mut node = Foreground::default();
         node.look(served(1), served(1));
         node.look(served(14), served(14));
-        node.look(ClientLoad { requests: FEW - 1, took: Duration::from_secs(9) }, NONE);
+        node.look(ClientLoad { requests: MIN_REQUESTS - 1, took: Duration::from_secs(9) }, NONE);
         assert_eq!(node.share(), WHOLE);
         node.look(NONE, served(40));
         assert_eq!(node.why().map(|why| why.kind), Some(Kind::Writes));
     }
 
-    /// Invariant 3.
+    /// Checks invariant 3.
     #[test]
-    fn a_disk_that_has_become_slower_for_good_is_usual_some_minutes_later() {
+    fn permanently_slower_disk_becomes_the_baseline() {
         let mut node = Foreground::default();
         node.look(served(5), NONE);
         let minutes = |node: &mut Foreground, minutes: u32| (0..60 * minutes).for_each(|_| node.look(served(40), NONE));
@@ -176,17 +178,17 @@ mod tests {
     }
 
     proptest! {
-        /// Invariants 1 and 2, whatever is told.
+        /// Checks invariants 1 and 2 for arbitrary samples.
         #[test]
-        fn the_share_stays_within_its_bounds(looks in prop::collection::vec(any::<(u64, u64, u64, u64)>(), 0..200)) {
+        fn share_stays_within_bounds(samples in prop::collection::vec(any::<(u64, u64, u64, u64)>(), 0..200)) {
             let mut node = Foreground::default();
-            for (requests, took, writes, wrote) in looks {
+            for (requests, took, writes, wrote) in samples {
                 let before = node.share();
                 let of = |requests, nanos| ClientLoad { requests, took: Duration::from_nanos(nanos) };
                 node.look(of(requests, took), of(writes, wrote));
                 prop_assert!((LEAST..=WHOLE).contains(&node.share()));
                 let halved = (before / 2).max(LEAST);
-                let grown = (before + STEP).min(WHOLE);
+                let grown = (before + SHARE_STEP).min(WHOLE);
                 prop_assert!(node.share() == halved || node.share() == grown, "{} after {}", node.share(), before);
                 prop_assert_eq!(node.why().is_none(), node.share() == WHOLE);
             }

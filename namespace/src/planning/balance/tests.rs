@@ -14,7 +14,7 @@ fn block(number: u32) -> BlockId {
     BlockId::new(InodeId::new(9), number)
 }
 
-/// Volume `id` on host `id`, in one of two racks.
+/// Returns volume `id` on host `id`, in one of two racks.
 fn member(id: u8, free: u64) -> Member {
     let candidate = Candidate {
         location: location(id),
@@ -62,7 +62,7 @@ fn used(rows: &[BlockRow]) -> BTreeMap<StorageId, u64> {
     used
 }
 
-/// Plans once over all blocks: the moves.
+/// Runs one planning pass over all blocks. Returns the moves with their row indexes, and the plan.
 fn plan(rows: &[BlockRow], facts: &Facts, threshold: u32) -> (Vec<(usize, Move)>, Plan) {
     let mut plan = Plan::new(facts, &used(rows), threshold);
     let moves = rows
@@ -83,20 +83,20 @@ fn volumes_on_one_disk_share_its_free_space() {
 }
 
 #[test]
-fn who_may_yet_take_part_is_awaited() {
+fn temporarily_unavailable_nodes_are_awaited() {
     let with = |id, liveness| Member { liveness, ..member(id, 500) };
-    let mut unheard = member(3, 0);
-    unheard.candidate.capacity = ByteSize::ZERO;
+    let mut unreported = member(3, 0);
+    unreported.candidate.capacity = ByteSize::ZERO;
     let dead = with(5, Liveness::Dead);
     let mut facts =
-        facts([member(1, 500), with(2, Liveness::Suspect), unheard, with(4, Liveness::Held), dead, member(6, 0)]);
+        facts([member(1, 500), with(2, Liveness::Suspect), unreported, with(4, Liveness::Held), dead, member(6, 0)]);
     let node = |id| location(id).node;
     assert_eq!(awaited(&facts), BTreeSet::from([node(2), node(3), node(4)]));
     facts.standings.insert(node(2), Availability::Draining);
     assert_eq!(awaited(&facts), BTreeSet::from([node(3), node(4)]));
 }
 
-fn carry_out(rows: &mut [BlockRow], moves: &[(usize, Move)]) {
+fn apply_moves(rows: &mut [BlockRow], moves: &[(usize, Move)]) {
     for (at, step) in moves {
         rows[*at].replicas.retain(|location| *location != step.source);
         rows[*at].replicas.push(step.target);
@@ -104,7 +104,7 @@ fn carry_out(rows: &mut [BlockRow], moves: &[(usize, Move)]) {
 }
 
 #[test]
-fn an_empty_volume_gets_its_share() {
+fn empty_volume_receives_its_share() {
     let facts = facts((1..=3).map(|id| member(id, 400)).chain([member(4, CAPACITY)]));
     let mut rows: Vec<BlockRow> = (0..60).map(|_| row(&[1, 2, 3], 10)).collect();
     let (moves, after) = plan(&rows, &facts, 50);
@@ -113,12 +113,12 @@ fn an_empty_volume_gets_its_share() {
     assert!(moves.iter().all(|(_, step)| step.target == location(4)));
     let bytes: u64 = moves.iter().map(|(_, step)| step.length.get()).sum();
     assert!((400..=450).contains(&bytes), "no more than its share is moved there: {bytes}");
-    carry_out(&mut rows, &moves);
+    apply_moves(&mut rows, &moves);
     assert_eq!(plan(&rows, &facts, 50).0, [], "there is nothing left to do");
 }
 
 #[test]
-fn what_is_within_the_threshold_stays() {
+fn volumes_within_threshold_need_no_moves() {
     let facts = facts((1..=2).map(|id| member(id, 400)));
     let rows: Vec<BlockRow> = (0..52).map(|at| row(&[if at < 27 { 1 } else { 2 }], 10)).collect();
     let (moves, plan_of_all) = plan(&rows, &facts, 50);
@@ -127,7 +127,7 @@ fn what_is_within_the_threshold_stays() {
 }
 
 #[test]
-fn only_what_is_well_moves() {
+fn only_healthy_blocks_move() {
     let all = facts((1..=4).map(|id| member(id, 400)));
     let full: Vec<BlockRow> = (0..60).map(|_| row(&[1, 2, 3], 10)).collect();
     let used = used(&full);
@@ -156,7 +156,7 @@ fn only_what_is_well_moves() {
 }
 
 #[test]
-fn the_source_is_kept_where_others_are_lost_meanwhile() {
+fn source_is_kept_if_another_replica_is_lost() {
     let mut facts = facts((1..=4).map(|id| member(id, 400)));
     let copied = row(&[1, 2, 3], 10);
     assert!(may_give_up(&copied, location(1).storage, location(4), &facts));
@@ -165,15 +165,15 @@ fn the_source_is_kept_where_others_are_lost_meanwhile() {
 }
 
 #[test]
-fn silent_replica_does_not_stand_in_for_the_rack_of_the_source() {
+fn suspect_replica_does_not_cover_rack_of_source() {
     let mut facts = facts((1..=4).map(|id| member(id, 400)));
-    let may_move = |facts: &Facts| keeps_the_rules(&row(&[1, 2, 3], 10), location(1), location(4), facts);
+    let may_move = |facts: &Facts| respects_placement(&row(&[1, 2, 3], 10), location(1), location(4), facts);
     assert!(may_move(&facts));
     facts.members.get_mut(&location(3).storage).expect("it is there").liveness = Liveness::Suspect;
     assert!(!may_move(&facts));
 }
 
-/// Up to eight volumes on six hosts, some of them unfit, and blocks that lie on different hosts.
+/// Generates up to eight volumes on six hosts, some unavailable, and blocks with replicas on distinct hosts.
 fn case() -> impl Strategy<Value = (Facts, Vec<BlockRow>)> {
     let liveness = prop_oneof![6 => Just(Liveness::Alive), 1 => Just(Liveness::Suspect), 1 => Just(Liveness::Dead)];
     let members = prop::collection::vec((0_u8..6, 0_u8..3, 0..CAPACITY, liveness, 0_u8..10), 2..8);
@@ -216,7 +216,7 @@ proptest! {
             prop_assert!(is_sound(step, &rows[*at], &facts));
             prop_assert!(may_give_up(&rows[*at], step.source.storage, step.target, &facts), "invariant 1");
         }
-        carry_out(&mut rows, &moves);
+        apply_moves(&mut rows, &moves);
         for (before, after) in before.iter().zip(&rows) {
             prop_assert_eq!(before.replicas.len(), after.replicas.len(), "invariant 1");
             let hosts: BTreeSet<_> = after.replicas.iter().map(|at| &candidate(at).host).collect();
@@ -225,11 +225,12 @@ proptest! {
         }
     }
 
-    /// Invariant 3, over as many rounds as it takes: what was moved once stays, room is never overrun, and it ends.
+    /// Checks invariant 3 over repeated rounds: no replica moves twice, free space is respected, and planning
+    /// terminates.
     #[test]
     fn balancing_ends_and_moves_no_byte_twice((facts, mut rows) in case(), threshold in 1_u32..200) {
         let start = rows.clone();
-        let uneven = |rows: &[BlockRow]| -> u64 {
+        let imbalance = |rows: &[BlockRow]| -> u64 {
             Plan::new(&facts, &used(rows), threshold).volumes().map(|volume| volume.used.abs_diff(volume.share)).sum()
         };
         let mut taken: BTreeMap<StorageId, u64> = BTreeMap::new();
@@ -240,25 +241,25 @@ proptest! {
                 break;
             }
             let bytes: u64 = moves.iter().map(|(_, step)| step.length.get()).sum();
-            let distance = uneven(&rows);
+            let distance = imbalance(&rows);
             for (at, step) in &moves {
                 prop_assert!(start[*at].replicas.contains(&step.source), "what was moved once is moved again");
                 *taken.entry(step.target.storage).or_default() += step.length.get();
             }
-            carry_out(&mut rows, &moves);
-            prop_assert_eq!(uneven(&rows), distance - 2 * bytes);
+            apply_moves(&mut rows, &moves);
+            prop_assert_eq!(imbalance(&rows), distance - 2 * bytes);
             rounds += 1;
             prop_assert!(rounds < 200);
         }
         for (storage, bytes) in taken {
-            // Each round knows what was free in the beginning only, as a leader does until the next report.
+            // Every round sees the initial free space, as a leader does until the next heartbeat.
             prop_assert!(rounds > 1 || bytes <= facts.members[&storage].candidate.free.get());
         }
     }
 }
 
 #[test]
-fn estimate_from_the_bytes_of_volumes_agrees_with_a_plan_of_small_blocks() {
+fn estimate_matches_plan_of_small_blocks() {
     let facts = facts((1..=5).map(|id| member(id, CAPACITY)));
     let rows: Vec<_> = (0..2000).map(|index| row(&[1 + (index % 4) as u8], 1)).collect();
     for threshold in [10, 50, 200, 500] {

@@ -48,7 +48,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
     }
 }
 
-/// Storages 1 to 5 with this liveness.
+/// Returns facts in which storages 1 to 5 have the given liveness.
 fn facts(liveness: [Liveness; 5]) -> Facts {
     let member = |(id, liveness): (u8, Liveness)| {
         let candidate = Candidate {
@@ -76,7 +76,7 @@ fn known(row: Option<&BlockRow>) -> ExpectedReplica<'_> {
 }
 
 #[test]
-fn a_page_tells_what_is_missing_within_it_and_not_beyond() {
+fn page_reports_missing_replicas_only_in_its_range() {
     let expected = BTreeMap::from([
         (block(1), kept(1, 5)),
         (block(2), kept(1, 5)),
@@ -106,7 +106,7 @@ fn unlisted_replica_of_a_restored_block_is_adopted() {
 }
 
 #[test]
-fn a_replica_that_is_listed_and_not_there_is_looked_for_again() {
+fn missing_listed_replica_is_rechecked() {
     let check = Verdict::Check { generation: GenStamp::new(2), length: ByteSize::new(10) };
     let missing = |row: Option<&BlockRow>| judge(known(row), HERE, &Difference::Missing(block(1)), &facts(ALIVE));
     assert_eq!(missing(Some(&row(&[1, 2, 3], &[], &[]))), check);
@@ -118,7 +118,7 @@ fn a_replica_that_is_listed_and_not_there_is_looked_for_again() {
 }
 
 #[test]
-fn an_orphan_is_adopted_where_it_is_wanted_and_dropped_where_it_is_not() {
+fn orphan_is_adopted_if_needed_and_otherwise_dropped() {
     assert_eq!(unexpected(None, stored(1, 1, 1)), Verdict::Drop);
     assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 2, 10)), Verdict::Drop);
     assert_eq!(unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 2, 10)), Verdict::Adopt);
@@ -131,9 +131,9 @@ fn an_orphan_is_adopted_where_it_is_wanted_and_dropped_where_it_is_not() {
     assert_eq!(unexpected(Some(&writing), stored(1, 1, 10)), Verdict::Wait);
 }
 
-/// Invariant 4.
+/// Checks invariant 4.
 #[test]
-fn a_replica_of_an_inode_that_was_never_handed_out_is_left_and_not_looked_at_again() {
+fn replica_of_unallocated_inode_is_left_alone() {
     for difference in [Difference::Unexpected(stored(1, 1, 1)), Difference::Missing(block(1))] {
         assert_eq!(judge(ExpectedReplica::NeverHandedOut, HERE, &difference, &facts(ALIVE)), Verdict::Leave);
     }
@@ -154,9 +154,9 @@ fn any_row() -> impl Strategy<Value = BlockRow> {
 }
 
 proptest! {
-    /// Invariants 1 and 2, whatever the row and the disk say.
+    /// Checks invariants 1 and 2 for arbitrary rows and replicas.
     #[test]
-    fn nothing_listed_and_nothing_needed_is_dropped(
+    fn listed_or_needed_replicas_are_never_dropped(
         row in any_row(), alive in prop::array::uniform5(liveness()), generation in 1_u64..4, length in 9_u64..12,
     ) {
         let facts = facts(alive);
@@ -184,9 +184,9 @@ proptest! {
         }
     }
 
-    /// However a volume is cut into pages, the differences are those of the whole.
+    /// The differences do not depend on how the listing is split into pages.
     #[test]
-    fn pages_find_what_the_whole_finds(
+    fn paged_comparison_matches_full_comparison(
         state in prop::collection::btree_map(1_u64..40, (1_u64..3, 1_u64..3, any::<bool>()), 0..20),
         disk in prop::collection::btree_map(1_u64..40, (1_u64..3, 1_u64..3), 0..20),
         size in 1_usize..7,
@@ -211,16 +211,16 @@ proptest! {
                 break;
             }
         }
-        // The slow way: block by block.
-        let mut slow = Vec::new();
+        // The reference result, computed block by block.
+        let mut reference = Vec::new();
         for inode in 1..40 {
             let on_disk = all.iter().find(|stored| stored.block == block(inode));
             match (expected.get(&block(inode)), on_disk) {
-                (Some(ExpectedState::Kept { .. }), None) => slow.push(Difference::Missing(block(inode))),
+                (Some(ExpectedState::Kept { .. }), None) => reference.push(Difference::Missing(block(inode))),
                 (Some(ExpectedState::Kept { generation, length, .. }), Some(found))
                     if (*generation, *length) == (found.generation, found.length) => {}
                 (Some(ExpectedState::Leaving { generation }), Some(found)) if found.generation <= *generation => {}
-                (_, Some(found)) => slow.push(Difference::Unexpected(*found)),
+                (_, Some(found)) => reference.push(Difference::Unexpected(*found)),
                 (Some(ExpectedState::Leaving { .. }) | None, None) => {}
             }
         }
@@ -230,30 +230,30 @@ proptest! {
             Difference::Left { block, .. } => (*block, 2),
         };
         paged.sort_by_key(order);
-        prop_assert_eq!(paged, slow);
+        prop_assert_eq!(paged, reference);
     }
 }
 
-fn left(known: ExpectedReplica<'_>, generation: u64, facts: &Facts) -> Verdict {
+fn abandoned(known: ExpectedReplica<'_>, generation: u64, facts: &Facts) -> Verdict {
     judge(known, HERE, &Difference::Left { block: block(1), generation: GenStamp::new(generation) }, facts)
 }
 
 #[test]
-fn what_nobody_completes_is_dropped_once_its_block_is_whole_or_gone() {
+fn abandoned_replica_is_dropped_once_unneeded() {
     let facts = facts(ALIVE);
-    assert_eq!(left(ExpectedReplica::Removed, 2, &facts), Verdict::Drop);
-    assert_eq!(left(ExpectedReplica::NeverHandedOut, 2, &facts), Verdict::Leave);
-    assert_eq!(left(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 2, &facts), Verdict::Drop);
-    // Invariant 1.
+    assert_eq!(abandoned(ExpectedReplica::Removed, 2, &facts), Verdict::Drop);
+    assert_eq!(abandoned(ExpectedReplica::NeverHandedOut, 2, &facts), Verdict::Leave);
+    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 2, &facts), Verdict::Drop);
+    // Open blocks and listed replicas are kept (invariant 1).
     let written = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
-    assert_eq!(left(ExpectedReplica::Row(&written), 2, &facts), Verdict::Wait);
+    assert_eq!(abandoned(ExpectedReplica::Row(&written), 2, &facts), Verdict::Wait);
     for listed in [row(&[1, 2, 3], &[], &[]), row(&[2, 3, 4], &[1], &[]), row(&[2, 3, 4], &[], &[1])] {
-        assert_eq!(left(ExpectedReplica::Row(&listed), 1, &facts), Verdict::Wait, "{listed:?}");
+        assert_eq!(abandoned(ExpectedReplica::Row(&listed), 1, &facts), Verdict::Wait, "{listed:?}");
     }
-    // Invariant 2.
-    assert_eq!(left(ExpectedReplica::Row(&row(&[2, 3], &[], &[])), 2, &facts), Verdict::Wait);
+    // Replicas of under-replicated blocks are kept (invariant 2).
+    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3], &[], &[])), 2, &facts), Verdict::Wait);
     assert_eq!(
-        left(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 3, &facts),
+        abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 3, &facts),
         Verdict::Wait,
         "of a state that this one is not"
     );

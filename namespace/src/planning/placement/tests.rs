@@ -21,7 +21,7 @@ fn ids(locations: &[BlockLocation]) -> Vec<u64> {
 }
 
 #[test]
-fn the_first_replica_is_on_the_writers_host() {
+fn first_replica_is_on_writer_host() {
     let candidates: Vec<_> = (1..=5).map(|id| candidate(id, "/r")).collect();
     for seed in 0..50 {
         assert_eq!(ids(&place(&candidates, 3, Some("dn4"), SpreadRule::TwoRacks, seed))[0], 4);
@@ -30,7 +30,7 @@ fn the_first_replica_is_on_the_writers_host() {
 }
 
 #[test]
-fn the_second_replica_is_on_another_rack_and_the_third_next_to_it() {
+fn second_and_third_replica_share_another_rack() {
     let candidates: Vec<_> = (1..=9).map(|id| candidate(id, ["/a", "/b", "/c"][usize::from(id % 3)])).collect();
     let rack = |id: u64| id % 3;
     for seed in 0..50 {
@@ -41,7 +41,7 @@ fn the_second_replica_is_on_another_rack_and_the_third_next_to_it() {
 }
 
 #[test]
-fn spread_replicas_are_on_as_many_racks_as_there_are() {
+fn spread_rule_uses_all_racks() {
     let candidates: Vec<_> = (1..=9).map(|id| candidate(id, ["/a", "/b", "/c"][usize::from(id % 3)])).collect();
     for seed in 0..50 {
         let chosen = ids(&place(&candidates, 5, None, SpreadRule::Spread, seed));
@@ -50,9 +50,9 @@ fn spread_replicas_are_on_as_many_racks_as_there_are() {
     }
 }
 
-/// Losing a rack leaves a replica, whatever the policy, wherever two racks have a host to choose.
+/// Under every rule, a replica survives the loss of one rack if the cluster has at least two.
 #[test]
-fn no_rack_has_all_replicas_where_there_is_another() {
+fn replicas_span_at_least_two_racks() {
     for racks in 2..5_u8 {
         let candidates: Vec<_> = (1..=8).map(|id| candidate(id, &format!("/r{}", id % racks))).collect();
         for (policy, want) in [(SpreadRule::TwoRacks, 2), (SpreadRule::TwoRacks, 3), (SpreadRule::Spread, 3)] {
@@ -83,7 +83,7 @@ fn shares_follow_free_space_and_load() {
 }
 
 #[test]
-fn a_new_disk_does_not_starve_the_others() {
+fn new_disk_does_not_starve_others() {
     let mut candidates: Vec<_> = (1..=5).map(|id| candidate(id, "/r")).collect();
     for (candidate, free) in candidates.iter_mut().zip([780, 800, 1000, 800, 790]) {
         candidate.free = ByteSize::new(free);
@@ -93,7 +93,7 @@ fn a_new_disk_does_not_starve_the_others() {
 }
 
 #[test]
-fn equal_storages_take_turns() {
+fn equal_volumes_are_chosen_evenly() {
     let candidates: Vec<_> = (1..=6).map(|id| candidate(id, "/r")).collect();
     let mut firsts = [0; 7];
     for seed in 0..600 {
@@ -124,8 +124,8 @@ proptest! {
         prop_assert_eq!(used.len(), chosen.len());
         prop_assert_eq!(chosen.len(), want.min(all.len()), "as many as there are hosts");
         prop_assert_eq!(&chosen, &place(&candidates, want, Some("dn0"), SpreadRule::TwoRacks, seed));
-        let mut turned = candidates.clone();
-        turned.reverse();
-        prop_assert_eq!(&chosen, &place(&turned, want, Some("dn0"), SpreadRule::TwoRacks, seed), "the order of candidates does not matter");
+        let mut reversed = candidates.clone();
+        reversed.reverse();
+        prop_assert_eq!(&chosen, &place(&reversed, want, Some("dn0"), SpreadRule::TwoRacks, seed), "the order of candidates does not matter");
     }
 }

@@ -1,5 +1,5 @@
-//! What keeps a datanode from leaving: the blocks that would have too few replicas without it. All are counted, by the reason,
-//! and some are named, so that somebody can look for what is behind it.
+//! Finds the blocks that prevent a datanode from leaving. All are counted by reason, and a sample is listed for
+//! operators to investigate.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,20 +9,20 @@ use types::{BlockId, NodeId, StorageId};
 use crate::model::{BlockLocation, BlockRow, BlockState};
 use crate::planning::repair::{self, Availability, Facts, Liveness};
 
-/// Why a block still needs a node that is to leave. In order: what ends without anybody's doing comes first.
+/// The reason why a block still needs a draining datanode. Reasons that resolve by themselves sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DrainReason {
-    /// It is copied, or waits for its turn.
+    /// A copy is running or queued.
     Waiting,
-    /// It is being written there, or allocated for a writer.
+    /// The block is being written, or is preallocated.
     Written,
-    /// No datanode that stays can take a copy.
+    /// No remaining datanode can take a copy.
     NoTarget,
-    /// No replica of it can be read.
+    /// No replica is readable.
     NoSource,
 }
 
-/// Why a block needs the nodes that are to leave and have a replica of it; it does not, if enough others have one.
+/// Returns why a block still needs its replicas on draining datanodes, or `None` if it has enough others.
 pub fn hold(block: BlockId, row: &BlockRow, facts: &Facts) -> Option<DrainReason> {
     if row.state != BlockState::Committed {
         return Some(DrainReason::Written);
@@ -37,14 +37,15 @@ pub fn hold(block: BlockId, row: &BlockRow, facts: &Facts) -> Option<DrainReason
     Some(if repair::plan(block, row, facts, 0).is_some() { DrainReason::Waiting } else { DrainReason::NoTarget })
 }
 
-/// What was counted of one node.
+/// The drain counters of one datanode or volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Tally {
-    /// Good replicas that it has, or is being given.
+    /// The number of its good replicas, including those being written.
     pub replicas: u64,
-    /// Blocks of which it alone has a good replica that can be read.
+    /// The number of blocks whose only readable good replica it holds.
     pub last: u64,
-    /// Of a node that is to leave: blocks that need it, by the reason.
+    /// The number of blocks that delay its drain with [`DrainReason::Written`]. The next fields count the other
+    /// reasons.
     pub written: u64,
     pub waiting: u64,
     pub no_target: u64,
@@ -61,29 +62,29 @@ impl Tally {
         }
     }
 
-    /// Blocks that need it.
+    /// Returns the number of blocks that delay the drain.
     pub const fn left(&self) -> u64 {
         self.written + self.waiting + self.no_target + self.no_source
     }
 }
 
-/// Blocks named of each node that is to leave; more are only counted.
+/// The maximum number of blocking blocks that are listed for each draining datanode.
 pub const NAMED: usize = 20;
 
-/// A block that holds a node back. In order: what does not end by itself comes first.
+/// A block that delays a drain. Those that need an operator sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DrainBlocker {
     pub hold: Reverse<DrainReason>,
     pub block: BlockId,
 }
 
-/// What is counted of all nodes, and some of the blocks that hold back those that are to leave.
+/// The counters of all datanodes, and a sample of the blocks that delay drains.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Counts {
     pub tallies: BTreeMap<NodeId, Tally>,
-    /// Of volumes that are drained.
+    /// The counters of draining volumes.
     pub volumes: BTreeMap<StorageId, Tally>,
-    /// Of each node the first [`NAMED`].
+    /// The first [`NAMED`] blockers of each draining datanode.
     pub held: BTreeMap<NodeId, BTreeSet<DrainBlocker>>,
 }
 
@@ -91,14 +92,14 @@ impl Counts {
     /// Counts one block for all nodes that have a replica of it.
     pub fn add(&mut self, block: BlockId, row: &BlockRow, facts: &Facts) {
         if row.state == BlockState::Committed
-            && let Some(last) = last(row, facts)
+            && let Some(last) = sole_holder(row, facts)
         {
             self.tallies.entry(last).or_default().last += 1;
         }
         self.add_replicas(block, row, facts, || hold(block, row, facts));
     }
 
-    /// Counts the replicas of a block. `hold` returns why the block needs those that are to leave.
+    /// Counts the replicas of a block. `hold` returns why the block still needs the draining ones.
     pub(in crate::planning) fn add_replicas(
         &mut self,
         block: BlockId,
@@ -120,16 +121,16 @@ impl Counts {
             }
             let Some(hold) = *held.get_or_insert_with(&hold) else { continue };
             tally.count(hold);
-            let named = self.held.entry(location.node).or_default();
-            named.insert(DrainBlocker { hold: Reverse(hold), block });
-            if named.len() > NAMED {
-                named.pop_last();
+            let listed = self.held.entry(location.node).or_default();
+            listed.insert(DrainBlocker { hold: Reverse(hold), block });
+            if listed.len() > NAMED {
+                listed.pop_last();
             }
         }
     }
 }
 
-/// Whether a block is lost without this node: no good replica on another one can be read.
+/// Returns whether `node` has a good replica of the block, and no other datanode has a readable one.
 pub fn depends_on(row: &BlockRow, facts: &Facts, node: NodeId) -> bool {
     let is_elsewhere = |location: &BlockLocation| location.node != node && facts.live(location).is_some();
     row.state != BlockState::Pending
@@ -137,26 +138,26 @@ pub fn depends_on(row: &BlockRow, facts: &Facts, node: NodeId) -> bool {
         && !row.replicas.iter().any(is_elsewhere)
 }
 
-/// The node that alone has a good replica that can be read.
-fn last(row: &BlockRow, facts: &Facts) -> Option<NodeId> {
+/// Returns the datanode that holds all readable good replicas, if there is exactly one.
+fn sole_holder(row: &BlockRow, facts: &Facts) -> Option<NodeId> {
     let mut live = row.replicas.iter().filter(|location| facts.live(location).is_some());
     let node = live.next()?.node;
     live.all(|other| other.node == node).then_some(node)
 }
 
-/// What is known of a block that holds a node back.
+/// The details of a block that delays a drain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DrainExplanation {
     pub hold: DrainReason,
-    /// The node alone has a good replica that can be read.
+    /// Whether the datanode holds the only readable good replica.
     pub last: bool,
-    /// Of one without a target: some datanode has no replica of it, and too little room. Else every host has one.
+    /// Without a target: whether a datanode could take a copy if it had space. Otherwise every host already has one.
     pub lacks_room: bool,
-    /// Of one without a source: who had good replicas when they were heard last.
+    /// Without a source: the dead datanodes that last had good replicas.
     pub silent: Vec<NodeId>,
 }
 
-/// Why a block holds a node back that is to leave; nothing if it does not.
+/// Explains why a block delays the drain of `node`. Returns `None` if it does not.
 pub fn explain(block: BlockId, row: &BlockRow, facts: &Facts, node: NodeId) -> Option<DrainExplanation> {
     if facts.standing(node) != Availability::Draining || row.replicas.iter().all(|location| location.node != node) {
         return None;
@@ -166,13 +167,13 @@ pub fn explain(block: BlockId, row: &BlockRow, facts: &Facts, node: NodeId) -> O
     let silent = row.replicas.iter().filter(|location| facts.live(location).is_none()).map(|location| location.node);
     Some(DrainExplanation {
         hold,
-        last: is_committed && last(row, facts) == Some(node),
+        last: is_committed && sole_holder(row, facts) == Some(node),
         lacks_room: hold == DrainReason::NoTarget && lacks_room(row, facts),
         silent: if hold == DrainReason::NoSource { silent.collect() } else { Vec::new() },
     })
 }
 
-/// Whether there is a place that would take a copy if it had the room.
+/// Returns whether a volume could take a copy if it had enough free space.
 fn lacks_room(row: &BlockRow, facts: &Facts) -> bool {
     facts.members.values().any(|member| {
         member.liveness <= Liveness::Held && member.candidate.free < row.length && facts.admits(&member.candidate, row)

@@ -1,57 +1,57 @@
-//! How often a datanode went away and came back. One that keeps doing so is held down: nothing new is put on it while there
-//! are others, until it has stayed for a while that grows with every return.
+//! Flap damping for datanodes. One that repeatedly disconnects and returns is held down: it gets new replicas only if
+//! there is no other target.
 //!
-//! 1. Coming back once is no reason: that is how a restart looks.
-//! 2. The time that a node is held grows with its returns in the last hour, up to a limit.
+//! 1. A single return is a normal restart, and causes no hold.
+//! 2. The hold time grows with the number of returns in the last hour, up to a limit.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Returns that are longer ago do not count.
-const MEMORY: Duration = Duration::from_secs(3600);
-/// The longest hold, in units of the shortest: half an hour if that is a minute.
-const LONGEST: u32 = 30;
+/// The period over which returns are counted.
+const WINDOW: Duration = Duration::from_secs(3600);
+/// The longest hold, as a multiple of the shortest.
+const MAX_HOLD_FACTOR: u32 = 30;
 const MAX_RETURNS: usize = 64;
 
-/// Of one datanode. Times are those of one clock.
+/// The recent returns of one datanode. All times come from one monotonic clock.
 #[derive(Debug, Clone, Default)]
 pub struct Stability {
     returns: VecDeque<Duration>,
     held_until: Duration,
 }
 
-/// Why and for how long a node is held down.
+/// The remaining time of a hold, and the number of returns that caused it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Held {
     pub left: Duration,
-    /// In the last hour.
+    /// The number of returns in the last hour.
     pub returns: usize,
 }
 
 impl Stability {
-    /// The node was silent, or was started anew, and is back. `hold` is how long the second return holds it; each further
-    /// one holds it twice as long as the one before.
+    /// Records that the datanode is back after an outage or restart. The second return holds it for `hold`, and each
+    /// further one doubles that time.
     pub fn returned(&mut self, now: Duration, hold: Duration) {
-        self.forget(now);
+        self.expire_returns(now);
         if self.returns.len() == MAX_RETURNS {
             self.returns.pop_front();
         }
         self.returns.push_back(now);
-        // Invariant 1.
+        // The first return causes no hold (invariant 1).
         let Some(doublings) = self.returns.len().checked_sub(2) else { return };
-        let factor = LONGEST.min(1 << doublings.min(16));
+        let factor = MAX_HOLD_FACTOR.min(1 << doublings.min(16));
         self.held_until = self.held_until.max(now + hold.saturating_mul(factor));
     }
 
-    /// Whether the node is held down.
+    /// Returns the current hold, or `None` if the datanode is not held down.
     pub fn held(&self, now: Duration) -> Option<Held> {
         let left = self.held_until.checked_sub(now).filter(|left| !left.is_zero())?;
-        let returns = self.returns.iter().filter(|at| **at + MEMORY > now).count();
+        let returns = self.returns.iter().filter(|at| **at + WINDOW > now).count();
         Some(Held { left, returns })
     }
 
-    fn forget(&mut self, now: Duration) {
-        while self.returns.front().is_some_and(|at| *at + MEMORY <= now) {
+    fn expire_returns(&mut self, now: Duration) {
+        while self.returns.front().is_some_and(|at| *at + WINDOW <= now) {
             self.returns.pop_front();
         }
     }
@@ -69,9 +69,9 @@ mod tests {
         Duration::from_secs(number)
     }
 
-    /// Invariants 1 and 2.
+    /// Checks invariants 1 and 2.
     #[test]
-    fn every_return_but_the_first_holds_a_node_for_twice_as_long() {
+    fn hold_doubles_with_each_return_after_the_first() {
         let mut node = Stability::default();
         node.returned(second(1000), HOLD);
         assert_eq!(node.held(second(1000)), None);
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_stayed_for_an_hour_may_be_restarted_again() {
+    fn returns_expire_after_an_hour() {
         let mut node = Stability::default();
         node.returned(second(0), HOLD);
         node.returned(second(100), HOLD);
@@ -103,14 +103,14 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_node_is_held_for_longer_than_the_limit(gaps in prop::collection::vec(0_u64..2000, 0..200)) {
+        fn hold_never_exceeds_limit(gaps in prop::collection::vec(0_u64..2000, 0..200)) {
             let mut node = Stability::default();
             let mut now = Duration::ZERO;
             for gap in gaps {
                 now += second(gap);
                 node.returned(now, HOLD);
-                prop_assert!(node.held(now).is_none_or(|held| held.left <= LONGEST * HOLD && held.returns <= MAX_RETURNS));
-                prop_assert_eq!(node.held(now + LONGEST * HOLD), None);
+                prop_assert!(node.held(now).is_none_or(|held| held.left <= MAX_HOLD_FACTOR * HOLD && held.returns <= MAX_RETURNS));
+                prop_assert_eq!(node.held(now + MAX_HOLD_FACTOR * HOLD), None);
             }
         }
     }

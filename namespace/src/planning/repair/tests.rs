@@ -62,14 +62,14 @@ fn work(row: &BlockRow, facts: &Facts) -> Option<RepairStep> {
 use Liveness::{Alive, Dead, Suspect};
 
 #[test]
-fn a_lost_replica_is_copied_from_the_least_busy_source() {
+fn lost_replica_is_copied_from_least_busy_source() {
     let facts = facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]);
     let expected = RepairStep::Copy { sources: vec![location(2), location(3)], target: location(4) };
     assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &facts), Some(expected));
 }
 
 #[test]
-fn a_suspect_counts_is_the_last_source_and_never_the_target() {
+fn suspect_counts_but_is_last_source_and_no_target() {
     let members = [(1, Suspect), (2, Alive), (3, Suspect), (4, Alive)];
     assert_eq!(work(&row(&[1, 2, 4], &[], &[]), &facts(&members)), None);
     let expected = RepairStep::Copy { sources: vec![location(2), location(1)], target: location(4) };
@@ -77,7 +77,7 @@ fn a_suspect_counts_is_the_last_source_and_never_the_target() {
 }
 
 #[test]
-fn well_unreadable_and_unfinished_blocks_need_nothing() {
+fn healthy_unreadable_and_open_blocks_get_no_plan() {
     let all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &all), None);
     assert_eq!(work(&row(&[], &[1, 2], &[]), &all), None);
@@ -87,13 +87,13 @@ fn well_unreadable_and_unfinished_blocks_need_nothing() {
 }
 
 #[test]
-fn a_storage_that_still_gives_one_up_gets_no_copy() {
+fn volume_with_pending_deletion_gets_no_copy() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
     assert_eq!(work(&row(&[1, 2], &[], &[3]), &facts), None);
 }
 
 #[test]
-fn a_damaged_replica_makes_room_when_there_is_no_other_place() {
+fn damaged_replica_is_dropped_to_free_only_target() {
     let three = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
     assert_eq!(work(&row(&[1, 2], &[3], &[]), &three), Some(RepairStep::DropBad { replica: location(3) }));
     let four = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
@@ -103,7 +103,7 @@ fn a_damaged_replica_makes_room_when_there_is_no_other_place() {
 }
 
 #[test]
-fn what_is_too_much_goes_dead_ones_first() {
+fn dead_surplus_replica_is_removed_first() {
     let facts = facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]);
     let remove = |id| Some(RepairStep::RemoveExcess { replica: location(id) });
     assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &facts), remove(1));
@@ -118,7 +118,7 @@ fn surplus_replicas_leave_the_disk_with_the_least_room() {
         let candidate = &mut all.members.get_mut(&location(id).storage).expect("known").candidate;
         (candidate.capacity, candidate.free) = (ByteSize::gib(250), ByteSize::gib(50));
     }
-    // Nearly empty, and full before the others.
+    // This disk is nearly empty, but so small that it fills up first.
     let small = &mut all.members.get_mut(&location(3).storage).expect("known").candidate;
     (small.capacity, small.free) = (ByteSize::mib(300), ByteSize::mib(270));
     let removed = |facts: &Facts, seed| match plan(BLOCK, &row(&[1, 2, 3, 4], &[], &[]), facts, seed) {
@@ -132,7 +132,7 @@ fn surplus_replicas_leave_the_disk_with_the_least_room() {
 }
 
 #[test]
-fn blocks_in_too_few_racks_are_known_where_somebody_asked_for_more() {
+fn block_in_fewer_racks_than_its_rule_is_crowded() {
     let all = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
     let spread = |spread| BlockRow { spread, ..row(&[1, 2, 3], &[], &[]) };
     assert!(is_crowded(&spread(Some(SpreadRule::Spread)), &all), "two racks for three replicas");
@@ -143,7 +143,7 @@ fn blocks_in_too_few_racks_are_known_where_somebody_asked_for_more() {
 }
 
 #[test]
-fn the_most_at_risk_come_first() {
+fn blocks_most_at_risk_sort_first() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]);
     let urgency = |row: &BlockRow| plan(BLOCK, row, &facts, 1).expect("there is work").0;
     let one = urgency(&row(&[1], &[], &[]));
@@ -153,7 +153,7 @@ fn the_most_at_risk_come_first() {
     assert!(one < two_on_a_rack && two_on_a_rack < two && two < tidying);
 }
 
-/// Invariant 5: first the copy elsewhere, then one of those that share a rack goes.
+/// The copy to another rack comes first, and then the removal from the shared rack (invariant 5).
 #[test]
 fn replicas_that_share_one_rack_are_spread() {
     let all = facts(&[(1, Alive), (2, Alive), (3, Alive), (5, Alive)]);
@@ -175,7 +175,7 @@ fn work_of(replicas: &[u8], facts: &Facts) -> Option<RepairStep> {
 }
 
 #[test]
-fn spreading_wants_a_rack_for_each() {
+fn spread_rule_needs_one_rack_per_replica() {
     let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     all.members.get_mut(&location(4).storage).expect("known").candidate.rack = "/third".to_owned();
     assert_eq!(work_of(&[1, 2, 3], &all), None);
@@ -187,7 +187,7 @@ fn spreading_wants_a_rack_for_each() {
 }
 
 #[test]
-fn a_block_with_a_rule_of_its_own_is_spread_by_that_one() {
+fn block_rule_overrides_cluster_rule() {
     let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     all.members.get_mut(&location(4).storage).expect("known").candidate.rack = "/third".to_owned();
     let of = |spread| BlockRow { spread, ..row(&[1, 2, 3], &[], &[]) };
@@ -200,14 +200,14 @@ fn a_block_with_a_rule_of_its_own_is_spread_by_that_one() {
 }
 
 #[test]
-fn a_storage_without_room_gets_no_copy() {
+fn full_volume_gets_no_copy() {
     let mut all = facts(&[(1, Alive), (2, Alive), (3, Alive)]);
     assert!(work_of(&[1, 2], &all).is_some());
     all.members.get_mut(&location(3).storage).expect("known").candidate.free = ByteSize::new(9);
     assert_eq!(work_of(&[1, 2], &all), None, "the block has 10 bytes");
 }
 
-/// A host that got another name, or a disk that was carried over, hides no missing copy.
+/// A renamed host or a moved disk must not hide a missing copy.
 #[test]
 fn two_replicas_on_one_host_count_once() {
     let members = [(1, 1), (2, 1), (3, 3), (4, 4)];
@@ -223,7 +223,7 @@ fn two_replicas_on_one_host_count_once() {
 }
 
 #[test]
-fn health_tells_missing_from_short() {
+fn health_distinguishes_missing_from_short() {
     let facts = facts(&[(1, Alive), (2, Dead)]);
     let health = health(&row(&[1, 2], &[3], &[]), &facts);
     assert_eq!(health, Health { wanted: 3, live: 1, counted: 1, unreachable: 1, bad: 1 });
@@ -234,7 +234,7 @@ fn liveness() -> impl Strategy<Value = Liveness> {
     prop_oneof![3 => Just(Alive), 1 => Just(Suspect), 1 => Just(Dead)]
 }
 
-/// Up to ten storages on six hosts, and a row over some of them.
+/// Generates up to ten storages on six hosts, and a block with replicas on some of them.
 fn case() -> impl Strategy<Value = (Facts, BlockRow)> {
     let members = prop::collection::vec((0_u8..6, liveness()), 1..10);
     let lists = prop::collection::vec(0_u8..5, 10);
@@ -256,7 +256,7 @@ fn are_sources(sources: &[BlockLocation], good: &[BlockLocation], row: &BlockRow
 
 proptest! {
     #[test]
-    fn plans_keep_what_is_good((facts, row) in case(), seed: u64) {
+    fn plans_satisfy_invariants((facts, row) in case(), seed: u64) {
         let live = |location: &BlockLocation| facts.live(location).is_some();
         let good: Vec<_> = row.replicas.iter().copied().filter(live).collect();
         let member = |at: &BlockLocation| &facts.members[&at.storage];
@@ -287,9 +287,9 @@ proptest! {
         }
     }
 
-    /// Doing what is planned, again and again, comes to an end, and leaves as many copies as the hosts allow.
+    /// Applying plans repeatedly terminates, and leaves as many copies as the hosts allow.
     #[test]
-    fn repair_comes_to_an_end((facts, row) in case(), seed: u64) {
+    fn repair_terminates((facts, row) in case(), seed: u64) {
         let mut row = row;
         for _ in 0..60 {
             match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {

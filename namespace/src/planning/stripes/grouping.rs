@@ -200,8 +200,8 @@ impl<'a> Pool<'a> {
             let volumes =
                 volumes.iter().filter_map(|at| facts.members.get(&at.storage)).map(|member| &member.candidate);
             let admitted = volumes.filter(|volume| occupancy.admits(volume));
-            let Some(home) =
-                admitted.min_by_key(|volume| placement::turn(volume.location, repair::turns(*block, seed)))
+            let Some(home) = admitted
+                .min_by_key(|volume| placement::location_hash(volume.location, repair::block_seed(*block, seed)))
             else {
                 continue;
             };

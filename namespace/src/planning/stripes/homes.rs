@@ -108,6 +108,6 @@ fn has_room(volume: &Candidate, column: &Column) -> bool {
 }
 
 fn bytes_on(column: &Column, volume: &Candidate) -> u64 {
-    let there = column.blocks.iter().filter(|(_, row)| row.replicas.contains(&volume.location));
-    there.map(|(_, row)| row.length.get()).sum()
+    let on_volume = column.blocks.iter().filter(|(_, row)| row.replicas.contains(&volume.location));
+    on_volume.map(|(_, row)| row.length.get()).sum()
 }

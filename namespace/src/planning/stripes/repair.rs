@@ -29,7 +29,7 @@ const SEED: u64 = 0x5791_9e5e;
 #[derive(Debug, Clone)]
 pub struct StripeFacts {
     pub facts: Arc<Facts>,
-    /// The same, except that a host is dead only after the longer rebuild delay.
+    /// Like `facts`, except that a host is dead only after the longer rebuild delay.
     pub delayed: Arc<Facts>,
     pub limits: RetirementLimits,
     /// Stripes whose parity was found to be wrong.
@@ -138,8 +138,8 @@ pub fn plan(
         return work;
     }
     let facts_of_homes = if margin.hosts >= COMFORTABLE_MARGIN { delayed } else { facts };
-    let planner = Planner { stripe, facts, margin, erasures: Erasures::of(stripe, facts) };
-    let verdict = homes::examine(stripe, facts_of_homes, repair::turns(stripe.id.parity_block(0), SEED));
+    let planner = StripeRepairPlanner { stripe, facts, margin, erasures: Erasures::of(stripe, facts) };
+    let verdict = homes::examine(stripe, facts_of_homes, repair::block_seed(stripe.id.parity_block(0), SEED));
     let has_lost_blocks = stripe.blocks().any(|(block, _)| planner.erasures.is_lost(*block));
     let is_irreparable =
         verdict == HomeVerdict::NoHost || distrusted.contains(&stripe.id) || has_lost_blocks || planner.has_gap();
@@ -174,14 +174,14 @@ fn is_gap(row: &BlockRow) -> bool {
     row.dead_at.is_some() && row.replicas.is_empty() && row.bad.is_empty()
 }
 
-struct Planner<'a> {
+struct StripeRepairPlanner<'a> {
     stripe: &'a Stripe,
     facts: &'a Facts,
     margin: Margin,
     erasures: Erasures,
 }
 
-impl Planner<'_> {
+impl StripeRepairPlanner<'_> {
     fn is_running(&self, location: &BlockLocation) -> bool {
         self.facts.counted(location).is_some_and(|member| member.liveness <= Liveness::Held)
     }
@@ -210,7 +210,7 @@ impl Planner<'_> {
     fn refuge(&self, block: BlockId, row: &BlockRow, column: &Column) -> Option<BlockLocation> {
         let others = self.stripe.columns.iter().filter(|other| other.home != column.home);
         let occupied: Vec<NodeId> = others.map(|other| other.home.node).collect();
-        let seed = repair::turns(block, SEED);
+        let seed = repair::block_seed(block, SEED);
         let fits = |volume: &Candidate| volume.free >= row.length && !row.is_listed_on(volume.location.storage);
         let is_occupied = |volume: &Candidate| occupied.contains(&volume.location.node);
         let sampled =

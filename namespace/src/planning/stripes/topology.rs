@@ -19,9 +19,9 @@ pub enum CodingObstacle {
     TooFewBlocks,
     /// No volumes have room for the parity.
     NoSpace,
-    /// It lacks replicas, or has none on the medium of its class.
+    /// The block lacks replicas, or has none on the medium of its class.
     NotInPlace,
-    /// Its replicas tolerate more losses than the code.
+    /// The replicas of the block tolerate more losses than the code.
     TooManyReplicas,
     TooLong,
 }

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use types::{InodeId, SnapshotId};
 
-use crate::model::key::Range;
+use crate::model::key::KeyRange;
 use crate::model::{EntryRef, EntryRow, Page, PreservedRow, Row, Rows, View, ViewError, codec, key, rows};
 
 /// The bounds on the number of rows that a scan reads at a time.
@@ -88,8 +88,8 @@ impl<'a, V: View> Past<'a, V> {
         Ok(key::owner_of(key)?.get() > self.snapshot.get())
     }
 
-    fn preserved_range(&self, from: &[u8], to: &[u8]) -> Range {
-        Range { from: key::preserved_bound(self.directory, from), to: key::preserved_bound(self.directory, to) }
+    fn preserved_range(&self, from: &[u8], to: &[u8]) -> KeyRange {
+        KeyRange { from: key::preserved_bound(self.directory, from), to: key::preserved_bound(self.directory, to) }
     }
 
     /// Returns the next key from `from` on that has a preserved value for this snapshot, and that value.
@@ -137,7 +137,7 @@ impl<V: View> View for Past<'_, V> {
         if self.excludes(from)? {
             return Ok(page);
         }
-        let mut present = RowCursor::new(Range { from: from.to_vec(), to: to.to_vec() }, limit);
+        let mut present = RowCursor::new(KeyRange { from: from.to_vec(), to: to.to_vec() }, limit);
         let mut preserved = RowCursor::new(self.preserved_range(from, to), limit);
         let mut new = present.next(self.view)?;
         let mut old = self.next_preserved(&mut preserved, from)?;
@@ -180,13 +180,13 @@ impl<V: View> View for Past<'_, V> {
 /// Reads the rows of a range one by one.
 struct RowCursor {
     /// `None` after the last page.
-    range: Option<Range>,
+    range: Option<KeyRange>,
     page_size: usize,
     page: VecDeque<Row>,
 }
 
 impl RowCursor {
-    fn new(range: Range, expected: usize) -> Self {
+    fn new(range: KeyRange, expected: usize) -> Self {
         let page_size = expected.saturating_add(1).clamp(SMALLEST_PAGE, LARGEST_PAGE);
         Self { range: Some(range), page_size, page: VecDeque::new() }
     }

@@ -112,7 +112,7 @@ pub(super) fn release_block<V: View>(
     due: Timestamp,
 ) -> Result<(), ViewError> {
     let Some(block) = block_of(key, preserved)? else { return Ok(()) };
-    let mut row: BlockRow = txn.rows.need(&key::block(block))?;
+    let mut row: BlockRow = txn.rows.require(&key::block(block))?;
     let uncounted =
         || ViewError::Row { key: block.to_string(), reason: "a preserved extent is not counted".to_owned() };
     let PreservedExtents { count, until } = row.preserved.ok_or_else(uncounted)?;

@@ -104,7 +104,7 @@ fn release_row<V: View>(
     due: Timestamp,
 ) -> Result<(), ViewError> {
     let preserved_key = key::preserved(heirs.directory, key, heirs.snapshot);
-    let row: PreservedRow = txn.rows.need(&preserved_key)?;
+    let row: PreservedRow = txn.rows.require(&preserved_key)?;
     match heirs.of_row(&txn.rows, key)? {
         Some(heir) => {
             txn.put(key::preserved(heirs.directory, key, heir), &row);

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use types::{ByteSize, InodeId, SnapshotId, Timestamp};
 
 use crate::model::{
-    Body, Data, DirectoryRow, EntryRef, ExtentRow, InodeRow, LinkRow, Outcome, Ownership, Page, Right, Row, Rows, View,
-    ViewError, codec, key,
+    DirectoryRow, EntryRef, ExtentRow, FileData, InodeBody, InodeRow, LinkRow, Outcome, Ownership, Page, Right, Row,
+    Rows, View, ViewError, codec, key,
 };
 use crate::rules::access::{self, Caller};
 use crate::rules::home::InodeLocation;
@@ -40,8 +40,8 @@ impl<V> std::fmt::Debug for SnapshotView<'_, V> {
 impl<'a, V: View> SnapshotView<'a, V> {
     /// Opens a snapshot for a caller who may search its directory at present. Queries check the past rights below it.
     pub fn open(view: &'a V, caller: Caller<'_>, directory: InodeId, snapshot: SnapshotId) -> Outcome<Self> {
-        let row = snapshots::need(view, directory, snapshot)?;
-        caller.check_way(view, directory)?;
+        let row = snapshots::require(view, directory, snapshot)?;
+        caller.check_ancestors(view, directory)?;
         Ok(Self { past: Past::new(view, directory, snapshot), top: row.top, listable: RefCell::default() })
     }
 
@@ -83,7 +83,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
         let mut names = vec![slot.name.clone()];
         let mut at = slot.directory;
         while at != self.top.inode {
-            let row: DirectoryRow = self.past.need(&key::directory(at))?;
+            let row: DirectoryRow = self.past.require(&key::directory(at))?;
             names.push(row.name);
             at = row.parent;
         }
@@ -95,7 +95,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
     ///
     /// The error names the topmost directory that fails, so it reveals no name.
     pub(crate) fn check_listable(&self, caller: Caller<'_>, directory: InodeId) -> Outcome<()> {
-        if caller.is_unlimited() {
+        if caller.is_superuser() {
             return Ok(());
         }
         let mut passed = Vec::new();
@@ -116,7 +116,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
             self.listable.borrow_mut().extend(passed);
             return Ok(());
         };
-        let DirectoryRow { parent, name, .. } = self.need(&key::directory(row.inode))?;
+        let DirectoryRow { parent, name, .. } = self.require(&key::directory(row.inode))?;
         let below = self.relative_path(&EntryRef { directory: parent, name })?;
         let top = resolve::path_of(self.past.present(), self.top.inode)?;
         let place = || format!("{}/{}", top.trim_end_matches('/'), String::from_utf8_lossy(&below));
@@ -142,7 +142,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
             _ if self.past.contains_directory(inode)? => return self.past.get(&key::directory(inode)),
             _ => return Ok(None),
         };
-        let top: DirectoryRow = self.past.need(&key::directory(self.top.inode))?;
+        let top: DirectoryRow = self.past.require(&key::directory(self.top.inode))?;
         Ok(Some(codec::encode(&DirectoryRow { parent: slot.directory, name: slot.name, ..top })))
     }
 
@@ -151,7 +151,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
         Ok(if slot == self.top_slot() {
             Some(codec::encode(&self.top))
         } else if slot == EntryRef::root() {
-            Some(codec::encode(&InodeRow::new(InodeId::ROOT, ROOT_OWNERSHIP, Timestamp::EPOCH, Body::Directory)))
+            Some(codec::encode(&InodeRow::new(InodeId::ROOT, ROOT_OWNERSHIP, Timestamp::EPOCH, InodeBody::Directory)))
         } else if self.past.contains_directory(slot.directory)? {
             self.past.get(key)?
         } else {
@@ -165,10 +165,10 @@ impl<'a, V: View> SnapshotView<'a, V> {
         if extent.length != ByteSize::ZERO {
             return Ok(Some((key, value)));
         }
-        let (_, row) = InodeLocation::need(self, key::owner_of(&key)?)?;
-        let file = row.need_file()?;
+        let (_, row) = InodeLocation::require(self, key::owner_of(&key)?)?;
+        let file = row.require_file()?;
         let length = ByteSize::new(file.length.get().saturating_sub(key::offset_of(&key)?));
-        let is_visible = length > ByteSize::ZERO && matches!(file.data, Data::Blocks { .. });
+        let is_visible = length > ByteSize::ZERO && matches!(file.data, FileData::Blocks { .. });
         Ok(is_visible.then(|| (key, codec::encode(&ExtentRow { length, ..extent }))))
     }
 }

@@ -6,12 +6,12 @@ use types::versioning::{ObjectLock, Retention, Versioning};
 use types::{InodeId, Timestamp, VersionId};
 
 use crate::model::{
-    Body, BucketRow, Data, DirectoryProtection, DirectoryRow, EntryRef, Error, FileVersion, InodeRow, LockChange,
-    ObjectVersion, Outcome, PORTABLE_VERSIONS, QueryError, Rows, UsageChange, VersionError, VersionRow, View,
-    ViewError, key,
+    BucketRow, DirectoryProtection, DirectoryRow, EntryRef, Error, FileData, FileVersion, InodeBody, InodeRow,
+    LockChange, ObjectVersion, Outcome, PORTABLE_VERSIONS, QueryError, Rows, UsageChange, VersionError, VersionRow,
+    View, ViewError, key,
 };
 use crate::rules::accounting::{self, EntryCountChange};
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, StoredVersion, lock, noncurrent_slot};
 use crate::rules::{names, open_for_writing, protection, trash, tree, upload, xattr};
@@ -31,7 +31,7 @@ pub(crate) fn versioning_of<V: View>(
 pub(crate) fn put<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     row: &mut InodeRow,
     requested: Option<ObjectLock>,
 ) -> Outcome<Option<ObjectVersion>> {
@@ -58,7 +58,7 @@ pub(crate) fn put<V: View>(
 pub(crate) fn delete_current<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     found: Option<(EntryRef, InodeRow)>,
     keep: Duration,
 ) -> Outcome<Option<ObjectVersion>> {
@@ -69,7 +69,7 @@ pub(crate) fn delete_current<V: View>(
     let place = key.place(bucket);
     tree::check_remove(txn, &place, &slot, &row)?;
     if txn.rows.directory_of(&row)?.is_some_and(|directory| directory.usage.entries > 0) {
-        // The object of the directory goes, the objects in it stay.
+        // Delete the directory's own object, but keep the objects in it.
         bucket::set_implicit(txn, row.inode, true)?;
     } else {
         trash::soft_delete(txn, &place, &slot, row, false, keep)?;
@@ -81,7 +81,7 @@ pub(crate) fn delete_current<V: View>(
 fn add_marker<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     versioning: Versioning,
 ) -> Outcome<Option<ObjectVersion>> {
     match upload::check_put(&txn.rows, txn.caller, bucket, key) {
@@ -107,7 +107,7 @@ fn add_marker<V: View>(
 pub(crate) fn delete_version<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     (mut all, found): (KeyVersions, StoredVersion),
     bypass_governance: bool,
 ) -> Outcome<()> {
@@ -137,7 +137,7 @@ fn supersede<V: View>(
     all: &mut KeyVersions,
     versioning: Versioning,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<()> {
     if let Some((slot, row)) = &all.current {
         check_own(txn, bucket.inode, slot, key)?;
@@ -178,7 +178,12 @@ pub(super) fn add_row<V: View>(
 }
 
 /// Moves the newest noncurrent version back to the path of its key, unless a marker hides it.
-fn promote<V: View>(txn: &mut Transaction<'_, V>, bucket: &BucketRow, key: &Key, all: &mut KeyVersions) -> Outcome<()> {
+fn promote<V: View>(
+    txn: &mut Transaction<'_, V>,
+    bucket: &BucketRow,
+    key: &ObjectKey,
+    all: &mut KeyVersions,
+) -> Outcome<()> {
     let Some(StoredVersion { file: Some((from, mut row)), history: Some((id, _)), .. }) = all.latest(&txn.rows)? else {
         return Ok(());
     };
@@ -216,7 +221,7 @@ pub(super) fn remove<V: View>(
     if found.history.is_none() && row.version.is_some() {
         count_version(txn, slot.directory, -1)?;
     }
-    let usage = names::drop_one(txn, slot, row)?;
+    let usage = names::unlink(txn, slot, row)?;
     txn.remove(key::entry(slot.directory, &slot.name));
     Ok(accounting::account(txn, slot.directory, listed(slot, EntryCountChange::removed(&row.body)), usage.negated())?)
 }
@@ -235,7 +240,7 @@ pub(super) fn seal<V: View>(
     let mut sealed = row.clone();
     if row.names.is_some() {
         sealed = copy(txn, &row)?;
-        let change = UsageChange::between(names::drop_one(txn, slot, &row)?, UsageChange::of_one(&sealed.body));
+        let change = UsageChange::between(names::unlink(txn, slot, &row)?, UsageChange::of_inode(&sealed.body));
         txn.put_link(sealed.inode, slot.directory, &slot.name);
         accounting::account(txn, slot.directory, EntryCountChange::TOUCHED, change)?;
     }
@@ -253,10 +258,10 @@ pub(super) fn copy<V: View>(txn: &mut Transaction<'_, V>, original: &InodeRow) -
         xattr::put(txn, &mut row, &attribute.name, &value);
     }
     let inode = row.inode;
-    if let Body::File(file) = &mut row.body {
+    if let InodeBody::File(file) = &mut row.body {
         let range = (0, file.length.get());
-        let wanted = file.wanted();
-        if let Data::Blocks { extents, .. } = &mut file.data {
+        let wanted = file.requirements();
+        if let FileData::Blocks { extents, .. } = &mut file.data {
             let found = upload::extents_to_share(&txn.rows, original.inode, range)?;
             *extents = upload::share(txn, found, 0, inode, wanted)?;
         }
@@ -276,7 +281,7 @@ pub(super) fn relocate<V: View>(
     accounting::account(txn, to.directory, listed(to, EntryCountChange::added(&row.body)), usage)
 }
 
-/// A noncurrent version is not among the entries of its directory.
+/// Returns `change`, or no change for a noncurrent version, which does not count as an entry of its directory.
 fn listed(slot: &EntryRef, change: EntryCountChange) -> EntryCountChange {
     if key::is_noncurrent_name(&slot.name) { EntryCountChange::SAME } else { change }
 }
@@ -289,7 +294,7 @@ pub(super) fn count_version<V: View>(
 ) -> Result<(), ViewError> {
     let mut at = directory;
     loop {
-        let mut row: DirectoryRow = txn.rows.need(&key::directory(at))?;
+        let mut row: DirectoryRow = txn.rows.require(&key::directory(at))?;
         let protection = row.protection();
         if protection.versioning.is_some() {
             return Ok(());
@@ -306,7 +311,7 @@ pub(super) fn check_own<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: InodeId,
     slot: &EntryRef,
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<()> {
     if protection::versioned_directory(&txn.rows, slot.directory)? != Some(bucket) {
         return Err(VersionError::InNestedBucket { place: key.show() }.into());
@@ -316,7 +321,7 @@ pub(super) fn check_own<V: View>(
 }
 
 /// Refuses a file that is open for writing.
-pub(super) fn check_closed<V: View>(txn: &Transaction<'_, V>, row: &InodeRow, key: &Key) -> Outcome<()> {
+pub(super) fn check_closed<V: View>(txn: &Transaction<'_, V>, row: &InodeRow, key: &ObjectKey) -> Outcome<()> {
     match open_for_writing::by(&txn.rows, row)? {
         Some(holder) => Err(Error::LeaseHeld { place: key.show(), holder, soft_limit: None }.into()),
         None => Ok(()),
@@ -337,7 +342,7 @@ pub(super) fn next_id<V: View>(txn: &mut Transaction<'_, V>, bucket: InodeId) ->
     if txn.level() < PORTABLE_VERSIONS {
         return Ok(VersionId::new(txn.next_inode().get()));
     }
-    let last = txn.rows.need::<DirectoryRow>(&key::directory(bucket))?.protection().last_version;
+    let last = txn.rows.require::<DirectoryRow>(&key::directory(bucket))?.protection().last_version;
     // The ids of lower levels are inode numbers.
     let least = last.map_or(0, |last| last.get() + 1).max(txn.system.next_inode.get());
     let id = VersionId::new(least.max(txn.now.nanos()));
@@ -351,7 +356,7 @@ pub(super) fn record_id<V: View>(
     bucket: InodeId,
     id: VersionId,
 ) -> Result<(), ViewError> {
-    let mut row: DirectoryRow = txn.rows.need(&key::directory(bucket))?;
+    let mut row: DirectoryRow = txn.rows.require(&key::directory(bucket))?;
     let protection = row.protection();
     row.set_protection(DirectoryProtection { last_version: protection.last_version.max(Some(id)), ..protection });
     txn.put_directory(bucket, &row);
@@ -362,7 +367,7 @@ pub(super) fn record_id<V: View>(
 pub(crate) fn change_lock<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     (mut all, found): (KeyVersions, StoredVersion),
     change: LockChange,
 ) -> Outcome<()> {

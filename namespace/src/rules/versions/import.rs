@@ -7,12 +7,12 @@ use types::versioning::{ObjectLock, RetentionMode, Versioning};
 use types::{InodeId, Timestamp, VersionId};
 
 use crate::model::{
-    Body, BucketLayout, BucketRow, DirectoryRow, EntryRef, Error, FileVersion, InodeRow, Outcome, QueryError, Rows,
-    UsageChange, VersionError, VersionRow, View, Where, key, path,
+    BucketLayout, BucketRow, DirectoryRow, EntryRef, Error, FileVersion, InodeBody, InodeRow, Outcome, QueryError,
+    Rows, UsageChange, VersionError, VersionRow, View, Where, key, path,
 };
 use crate::rules::access::Caller;
 use crate::rules::accounting::{self, EntryCountChange};
-use crate::rules::bucket::Key;
+use crate::rules::bucket::ObjectKey;
 use crate::rules::key_end::KeyEnd;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, StoredVersion, changes, lock};
@@ -40,7 +40,7 @@ impl BucketDirectory {
     /// Finds a bucket for its owner or the superuser.
     pub(crate) fn of_owner(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Outcome<Self> {
         let bucket = Self::load(view, inode)?;
-        caller.check_way(view, inode)?;
+        caller.check_ancestors(view, inode)?;
         versions::check_bucket_owner(view, caller, inode, &bucket.place)?;
         Ok(bucket)
     }
@@ -50,20 +50,20 @@ impl BucketDirectory {
     }
 
     pub(crate) fn versions_of(&self, view: &impl View, caller: Caller<'_>, key: &[u8]) -> Outcome<KeyVersions> {
-        KeyVersions::load(view, caller, &self.row, &Key::parse(&self.place, key)?)
+        KeyVersions::load(view, caller, &self.row, &ObjectKey::parse(&self.place, key)?)
     }
 }
 
 /// A key that the caller may replace.
 pub(crate) struct TransferredKey {
     bucket: BucketDirectory,
-    key: Key,
+    key: ObjectKey,
     all: KeyVersions,
 }
 
 impl TransferredKey {
     pub(crate) fn open<V: View>(txn: &mut Transaction<'_, V>, bucket: BucketDirectory, key: &[u8]) -> Outcome<Self> {
-        let key = Key::parse(&bucket.place, key)?;
+        let key = ObjectKey::parse(&bucket.place, key)?;
         if key.is_directory {
             return Err(Error::IsDirectory { place: key.show() }.into());
         }
@@ -81,14 +81,14 @@ impl TransferredKey {
     /// Finds the key of a file. Returns `None` if it does not lie in a bucket with versioning.
     pub(crate) fn of_file<V: View>(txn: &mut Transaction<'_, V>, place: &Where) -> Outcome<Option<Self>> {
         let (slot, row) = resolve::find(&txn.rows, txn.caller, place)?;
-        if row.body == Body::Directory || key::is_noncurrent_name(&slot.name) {
+        if row.body == InodeBody::Directory || key::is_noncurrent_name(&slot.name) {
             return Err(Error::NotAFile { place: path::show(place) }.into());
         }
         let Some(bucket) = protection::versioned_directory(&txn.rows, slot.directory)? else { return Ok(None) };
         let mut names = vec![slot.name];
         let mut at = slot.directory;
         while at != bucket {
-            let directory: DirectoryRow = txn.rows.need(&key::directory(at))?;
+            let directory: DirectoryRow = txn.rows.require(&key::directory(at))?;
             names.push(directory.name);
             at = directory.parent;
         }
@@ -108,7 +108,7 @@ impl TransferredKey {
         let history_slot = changes::add_row(txn, &self.all, version.id, &kept, txn.now);
         txn.put_entry(history_slot.directory, &history_slot.name, &kept);
         txn.put_link(kept.inode, history_slot.directory, &history_slot.name);
-        accounting::account_change(txn, self.all.bucket, UsageChange::of_one(&kept.body))?;
+        accounting::account_change(txn, self.all.bucket, UsageChange::of_inode(&kept.body))?;
         if version.is_null {
             changes::set_null(txn, &mut self.all, Some(version.id));
         }
@@ -267,7 +267,7 @@ impl TransferredKey {
             return Err(versions::not_found(&self.key).into());
         };
         changes::check_closed(txn, &file, &self.key)?;
-        let dropped = names::drop_one(txn, &slot, &file)?;
+        let dropped = names::unlink(txn, &slot, &file)?;
         txn.remove(key::entry(from.directory, &from.name));
         txn.remove(key::version(self.all.bucket, &self.all.key, id));
         if self.all.null == Some(id) {
@@ -291,7 +291,7 @@ impl TransferredKey {
     ) -> Outcome<InodeRow> {
         let (slot, mut row) = resolve::find(&txn.rows, txn.caller, place)?;
         let is_current = self.all.current.as_ref().is_some_and(|(current, _)| *current == slot);
-        if row.body == Body::Directory || row.names.is_some() || row.version.is_some() || is_current {
+        if row.body == InodeBody::Directory || row.names.is_some() || row.version.is_some() || is_current {
             return Err(self.refusal("its content must be a separate, ordinary file with one name"));
         }
         txn.caller.check_owner(&row, || path::show(place))?;

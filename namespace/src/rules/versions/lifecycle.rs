@@ -13,7 +13,7 @@ use crate::model::{
     BucketRow, ExpiredObject, LifecycleRow, Outcome, QueryError, Rows, UploadRow, View, ViewError, codec, key,
 };
 use crate::rules::access::Caller;
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_listing::KeyQuery;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::listing::{self, VersionItem};
@@ -53,7 +53,13 @@ impl BucketRules {
     }
 
     /// Returns the action that is due for a version. A removal takes precedence.
-    fn due_action(&self, view: &impl View, key: &Key, id: VersionId, now: Timestamp) -> Outcome<Option<DueAction>> {
+    fn due_action(
+        &self,
+        view: &impl View,
+        key: &ObjectKey,
+        id: VersionId,
+        now: Timestamp,
+    ) -> Outcome<Option<DueAction>> {
         let all = KeyVersions::load(view, Caller::SYSTEM, &self.bucket, key)?;
         let Some(found) = all.find(view, id)? else { return Ok(None) };
         let mut length = 0;
@@ -136,7 +142,7 @@ impl BucketRules {
                 upload::end(txn, row_key, *id)?;
             }
             ExpiredObject::Version { key, version } => {
-                let key = Key::parse(&self.name, key)?;
+                let key = ObjectKey::parse(&self.name, key)?;
                 let Some(DueAction::Removal(expired)) = self.due_action(&txn.rows, &key, *version, txn.now)? else {
                     return Ok(false);
                 };
@@ -147,7 +153,7 @@ impl BucketRules {
                 }
             }
             ExpiredObject::Class { key, version, offset } => {
-                let due = self.due_action(&txn.rows, &Key::parse(&self.name, key)?, *version, txn.now)?;
+                let due = self.due_action(&txn.rows, &ObjectKey::parse(&self.name, key)?, *version, txn.now)?;
                 let Some(DueAction::Transition(transition)) = due else { return Ok(false) };
                 return Ok(transition.apply(txn, *offset)?);
             }
@@ -223,7 +229,7 @@ impl LifecycleWalk {
         now: Timestamp,
     ) -> Outcome<Option<ExpiredObject>> {
         let Some(rules) = BucketRules::load_active(view, &self.bucket)? else { return Ok(None) };
-        let due = rules.due_action(view, &Key::parse(&rules.name, &key)?, version, now)?;
+        let due = rules.due_action(view, &ObjectKey::parse(&rules.name, &key)?, version, now)?;
         let Some(DueAction::Transition(transition)) = due else { return Ok(None) };
         let page = transition.next_page(view, last)?;
         if page.offset == last {
@@ -249,7 +255,7 @@ impl LifecycleWalk {
         for item in page.items {
             let VersionItem::Version { key, version, .. } = item else { continue };
             // A path can be too long for a key.
-            let Ok(parsed) = Key::parse(&rules.name, &key) else { continue };
+            let Ok(parsed) = ObjectKey::parse(&rules.name, &key) else { continue };
             match rules.due_action(view, &parsed, version.id, now)? {
                 None => {}
                 Some(DueAction::Removal(_)) => expired.push(ExpiredObject::Version { key, version: version.id }),

@@ -8,14 +8,14 @@ use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
 use types::{ByteSize, InodeId, VersionId};
 
-use crate::model::key::Range;
+use crate::model::key::KeyRange;
 use crate::model::{BucketRow, ObjectVersion, Outcome, QueryError, Row, Rows, View, ViewError, codec, key};
 use crate::rules::access::Caller;
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_listing::{self, KeyItem, KeyQuery, MAX_KEYS};
 use crate::rules::versions::{self, KeyVersions};
 
-/// Version rows that are read at a time. A common prefix wastes the rest of a page.
+/// The number of version rows in one read. A common prefix wastes the rest of a page.
 const PAGE: usize = 128;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,14 +81,14 @@ struct VersionMerge<'a, V> {
     bucket: InodeId,
     query: &'a KeyQuery<'a>,
     /// The version rows that are not in `rows` yet.
-    range: Range,
+    range: KeyRange,
     rows: VecDeque<Row>,
     items: Vec<VersionItem>,
     max: usize,
 }
 
 impl<V: View> VersionMerge<'_, V> {
-    /// One item more than a page shows that another page follows.
+    /// Returns whether there are more items than fit in a page, which proves that another page follows.
     fn is_full(&self) -> bool {
         self.items.len() > self.max
     }
@@ -109,7 +109,7 @@ impl<V: View> VersionMerge<'_, V> {
         let query = self.query;
         let Some((row_key, _)) = self.peek()? else { return Ok(None) };
         let (key, _) = key::version_of(row_key)?;
-        Ok(Some(query.rolled_up(key).unwrap_or(key).to_vec()))
+        Ok(Some(query.common_prefix(key).unwrap_or(key).to_vec()))
     }
 
     fn add_object(&mut self, object: KeyItem) -> Result<(), ViewError> {
@@ -131,7 +131,7 @@ impl<V: View> VersionMerge<'_, V> {
     }
 
     fn add_history(&mut self, key: Vec<u8>) -> Result<(), ViewError> {
-        match self.query.rolled_up(&key) {
+        match self.query.common_prefix(&key) {
             Some(_) => self.add_prefix(key),
             None => self.add_rows(&key, None)?,
         }
@@ -161,8 +161,8 @@ impl<V: View> VersionMerge<'_, V> {
                 null = Some(codec::decode(&row_key, &value)?).filter(|_| current != Some(VersionId::NULL));
                 continue;
             };
-            let shown = if null == Some(id) { VersionId::NULL } else { id };
-            let found = versions::from_history(self.view, self.bucket, (id, row), shown, is_latest)?;
+            let listed_id = if null == Some(id) { VersionId::NULL } else { id };
+            let found = versions::from_history(self.view, self.bucket, (id, row), listed_id, is_latest)?;
             self.add_version(key, &found)?;
             is_latest = false;
         }
@@ -182,14 +182,18 @@ impl<V: View> VersionMerge<'_, V> {
     }
 
     /// Adds the versions of the key `query.after` that are older than `after`, which may have been deleted since.
+    ///
+    /// Must run before the merge, which starts after this key. Items are appended, so the steps go from newest to oldest.
     fn resume_key(&mut self, caller: Caller<'_>, (bucket, name): (&BucketRow, &str), after: VersionId) -> Outcome<()> {
         let query = self.query;
-        let is_listed = query.after.starts_with(query.prefix) && query.rolled_up(query.after).is_none();
-        let Some(key) = Key::parse(name, query.after).ok().filter(|_| is_listed) else { return Ok(()) };
+        // 1. A marker that is invalid, outside the prefix or inside a common prefix has no versions in this listing.
+        let is_listed = query.after.starts_with(query.prefix) && query.common_prefix(query.after).is_none();
+        let Some(key) = ObjectKey::parse(name, query.after).ok().filter(|_| is_listed) else { return Ok(()) };
         let all = KeyVersions::load(self.view, caller, bucket, &key)?;
         let own_id =
             |found: &versions::StoredVersion| found.file.as_ref()?.1.version.as_ref().map(|version| version.id);
-        // Without the null version its position is unknown. To repeat versions is better than to omit some.
+        // 2. Translate `after` into the id that orders it. A deleted id is still a valid bound. A deleted null version has
+        //    no known position, so the key starts over: repeating versions is better than omitting some.
         let bound = match all.find(self.view, after)? {
             Some(found) => found.history.map(|(id, _)| id).or_else(|| own_id(&found)),
             None => Some(after).filter(|after| *after != VersionId::NULL),
@@ -198,12 +202,15 @@ impl<V: View> VersionMerge<'_, V> {
         if let Some(bound) = bound {
             range = range.after(key::version(self.bucket, &all.key, bound));
         }
+        // 3. If newer versions were deleted since the last page, one that was not listed yet may have become current.
+        //    It has no history row any more, and it is newer than all that do, so it is added before them.
         let latest = all.latest(self.view)?;
         if let Some(promoted) = latest.as_ref().filter(|latest| latest.history.is_none())
             && own_id(promoted).is_some_and(|id| bound.is_none_or(|bound| id < bound))
         {
             self.add_version(&all.key, promoted)?;
         }
+        // 4. Add the history below the bound. The extra row lets `is_full` detect that another page follows.
         let newest = latest.and_then(|latest| latest.history).map(|(id, _)| id);
         for (row_key, value) in self.view.page(&range, self.max + 1)? {
             if let Some((id, row)) = versions::history_row(&row_key, &value)? {

@@ -4,7 +4,7 @@ use types::Timestamp;
 use types::versioning::{ObjectLock, Retention, RetentionMode, Versioning};
 
 use crate::model::{BucketRow, Outcome, VersionError, View};
-use crate::rules::bucket::Key;
+use crate::rules::bucket::ObjectKey;
 use crate::rules::transaction::Transaction;
 use crate::rules::versions;
 
@@ -13,7 +13,7 @@ pub(super) fn of_new_version(
     now: Timestamp,
     versioning: Option<Versioning>,
     requested: Option<ObjectLock>,
-    key: &Key,
+    key: &ObjectKey,
 ) -> Outcome<ObjectLock> {
     let mut lock = requested.unwrap_or_default();
     let Some(Versioning::Locking { default }) = versioning else {
@@ -30,7 +30,7 @@ pub(super) fn of_new_version(
 pub(super) fn check_deletion<V: View>(
     txn: &Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     lock: ObjectLock,
     bypass_governance: bool,
 ) -> Outcome<()> {
@@ -49,7 +49,7 @@ pub(super) fn is_locked(lock: ObjectLock, now: Timestamp) -> bool {
 pub(super) fn check_release<V: View>(
     txn: &Transaction<'_, V>,
     bucket: &BucketRow,
-    key: &Key,
+    key: &ObjectKey,
     retention: Option<Retention>,
     bypass_governance: bool,
 ) -> Outcome<()> {
@@ -62,13 +62,13 @@ pub(super) fn check_release<V: View>(
     }
 }
 
-pub(super) fn check_future(now: Timestamp, retention: Option<Retention>, key: &Key) -> Result<(), VersionError> {
+pub(super) fn check_future(now: Timestamp, retention: Option<Retention>, key: &ObjectKey) -> Result<(), VersionError> {
     match retention {
         Some(retention) if retention.until <= now => Err(VersionError::RetentionInPast { place: key.show() }),
         Some(_) | None => Ok(()),
     }
 }
 
-pub(crate) fn no_object_lock(key: &Key) -> VersionError {
+pub(crate) fn no_object_lock(key: &ObjectKey) -> VersionError {
     VersionError::NoObjectLock { bucket: key.bucket().to_owned() }
 }

@@ -5,9 +5,9 @@
 use types::InodeId;
 
 use crate::model::limits::MAX_SEALED;
-use crate::model::{Body, BucketRow, InodeRow, Outcome, Rows, SealingProgress, View, ViewError, codec, key, rows};
+use crate::model::{BucketRow, InodeBody, InodeRow, Outcome, Rows, SealingProgress, View, ViewError, codec, key, rows};
 use crate::rules::access::Caller;
-use crate::rules::bucket::{self, Key};
+use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_listing::{self, KeyQuery};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{KeyVersions, changes};
@@ -28,7 +28,7 @@ pub(crate) fn step<V: View>(txn: &mut Transaction<'_, V>, name: &str, mut bucket
     let query = KeyQuery { prefix: b"", delimiter: b"", after: &after, max: MAX_SEALED };
     let page = key_listing::list(&txn.rows, Caller::SYSTEM, name, &query)?;
     // S3 could never delete a version whose path is not a valid key.
-    for key in page.items.iter().filter_map(|item| Key::parse(name, item.key()).ok()) {
+    for key in page.items.iter().filter_map(|item| ObjectKey::parse(name, item.key()).ok()) {
         let mut all = KeyVersions::load(&txn.rows, Caller::SYSTEM, &bucket, &key)?;
         if let Some((slot, row)) = all.current.take()
             && is_older_object(&txn.rows, &row, next_inode)?
@@ -45,12 +45,12 @@ pub(crate) fn step<V: View>(txn: &mut Transaction<'_, V>, name: &str, mut bucket
 
 /// Files that are being written, or that have hard links, belong to another interface and stay ordinary files.
 fn is_older_object(view: &impl View, row: &InodeRow, next_inode: InodeId) -> Result<bool, ViewError> {
-    let is_plain_file = matches!(row.body, Body::File(_)) && row.version.is_none() && row.names.is_none();
+    let is_plain_file = matches!(row.body, InodeBody::File(_)) && row.version.is_none() && row.names.is_none();
     if !is_plain_file || row.inode >= next_inode || open_for_writing::by(view, row)?.is_some() {
         return Ok(false);
     }
     // A handle that is not marked as writable may still belong to a writer, unless only S3 has ever written the file.
-    Ok(bucket::is_as_given(row)? || !rows::is_open(view, row.inode)?)
+    Ok(bucket::has_original_content(row)? || !rows::is_open(view, row.inode)?)
 }
 
 /// Returns the names of the buckets in which objects remain to be sealed.

@@ -8,7 +8,7 @@ use types::{InodeId, Timestamp};
 
 use crate::model::class::ClassTable;
 use crate::model::limits::MAX_RECLASSIFIED;
-use crate::model::{Body, Rows, View, ViewError};
+use crate::model::{InodeBody, Rows, View, ViewError};
 use crate::rules::classes;
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
@@ -38,7 +38,7 @@ impl DueTransition {
         now: Timestamp,
     ) -> Result<Option<Self>, ViewError> {
         let Some((_, row)) = &found.file else { return Ok(None) };
-        let Body::File(file) = &row.body else { return Ok(None) };
+        let InodeBody::File(file) = &row.body else { return Ok(None) };
         if rules.iter().all(|rule| rule.transitions.is_empty()) {
             return Ok(None);
         }
@@ -79,7 +79,7 @@ impl DueTransition {
             classes::change_blocks(txn, extents.iter().map(|extent| extent.block), Some(self.class))?;
             return Ok(false);
         }
-        let (home, mut row) = InodeLocation::need(&txn.rows, self.inode)?;
+        let (home, mut row) = InodeLocation::require(&txn.rows, self.inode)?;
         classes::change_file(txn, (&home, &mut row), Some(self.class), (offset, MAX_RECLASSIFIED))?;
         Ok(true)
     }

@@ -1,4 +1,4 @@
-//! Claims about background tasks that operators pause.
+//! Tests of pausing and resuming background tasks.
 
 use types::{ClusterLevel, Timestamp};
 
@@ -7,8 +7,8 @@ use crate::command::PauseTask;
 use crate::model::background_task::{BackgroundTask, PausedTask, paused};
 
 #[test]
-fn a_task_is_paused_once_and_until_it_is_resumed() {
-    let mut cluster = Cluster::formatted();
+fn task_stays_paused_until_resumed() {
+    let mut cluster = TestNamespace::formatted();
     let pause = |task, paused, by: &str| Command::from(PauseTask { task, paused, by: by.to_owned() });
     assert_eq!(pause(BackgroundTask::Repair, true, "ann").since(), ClusterLevel::new(2));
     for (task, by) in [(BackgroundTask::Trash, "ann"), (BackgroundTask::Repair, "bob"), (BackgroundTask::Trash, "eve")]

@@ -34,27 +34,27 @@ fn set_policy(path: &str, class: Option<ClassId>) -> SetDirectoryPolicy {
 }
 
 /// Returns a cluster of the highest level with the class `WARM`.
-fn with_classes() -> (Cluster, SessionId) {
-    let mut cluster = Cluster::formatted();
+fn with_classes() -> (TestNamespace, SessionId) {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
     cluster.run(define("WARM", &["ssd", "1d=hdd:6+3"])).expect("defined");
     let session = cluster.open_session();
     (cluster, session)
 }
 
-fn table(cluster: &Cluster) -> ClassTable {
+fn table(cluster: &TestNamespace) -> ClassTable {
     invariants::check(&cluster.state);
     ClassTable::load(&cluster.state).expect("readable")
 }
 
-fn new_block(cluster: &mut Cluster, session: SessionId, length: u64) -> BlockDone {
+fn new_block(cluster: &mut TestNamespace, session: SessionId, length: u64) -> BlockDone {
     let reply = cluster.by(session, AllocateBlocks { wanted: 3, targets: vec![locations(&[1, 2, 3])] });
     let Ok(Reply::Blocks { blocks }) = reply else { panic!("{reply:?}") };
     done(blocks[0].block, length, &[1, 2, 3])
 }
 
 /// Creates a file of `count` blocks of two bytes.
-fn put_file(cluster: &mut Cluster, session: SessionId, path: &str, class: Option<ClassId>, count: usize) {
+fn put_file(cluster: &mut TestNamespace, session: SessionId, path: &str, class: Option<ClassId>, count: usize) {
     let blocks = (0..count).map(|_| new_block(cluster, session, 2)).collect();
     let destination = to(path);
     let layout = Layout { class, ..LAYOUT };
@@ -62,7 +62,7 @@ fn put_file(cluster: &mut Cluster, session: SessionId, path: &str, class: Option
     cluster.by(session, put).expect("created");
 }
 
-fn append_block(cluster: &mut Cluster, session: SessionId, path: &str) {
+fn append_block(cluster: &mut TestNamespace, session: SessionId, path: &str) {
     let done = new_block(cluster, session, 2);
     let edit = Edit::Block { offset: 0, length: done.length, block: done.block, block_offset: BlockOffset::ZERO };
     let place = at(path);
@@ -73,7 +73,7 @@ fn append_block(cluster: &mut Cluster, session: SessionId, path: &str) {
 }
 
 /// Returns the rows of the committed blocks of a file, from all pages.
-fn rows(cluster: &Cluster, path: &str) -> Vec<BlockRow> {
+fn rows(cluster: &TestNamespace, path: &str) -> Vec<BlockRow> {
     invariants::check(&cluster.state);
     let mut rows = Vec::new();
     let mut next = Some(0);
@@ -85,7 +85,7 @@ fn rows(cluster: &Cluster, path: &str) -> Vec<BlockRow> {
     rows
 }
 
-fn block_classes(cluster: &Cluster, path: &str) -> Vec<Option<ClassId>> {
+fn block_classes(cluster: &TestNamespace, path: &str) -> Vec<Option<ClassId>> {
     rows(cluster, path).iter().map(|row| row.class).collect()
 }
 
@@ -95,7 +95,7 @@ fn next_offset(reply: Result<Reply, Error>) -> Option<u64> {
 }
 
 /// Joins the first `count` extents of a file with blocks of two bytes.
-fn join(cluster: &mut Cluster, session: SessionId, path: &str, count: usize) {
+fn join(cluster: &mut TestNamespace, session: SessionId, path: &str, count: usize) {
     let inode = cluster.stat(path).inode;
     let extents = query::all_extents(&cluster.state, None, 100).expect("readable").into_iter();
     let pieces = extents.filter(|(owner, _)| *owner == inode).map(|(_, piece)| piece).take(count).collect();
@@ -169,7 +169,7 @@ fn written_blocks_get_the_class_of_their_file_and_a_commit_time() {
     let created = cluster.by(session, Create { destination: Some(to("/stream")), ownership: OWNER, layout, targets });
     let Ok(Reply::Created { attributes, block: Some(new) }) = created else { panic!("{created:?}") };
     assert_eq!((attributes.class, rows(&cluster, "/stream")), (WARM, Vec::new()));
-    let check = |cluster: &Cluster, path| {
+    let check = |cluster: &TestNamespace, path| {
         let last = rows(cluster, path).pop().expect("a block");
         assert_eq!((last.class, last.committed_at), (WARM, Some(Timestamp::from_nanos(cluster.clock))), "{path}");
     };
@@ -183,7 +183,7 @@ fn written_blocks_get_the_class_of_their_file_and_a_commit_time() {
 
 #[test]
 fn blocks_of_an_earlier_level_count_as_old() {
-    let mut cluster = Cluster::formatted();
+    let mut cluster = TestNamespace::formatted();
     cluster.run(SetLevel { level: ClusterLevel::new(2) }).expect("raised");
     let session = cluster.open_session();
     cluster.write(session, "/f");
@@ -299,9 +299,9 @@ fn new_files_inherit_the_class_of_the_nearest_directory() {
     for setting in [DirectorySetting::Replication { count: Some(2) }, spread] {
         cluster.run(SetDirectoryPolicy { place: at("/a/b"), setting }).expect("set");
     }
-    let inherited = |cluster: &Cluster| {
-        let aim = IntendedPath::Place(at("/a/b/f"));
-        directory_policy::of_new_file(&cluster.state, Caller::SYSTEM, &aim).expect("readable").class
+    let inherited = |cluster: &TestNamespace| {
+        let target = IntendedPath::Place(at("/a/b/f"));
+        directory_policy::of_new_file(&cluster.state, Caller::SYSTEM, &target).expect("readable").class
     };
     cluster.run(set_policy("/", WARM)).expect("set");
     cluster.run(set_policy("/a", INFREQUENT)).expect("set");

@@ -16,13 +16,13 @@ const fn user(uid: u32) -> Principal {
 }
 
 /// A session that holds /top/held.
-struct Holder {
-    cluster: Cluster,
+struct DelegationFixture {
+    cluster: TestNamespace,
     session: SessionId,
     grant: Grant,
 }
 
-impl Cluster {
+impl TestNamespace {
     fn request_of(&mut self, session: SessionId, uid: u32, command: impl Into<Command>) -> Request {
         Request { principal: Some(user(uid)), ..self.request(Some(session), command) }
     }
@@ -34,9 +34,9 @@ impl Cluster {
     }
 }
 
-impl Holder {
+impl DelegationFixture {
     fn new() -> Self {
-        let mut cluster = Cluster::formatted();
+        let mut cluster = TestNamespace::formatted();
         for command in [mkdir("/top/held/old"), mkdir("/top/beside/in"), put(to("/top/held/file"), b"x")] {
             cluster.run(command).expect("made");
         }
@@ -80,11 +80,11 @@ impl Holder {
     }
 }
 
-/// Invariant 12.
+/// Checks invariant 12.
 #[test]
-fn a_conflicting_command_leaves_no_trace_and_is_applied_after_the_return() {
+fn conflicting_command_waits_for_delegation_return() {
     let chmod = |place| SetAttr { place, change: AttrChange { mode: Some(0o500), ..AttrChange::default() } }.into();
-    let by_number = |path, name| inode(Holder::new().cluster.stat(path).inode.get(), name);
+    let by_number = |path, name| inode(DelegationFixture::new().cluster.stat(path).inode.get(), name);
     let commands = [
         mkdir("/top/held/new"),
         Mkdir { place: by_number("/top/held/old", "deeper"), ownership: OWNER, parents: false }.into(),
@@ -97,7 +97,7 @@ fn a_conflicting_command_leaves_no_trace_and_is_applied_after_the_return() {
         SetQuota { place: at("/top"), quota: Quota { raw_bytes: Some(1), inodes: None } }.into(),
     ];
     for command in commands {
-        let mut holder = Holder::new();
+        let mut holder = DelegationFixture::new();
         let other = holder.cluster.open_session();
         let request = holder.cluster.request_of(other, 0, command);
         let applied = holder.cluster.apply(&request);
@@ -109,8 +109,8 @@ fn a_conflicting_command_leaves_no_trace_and_is_applied_after_the_return() {
 }
 
 #[test]
-fn neither_the_holder_nor_work_beside_it_waits() {
-    let Holder { mut cluster, session, .. } = Holder::new();
+fn holder_and_unrelated_paths_do_not_conflict() {
+    let DelegationFixture { mut cluster, session, .. } = DelegationFixture::new();
     let other = cluster.open_session();
     for (session, command) in
         [(session, mkdir("/top/held/new")), (other, mkdir("/top/new")), (other, delete("/top/beside"))]
@@ -121,8 +121,8 @@ fn neither_the_holder_nor_work_beside_it_waits() {
 }
 
 #[test]
-fn a_query_conflicts_if_it_looks_at_the_directory_or_into_it() {
-    let holder = Holder::new();
+fn query_of_delegated_directory_conflicts() {
+    let holder = DelegationFixture::new();
     for (path, conflicts) in [("/top/held", true), ("/top/held/absent", true), ("/top", false), ("/top/beside", false)]
     {
         for session in [None, Some(holder.session)] {
@@ -135,8 +135,8 @@ fn a_query_conflicts_if_it_looks_at_the_directory_or_into_it() {
 }
 
 #[test]
-fn changes_keep_their_numbers_and_their_times_between_grant_and_commit() {
-    let mut holder = Holder::new();
+fn deferred_changes_keep_inodes_and_clamp_times() {
+    let mut holder = DelegationFixture::new();
     let granted = holder.grant.reservation.time.nanos();
     holder.cluster.clock = granted + 99;
     let cases = [("a", 0, granted), ("b", granted + 5, granted + 5), ("c", granted + 500, granted + 100)];
@@ -152,8 +152,8 @@ fn changes_keep_their_numbers_and_their_times_between_grant_and_commit() {
 }
 
 #[test]
-fn a_batch_ends_at_the_first_change_that_its_holder_may_not_make() {
-    let holder = Holder::new();
+fn batch_stops_at_first_refused_change() {
+    let holder = DelegationFixture::new();
     let held = holder.directory();
     let beside = holder.cluster.stat("/top/beside").inode;
     let refused = [
@@ -165,7 +165,7 @@ fn a_batch_ends_at_the_first_change_that_its_holder_may_not_make() {
         (DeferredChange { principal: user(7), ..holder.mkdir(held, "no right", 1) }, Code::Denied),
     ];
     for (change, code) in refused {
-        let mut holder = Holder::new();
+        let mut holder = DelegationFixture::new();
         let last = holder.mkdir(holder.reserved(0), "last", 2);
         assert_eq!(holder.commit(vec![holder.mkdir(held, "first", 0), change, last.clone()]), (1, Some(code)));
         assert_eq!(holder.commit(vec![last]), (1, None), "it was not applied, and the delegation is still held");
@@ -173,10 +173,10 @@ fn a_batch_ends_at_the_first_change_that_its_holder_may_not_make() {
 }
 
 #[test]
-fn delegations_end_by_revocation_with_a_restore_and_with_their_session() {
-    let mut revoked = Holder::new();
-    let mut restored = Holder::new();
-    let mut closed = Holder::new();
+fn revocation_restore_and_close_end_delegations() {
+    let mut revoked = DelegationFixture::new();
+    let mut restored = DelegationFixture::new();
+    let mut closed = DelegationFixture::new();
     revoked.cluster.run(RevokeDelegations { session: revoked.session }).expect("revoked");
     restored
         .cluster
@@ -192,7 +192,7 @@ fn delegations_end_by_revocation_with_a_restore_and_with_their_session() {
 
 #[test]
 fn grants_have_limits() {
-    let Holder { mut cluster, session, .. } = Holder::new();
+    let DelegationFixture { mut cluster, session, .. } = DelegationFixture::new();
     let deep = "/d".repeat(65);
     for path in ["/tight/in", "/1", "/2", "/3", "/4", &deep] {
         cluster.run(mkdir(path)).expect("made");

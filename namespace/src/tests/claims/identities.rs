@@ -29,7 +29,7 @@ fn expel(name: &str) -> Command {
     ExpelNode { name: name.to_owned(), by: "ann".to_owned() }.into()
 }
 
-/// A datanode that says it has this id, with one disk.
+/// Returns the registration of a datanode with one disk that claims this id.
 fn register(id: u64, disk: u8, number: Option<u8>) -> Command {
     let node = NodeRow {
         id: NodeId::new(id),
@@ -65,15 +65,15 @@ fn node(name: &str, datanode: Option<u64>) -> Identity {
     Identity::Node { name: name.to_owned(), datanode: datanode.map(NodeId::new) }
 }
 
-impl Cluster {
+impl TestNamespace {
     fn identity(&self, number: u8) -> Identity {
         query::identity(&self.state, &key(number), Timestamp::from_nanos(self.clock)).expect("readable")
     }
 }
 
 #[test]
-fn an_invitation_registers_one_key_which_may_repeat_it() {
-    let mut cluster = Cluster::formatted();
+fn invitation_registers_one_key_idempotently() {
+    let mut cluster = TestNamespace::formatted();
     assert_eq!(cluster.identity(1), Identity::Unknown);
     cluster.run(invite("dn5", 1, false)).expect("invited");
     assert_eq!(cluster.identity(1), Identity::Invitation { name: "dn5".to_owned() });
@@ -90,8 +90,8 @@ fn an_invitation_registers_one_key_which_may_repeat_it() {
 }
 
 #[test]
-fn an_invitation_ends_after_its_time_and_with_the_next_one() {
-    let mut cluster = Cluster::formatted();
+fn invitation_ends_on_expiry_or_replacement() {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(invite("dn5", 1, false)).expect("invited");
     cluster.run(invite("dn5", 2, false)).expect("the first string was lost");
     assert_eq!((cluster.identity(1), code(cluster.run(join(1, 9)))), (Identity::Expired, Code::NotPermitted));
@@ -106,8 +106,8 @@ fn an_invitation_ends_after_its_time_and_with_the_next_one() {
 }
 
 #[test]
-fn a_node_that_was_installed_anew_gets_another_key_and_keeps_its_disks() {
-    let mut cluster = Cluster::formatted();
+fn reinstalled_node_gets_new_key_and_keeps_disks() {
+    let mut cluster = TestNamespace::formatted();
     assert_eq!(code(cluster.run(invite("dn5", 1, true))), Code::NotFound, "it has no key that could be replaced");
     cluster.run(invite("dn5", 1, false)).expect("invited");
     cluster.run(join(1, 2)).expect("joins");
@@ -124,8 +124,8 @@ fn a_node_that_was_installed_anew_gets_another_key_and_keeps_its_disks() {
 }
 
 #[test]
-fn a_datanode_is_what_its_key_registered_and_takes_no_disk_of_another() {
-    let mut cluster = Cluster::formatted();
+fn key_determines_datanode_and_its_disks() {
+    let mut cluster = TestNamespace::formatted();
     let nodes = [("dn1", 1), ("dn2", 2)].map(|(name, number)| NodeKey { name: name.to_owned(), key: key(number) });
     cluster.run(AdoptNodeKeys { nodes: nodes.to_vec() }).expect("adopted");
     let registered = |id| Ok(Reply::Node { node: NodeId::new(id) });
@@ -143,8 +143,8 @@ fn a_datanode_is_what_its_key_registered_and_takes_no_disk_of_another() {
 }
 
 #[test]
-fn the_first_keys_are_adopted_once() {
-    let mut cluster = Cluster::formatted();
+fn initial_keys_are_adopted_once() {
+    let mut cluster = TestNamespace::formatted();
     let adopt = |names: &[(&str, u8)]| AdoptNodeKeys {
         nodes: names.iter().map(|(name, number)| NodeKey { name: (*name).to_owned(), key: key(*number) }).collect(),
     };
@@ -165,8 +165,8 @@ fn the_first_keys_are_adopted_once() {
 }
 
 #[test]
-fn an_expelled_node_leaves_and_its_disks_are_free() {
-    let mut cluster = Cluster::formatted();
+fn expelled_node_is_drained_and_releases_disks() {
+    let mut cluster = TestNamespace::formatted();
     for (name, invitation, number) in [("dn1", 1, 2), ("dn2", 3, 4), ("dn3", 5, 6)] {
         cluster.run(invite(name, invitation, false)).expect("invited");
         cluster.run(join(invitation, number)).expect("joins");
@@ -176,7 +176,7 @@ fn an_expelled_node_leaves_and_its_disks_are_free() {
     cluster.run(expel("dn1")).expect("expelled");
     assert_eq!(cluster.identity(2), Identity::Revoked);
     assert_eq!(code(cluster.run(register(100, 1, Some(2)))), Code::NotPermitted);
-    let services = |cluster: &Cluster| {
+    let services = |cluster: &TestNamespace| {
         query::nodes(&cluster.state).expect("readable").iter().map(NodeRow::service).collect::<Vec<_>>()
     };
     assert_eq!(services(&cluster), [Service::Decommissioning, Service::InService]);
@@ -191,8 +191,8 @@ fn an_expelled_node_leaves_and_its_disks_are_free() {
 }
 
 #[test]
-fn a_users_key_pair_follows_the_user_and_goes_with_the_access_key() {
-    let mut cluster = Cluster::formatted();
+fn key_pair_follows_user_and_access_key() {
+    let mut cluster = TestNamespace::formatted();
     let principal = Principal { uid: 1001, gid: 1001, groups: Vec::new(), path_check: None };
     cluster.run(user(UserOrder::Add { principal: principal.clone() })).expect("added");
     cluster.run(put_key("KEY1", Some("ann"), 1, Vec::new())).expect("put");
@@ -218,8 +218,8 @@ fn a_users_key_pair_follows_the_user_and_goes_with_the_access_key() {
 }
 
 #[test]
-fn rubbish_and_users_without_rights_change_no_identity() {
-    let mut cluster = Cluster::formatted();
+fn invalid_or_unprivileged_requests_change_nothing() {
+    let mut cluster = TestNamespace::formatted();
     let before = cluster.state.clone();
     let long = "a".repeat(65);
     for name in ["", "7", "100", "a b", "a/b", "a\0b", "-a", ".", "\u{e9}ve", &long] {
@@ -238,8 +238,8 @@ fn rubbish_and_users_without_rights_change_no_identity() {
 }
 
 #[test]
-fn sessions_of_a_key_end_with_it_and_it_opens_no_more() {
-    let mut cluster = Cluster::formatted();
+fn revoked_key_loses_its_sessions() {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(put_key("KEY1", None, 1, Vec::new())).expect("put");
     cluster.run(put_key("KEY2", None, 2, Vec::new())).expect("put");
     let open = |number| OpenSession { client: "test".to_owned(), owner: Some(SessionOwner::Key(key(number))) };

@@ -4,13 +4,13 @@ use super::*;
 use crate::command::{AcknowledgeIncidents, ReportLostWrites, SetLevel};
 use crate::model::incident::unacknowledged;
 
-fn report(cluster: &mut Cluster, client: &str, count: u64) {
+fn report(cluster: &mut TestNamespace, client: &str, count: u64) {
     let report = ReportLostWrites { client: client.to_owned(), paths: "ü".repeat(1000), count };
     cluster.run(report).expect("it is recorded");
 }
 
-fn finalized() -> Cluster {
-    let mut cluster = Cluster::formatted();
+fn finalized() -> TestNamespace {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(SetLevel { level: types::ClusterLevel::HIGHEST }).expect("the level is supported");
     cluster
 }

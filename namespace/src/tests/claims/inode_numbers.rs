@@ -9,8 +9,8 @@ use crate::restore::{self, RestoreError, SKIPPED};
 const RESERVED: u64 = 1 << 54;
 
 /// Returns a cluster at this level that has `left` numbers below the reserved ones.
-fn nearly_exhausted(level: u32, left: u64) -> Cluster {
-    let mut cluster = Cluster::formatted();
+fn nearly_exhausted(level: u32, left: u64) -> TestNamespace {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(SetLevel { level: ClusterLevel::new(level) }).expect("raised");
     let mut system = cluster.state.system().expect("readable").expect("formatted");
     system.next_inode = InodeId::new(RESERVED - left);
@@ -22,7 +22,7 @@ fn nearly_exhausted(level: u32, left: u64) -> Cluster {
 fn last_number_is_assigned_and_the_next_is_refused() {
     let mut cluster = nearly_exhausted(4, 1);
     assert_eq!(cluster.run(mkdir("/needs/two")), Err(Error::InodeNumbersExhausted));
-    assert!(!cluster.is_there("/needs"));
+    assert!(!cluster.exists("/needs"));
     cluster.run(mkdir("/last")).expect("one number is left");
     assert_eq!(cluster.stat("/last").inode.get(), RESERVED - 1);
 

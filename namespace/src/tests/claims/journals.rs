@@ -23,12 +23,12 @@ const HEADER: u64 = RecordHeader::SIZE as u64;
 
 /// A session with a journal for /d/f, which has 10 bytes.
 struct JournalWriter {
-    cluster: Cluster,
+    cluster: TestNamespace,
     session: SessionId,
     block: BlockId,
 }
 
-impl Cluster {
+impl TestNamespace {
     fn by_user(&mut self, session: SessionId, uid: u32, command: impl Into<Command>) -> Result<Reply, Error> {
         let principal = Some(Principal { uid, gid: OWNER.gid, groups: Vec::new(), path_check: None });
         let request = Request { principal, ..self.request(Some(session), command) };
@@ -66,7 +66,7 @@ fn place(file: &mut Vec<Option<(BlockId, u64)>>, offset: u64, length: u64, (bloc
 
 impl JournalWriter {
     fn unconfirmed() -> Self {
-        let mut cluster = Cluster::formatted();
+        let mut cluster = TestNamespace::formatted();
         let session = cluster.open_session();
         for path in ["/d", "/e"] {
             let ownership = Ownership { mode: 0o755, ..OWNER };
@@ -107,7 +107,7 @@ impl JournalWriter {
         block
     }
 
-    fn hand_over(&mut self) {
+    fn transfer_usage(&mut self) {
         self.cluster.run(CloseJournal { block: self.block, replay: true }).expect("handed over");
     }
 
@@ -139,7 +139,7 @@ fn replayed_journal_gets_the_present_class_and_a_commit_time() {
     let change = SetFileClass { place: at("/d/f"), class, offset: 0 };
     assert!(matches!(writer.cluster.by_user(other, 0, change.clone()), Err(Error::Delegated { .. })));
     writer.cluster.by_user(writer.session, 0, change).expect("changed");
-    writer.hand_over();
+    writer.transfer_usage();
     writer.replay(START + HEADER + 4, &[(0, 4)]).expect("replayed");
     let row = query::block(&writer.cluster.state, writer.block).expect("readable").expect("committed");
     assert_eq!((row.class, row.committed_at), (class, Some(Timestamp::from_nanos(writer.cluster.clock))));
@@ -227,7 +227,7 @@ fn end_of_a_session_hands_over_only_confirmed_journals() {
 #[test]
 fn writer_that_lost_its_journal_is_fenced() {
     let mut writer = JournalWriter::new();
-    writer.hand_over();
+    writer.transfer_usage();
     writer.cluster.by(writer.session, CloseJournal { block: writer.block, replay: false }).expect("ignored");
     assert_eq!(writer.cluster.journal_counts(), (0, 1));
     assert_eq!(code(writer.checkpoint(99, None)), Code::Busy);
@@ -240,7 +240,7 @@ fn writer_that_lost_its_journal_is_fenced() {
 fn replay_ignores_quotas_and_refuses_records_outside_the_journal() {
     let mut writer = JournalWriter::new();
     writer.cluster.run(SetQuota { place: at("/d"), quota: Quota { raw_bytes: Some(1), inodes: None } }).expect("set");
-    writer.hand_over();
+    writer.transfer_usage();
     for records in [[(10, 6)], [(10, 0)], [(u64::MAX, 5)]] {
         assert_eq!(code(writer.replay(START + HEADER + 5, &records)), Code::InvalidArgument);
     }
@@ -258,7 +258,7 @@ fn journal_of_a_removed_or_streamed_file_is_dropped() {
         let mut writer = JournalWriter::new();
         writer.cluster.by(writer.session, command).expect("its own session may");
         writer.cluster.collect();
-        writer.hand_over();
+        writer.transfer_usage();
         assert_eq!(writer.cluster.run(BeginRecovery { block: writer.block }), Ok(Reply::Done));
         assert_eq!(writer.cluster.journal_counts(), (0, 0));
     }
@@ -271,7 +271,7 @@ fn only_the_owner_accepts_a_loss_during_recovery() {
         writer.cluster.by_user(writer.session, uid, AcceptJournalLoss { place: at("/d/f") })
     };
     assert_eq!(code(accept(&mut writer, OWNER.uid)), Code::InvalidArgument);
-    writer.hand_over();
+    writer.transfer_usage();
     assert_eq!(code(accept(&mut writer, OWNER.uid + 1)), Code::NotPermitted);
     accept(&mut writer, OWNER.uid).expect("accepted");
     let waiting = query::recovering_journals(&writer.cluster.state, 9).expect("readable");
@@ -306,7 +306,7 @@ proptest! {
                 records.push((offset, size));
             }
         }
-        writer.hand_over();
+        writer.transfer_usage();
         writer.replay(length, &records).expect("replayed");
         prop_assert_eq!(writer.cluster.sources("/d/f"), expected);
         prop_assert_eq!(writer.cluster.journal_counts(), (0, 0));

@@ -70,7 +70,7 @@ fn search_for_journals_scans_no_more_rows_than_it_has_files() {
 
 #[test]
 fn allocation_counts_the_pending_blocks_only_when_the_allowance_is_used_up() {
-    let mut cluster = Cluster::formatted();
+    let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
     let allocate = |count| AllocateBlocks { wanted: 1, targets: vec![locations(&[1]); count] };
     let Ok(Reply::Blocks { blocks }) = cluster.by(session, allocate(10)) else { panic!("no blocks") };

@@ -15,13 +15,13 @@ const MINUTE: u64 = 60_000_000_000;
 const CALL: CallId = CallId { client: [1; 16], number: 7 };
 
 struct Gateways {
-    cluster: Cluster,
+    cluster: TestNamespace,
     sessions: [SessionId; 2],
 }
 
 impl Gateways {
     fn new() -> Self {
-        let mut cluster = Cluster::formatted_for((OWNER.uid, OWNER.gid));
+        let mut cluster = TestNamespace::formatted_for((OWNER.uid, OWNER.gid));
         let sessions = [cluster.open_session(), cluster.open_session()];
         Self { cluster, sessions }
     }

@@ -12,8 +12,8 @@ use crate::replica_index::{self, BlockCursor, IndexCheck};
 use crate::restore;
 
 /// Returns a cluster whose blocks are older than its level.
-fn upgraded(files: usize) -> (Cluster, SessionId, Vec<BlockId>) {
-    let mut cluster = Cluster::formatted();
+fn upgraded(files: usize) -> (TestNamespace, SessionId, Vec<BlockId>) {
+    let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
     let blocks = (0..files).map(|file| cluster.write(session, &format!("/{file}"))).collect();
     cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");

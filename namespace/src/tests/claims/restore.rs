@@ -3,8 +3,8 @@ use crate::model::policy;
 use crate::restore::{self, RestoreError};
 
 #[test]
-fn a_restored_state_uses_nothing_again_that_was_used_after_the_backup() {
-    let mut cluster = Cluster::formatted();
+fn restore_never_reuses_ids() {
+    let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
     let (kept, _) = cluster.create(session, Some(to("/kept")));
     let backup = cluster.state.clone();
@@ -26,8 +26,8 @@ fn a_restored_state_uses_nothing_again_that_was_used_after_the_backup() {
 }
 
 #[test]
-fn what_is_no_state_of_the_cluster_is_refused() {
-    let cluster = Cluster::formatted();
+fn foreign_or_empty_state_is_refused() {
+    let cluster = TestNamespace::formatted();
     let other = types::ClusterId::from_bytes([9; 16]);
     assert!(matches!(
         restore::writes(&cluster.state, other, types::Timestamp::EPOCH),
@@ -41,17 +41,18 @@ fn what_is_no_state_of_the_cluster_is_refused() {
 
 #[test]
 fn restore_cancels_only_the_removals_of_existing_blocks() {
-    let mut cluster = Cluster::formatted();
+    let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
     let moved = cluster.write(session, "/moved");
     let deleted = cluster.write(session, "/deleted");
-    let row = |cluster: &Cluster, block| query::block(&cluster.state, block).expect("readable").expect("it exists");
+    let row =
+        |cluster: &TestNamespace, block| query::block(&cluster.state, block).expect("readable").expect("it exists");
     let generation = row(&cluster, moved).generation;
     let step = crate::command::MoveReplica { block: moved, generation, source: storage(1), target: location(4) };
     cluster.run(step).expect("the replica moves");
     cluster.by(session, delete("/deleted")).expect("the file exists");
     cluster.collect();
-    let removals = |cluster: &Cluster| -> Vec<BlockId> {
+    let removals = |cluster: &TestNamespace| -> Vec<BlockId> {
         let removals = query::removals(&cluster.state, storage(1), None, 10).expect("readable");
         removals.into_iter().map(|removal| removal.block).collect()
     };

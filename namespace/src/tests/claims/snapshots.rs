@@ -25,8 +25,8 @@ fn change(path: &str, change: AttrChange) -> SetAttr {
 }
 
 /// Returns a cluster with `/b`, and with `/top/a`, which allows three snapshots.
-fn with_directory() -> (Cluster, SessionId) {
-    let mut cluster = Cluster::formatted();
+fn with_directory() -> (TestNamespace, SessionId) {
+    let mut cluster = TestNamespace::formatted();
     for path in ["/top/a", "/b"] {
         cluster
             .run(Mkdir { place: at(path), ownership: Ownership { mode: 0o755, ..OWNER }, parents: true })
@@ -37,7 +37,7 @@ fn with_directory() -> (Cluster, SessionId) {
     (cluster, session)
 }
 
-impl Cluster {
+impl TestNamespace {
     pub(super) fn run_as_uid(&mut self, uid: u32, command: impl Into<Command>) -> Result<Reply, Error> {
         let principal = Some(Principal { uid, gid: 5, groups: Vec::new(), path_check: None });
         let request = Request { principal, ..self.request(None, command) };
@@ -88,7 +88,7 @@ fn name_is_reserved_only_where_snapshots_are_allowed() {
     assert_eq!(code(cluster.run(AllowSnapshots { place: at("/b"), limit: 1 })), Code::Exists);
 }
 
-/// Invariant 3 of module `snapshots`.
+/// Checks invariant 3 of module `snapshots`.
 #[test]
 fn directory_with_snapshots_cannot_be_removed() {
     let (mut cluster, _) = with_directory();
@@ -152,7 +152,7 @@ fn present_and_past_rights_both_apply() {
     let (directory, id) = cluster.snapshot("s");
     cluster.run(change("/top/a/secret", mode(0o644))).expect("changed");
     let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None };
-    let read = |cluster: &Cluster, name| {
+    let read = |cluster: &TestNamespace, name| {
         let caller = Caller::from(Some(&stranger));
         let view = SnapshotView::open(&cluster.state, caller, directory, id)?;
         query::open(&view, caller, &inode(directory.get(), name), 0, 1).map(drop)
@@ -224,7 +224,7 @@ fn cost_of_a_snapshot_is_independent_of_the_tree() {
 }
 
 #[test]
-fn a_renamed_snapshot_leaves_its_schedule() {
+fn renamed_snapshot_leaves_its_schedule() {
     let rename =
         |from: &str, to: &str| RenameSnapshot { place: at("/top/a"), from: from.to_owned(), to: to.to_owned() };
     let (mut cluster, _) = with_directory();
@@ -247,7 +247,10 @@ fn a_renamed_snapshot_leaves_its_schedule() {
 }
 
 /// Returns the paths in a difference, or its error, and checks that no position of a page has a secret name.
-fn difference_of_owner(cluster: &Cluster, (directory, from): (InodeId, SnapshotId)) -> Result<Vec<String>, String> {
+fn difference_of_owner(
+    cluster: &TestNamespace,
+    (directory, from): (InodeId, SnapshotId),
+) -> Result<Vec<String>, String> {
     let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
     let mut paths = Vec::new();
     let mut position = Some(Vec::new());

@@ -23,18 +23,18 @@ use crate::planning::balance;
 use crate::planning::repair::drain::Counts;
 use crate::planning::repair::{Availability, Liveness};
 use crate::planning::stripes::{self, RetirementReason};
-use world::World;
+use world::StripeWorld;
 
 const LENGTH: u64 = 8192;
 
 /// Returns a world in which `files` files `/0`, `/1` and so on are written, but not coded.
-fn written(hosts: u8, stage: &str, files: usize) -> (World, Vec<BlockId>) {
-    let mut world = World::new(hosts, stage);
+fn written(hosts: u8, stage: &str, files: usize) -> (StripeWorld, Vec<BlockId>) {
+    let mut world = StripeWorld::new(hosts, stage);
     let blocks = (0..files).map(|file| world.write(&format!("/{file}"), LENGTH)).collect();
     (world, blocks)
 }
 
-fn coded(hosts: u8, stage: &str, files: usize) -> (World, Vec<BlockId>) {
+fn coded(hosts: u8, stage: &str, files: usize) -> (StripeWorld, Vec<BlockId>) {
     let (mut world, blocks) = written(hosts, stage, files);
     world.settle();
     assert!(!world.stripes().is_empty());
@@ -45,7 +45,7 @@ fn retire(stripe: StripeId) -> CommitStripes {
     CommitStripes { add: Vec::new(), retire: vec![stripe] }
 }
 
-impl World {
+impl StripeWorld {
     fn stripe(&self) -> Stripe {
         self.stripes().remove(0)
     }
@@ -88,7 +88,7 @@ fn commit_keeps_all_replicas_and_trim_keeps_the_homes() {
 
 #[test]
 fn commit_is_refused_if_a_member_has_changed() {
-    let refusal = |change: &dyn Fn(&mut World, &StripeRow)| {
+    let refusal = |change: &dyn Fn(&mut StripeWorld, &StripeRow)| {
         let (mut world, _) = written(4, "any:2+2", 2);
         let add = world.encode();
         change(&mut world, &add[0].1);
@@ -240,7 +240,7 @@ fn stripes_narrow_when_hosts_leave_and_widen_when_they_return() {
     let (mut world, _) = coded(9, "any:6+2", 60);
     assert_eq!(world.codes(), ["6+2".to_owned()].into());
     world.facts.standings = (6..=9).map(|host| (location(host).node, Availability::Draining)).collect();
-    let held = |world: &World| {
+    let held = |world: &StripeWorld| {
         let mut counts = Counts::default();
         for stripe in world.stripes() {
             stripes::count_nodes(&mut counts, &stripe, &stripes::plan(&stripe, &world.stripe_facts()), &world.facts);
@@ -262,12 +262,12 @@ fn stripes_follow_their_class() {
     world.settle();
     assert_eq!(world.codes(), ["3+3".to_owned()].into());
     (7..=12).for_each(|host| world.add_host(host, Medium::Archive));
-    let ids = |world: &World| world.stripes().iter().map(|stripe| stripe.id).collect::<Vec<_>>();
+    let ids = |world: &StripeWorld| world.stripes().iter().map(|stripe| stripe.id).collect::<Vec<_>>();
     let before = ids(&world);
     world.define("archive:3+3");
     world.settle();
     assert!(before.iter().all(|id| ids(&world).contains(id)), "columns move without new parity");
-    let is_on = |world: &World, medium, count| {
+    let is_on = |world: &StripeWorld, medium, count| {
         let is_placed = |row: crate::model::BlockRow| {
             world.facts.misplaced(&row, Some(medium)).count() == 0 && row.replicas.len() == row.copies()
         };
@@ -284,7 +284,7 @@ fn stopping_more_hosts_than_the_margin_makes_blocks_unreadable() {
     let (mut world, _) = coded(5, "any:2+2", 2);
     let stripe = world.stripe();
     let nodes: Vec<_> = stripe.homes().iter().map(|home| home.node).collect();
-    let unreadable = |world: &World, stopping: &[_]| {
+    let unreadable = |world: &StripeWorld, stopping: &[_]| {
         stripes::unreadable_after_stop(&stripe, &world.facts, &stopping.iter().copied().collect())
     };
     assert_eq!([&nodes[..2], &nodes[..3], &nodes[1..]].map(|stopping| unreadable(&world, stopping)), [0, 2, 1]);

@@ -12,9 +12,9 @@ fn ttl(path: &str, seconds: Option<u64>) -> Command {
     Command::SetTtl(SetTtl { place: at(path), ttl_nanos: seconds.map(|seconds| seconds * SECOND) })
 }
 
-impl Cluster {
-    /// What the walk finds, in steps of `budget`.
-    fn aged(&self, budget: usize) -> Vec<ExpiredFile> {
+impl TestNamespace {
+    /// Returns the expired files that a full walk finds in steps of `budget`.
+    fn expired_files(&self, budget: usize) -> Vec<ExpiredFile> {
         let mut walk = Walk::default();
         let mut found = Vec::new();
         let now = Timestamp::from_nanos(self.clock);
@@ -28,9 +28,9 @@ impl Cluster {
         panic!("the walk has no end");
     }
 
-    /// As the leader does it.
-    fn age(&mut self, budget: usize) {
-        let aged = self.aged(budget);
+    /// Finds and removes expired files, as the leader does.
+    fn remove_expired(&mut self, budget: usize) {
+        let aged = self.expired_files(budget);
         self.run(RemoveAged { aged }).expect("never refused");
         invariants::check(&self.state);
     }
@@ -40,10 +40,10 @@ impl Cluster {
     }
 }
 
-/// Invariant 1 of the module.
+/// Checks invariant 1 of module `ttl`.
 #[test]
-fn what_is_older_than_the_nearest_directory_allows_goes() {
-    let mut cluster = Cluster::formatted();
+fn nearest_ttl_decides_expiry() {
+    let mut cluster = TestNamespace::formatted();
     for path in ["/d/short/deep", "/d/long", "/other"] {
         cluster.run(mkdir(path)).expect("made");
     }
@@ -56,29 +56,29 @@ fn what_is_older_than_the_nearest_directory_allows_goes() {
     for path in files {
         cluster.run(put(to(path), b"x")).expect("put");
     }
-    let there = |cluster: &Cluster| files.map(|path| cluster.is_there(path));
-    cluster.age(1);
-    assert_eq!(there(&cluster), [true; 5]);
+    let existing = |cluster: &TestNamespace| files.map(|path| cluster.exists(path));
+    cluster.remove_expired(1);
+    assert_eq!(existing(&cluster), [true; 5]);
     cluster.wait(5);
-    cluster.age(1);
-    assert_eq!(there(&cluster), [true, false, false, true, true]);
+    cluster.remove_expired(1);
+    assert_eq!(existing(&cluster), [true, false, false, true, true]);
     cluster.wait(6);
-    cluster.age(2);
-    assert_eq!(there(&cluster), [false, false, false, true, true]);
-    assert!(cluster.is_there("/d/short/deep"), "directories stay");
+    cluster.remove_expired(2);
+    assert_eq!(existing(&cluster), [false, false, false, true, true]);
+    assert!(cluster.exists("/d/short/deep"), "directories stay");
     cluster.run(ttl("/d/long", None)).expect("lifted");
-    cluster.age(3);
-    assert_eq!(there(&cluster), [false, false, false, false, true], "the one above decides now");
+    cluster.remove_expired(3);
+    assert_eq!(existing(&cluster), [false, false, false, false, true], "the one above decides now");
     cluster.run(ttl("/d", None)).expect("lifted");
     cluster.run(ttl("/d/short", None)).expect("lifted");
-    assert_eq!(cluster.aged(1), []);
+    assert_eq!(cluster.expired_files(1), []);
     assert!(!invariants::tags(&cluster.state).contains('z'), "no mark is left");
 }
 
-/// Invariant 3 of the module.
+/// Checks invariant 3 of module `ttl`.
 #[test]
-fn what_changed_since_it_was_found_stays() {
-    let mut cluster = Cluster::formatted();
+fn file_changed_after_scan_is_kept() {
+    let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
     cluster.run(mkdir("/d/in")).expect("made");
     cluster.run(ttl("/d", Some(10))).expect("set");
@@ -86,7 +86,7 @@ fn what_changed_since_it_was_found_stays() {
         cluster.run(put(to(path), b"x")).expect("put");
     }
     cluster.wait(20);
-    let aged = cluster.aged(100);
+    let aged = cluster.expired_files(100);
     assert_eq!(aged.len(), 6);
     let change = AttrChange { touch: true, ..AttrChange::default() };
     cluster.run(SetAttr { place: at("/d/touched"), change }).expect("touched");
@@ -98,14 +98,14 @@ fn what_changed_since_it_was_found_stays() {
     cluster.run(RemoveAged { aged }).expect("twice is as good as once");
     invariants::check(&cluster.state);
     for path in ["/d/touched", "/moved", "/d/replaced", "/d/written", "/d/in/lifted"] {
-        assert!(cluster.is_there(path), "{path}");
+        assert!(cluster.exists(path), "{path}");
     }
-    assert!(!cluster.is_there("/d/old"));
+    assert!(!cluster.exists("/d/old"));
 }
 
 #[test]
-fn a_name_goes_and_the_file_stays_under_its_others() {
-    let mut cluster = Cluster::formatted();
+fn expiry_keeps_other_hard_links() {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(mkdir("/d")).expect("made");
     cluster.run(ttl("/d", Some(1))).expect("set");
     cluster.run(put(to("/f"), b"12345")).expect("put");
@@ -113,15 +113,15 @@ fn a_name_goes_and_the_file_stays_under_its_others() {
     let link = Command::Symlink(Symlink { place: at("/d/l"), target: b"/f".to_vec(), ownership: OWNER });
     cluster.run(link).expect("linked");
     cluster.wait(2);
-    cluster.age(1);
+    cluster.remove_expired(1);
     assert_eq!(cluster.stat("/d").usage.expect("a directory").entries, 0);
     assert_eq!((cluster.stat("/f").links, cluster.stat("/f").length), (1, ByteSize::new(5)));
 }
 
-/// Invariant 4 of the module.
+/// Checks invariant 4 of module `ttl`.
 #[test]
-fn directories_that_only_keys_needed_go_with_the_last_of_them() {
-    let mut cluster = Cluster::formatted();
+fn expiry_prunes_implicit_directories() {
+    let mut cluster = TestNamespace::formatted();
     let bucket =
         Command::CreateBucket(CreateBucket { bucket: "bucket".to_owned(), place: at("/bucket"), ownership: OWNER });
     cluster.run(bucket).expect("made");
@@ -141,26 +141,26 @@ fn directories_that_only_keys_needed_go_with_the_last_of_them() {
     }
     cluster.run(ttl("/bucket", Some(1))).expect("set");
     cluster.wait(2);
-    cluster.age(1);
-    assert!(cluster.is_there("/bucket/made"));
-    assert!(!cluster.is_there("/bucket/a"));
+    cluster.remove_expired(1);
+    assert!(cluster.exists("/bucket/made"));
+    assert!(!cluster.exists("/bucket/a"));
 }
 
 #[test]
-fn in_the_trash_and_in_what_is_removed_nothing_ages_and_no_mark_is_left() {
-    let mut cluster = Cluster::formatted();
+fn removed_trees_do_not_expire_or_leak_index_rows() {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(mkdir("/d/in")).expect("made");
     cluster.run(put(to("/d/in/f"), b"x")).expect("put");
     cluster.run(ttl("/d", Some(1))).expect("set");
     cluster.run(ttl("/d/in", Some(1))).expect("set");
-    let gone = Command::Trash(Trash { place: at("/d"), recursive: true, keep_nanos: 100 * SECOND });
-    let Ok(Reply::Trashed { item, .. }) = cluster.run(gone) else { panic!("to the trash") };
+    let command = Command::Trash(Trash { place: at("/d"), recursive: true, keep_nanos: 100 * SECOND });
+    let Ok(Reply::Trashed { item, .. }) = cluster.run(command) else { panic!("to the trash") };
     cluster.wait(2);
-    assert_eq!(cluster.aged(10), []);
+    assert_eq!(cluster.expired_files(10), []);
     cluster.run(RestoreTrash { uid: 0, item, to: None, parents: false }).expect("restored");
-    assert_eq!(cluster.aged(10).len(), 1);
+    assert_eq!(cluster.expired_files(10).len(), 1);
     cluster.run(delete("/d")).expect("removed");
-    assert_eq!(cluster.aged(10), []);
+    assert_eq!(cluster.expired_files(10), []);
     invariants::check(&cluster.state);
     cluster.collect();
     assert!(!invariants::tags(&cluster.state).contains('z'), "no mark is left");
@@ -172,8 +172,8 @@ fn in_the_trash_and_in_what_is_removed_nothing_ages_and_no_mark_is_left() {
 }
 
 #[test]
-fn who_may_not_remove_what_is_below_sets_no_time_to_live() {
-    let mut cluster = Cluster::formatted();
+fn ttl_requires_permission_to_remove_subtree() {
+    let mut cluster = TestNamespace::formatted();
     let mkdir = |path: &str, uid| {
         Command::Mkdir(Mkdir {
             place: at(path),
@@ -202,14 +202,14 @@ fn who_may_not_remove_what_is_below_sets_no_time_to_live() {
     cluster.run(SetTtl { place: at("/mine"), ttl_nanos: Some(u64::MAX) }).expect("for ever, or nearly");
     cluster.run(put(to("/mine/f"), b"x")).expect("put");
     cluster.wait(1 << 30);
-    assert_eq!(cluster.aged(9), []);
-    let of_nobody = ExpiredFile { directory: InodeId::new(99), name: b"x".to_vec(), inode: InodeId::new(98) };
-    cluster.run(RemoveAged { aged: vec![of_nobody] }).expect("is not there any more");
+    assert_eq!(cluster.expired_files(9), []);
+    let unknown = ExpiredFile { directory: InodeId::new(99), name: b"x".to_vec(), inode: InodeId::new(98) };
+    cluster.run(RemoveAged { aged: vec![unknown] }).expect("is not there any more");
 }
 
 #[test]
-fn a_walk_in_steps_of_any_size_finds_the_same() {
-    let mut cluster = Cluster::formatted();
+fn walk_result_is_independent_of_step_size() {
+    let mut cluster = TestNamespace::formatted();
     for directory in ["/a", "/a/b", "/a/b/c", "/a/d", "/e"] {
         cluster.run(mkdir(directory)).expect("made");
         for file in 0..7 {
@@ -224,9 +224,9 @@ fn a_walk_in_steps_of_any_size_finds_the_same() {
         aged.sort_by_key(|aged| aged.inode);
         aged
     };
-    let whole = sorted(cluster.aged(1000));
+    let whole = sorted(cluster.expired_files(1000));
     assert_eq!(whole.len(), 35);
     for budget in [0, 1, 2, 3, 7, 8, 50] {
-        assert_eq!(sorted(cluster.aged(budget)), whole, "{budget}");
+        assert_eq!(sorted(cluster.expired_files(budget)), whole, "{budget}");
     }
 }

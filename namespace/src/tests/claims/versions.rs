@@ -18,12 +18,12 @@ fn bucket() -> String {
     "bucket".to_owned()
 }
 
-fn with_bucket(states: &[Versioning]) -> Cluster {
+fn with_bucket(states: &[Versioning]) -> TestNamespace {
     with_bucket_at(ClusterLevel::HIGHEST, states)
 }
 
-fn with_bucket_at(level: ClusterLevel, states: &[Versioning]) -> Cluster {
-    let mut cluster = Cluster::formatted();
+fn with_bucket_at(level: ClusterLevel, states: &[Versioning]) -> TestNamespace {
+    let mut cluster = TestNamespace::formatted();
     cluster.run(SetLevel { level }).expect("raised");
     cluster
         .run(CreateBucket { bucket: bucket(), place: at("/b"), ownership: Ownership { mode: 0o777, ..OWNER } })
@@ -75,7 +75,7 @@ fn rule(change: impl FnOnce(&mut LifecycleRule)) -> SetLifecycle {
     SetLifecycle { bucket: bucket(), rules: vec![rule] }
 }
 
-impl Cluster {
+impl TestNamespace {
     fn put_version(&mut self, key: &str, lock: Option<ObjectLock>) -> ObjectVersion {
         let reply = self.run_as_uid(OWNER.uid, publish(key, lock));
         let Ok(Reply::Object { version: Some(version), .. }) = reply else { panic!("{reply:?}") };
@@ -316,7 +316,7 @@ fn lifecycle_checks_tags_and_age_again() {
     let objects = ["replaced", "tagged", "untagged"]
         .map(|key| ExpiredObject::Version { key: key.into(), version: VersionId::NULL });
     let reply = cluster.run(ExpireObjects { bucket: bucket(), objects: objects.into(), keep_nanos: 0 });
-    assert_eq!((reply, cluster.is_there("/b/tagged")), (Ok(Reply::Expired { removed: 1, refused: 0 }), false));
+    assert_eq!((reply, cluster.exists("/b/tagged")), (Ok(Reply::Expired { removed: 1, refused: 0 }), false));
 }
 
 #[test]
@@ -349,7 +349,7 @@ fn deletion_by_id_needs_ownership_and_the_right_to_delete_the_key() {
         let marker = version_of(delete_key(key).into());
         let other = cluster.put_version("other", None).id;
         let refusal = |code| (level == 4).then_some(code);
-        let delete = |cluster: &mut Cluster, key, version| {
+        let delete = |cluster: &mut TestNamespace, key, version| {
             cluster.run_as_uid(7, delete_version(key, version, false)).err().map(|error| error.code())
         };
         assert_eq!(delete(&mut cluster, "other", other), refusal(Code::NotPermitted));

@@ -8,7 +8,7 @@ use crate::StorageClassError;
 use crate::class::ClassTable;
 use crate::command::*;
 use crate::model::{
-    BlockRow, BlockState, Data, DirectoryPolicy, DirectorySetting, Error, FileBody, UploadRow, codec, key,
+    BlockRow, BlockState, DirectoryPolicy, DirectorySetting, Error, FileBody, FileData, UploadRow, codec, key,
 };
 use crate::tests::{LAYOUT, OWNER, at};
 
@@ -100,7 +100,7 @@ fn rows_with_classes_keep_their_bytes() {
         replication: 3,
         block_size: ByteSize::new(16),
         writing: false,
-        data: Data::Blocks { next_block: 0, extents: 0 },
+        data: FileData::Blocks { next_block: 0, extents: 0 },
         changes: 0,
         rewrites: None,
         holes: None,

@@ -4,7 +4,9 @@ use types::{ByteSize, InodeId, SessionId, Timestamp};
 
 use super::hex;
 use crate::command::{CloneRange, Command, ContentTerms, Relay, SealObjects};
-use crate::model::{BucketLayout, BucketRow, Data, FileBody, HandlesRow, LeaseGrant, LeaseRow, SealingProgress, codec};
+use crate::model::{
+    BucketLayout, BucketRow, FileBody, FileData, HandlesRow, LeaseGrant, LeaseRow, SealingProgress, codec,
+};
 use crate::tests::at;
 
 #[test]
@@ -25,7 +27,7 @@ fn handles_keep_their_bytes() {
         replication: 1,
         block_size: ByteSize::new(2),
         writing: false,
-        data: Data::Blocks { next_block: 0, extents: 0 },
+        data: FileData::Blocks { next_block: 0, extents: 0 },
         changes: 6,
         holes: None,
         spread: None,

@@ -1,4 +1,4 @@
-//! The bytes of public keys, and of those whom they identify.
+//! The bytes of public keys and their holders.
 
 use types::{NodeId, Timestamp};
 
@@ -11,7 +11,7 @@ use crate::model::{AccessKeyRow, NodeRow, codec, key};
 const KEY: PublicKey = PublicKey::from_bytes([0xab; 32]);
 const OTHER: PublicKey = PublicKey::from_bytes([0xcd; 32]);
 
-fn shown(bytes: &[u8]) -> String {
+fn abbreviated_hex(bytes: &[u8]) -> String {
     hex(bytes).replace(&"ab".repeat(32), "KEY").replace(&"cd".repeat(32), "OTHER")
 }
 
@@ -54,7 +54,7 @@ fn identities_keep_their_bytes() {
         key::node_key("dn5"),
         key::invitation("dn5"),
     ];
-    assert_eq!(found.map(|bytes| shown(&bytes)), GOLDEN);
+    assert_eq!(found.map(|bytes| abbreviated_hex(&bytes)), GOLDEN);
     assert_eq!(key::public_key_of(&key::identity(&KEY)), Ok(KEY));
     assert!(key::public_key_of(b"I").is_err() && key::public_key_of(&[b'I'; 34]).is_err());
 }

@@ -7,7 +7,7 @@ use types::{InodeId, SnapshotId, Timestamp, VersionId};
 use super::hex;
 use crate::command::*;
 use crate::snapshot::SnapshotOrigin;
-use crate::tests::{CLUSTER, Cluster, LAYOUT, OWNER, at};
+use crate::tests::{CLUSTER, LAYOUT, OWNER, TestNamespace, at};
 use crate::version::{ExpiredObject, LockChange};
 
 fn history() -> Vec<Command> {
@@ -82,7 +82,7 @@ fn history() -> Vec<Command> {
 
 #[test]
 fn snapshots_and_versions_keep_their_bytes() {
-    let mut cluster = Cluster::formatted();
+    let mut cluster = TestNamespace::formatted();
     let mut found = String::new();
     for command in history() {
         let bytes = minicbor::to_vec(&command).expect("encoded");

@@ -18,7 +18,7 @@ use crate::planning::repair::Facts;
 use crate::query;
 use crate::rules::access::Caller;
 use crate::snapshot::SnapshotView;
-use crate::tests::{Cluster, invariants};
+use crate::tests::{TestNamespace, invariants};
 use steps::step;
 use tree::{Tree, by_inode};
 
@@ -29,17 +29,17 @@ struct ModelSnapshot {
     tree: Tree,
 }
 
-struct History {
-    cluster: Cluster,
+struct SnapshotTestHistory {
+    cluster: TestNamespace,
     session: SessionId,
     snapshots: Vec<ModelSnapshot>,
     /// Every inode that has ever had a name.
     inodes: BTreeSet<InodeId>,
 }
 
-impl History {
+impl SnapshotTestHistory {
     fn new() -> Self {
-        let mut cluster = Cluster::formatted();
+        let mut cluster = TestNamespace::formatted();
         cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
         let session = cluster.open_session();
         let mut history = Self { cluster, session, snapshots: Vec::new(), inodes: BTreeSet::new() };
@@ -133,10 +133,10 @@ impl History {
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 2000, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
-    /// Invariant 1 of module `snapshots`.
+    /// Checks invariant 1 of module `snapshots`.
     #[test]
     fn snapshots_and_differences_match_copies_of_the_tree(steps in prop::collection::vec(step(), 1..50)) {
-        let mut history = History::new();
+        let mut history = SnapshotTestHistory::new();
         for step in &steps {
             history.run(step);
             history.check();

@@ -13,7 +13,7 @@ use crate::command::*;
 use crate::query::{self, Content as Stored};
 use crate::rules::access::Caller;
 use crate::rules::key_listing::{self, KeyItem, KeyQuery};
-use crate::tests::{Cluster, LAYOUT, OWNER, at, invariants};
+use crate::tests::{LAYOUT, OWNER, TestNamespace, at, invariants};
 use crate::version::{self, VersionItem};
 
 const BUCKET: &str = "bucket";
@@ -21,42 +21,42 @@ const BUCKET: &str = "bucket";
 const KEYS: [&str; 5] = ["a-", "a/a", "a/b/a", "a0", "b/a"];
 
 #[derive(Debug, Clone)]
-enum Step {
+enum VersionTestStep {
     Put(usize),
     Delete(usize),
     DeleteVersion(usize, Index),
     Configure(Versioning),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = VersionTestStep> {
     let key = || 0..KEYS.len();
     prop_oneof![
-        5 => key().prop_map(Step::Put),
-        3 => key().prop_map(Step::Delete),
-        4 => (key(), any::<Index>()).prop_map(|(key, index)| Step::DeleteVersion(key, index)),
-        2 => prop::sample::select(vec![Versioning::Enabled, Versioning::Suspended]).prop_map(Step::Configure),
+        5 => key().prop_map(VersionTestStep::Put),
+        3 => key().prop_map(VersionTestStep::Delete),
+        4 => (key(), any::<Index>()).prop_map(|(key, index)| VersionTestStep::DeleteVersion(key, index)),
+        2 => prop::sample::select(vec![Versioning::Enabled, Versioning::Suspended]).prop_map(VersionTestStep::Configure),
     ]
 }
 
 /// A key, an id, whether it is the latest, and the etag unless it is a marker. A common prefix has only the first.
 type Listed = (String, Option<(VersionId, bool, Option<String>)>);
 
-struct History {
-    cluster: Cluster,
+struct VersionTestHistory {
+    cluster: TestNamespace,
     versioning: Option<Versioning>,
     /// The ids and contents of each key, newest first. A marker has no content.
     keys: BTreeMap<&'static str, Vec<(VersionId, Option<String>)>>,
 }
 
-impl History {
-    fn run(&mut self, step: &Step) {
+impl VersionTestHistory {
+    fn run(&mut self, step: &VersionTestStep) {
         let bucket = BUCKET.to_owned();
         match *step {
-            Step::Configure(versioning) => {
+            VersionTestStep::Configure(versioning) => {
                 assert_eq!(self.cluster.run(SetVersioning { bucket, versioning }), Ok(Reply::Done));
                 self.versioning = Some(versioning);
             }
-            Step::Put(key) => {
+            VersionTestStep::Put(key) => {
                 let text = self.cluster.clock.to_string();
                 let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: text.clone().into_bytes() };
                 let (properties, attributes) = Default::default();
@@ -76,14 +76,16 @@ impl History {
                 };
                 self.add(key, version.map(|version| version.id), Some(text));
             }
-            Step::Delete(key) => match self.cluster.run(DeleteKey { bucket, key: KEYS[key].into(), condition: None }) {
-                Ok(Reply::Version { version }) => self.add(key, Some(version.id), None),
-                reply => {
-                    assert_eq!((reply, self.versioning), (Ok(Reply::Done), None));
-                    self.keys.remove(KEYS[key]);
+            VersionTestStep::Delete(key) => {
+                match self.cluster.run(DeleteKey { bucket, key: KEYS[key].into(), condition: None }) {
+                    Ok(Reply::Version { version }) => self.add(key, Some(version.id), None),
+                    reply => {
+                        assert_eq!((reply, self.versioning), (Ok(Reply::Done), None));
+                        self.keys.remove(KEYS[key]);
+                    }
                 }
-            },
-            Step::DeleteVersion(key, index) => {
+            }
+            VersionTestStep::DeleteVersion(key, index) => {
                 let Some(versions) = self.keys.get_mut(KEYS[key]).filter(|versions| !versions.is_empty()) else {
                     return;
                 };
@@ -201,10 +203,10 @@ proptest! {
 
     #[test]
     fn versions_match_a_list_for_each_key(steps in prop::collection::vec(step(), 1..40), max in 1_usize..5) {
-        let mut cluster = Cluster::formatted();
+        let mut cluster = TestNamespace::formatted();
         cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
         cluster.run(CreateBucket { bucket: BUCKET.to_owned(), place: at("/bucket"), ownership: OWNER }).expect("created");
-        let mut history = History { cluster, versioning: None, keys: BTreeMap::new() };
+        let mut history = VersionTestHistory { cluster, versioning: None, keys: BTreeMap::new() };
         for step in &steps {
             history.run(step);
             history.check(max);

@@ -1,8 +1,8 @@
-//! Blocks and replicas of files, and who may write them.
+//! Blocks, replicas and leases in the reference model.
 
 use super::*;
 
-impl Model {
+impl ReferenceModel {
     pub(super) fn finish_block(&mut self, inode: InodeId, done: &BlockDone, min_replicas: u8) -> Outcome<()> {
         let mut row = self.current_block(inode, done.block, Some(done.generation))?;
         if done.length < row.length {
@@ -12,7 +12,7 @@ impl Model {
             self.file_mut(inode).blocks.remove(&done.block);
             return Ok(());
         }
-        give_up_others(&mut row, &done.replicas)?;
+        discard_others(&mut row, &done.replicas)?;
         if row.replicas.len() < usize::from(min_replicas.min(row.wanted).max(1)) {
             return Err(Code::NoDatanodes);
         }
@@ -88,7 +88,7 @@ impl Model {
 
     pub(super) fn committed(&mut self, block: BlockId, generation: GenStamp) -> Outcome<&mut BlockRow> {
         let object = self.objects.get_mut(&block.inode()).ok_or(Code::NoSuchBlock)?;
-        let Body::File(file) = &mut object.body else { return Err(Code::NoSuchBlock) };
+        let ModelBody::File(file) = &mut object.body else { return Err(Code::NoSuchBlock) };
         let row = file.blocks.get_mut(&block).ok_or(Code::NoSuchBlock)?;
         if row.generation != generation {
             return Err(Code::StaleGeneration);
@@ -106,25 +106,25 @@ impl Model {
         if writer.is_some() && writer != session { Err(Code::LeaseHeld) } else { Ok(()) }
     }
 
-    /// These replicas have left the disk of `storage`.
+    /// Records that the replica of `block` was deleted from `storage`.
     pub(crate) fn deleted(&mut self, storage: StorageId, block: BlockId) {
-        if let Some(Object { body: Body::File(file), .. }) = self.objects.get_mut(&block.inode())
+        if let Some(ModelInode { body: ModelBody::File(file), .. }) = self.objects.get_mut(&block.inode())
             && let Some(row) = file.blocks.get_mut(&block)
         {
             row.leaving.retain(|at| at.storage != storage);
         }
     }
 
-    /// Whatever is there and below is gone for everyone.
+    /// Removes an inode and its subtree, and marks them as doomed.
     pub(super) fn doom(&mut self, inode: InodeId) {
         self.doomed.insert(inode);
-        if let Some(Object { body: Body::Directory(children), .. }) = self.objects.remove(&inode) {
-            children.iter().for_each(|(name, child)| self.lose(*child, inode, name));
+        if let Some(ModelInode { body: ModelBody::Directory(children), .. }) = self.objects.remove(&inode) {
+            children.iter().for_each(|(name, child)| self.unlink(*child, inode, name));
         }
     }
 }
 
-pub(super) fn give_up_others(row: &mut BlockRow, kept: &[StorageId]) -> Outcome<()> {
+pub(super) fn discard_others(row: &mut BlockRow, kept: &[StorageId]) -> Outcome<()> {
     if kept.iter().any(|storage| row.replicas.iter().all(|at| at.storage != *storage)) {
         return Err(Code::InvalidArgument);
     }

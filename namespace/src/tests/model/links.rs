@@ -1,33 +1,33 @@
-//! Names in the model: an inode may have several, and counts at one of them.
+//! Hard links, symbolic links and special files in the reference model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{Code, InodeId};
 
-use super::{Body, Model, Outcome};
+use super::{ModelBody, Outcome, ReferenceModel};
 use crate::model::{Kind, Ownership, Reply, Usage, Where};
 
 pub(crate) type Name = (InodeId, Vec<u8>);
 
-/// Where inodes count, and what the last command changed of that.
+/// The counting name of each inode, and the transfers made by the last command.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Names {
+pub(crate) struct CountingNames {
     counted: BTreeMap<InodeId, Name>,
-    /// The inode, and the directories it counted and counts in.
-    handed_over: Vec<(InodeId, InodeId, InodeId)>,
-    /// These have lost a name in a removed tree, which garbage collection takes away only later.
+    /// Each transferred inode with its old and its new counting directory.
+    transferred: Vec<(InodeId, InodeId, InodeId)>,
+    /// Inodes with a name in a removed tree, which the real state drops only during garbage collection.
     pub(crate) late: BTreeSet<InodeId>,
 }
 
-/// What is neither a file nor a directory.
+/// A symbolic link or special file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Other {
+pub(crate) struct ModelSpecial {
     pub(crate) kind: Kind,
     pub(crate) device: u64,
     pub(crate) target: Option<Vec<u8>>,
 }
 
-impl Model {
+impl ReferenceModel {
     pub(super) fn link(&mut self, from: &Where, to: &Where) -> Outcome<Reply> {
         let (_, _, inode) = self.find(from)?;
         if self.is_directory(inode) {
@@ -40,14 +40,14 @@ impl Model {
         Ok(self.attributes_reply(inode))
     }
 
-    pub(super) fn make_other(&mut self, place: &Where, ownership: Ownership, other: Other) -> Outcome<Reply> {
+    pub(super) fn make_other(&mut self, place: &Where, ownership: Ownership, other: ModelSpecial) -> Outcome<Reply> {
         if matches!(other.kind, Kind::CharDevice | Kind::BlockDevice) && self.restricted().is_some() {
             return Err(Code::NotPermitted);
         }
         let Ownership { uid, gid, mode, .. } = self.owned(ownership);
         let (parent, name) = self.empty_slot(place)?;
         let inode = self.take_inode();
-        self.objects.insert(inode, self.object((uid, gid, mode), Body::Other(other)));
+        self.objects.insert(inode, self.object((uid, gid, mode), ModelBody::Other(other)));
         self.inherit(parent, inode);
         self.add_entry(parent, &name, inode);
         Ok(self.attributes_reply(inode))
@@ -58,52 +58,52 @@ impl Model {
         if self.child(parent, &name).is_some() {
             return Err(Code::Exists);
         }
-        self.need(parent, 2)?;
+        self.require(parent, 2)?;
         Ok((parent, name))
     }
 
-    /// Every name, in the order of the directories.
+    /// Returns all names of an inode, sorted by directory.
     pub(crate) fn names_of(&self, inode: InodeId) -> Vec<Name> {
-        let of = |parent: &InodeId| {
+        let names_in = |parent: &InodeId| {
             let children = self.children(*parent).into_iter().flatten();
             let named = children.filter(|(_, child)| **child == inode);
             named.map(|(name, _)| (*parent, name.clone())).collect::<Vec<_>>()
         };
-        self.objects.keys().flat_map(of).collect()
+        self.objects.keys().flat_map(names_in).collect()
     }
 
-    /// The name that a number leads to: the one that counts, else any that the caller gets to.
-    pub(super) fn way_to(&self, inode: InodeId) -> Outcome<Name> {
+    /// Resolves an inode number to its counting name, or else to any name that the caller can reach.
+    pub(super) fn resolve_inode(&self, inode: InodeId) -> Outcome<Name> {
         let mut names = self.names_of(inode);
         if let Some(counted) = self.names.counted.get(&inode) {
             names.insert(0, counted.clone());
         }
         let first = names.first().ok_or(Code::NotFound)?;
-        let open = names.iter().find(|(parent, _)| self.need_way(*parent).is_ok());
+        let open = names.iter().find(|(parent, _)| self.require_ancestors(*parent).is_ok());
         match open {
             Some(name) => Ok(name.clone()),
-            None => self.need_way(first.0).map(|()| first.clone()),
+            None => self.require_ancestors(first.0).map(|()| first.clone()),
         }
     }
 
-    /// An entry came.
-    pub(super) fn counts_at(&mut self, inode: InodeId, parent: InodeId, name: &[u8]) {
+    /// Makes a new entry the counting name, unless the inode already has one.
+    pub(super) fn set_counting_name(&mut self, inode: InodeId, parent: InodeId, name: &[u8]) {
         if !self.is_directory(inode) {
             self.names.counted.entry(inode).or_insert((parent, name.to_vec()));
         }
     }
 
-    /// An entry moves, or goes and is counted elsewhere by the caller.
-    pub(super) fn counts_no_more_at(&mut self, inode: InodeId, parent: InodeId, name: &[u8]) {
+    /// Clears the counting name if it is this entry. The caller assigns the new one.
+    pub(super) fn clear_counting_name(&mut self, inode: InodeId, parent: InodeId, name: &[u8]) {
         if self.names.counted.get(&inode).is_some_and(|counted| (counted.0, counted.1.as_slice()) == (parent, name)) {
             self.names.counted.remove(&inode);
         }
     }
 
-    /// One entry has gone for good, and what it stood for with the last.
-    pub(super) fn lose(&mut self, inode: InodeId, parent: InodeId, name: &[u8]) {
+    /// Removes an entry, and with its last name the inode.
+    pub(super) fn unlink(&mut self, inode: InodeId, parent: InodeId, name: &[u8]) {
         if let Some(object) = self.objects.get_mut(&parent)
-            && let Body::Directory(children) = &mut object.body
+            && let ModelBody::Directory(children) = &mut object.body
         {
             children.remove(name);
         }
@@ -112,17 +112,17 @@ impl Model {
             return;
         }
         let now = self.now;
-        let left = self.names_of(inode);
-        let Some(heir) = left.first() else {
+        let remaining = self.names_of(inode);
+        let Some(successor) = remaining.first() else {
             self.names.counted.remove(&inode);
             return self.doom(inode);
         };
         self.object_mut(inode).ctime = now;
         let counted = self.names.counted.get(&inode).is_some_and(|at| *at == (parent, name.to_vec()));
         if counted {
-            self.names.counted.insert(inode, heir.clone());
+            self.names.counted.insert(inode, successor.clone());
             if self.objects.contains_key(&parent) {
-                self.names.handed_over.push((inode, parent, heir.0));
+                self.names.transferred.push((inode, parent, successor.0));
             }
         }
         if !self.objects.contains_key(&parent) {
@@ -134,26 +134,26 @@ impl Model {
         self.names.counted.get(&inode).is_some_and(|at| (at.0, at.1.as_slice()) == (parent, name))
     }
 
-    /// Adds to the sums from before a command what was only handed over by it.
-    pub(super) fn with_handed_over(&self, directory: InodeId, mut had: Usage) -> Usage {
+    /// Adds the usage that the last command transferred into `directory` to its usage before that command.
+    pub(super) fn with_transferred(&self, directory: InodeId, mut usage: Usage) -> Usage {
         let mut files = 0;
         let mut raw = 0;
-        for (inode, from, to) in &self.names.handed_over {
+        for (inode, from, to) in &self.names.transferred {
             let factor = i64::from(self.ancestors(*to).contains(&directory))
                 - i64::from(self.ancestors(*from).contains(&directory));
             let length = match &self.objects[inode].body {
-                Body::File(file) => file.length() * u64::from(file.replication),
-                Body::Directory(_) | Body::Other(_) => 0,
+                ModelBody::File(file) => file.length() * u64::from(file.replication),
+                ModelBody::Directory(_) | ModelBody::Other(_) => 0,
             };
             files += factor;
             raw += factor * i64::try_from(length).expect("small");
         }
-        had.files += u64::try_from(files).unwrap_or(0);
-        had.raw_bytes += u64::try_from(raw).unwrap_or(0);
-        had
+        usage.files += u64::try_from(files).unwrap_or(0);
+        usage.raw_bytes += u64::try_from(raw).unwrap_or(0);
+        usage
     }
 
-    pub(super) fn forget_handed_over(&mut self) {
-        self.names.handed_over.clear();
+    pub(super) fn clear_transferred(&mut self) {
+        self.names.transferred.clear();
     }
 }

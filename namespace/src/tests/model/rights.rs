@@ -1,22 +1,22 @@
-//! What the caller may do, in the model.
+//! The permission checks of the reference model.
 
 use types::{Code, InodeId};
 
-use super::{Body, Model, Outcome};
+use super::{ModelBody, Outcome, ReferenceModel};
 use crate::model::{AttrChange, Ownership, Principal};
 
-impl Model {
-    /// From here on the questions are this one's.
-    pub(crate) fn ask_as(&mut self, caller: Option<Principal>) {
+impl ReferenceModel {
+    /// Sets the caller for the following queries.
+    pub(crate) fn set_caller(&mut self, caller: Option<Principal>) {
         self.caller = caller;
     }
 
-    /// The caller, unless it may do everything.
+    /// Returns the caller, or `None` for a superuser.
     pub(super) fn restricted(&self) -> Option<&Principal> {
         self.caller.as_ref().filter(|caller| caller.uid != 0)
     }
 
-    /// Whether the caller has some of these bits: 4 to read, 2 to write, 1 to pass.
+    /// Returns whether the caller has a permission: 4 for read, 2 for write, 1 for search.
     pub(crate) fn may(&self, inode: InodeId, bit: u32) -> bool {
         let Some(caller) = self.restricted() else { return true };
         let object = &self.objects[&inode];
@@ -29,46 +29,46 @@ impl Model {
         }
     }
 
-    pub(super) fn need(&self, inode: InodeId, bit: u32) -> Outcome<()> {
+    pub(super) fn require(&self, inode: InodeId, bit: u32) -> Outcome<()> {
         if self.may(inode, bit) { Ok(()) } else { Err(Code::Denied) }
     }
 
-    pub(super) fn need_way(&self, directory: InodeId) -> Outcome<()> {
-        self.ancestors(directory).into_iter().try_for_each(|directory| self.need(directory, 1))
+    pub(super) fn require_ancestors(&self, directory: InodeId) -> Outcome<()> {
+        self.ancestors(directory).into_iter().try_for_each(|directory| self.require(directory, 1))
     }
 
-    pub(super) fn need_not_sticky(&self, parent: InodeId, inode: InodeId) -> Outcome<()> {
+    pub(super) fn require_not_sticky(&self, parent: InodeId, inode: InodeId) -> Outcome<()> {
         let Some(caller) = self.restricted() else { return Ok(()) };
         let parent = &self.objects[&parent];
         let object = &self.objects[&inode];
-        let kept = parent.mode & 0o1000 != 0 && ![parent.uid, object.uid].contains(&caller.uid);
-        if kept { Err(Code::NotPermitted) } else { Ok(()) }
+        let is_denied = parent.mode & 0o1000 != 0 && ![parent.uid, object.uid].contains(&caller.uid);
+        if is_denied { Err(Code::NotPermitted) } else { Ok(()) }
     }
 
-    pub(super) fn need_removable(&self, parent: InodeId, inode: InodeId) -> Outcome<()> {
-        self.need(parent, 2)?;
-        self.need_not_sticky(parent, inode)
+    pub(super) fn require_removable(&self, parent: InodeId, inode: InodeId) -> Outcome<()> {
+        self.require(parent, 2)?;
+        self.require_not_sticky(parent, inode)
     }
 
-    pub(super) fn need_removable_below(&self, top: InodeId) -> Outcome<()> {
-        let mut left = vec![top];
-        while let Some(inode) = left.pop() {
+    pub(super) fn require_removable_below(&self, top: InodeId) -> Outcome<()> {
+        let mut pending = vec![top];
+        while let Some(inode) = pending.pop() {
             let Some(children) = self.children(inode).filter(|children| !children.is_empty()) else { continue };
             for bit in [4, 2, 1] {
-                self.need(inode, bit)?;
+                self.require(inode, bit)?;
             }
             for child in children.values() {
-                self.need_not_sticky(inode, *child)?;
-                left.push(*child);
+                self.require_not_sticky(inode, *child)?;
+                pending.push(*child);
             }
         }
         Ok(())
     }
 
-    pub(super) fn need_xattr_change(&self, inode: InodeId, name: &[u8]) -> Outcome<()> {
+    pub(super) fn require_xattr_change(&self, inode: InodeId, name: &[u8]) -> Outcome<()> {
         if name.starts_with(b"user.") {
-            let other = matches!(self.objects[&inode].body, Body::Other(_));
-            if other { Err(Code::NotPermitted) } else { self.need(inode, 2) }
+            let other = matches!(self.objects[&inode].body, ModelBody::Other(_));
+            if other { Err(Code::NotPermitted) } else { self.require(inode, 2) }
         } else if !name.starts_with(b"trusted.") && !name.starts_with(b"security.") {
             Err(Code::NotSupported)
         } else if self.restricted().is_some() {
@@ -78,7 +78,7 @@ impl Model {
         }
     }
 
-    pub(super) fn need_attributes(&self, inode: InodeId, change: &AttrChange) -> Outcome<()> {
+    pub(super) fn require_attr_change(&self, inode: InodeId, change: &AttrChange) -> Outcome<()> {
         let Some(caller) = self.restricted() else { return Ok(()) };
         let object = &self.objects[&inode];
         let owner = caller.uid == object.uid;
@@ -97,18 +97,18 @@ impl Model {
             return Err(Code::NotPermitted);
         }
         if change.replication.is_some() || change.touch && !owner {
-            self.need(inode, 2)?;
+            self.require(inode, 2)?;
         }
         Ok(())
     }
 
-    pub(super) fn owned(&self, asked: Ownership) -> Ownership {
+    pub(super) fn owned(&self, requested: Ownership) -> Ownership {
         match self.restricted() {
             Some(caller) => {
-                let gid = if is_in(caller, asked.gid) { asked.gid } else { caller.gid };
-                Ownership { uid: caller.uid, gid, ..asked }
+                let gid = if is_in(caller, requested.gid) { requested.gid } else { caller.gid };
+                Ownership { uid: caller.uid, gid, ..requested }
             }
-            None => asked,
+            None => requested,
         }
     }
 
@@ -122,9 +122,9 @@ impl Model {
         let object = self.object_mut(inode);
         object.gid = gid;
         match object.body {
-            Body::Directory(_) => object.mode |= 0o2000,
-            Body::File(_) | Body::Other(_) if outsider && object.mode & 0o010 != 0 => object.mode &= !0o2000,
-            Body::File(_) | Body::Other(_) => {}
+            ModelBody::Directory(_) => object.mode |= 0o2000,
+            ModelBody::File(_) | ModelBody::Other(_) if outsider && object.mode & 0o010 != 0 => object.mode &= !0o2000,
+            ModelBody::File(_) | ModelBody::Other(_) => {}
         }
     }
 }

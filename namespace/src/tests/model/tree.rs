@@ -1,14 +1,14 @@
-//! Directories and the names in them: how places are found, and what directories sum up.
+//! Path resolution, entries and usage in the reference model.
 
 use super::*;
 
-impl Model {
+impl ReferenceModel {
     pub(super) fn slot(&self, place: &Where) -> Outcome<(InodeId, Vec<u8>)> {
         let path = Path::parse(&place.path).expect("the test gives legal paths");
         let Some((parents, last)) = path.split_last() else {
             return match place.base {
                 InodeId::ROOT => Ok((InodeId::NONE, Vec::new())),
-                base => self.way_to(base),
+                base => self.resolve_inode(base),
             };
         };
         let mut at = place.base;
@@ -16,7 +16,7 @@ impl Model {
             return Err(Code::NotFound);
         }
         if self.is_directory(at) {
-            self.need_way(at)?;
+            self.require_ancestors(at)?;
         }
         for name in parents.names() {
             at = match self.children(at) {
@@ -24,7 +24,7 @@ impl Model {
                 None => return Err(self.no_directory(at, place.base)),
             };
             if self.is_directory(at) {
-                self.need(at, 1)?;
+                self.require(at, 1)?;
             }
         }
         match self.is_directory(at) {
@@ -41,18 +41,18 @@ impl Model {
             return Err(Code::NotFound);
         }
         if self.is_directory(at) {
-            self.need_way(at)?;
+            self.require_ancestors(at)?;
         }
         for name in parents.names() {
             let children = self.children(at).ok_or(self.no_directory(at, place.base))?;
             at = match children.get(name.as_bytes()) {
-                Some(there) if self.is_directory(*there) => {
-                    self.need(*there, 1)?;
-                    *there
+                Some(existing) if self.is_directory(*existing) => {
+                    self.require(*existing, 1)?;
+                    *existing
                 }
-                Some(there) => *there,
+                Some(existing) => *existing,
                 None => {
-                    self.need(at, 2)?;
+                    self.require(at, 2)?;
                     self.add_directory(at, name.as_bytes(), (uid, gid), 0o755)
                 }
             };
@@ -69,7 +69,7 @@ impl Model {
         Ok((parent, name, inode))
     }
 
-    /// Also a file without a name.
+    /// Resolves a path to an inode, including an unnamed file.
     pub(super) fn find_inode(&self, place: &Where) -> Outcome<InodeId> {
         let nameless = |inode: &InodeId| self.objects.contains_key(inode) && self.parent_of(*inode).is_none();
         match place.path.is_empty().then_some(place.base).filter(nameless) {
@@ -87,8 +87,8 @@ impl Model {
 
     pub(crate) fn children(&self, inode: InodeId) -> Option<&BTreeMap<Vec<u8>, InodeId>> {
         match &self.objects.get(&inode)?.body {
-            Body::Directory(children) => Some(children),
-            Body::File(_) | Body::Other(_) => None,
+            ModelBody::Directory(children) => Some(children),
+            ModelBody::File(_) | ModelBody::Other(_) => None,
         }
     }
 
@@ -114,24 +114,24 @@ impl Model {
     }
 
     pub(crate) fn is_symlink(&self, inode: InodeId) -> bool {
-        matches!(&self.objects[&inode].body, Body::Other(Other { kind: Kind::Symlink, .. }))
+        matches!(&self.objects[&inode].body, ModelBody::Other(ModelSpecial { kind: Kind::Symlink, .. }))
     }
 
-    /// A path goes on below what is no directory.
+    /// Returns the error for a path that continues below a non-directory.
     pub(super) fn no_directory(&self, at: InodeId, base: InodeId) -> Code {
         if at != base && self.is_symlink(at) { Code::SymbolicLink } else { Code::NotDirectory }
     }
 
     pub(super) fn add_directory(&mut self, parent: InodeId, name: &[u8], (uid, gid): (u32, u32), mode: u32) -> InodeId {
         let inode = self.take_inode();
-        self.objects.insert(inode, self.object((uid, gid, mode), Body::Directory(BTreeMap::new())));
+        self.objects.insert(inode, self.object((uid, gid, mode), ModelBody::Directory(BTreeMap::new())));
         self.inherit(parent, inode);
         self.add_entry(parent, name, inode);
         inode
     }
 
     pub(super) fn add_entry(&mut self, parent: InodeId, name: &[u8], inode: InodeId) {
-        self.counts_at(inode, parent, name);
+        self.set_counting_name(inode, parent, name);
         self.change_entries(parent, |children| {
             children.insert(name.to_vec(), inode);
         });
@@ -149,8 +149,8 @@ impl Model {
         object.mtime = now;
         object.ctime = now;
         match &mut object.body {
-            Body::Directory(children) => change(children),
-            Body::File(_) | Body::Other(_) => panic!("only directories have entries"),
+            ModelBody::Directory(children) => change(children),
+            ModelBody::File(_) | ModelBody::Other(_) => panic!("only directories have entries"),
         }
     }
 
@@ -161,19 +161,19 @@ impl Model {
     pub(crate) fn attributes(&self, inode: InodeId) -> Attributes {
         let object = &self.objects[&inode];
         let file = match &object.body {
-            Body::File(file) => Some(file),
-            Body::Directory(_) | Body::Other(_) => None,
+            ModelBody::File(file) => Some(file),
+            ModelBody::Directory(_) | ModelBody::Other(_) => None,
         };
         let (kind, links, other) = match &object.body {
-            Body::File(_) => (Kind::File, self.names_of(inode).len(), None),
-            Body::Directory(children) => {
+            ModelBody::File(_) => (Kind::File, self.names_of(inode).len(), None),
+            ModelBody::Directory(children) => {
                 let below = children.values().filter(|child| self.is_directory(**child)).count();
                 (Kind::Directory, 2 + below, None)
             }
-            Body::Other(other) => (other.kind, self.names_of(inode).len(), Some(other)),
+            ModelBody::Other(other) => (other.kind, self.names_of(inode).len(), Some(other)),
         };
         let target = other.and_then(|other| other.target.clone());
-        let length = target.as_ref().map_or(file.map_or(0, File::length), |target| target.len() as u64);
+        let length = target.as_ref().map_or(file.map_or(0, ModelFile::length), |target| target.len() as u64);
         Attributes {
             inode,
             kind,
@@ -204,20 +204,20 @@ impl Model {
         }
     }
 
-    /// The sums, counted anew.
+    /// Computes the usage of a directory from scratch.
     pub(super) fn usage(&self, directory: InodeId) -> Usage {
         let mut sums = Usage::default();
         for (name, child) in self.children(directory).expect("a directory") {
             sums.entries += 1;
             match &self.objects[child].body {
-                Body::File(_) | Body::Other(_) if !self.counts(*child, directory, name) => {}
-                Body::Other(_) => sums.files += 1,
-                Body::File(file) => {
+                ModelBody::File(_) | ModelBody::Other(_) if !self.counts(*child, directory, name) => {}
+                ModelBody::Other(_) => sums.files += 1,
+                ModelBody::File(file) => {
                     sums.files += 1;
                     sums.bytes += file.length();
                     sums.raw_bytes += file.length() * u64::from(file.replication);
                 }
-                Body::Directory(_) => {
+                ModelBody::Directory(_) => {
                     let below = self.usage(*child);
                     sums.directories += 1 + below.directories;
                     sums.files += below.files;

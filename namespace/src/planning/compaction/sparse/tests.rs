@@ -15,7 +15,7 @@ const PAGE: u64 = CHUNK as u64;
 const PAGES: usize = 1024;
 const BLOCK_SIZE: ByteSize = ByteSize::mib(2);
 
-struct File {
+struct SparseFile {
     /// The block of each page, and the number of the page in it.
     pages: Vec<Option<(u32, u64)>>,
     /// The length of each block in pages.
@@ -23,7 +23,7 @@ struct File {
     rewritten: u64,
 }
 
-impl File {
+impl SparseFile {
     /// Stores pages as one block.
     fn store(&mut self, pages: impl IntoIterator<Item = usize>) -> u64 {
         let block = self.blocks.len() as u32;
@@ -118,7 +118,7 @@ proptest! {
         batch in 8..64_usize,
         writes in prop::collection::vec((0..PAGES, any::<usize>(), any::<u8>()), 1200),
     ) {
-        let mut file = File { pages: vec![None; PAGES], blocks: Vec::new(), rewritten: 0 };
+        let mut file = SparseFile { pages: vec![None; PAGES], blocks: Vec::new(), rewritten: 0 };
         (0..PAGES).step_by(512).for_each(|start| _ = file.store(start..start + 512));
         let mut written = 0;
         for batch in writes.chunks(batch) {

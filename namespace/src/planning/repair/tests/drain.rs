@@ -1,4 +1,4 @@
-//! Nodes that are to leave, and nodes that are away for a while.
+//! Tests of repair with datanodes that are draining or in maintenance.
 
 use super::*;
 use std::cmp::Reverse;
@@ -19,7 +19,7 @@ fn standing(mut facts: Facts, standings: &[(u8, Availability)]) -> Facts {
 }
 
 #[test]
-fn what_a_leaving_node_has_is_copied_and_kept_until_it_is_gone() {
+fn draining_replica_is_copied_and_kept_while_live() {
     let all = [(1, Alive), (2, Alive), (3, Alive), (4, Alive)];
     let draining = standing(facts(&all), &[(1, Draining)]);
     let all_sources = vec![location(1), location(2), location(3)];
@@ -33,7 +33,7 @@ fn what_a_leaving_node_has_is_copied_and_kept_until_it_is_gone() {
 }
 
 #[test]
-fn a_leaving_node_gets_no_copy() {
+fn draining_node_gets_no_copy() {
     let facts = standing(facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]), &[(4, Draining)]);
     let copy = RepairStep::Copy { sources: vec![location(1), location(2)], target: location(3) };
     assert_eq!(work(&row(&[1, 2], &[], &[]), &facts), Some(copy));
@@ -41,7 +41,7 @@ fn a_leaving_node_gets_no_copy() {
 }
 
 #[test]
-fn nothing_is_copied_for_a_node_in_maintenance_and_nothing_removed_on_its_word() {
+fn maintenance_causes_neither_copy_nor_removal() {
     let away = standing(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]), &[(1, Maintenance)]);
     assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &away), None);
     let four_live = standing(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]), &[(1, Maintenance)]);
@@ -54,7 +54,7 @@ fn nothing_is_copied_for_a_node_in_maintenance_and_nothing_removed_on_its_word()
 }
 
 #[test]
-fn what_a_node_in_maintenance_has_is_in_its_rack_still() {
+fn replica_in_maintenance_counts_for_its_rack() {
     let mut all = facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]);
     let mut rack =
         |id, name: &str| all.members.get_mut(&location(id).storage).expect("known").candidate.rack = name.to_owned();
@@ -67,7 +67,7 @@ fn what_a_node_in_maintenance_has_is_in_its_rack_still() {
 }
 
 #[test]
-fn maintenance_ends_by_itself() {
+fn maintenance_expires() {
     let service = Service::Maintenance { until: Timestamp::from_nanos(10) };
     assert_eq!(service.standing(Timestamp::from_nanos(9)), Maintenance);
     assert_eq!(service.standing(Timestamp::from_nanos(10)), InService);
@@ -79,18 +79,18 @@ fn maintenance_ends_by_itself() {
 }
 
 #[test]
-fn what_holds_a_node_is_told_by_its_reason() {
+fn drain_blockers_are_counted_by_reason() {
     let alive = [(1, Alive), (2, Alive), (3, Alive), (4, Alive)];
     let draining = standing(facts(&alive), &[(1, Draining)]);
-    let why = |row: &BlockRow, facts: &Facts| drain::hold(BLOCK, row, facts);
-    assert_eq!(why(&row(&[1, 2, 3], &[], &[]), &draining), Some(DrainReason::Waiting));
-    assert_eq!(why(&row(&[1, 2, 3, 4], &[], &[]), &draining), None);
+    let reason_for = |row: &BlockRow, facts: &Facts| drain::hold(BLOCK, row, facts);
+    assert_eq!(reason_for(&row(&[1, 2, 3], &[], &[]), &draining), Some(DrainReason::Waiting));
+    assert_eq!(reason_for(&row(&[1, 2, 3, 4], &[], &[]), &draining), None);
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1, 2, 3], &[], &[]) };
-    assert_eq!(why(&writing, &draining), Some(DrainReason::Written));
+    assert_eq!(reason_for(&writing, &draining), Some(DrainReason::Written));
     let three = standing(facts(&alive[..3]), &[(1, Draining)]);
-    assert_eq!(why(&row(&[1, 2, 3], &[], &[]), &three), Some(DrainReason::NoTarget));
+    assert_eq!(reason_for(&row(&[1, 2, 3], &[], &[]), &three), Some(DrainReason::NoTarget));
     let silent = standing(facts(&[(1, Dead), (2, Alive)]), &[(1, Draining)]);
-    assert_eq!(why(&row(&[1], &[], &[]), &silent), Some(DrainReason::NoSource));
+    assert_eq!(reason_for(&row(&[1], &[], &[]), &silent), Some(DrainReason::NoSource));
     let mut counts = Counts::default();
     for row in [row(&[1, 2, 3], &[], &[]), writing, row(&[1], &[], &[]), row(&[2, 3, 4], &[], &[])] {
         counts.add(BLOCK, &row, &draining);
@@ -102,7 +102,7 @@ fn what_holds_a_node_is_told_by_its_reason() {
 }
 
 #[test]
-fn a_block_depends_on_a_node_if_no_other_one_can_be_read() {
+fn block_depends_on_its_only_readable_node() {
     let facts = facts(&[(1, Alive), (2, Alive), (3, Dead), (4, Dead)]);
     let depends = |replicas: &[u8], id| drain::depends_on(&row(replicas, &[], &[]), &facts, node(id));
     assert!(depends(&[1], 1) && depends(&[1, 3], 1) && depends(&[3, 4], 3), "the node may be silent itself");
@@ -114,7 +114,7 @@ fn a_block_depends_on_a_node_if_no_other_one_can_be_read() {
 }
 
 #[test]
-fn the_blocks_that_are_named_are_few_and_those_that_do_not_end_by_themselves() {
+fn listed_blockers_are_bounded_and_worst_first() {
     let draining =
         standing(facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (9, Dead)]), &[(1, Draining), (9, Draining)]);
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
@@ -134,31 +134,35 @@ fn the_blocks_that_are_named_are_few_and_those_that_do_not_end_by_themselves() {
 }
 
 #[test]
-fn a_block_that_holds_a_node_back_says_why() {
+fn drain_blocker_is_explained() {
     let alive = [(1, Alive), (2, Alive), (3, Alive)];
     let draining = |members: &[(u8, Liveness)]| standing(facts(members), &[(1, Draining)]);
-    let why = |row: &BlockRow, facts: &Facts| drain::explain(BLOCK, row, facts, node(1));
+    let reason_for = |row: &BlockRow, facts: &Facts| drain::explain(BLOCK, row, facts, node(1));
     let of = |hold| DrainExplanation { hold, last: false, lacks_room: false, silent: Vec::new() };
     let all = row(&[1, 2, 3], &[], &[]);
-    assert_eq!(why(&all, &draining(&alive)), Some(of(DrainReason::NoTarget)), "every host has one");
+    assert_eq!(reason_for(&all, &draining(&alive)), Some(of(DrainReason::NoTarget)), "every host has one");
     let mut full = draining(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     full.members.get_mut(&location(4).storage).expect("it is there").candidate.free = ByteSize::new(9);
-    assert_eq!(why(&all, &full), Some(DrainExplanation { lacks_room: true, ..of(DrainReason::NoTarget) }));
+    assert_eq!(reason_for(&all, &full), Some(DrainExplanation { lacks_room: true, ..of(DrainReason::NoTarget) }));
     let silent = draining(&[(1, Dead), (2, Alive), (3, Dead)]);
     let lost = DrainExplanation { silent: vec![node(1), node(3)], ..of(DrainReason::NoSource) };
-    assert_eq!(why(&row(&[1, 3], &[], &[]), &silent), Some(lost));
+    assert_eq!(reason_for(&row(&[1, 3], &[], &[]), &silent), Some(lost));
     assert_eq!(
-        why(&row(&[1], &[], &[]), &draining(&alive)),
+        reason_for(&row(&[1], &[], &[]), &draining(&alive)),
         Some(DrainExplanation { last: true, ..of(DrainReason::Waiting) })
     );
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
-    assert_eq!(why(&writing, &draining(&alive)), Some(of(DrainReason::Written)), "nothing of it is promised yet");
+    assert_eq!(
+        reason_for(&writing, &draining(&alive)),
+        Some(of(DrainReason::Written)),
+        "nothing of it is promised yet"
+    );
     assert_eq!(drain::explain(BLOCK, &all, &draining(&alive), node(2)), None, "it stays");
-    assert_eq!(why(&row(&[2], &[], &[]), &draining(&alive)), None, "it has none");
+    assert_eq!(reason_for(&row(&[2], &[], &[]), &draining(&alive)), None, "it has none");
 }
 
 #[test]
-fn drained_volume_moves_its_replicas_to_another_disk_of_its_host() {
+fn drained_volume_can_copy_to_its_own_host() {
     let mut facts = facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
     let host = facts.members[&location(1).storage].candidate.host.clone();
     facts.members.get_mut(&location(4).storage).expect("a member").candidate.host = host;
@@ -182,8 +186,8 @@ fn standings() -> impl Strategy<Value = Vec<Availability>> {
     prop::collection::vec(prop_oneof![3 => Just(InService), 2 => Just(Draining), 1 => Just(Maintenance)], 10)
 }
 
-/// As [`case`], with nodes that leave or are away.
-fn case_of_leave() -> impl Strategy<Value = (Facts, BlockRow)> {
+/// Like [`case`], but with datanodes that are draining or in maintenance.
+fn drain_case() -> impl Strategy<Value = (Facts, BlockRow)> {
     (case(), standings()).prop_map(|((facts, row), standings)| {
         let standings: Vec<(u8, Availability)> = (0..10).zip(standings).collect();
         (standing(facts, &standings), row)
@@ -193,7 +197,7 @@ fn case_of_leave() -> impl Strategy<Value = (Facts, BlockRow)> {
 proptest! {
     /// If a stop is declared safe, each block that was readable has a replica on a running datanode that is not in maintenance.
     #[test]
-    fn approved_stops_leave_every_block_readable((facts, row) in case_of_leave(), stopping in prop::collection::btree_set(0..10_u8, 0..4)) {
+    fn approved_stops_leave_every_block_readable((facts, row) in drain_case(), stopping in prop::collection::btree_set(0..10_u8, 0..4)) {
         let stopping: BTreeSet<_> = stopping.into_iter().map(node).collect();
         let runs = |at: &&BlockLocation| facts.members.get(&at.storage).is_some_and(|member| member.liveness <= Liveness::Held);
         let (stopped, others): (Vec<&BlockLocation>, Vec<_>) = row.replicas.iter().filter(runs).partition(|at| stopping.contains(&at.node));
@@ -203,7 +207,7 @@ proptest! {
 
     /// A block that counts as neither short nor missing has its replicas on as many hosts, none of which is dead or leaves.
     #[test]
-    fn healthy_blocks_have_their_replicas((facts, row) in case_of_leave()) {
+    fn healthy_blocks_have_their_replicas((facts, row) in drain_case()) {
         let health = health(&row, &facts);
         let members = row.replicas.iter().filter_map(|at| facts.members.get(&at.storage));
         let reliable = members.filter(|member| match facts.standing(member.candidate.location.node) {
@@ -215,16 +219,16 @@ proptest! {
     }
 
     #[test]
-    fn plans_keep_what_is_good_while_nodes_leave((facts, row) in case_of_leave(), seed: u64) {
-        let standing_of = |at: &BlockLocation| facts.standing(at.node);
+    fn plans_satisfy_invariants_during_drain((facts, row) in drain_case(), seed: u64) {
+        let state_of = |at: &BlockLocation| facts.standing(at.node);
         let live: Vec<_> = row.replicas.iter().copied().filter(|at| facts.live(at).is_some()).collect();
-        let stays = |at: &&BlockLocation| standing_of(at) != Draining;
+        let stays = |at: &&BlockLocation| state_of(at) != Draining;
         match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {
             None => {}
             Some(RepairStep::RemoveExcess { replica }) => {
                 let left = live.iter().filter(stays).filter(|at| **at != replica).count();
                 prop_assert!(left >= usize::from(row.wanted), "invariant 1");
-                let leaves = standing_of(&replica) == Draining;
+                let leaves = state_of(&replica) == Draining;
                 prop_assert!(!(leaves && live.contains(&replica)), "what leaves is a source until it is gone");
             }
             Some(RepairStep::DropBad { replica }) => {
@@ -239,14 +243,14 @@ proptest! {
                 prop_assert!(are_sources(&sources, &live, &row), "{sources:?}");
                 let host = |at: &BlockLocation| &facts.members[&at.storage].candidate.host;
                 prop_assert!(live.iter().all(|at| host(at) != host(&target)), "invariant 2");
-                prop_assert_eq!((standing_of(&target), facts.members[&target.storage].liveness), (InService, Alive));
+                prop_assert_eq!((state_of(&target), facts.members[&target.storage].liveness), (InService, Alive));
             }
         }
     }
 
-    /// Then every block that can do without the leaving nodes does, and of the others it is said why not.
+    /// Once repair has no more steps, each block either no longer needs the draining nodes or has a valid reason.
     #[test]
-    fn draining_comes_to_an_end_and_says_what_is_left((facts, row) in case_of_leave(), seed: u64) {
+    fn drain_terminates_and_explains_remaining_blocks((facts, row) in drain_case(), seed: u64) {
         let mut row = row;
         for _ in 0..60 {
             match plan(BLOCK, &row, &facts, seed).map(|(_, work)| work) {

@@ -11,7 +11,7 @@ fn bucket() -> String {
 }
 
 /// Returns a cluster with a bucket at `/b`, whose object `source` has one block without a class.
-fn with_source() -> (Cluster, SessionId) {
+fn with_source() -> (TestNamespace, SessionId) {
     let (mut cluster, session) = with_classes();
     let ownership = Ownership { mode: 0o755, ..OWNER };
     cluster.run(CreateBucket { bucket: bucket(), place: at("/b"), ownership }).expect("created");
@@ -19,7 +19,7 @@ fn with_source() -> (Cluster, SessionId) {
     (cluster, session)
 }
 
-fn source(cluster: &Cluster, key: &str) -> Source {
+fn source(cluster: &TestNamespace, key: &str) -> Source {
     let object =
         query::open_key(&cluster.state, Caller::SYSTEM, &bucket(), key.as_bytes(), 0, 1, false).expect("found");
     let inode = object.opened.attributes.inode;
@@ -27,7 +27,7 @@ fn source(cluster: &Cluster, key: &str) -> Source {
     Source { bucket: bucket(), key: key.into(), inode, etag, snapshot: None }
 }
 
-fn copy(cluster: &Cluster, key: &str, inherited: Option<ClassId>, class: Option<ClassId>) -> Publish {
+fn copy(cluster: &TestNamespace, key: &str, inherited: Option<ClassId>, class: Option<ClassId>) -> Publish {
     let layout = Layout { class: inherited, ..LAYOUT };
     let source = source(cluster, "source");
     let content = Content::Copied { ownership: OWNER, layout, source, class };
@@ -42,7 +42,7 @@ fn copy(cluster: &Cluster, key: &str, inherited: Option<ClassId>, class: Option<
 }
 
 /// Begins the upload of `/b/k`, and returns its completion from one written and one shared part.
-fn upload(cluster: &mut Cluster, session: SessionId, class: Option<ClassId>) -> Completion {
+fn upload(cluster: &mut TestNamespace, session: SessionId, class: Option<ClassId>) -> Completion {
     let begun = cluster.run(CreateUpload { bucket: bucket(), key: "k".into(), properties: Vec::new(), class });
     let Ok(Reply::Upload { id, .. }) = begun else { panic!("{begun:?}") };
     let upload = UploadName { bucket: bucket(), key: "k".into(), id };

@@ -17,7 +17,7 @@ fn rules(transitions: &[(TransitionTime, &str)]) -> SetLifecycle {
     SetLifecycle { bucket: BUCKET.to_owned(), rules: vec![rule] }
 }
 
-fn with_bucket() -> (Cluster, SessionId) {
+fn with_bucket() -> (TestNamespace, SessionId) {
     let (mut cluster, session) = with_classes();
     let ownership = Ownership { mode: 0o755, ..OWNER };
     cluster.run(CreateBucket { bucket: BUCKET.to_owned(), place: at("/b"), ownership }).expect("created");
@@ -25,7 +25,7 @@ fn with_bucket() -> (Cluster, SessionId) {
 }
 
 /// Walks the bucket on a day, and applies at most `limit` commands. Returns the items of all commands.
-fn walk_on(cluster: &mut Cluster, day: u64, mut limit: usize) -> Vec<ExpiredObject> {
+fn walk_on(cluster: &mut TestNamespace, day: u64, mut limit: usize) -> Vec<ExpiredObject> {
     cluster.clock = cluster.clock.max(day * DAY.as_nanos() as u64);
     let mut walk = LifecycleWalk::default();
     let mut items = Vec::new();
@@ -41,7 +41,7 @@ fn walk_on(cluster: &mut Cluster, day: u64, mut limit: usize) -> Vec<ExpiredObje
     items
 }
 
-fn version_classes(cluster: &Cluster) -> Vec<Option<ClassId>> {
+fn version_classes(cluster: &TestNamespace) -> Vec<Option<ClassId>> {
     invariants::check(&cluster.state);
     let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
     let page = version::list(&cluster.state, Caller::SYSTEM, BUCKET, &everything, None).expect("listed");

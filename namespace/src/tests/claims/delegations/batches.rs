@@ -14,7 +14,7 @@ use crate::model::{
 type Target = (usize, &'static str);
 
 #[derive(Debug, Clone)]
-enum Step {
+enum DeferredStep {
     Mkdir(Target, bool),
     Create(Target),
     Truncate(Target, u64),
@@ -24,20 +24,20 @@ enum Step {
     Chmod(Target, u32),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = DeferredStep> {
     let target = || (0_usize..8, prop::sample::select(&["a", "a", "b", "a/a", "a/b", ""][..]));
     prop_oneof![
-        4 => (target(), any::<bool>()).prop_map(|(at, parents)| Step::Mkdir(at, parents)),
-        2 => target().prop_map(Step::Create),
-        2 => (target(), 0_u64..8).prop_map(|(at, length)| Step::Truncate(at, length)),
-        1 => (target(), target()).prop_map(|(from, to)| Step::Link(from, to)),
-        1 => (target(), target()).prop_map(|(from, to)| Step::Rename(from, to)),
-        6 => (target(), prop::bool::weighted(0.1)).prop_map(|(at, recursive)| Step::Remove(at, recursive)),
-        1 => (target(), prop::sample::select(&[0o700, 0o600][..])).prop_map(|(at, mode)| Step::Chmod(at, mode)),
+        4 => (target(), any::<bool>()).prop_map(|(at, parents)| DeferredStep::Mkdir(at, parents)),
+        2 => target().prop_map(DeferredStep::Create),
+        2 => (target(), 0_u64..8).prop_map(|(at, length)| DeferredStep::Truncate(at, length)),
+        1 => (target(), target()).prop_map(|(from, to)| DeferredStep::Link(from, to)),
+        1 => (target(), target()).prop_map(|(from, to)| DeferredStep::Rename(from, to)),
+        6 => (target(), prop::bool::weighted(0.1)).prop_map(|(at, recursive)| DeferredStep::Remove(at, recursive)),
+        1 => (target(), prop::sample::select(&[0o700, 0o600][..])).prop_map(|(at, mode)| DeferredStep::Chmod(at, mode)),
     ]
 }
 
-impl Step {
+impl DeferredStep {
     fn command(&self, directories: &[InodeId]) -> DeferredCommand {
         let place = |(index, path): Target| inode(directories[index % directories.len()].get(), path);
         let ownership = Ownership { mode: 0o700, ..OWNER };
@@ -71,7 +71,7 @@ impl Step {
     }
 }
 
-impl Holder {
+impl DelegationFixture {
     /// Adds an old chain of directories with a quota in the middle, and returns them.
     fn with_chain() -> (Self, Vec<InodeId>) {
         let mut holder = Self::new();
@@ -117,8 +117,8 @@ proptest! {
     /// The oracle is one command for each change. The batch contains the accepted ones and one that is refused.
     #[test]
     fn batch_equals_single_changes(steps in prop::collection::vec(step(), 1..60), last in step()) {
-        let (mut single, mut directories) = Holder::with_chain();
-        let (mut batched, _) = Holder::with_chain();
+        let (mut single, mut directories) = DelegationFixture::with_chain();
+        let (mut batched, _) = DelegationFixture::with_chain();
         let mut changes = Vec::new();
         let mut refusal = None;
         for (index, step) in (0..).zip(steps.iter().chain([&last])) {
@@ -140,10 +140,19 @@ proptest! {
 
 #[test]
 fn batch_sees_its_own_removals_and_changes_of_rights() {
-    for step in [Step::Remove((2, "a"), false), Step::Remove((0, "a"), true), Step::Chmod((1, ""), 0o600)] {
-        let (mut holder, directories) = Holder::with_chain();
-        let steps = [Step::Mkdir((3, "b"), false), Step::Remove((3, "b"), false), step, Step::Mkdir((3, "b"), false)];
-        let change = |(index, step): (u64, &Step)| DeferredChange {
+    for step in [
+        DeferredStep::Remove((2, "a"), false),
+        DeferredStep::Remove((0, "a"), true),
+        DeferredStep::Chmod((1, ""), 0o600),
+    ] {
+        let (mut holder, directories) = DelegationFixture::with_chain();
+        let steps = [
+            DeferredStep::Mkdir((3, "b"), false),
+            DeferredStep::Remove((3, "b"), false),
+            step,
+            DeferredStep::Mkdir((3, "b"), false),
+        ];
+        let change = |(index, step): (u64, &DeferredStep)| DeferredChange {
             command: step.command(&directories),
             ..holder.mkdir(InodeId::NONE, "", index)
         };
@@ -175,7 +184,7 @@ impl View for CountingView<'_> {
 #[test]
 fn chain_of_directories_takes_linear_work() {
     const DEPTH: u64 = 300;
-    let mut holder = Holder::new();
+    let mut holder = DelegationFixture::new();
     let parent = |index: u64| index.checked_sub(1).map_or(holder.directory(), |above| holder.reserved(above));
     let chain: Vec<_> = (0..2 * DEPTH).map(|index| holder.mkdir(parent(index), "a", index)).collect();
     let (upper, lower) = chain.split_at(DEPTH as usize);

@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::world::{World, is_readable};
+use super::world::{StripeWorld, is_readable};
 use super::*;
 
 const HOSTS: u8 = 7;
@@ -10,7 +10,7 @@ const HOSTS: u8 = 7;
 const TOLERATED: usize = 2;
 
 #[derive(Debug, Clone)]
-enum Step {
+enum StripeHistoryStep {
     Write { file: u8, length: u64 },
     Delete { file: u8 },
     ToggleSnapshot,
@@ -25,34 +25,36 @@ enum Step {
     Define { stage: &'static str },
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = StripeHistoryStep> {
     prop_oneof![
-        12 => (0..24_u8, prop_oneof![Just(LENGTH), 1..4 * LENGTH]).prop_map(|(file, length)| Step::Write { file, length }),
-        2 => (0..24_u8).prop_map(|file| Step::Delete { file }),
-        1 => Just(Step::ToggleSnapshot),
-        3 => Just(Step::Code),
-        3 => Just(Step::Replace),
-        6 => Just(Step::Repair),
-        2 => Just(Step::Settle),
-        2 => (1..=HOSTS, any::<bool>()).prop_map(|(host, is_awaited)| Step::Kill { host, is_awaited }),
-        2 => (1..=HOSTS).prop_map(|host| Step::Revive { host }),
-        1 => (1..=2_u8).prop_map(|host| Step::ToggleDrain { host }),
-        2 => any::<usize>().prop_map(|replica| Step::Damage { replica }),
-        1 => prop::sample::select(&["any", "any:auto", "any:2+2", "any:3+3", "any:5+2"][..]).prop_map(|stage| Step::Define { stage }),
+        12 => (0..24_u8, prop_oneof![Just(LENGTH), 1..4 * LENGTH]).prop_map(|(file, length)| StripeHistoryStep::Write { file, length }),
+        2 => (0..24_u8).prop_map(|file| StripeHistoryStep::Delete { file }),
+        1 => Just(StripeHistoryStep::ToggleSnapshot),
+        3 => Just(StripeHistoryStep::Code),
+        3 => Just(StripeHistoryStep::Replace),
+        6 => Just(StripeHistoryStep::Repair),
+        2 => Just(StripeHistoryStep::Settle),
+        2 => (1..=HOSTS, any::<bool>()).prop_map(|(host, is_awaited)| StripeHistoryStep::Kill { host, is_awaited }),
+        2 => (1..=HOSTS).prop_map(|host| StripeHistoryStep::Revive { host }),
+        1 => (1..=2_u8).prop_map(|host| StripeHistoryStep::ToggleDrain { host }),
+        2 => any::<usize>().prop_map(|replica| StripeHistoryStep::Damage { replica }),
+        1 => prop::sample::select(&["any", "any:auto", "any:2+2", "any:3+3", "any:5+2"][..]).prop_map(|stage| StripeHistoryStep::Define { stage }),
     ]
 }
 
-impl World {
+impl StripeWorld {
     fn dead_hosts(&self) -> usize {
         self.facts.members.values().filter(|member| member.liveness == Liveness::Dead).count()
     }
 
     /// Applies a step. `faults` counts those since the last complete repair, and never exceeds what is tolerated.
-    fn take(&mut self, step: &Step, faults: &mut usize) {
+    fn take(&mut self, step: &StripeHistoryStep, faults: &mut usize) {
         match *step {
-            Step::Write { file, length } => drop(self.write(&format!("/{file}"), length)),
-            Step::Delete { file } if self.cluster.is_there(&format!("/{file}")) => self.delete(&format!("/{file}")),
-            Step::ToggleSnapshot => {
+            StripeHistoryStep::Write { file, length } => drop(self.write(&format!("/{file}"), length)),
+            StripeHistoryStep::Delete { file } if self.cluster.exists(&format!("/{file}")) => {
+                self.delete(&format!("/{file}"))
+            }
+            StripeHistoryStep::ToggleSnapshot => {
                 let place = at("/");
                 let name = "s".to_owned();
                 if self.cluster.run(DeleteSnapshot { place: place.clone(), name: name.clone() }).is_err() {
@@ -60,32 +62,32 @@ impl World {
                 }
                 self.cluster.collect();
             }
-            Step::Code => drop(self.code()),
-            Step::Replace => {
+            StripeHistoryStep::Code => drop(self.code()),
+            StripeHistoryStep::Replace => {
                 let commit = self.plan_replacement();
                 self.replace(commit);
             }
-            Step::Repair => drop(self.repair()),
-            Step::Settle => {
+            StripeHistoryStep::Repair => drop(self.repair()),
+            StripeHistoryStep::Settle => {
                 self.awaited.clear();
                 self.settle();
                 *faults = 0;
             }
-            Step::Kill { host, is_awaited } if *faults < TOLERATED && self.dead_hosts() < TOLERATED => {
+            StripeHistoryStep::Kill { host, is_awaited } if *faults < TOLERATED && self.dead_hosts() < TOLERATED => {
                 self.volume(location(host)).liveness = Liveness::Dead;
                 self.awaited.extend(is_awaited.then_some(host));
                 *faults += 1;
             }
-            Step::Revive { host } => {
+            StripeHistoryStep::Revive { host } => {
                 self.volume(location(host)).liveness = Liveness::Alive;
                 self.awaited.remove(&host);
             }
-            Step::ToggleDrain { host } => {
+            StripeHistoryStep::ToggleDrain { host } => {
                 if self.facts.standings.remove(&location(host).node).is_none() {
                     self.facts.standings.insert(location(host).node, Availability::Draining);
                 }
             }
-            Step::Damage { replica } if *faults < TOLERATED => {
+            StripeHistoryStep::Damage { replica } if *faults < TOLERATED => {
                 let blocks = query::blocks(&self.cluster.state, None, usize::MAX).expect("readable");
                 let all: Vec<_> =
                     blocks.iter().flat_map(|(block, row)| row.replicas.iter().map(|at| (*block, *at))).collect();
@@ -94,8 +96,8 @@ impl World {
                     *faults += 1;
                 }
             }
-            Step::Define { stage } => self.define(stage),
-            Step::Delete { .. } | Step::Kill { .. } | Step::Damage { .. } => {}
+            StripeHistoryStep::Define { stage } => self.define(stage),
+            StripeHistoryStep::Delete { .. } | StripeHistoryStep::Kill { .. } | StripeHistoryStep::Damage { .. } => {}
         }
     }
 
@@ -129,10 +131,10 @@ proptest! {
 
     #[test]
     fn stripes_tolerate_what_they_claim_and_heal(steps in prop::collection::vec(step(), 30..90)) {
-        let mut world = World::new(HOSTS, "any:auto");
+        let mut world = StripeWorld::new(HOSTS, "any:auto");
         let mut faults = 0;
         world.cluster.run(AllowSnapshots { place: at("/"), limit: 8 }).expect("allowed");
-        for step in steps.iter().chain([&Step::Settle]) {
+        for step in steps.iter().chain([&StripeHistoryStep::Settle]) {
             world.take(step, &mut faults);
             world.check();
         }

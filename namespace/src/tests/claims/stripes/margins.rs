@@ -2,14 +2,14 @@
 
 use proptest::prelude::*;
 
-use super::world::{World, is_readable};
+use super::world::{StripeWorld, is_readable};
 use super::*;
 use crate::model::SpreadRule;
 use crate::model::margin::Margin;
 use crate::planning::availability;
 use crate::planning::stripes::StuckReason;
 
-impl World {
+impl StripeWorld {
     /// Returns a world with one host for each entry of `racks`.
     pub(super) fn with_racks(racks: &[u8], stage: &str, replication: u8) -> Self {
         let mut world = Self::new(racks.len() as u8, stage);
@@ -91,7 +91,7 @@ const fn margin(hosts: i8, racks: i8) -> Margin {
 
 #[test]
 fn replicas_that_replace_a_stripe_match_its_code() {
-    let mut world = World::with_racks(&[1; 6], "any:3+3", 2);
+    let mut world = StripeWorld::with_racks(&[1; 6], "any:3+3", 2);
     world.fill(3);
     assert_eq!(world.least_margin(), margin(3, 0));
     world.volume(location(1)).liveness = Liveness::Dead;
@@ -104,7 +104,7 @@ fn replicas_that_replace_a_stripe_match_its_code() {
 
 #[test]
 fn retirement_into_fewer_replicas_is_refused() {
-    let mut world = World::with_racks(&[1; 6], "any:3+3", 1);
+    let mut world = StripeWorld::with_racks(&[1; 6], "any:3+3", 1);
     world.fill(12);
     let stripe = world.stripe().id;
     assert!(matches!(world.propose(retire(stripe)), Err(Error::Stripe(StripeError::LowersMargin(_)))));
@@ -112,7 +112,7 @@ fn retirement_into_fewer_replicas_is_refused() {
 
 #[test]
 fn stripe_that_outages_make_undecodable_is_not_retired() {
-    let mut world = World::with_racks(&[1; 3], "any:2+1", 1);
+    let mut world = StripeWorld::with_racks(&[1; 3], "any:2+1", 1);
     world.fill(12);
     let stripe = world.stripe();
     world.define("any");
@@ -122,7 +122,7 @@ fn stripe_that_outages_make_undecodable_is_not_retired() {
 
 #[test]
 fn removal_counts_only_dependable_replicas() {
-    let mut world = World::with_racks(&[1; 3], "any", 3);
+    let mut world = StripeWorld::with_racks(&[1; 3], "any", 3);
     let block = world.write("/0", LENGTH);
     let fewer = SetAttr { place: at("/0"), change: AttrChange { replication: Some(2), ..AttrChange::default() } };
     world.cluster.run(fewer).expect("lowered");
@@ -134,7 +134,7 @@ fn removal_counts_only_dependable_replicas() {
 
 #[test]
 fn rebuild_in_a_full_rack_has_no_rack_margin_until_the_host_returns() {
-    let mut world = World::with_racks(&[1, 1, 1, 2, 2, 3, 3], "any:4+2", 3);
+    let mut world = StripeWorld::with_racks(&[1, 1, 1, 2, 2, 3, 3], "any:4+2", 3);
     world.fill(24);
     assert_eq!(world.least_margin(), margin(2, 1));
     world.volume(location(7)).liveness = Liveness::Dead;
@@ -149,7 +149,7 @@ fn rebuild_in_a_full_rack_has_no_rack_margin_until_the_host_returns() {
 #[test]
 fn policy_spread_limits_the_columns_in_a_rack() {
     for (racks, is_coded) in [([1, 1, 2, 2, 3, 3], false), ([1, 2, 3, 4, 5, 5], true)] {
-        let mut world = World::with_racks(&racks, "any:4+2", 3);
+        let mut world = StripeWorld::with_racks(&racks, "any:4+2", 3);
         world.facts.policy = SpreadRule::Spread;
         world.fill(24);
         assert_eq!((!world.stripes().is_empty(), world.least_margin()), (is_coded, margin(2, 2)));
@@ -158,7 +158,7 @@ fn policy_spread_limits_the_columns_in_a_rack() {
 
 #[test]
 fn parity_is_rebuilt_while_a_data_column_is_in_maintenance() {
-    let mut world = World::with_racks(&[1; 8], "any:2+2", 3);
+    let mut world = StripeWorld::with_racks(&[1; 8], "any:2+2", 3);
     world.fill(2);
     let homes = world.stripe().homes();
     world.facts.standings.insert(homes[0].node, Availability::Maintenance);
@@ -171,7 +171,7 @@ fn parity_is_rebuilt_while_a_data_column_is_in_maintenance() {
 
 #[test]
 fn damaged_columns_are_tried_before_a_stripe_counts_as_stuck_for_lost_data() {
-    let mut world = World::with_racks(&[1; 4], "any:2+1", 2);
+    let mut world = StripeWorld::with_racks(&[1; 4], "any:2+1", 2);
     let blocks = world.fill(2);
     for block in blocks {
         world.damage(block, world.row(block).expect("a row").replicas[0]);
@@ -181,7 +181,7 @@ fn damaged_columns_are_tried_before_a_stripe_counts_as_stuck_for_lost_data() {
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+enum MarginStep {
     Write {
         file: u8,
         length: u64,
@@ -195,12 +195,12 @@ enum Step {
         rounds: u8,
     },
     /// Plans a round of repair, and carries it out after an event.
-    StaleRepair(Event),
-    Event(Event),
+    StaleRepair(MarginEvent),
+    Event(MarginEvent),
 }
 
 #[derive(Debug, Clone)]
-enum Event {
+enum MarginEvent {
     Set { host: u8, liveness: Liveness },
     ToggleHang { host: u8 },
     Toggle { host: u8, standing: Availability },
@@ -213,45 +213,45 @@ const HOSTS: u8 = 7;
 const STAGES: [&str; 6] = ["any", "any:auto", "any:2+1", "any:2+2", "any:3+3", "any:4+2"];
 const RACKS: [[u8; HOSTS as usize]; 4] = [[1; 7], [1, 1, 1, 2, 2, 3, 3], [1, 1, 1, 1, 2, 2, 2], [1, 2, 3, 4, 5, 6, 6]];
 
-fn event() -> impl Strategy<Value = Event> {
+fn event() -> impl Strategy<Value = MarginEvent> {
     let liveness = prop::sample::select(&[Liveness::Dead, Liveness::Dead, Liveness::Suspect, Liveness::Alive][..]);
     let standing = prop::sample::select(&[Availability::Maintenance, Availability::Draining][..]);
     prop_oneof![
-        4 => (1..=HOSTS, liveness).prop_map(|(host, liveness)| Event::Set { host, liveness }),
-        1 => (1..=HOSTS).prop_map(|host| Event::ToggleHang { host }),
-        2 => (1..=HOSTS, standing).prop_map(|(host, standing)| Event::Toggle { host, standing }),
-        3 => Just(Event::Recover),
-        1 => any::<usize>().prop_map(|replica| Event::Damage { replica }),
-        1 => prop::sample::select(&STAGES[..]).prop_map(|stage| Event::Define { stage }),
+        4 => (1..=HOSTS, liveness).prop_map(|(host, liveness)| MarginEvent::Set { host, liveness }),
+        1 => (1..=HOSTS).prop_map(|host| MarginEvent::ToggleHang { host }),
+        2 => (1..=HOSTS, standing).prop_map(|(host, standing)| MarginEvent::Toggle { host, standing }),
+        3 => Just(MarginEvent::Recover),
+        1 => any::<usize>().prop_map(|replica| MarginEvent::Damage { replica }),
+        1 => prop::sample::select(&STAGES[..]).prop_map(|stage| MarginEvent::Define { stage }),
     ]
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = MarginStep> {
     prop_oneof![
-        8 => (0..16_u8, prop_oneof![Just(LENGTH), 1..3 * LENGTH]).prop_map(|(file, length)| Step::Write { file, length }),
-        2 => (0..16_u8).prop_map(|file| Step::Delete { file }),
-        3 => Just(Step::Code),
-        2 => Just(Step::Replace),
-        5 => (1..6_u8).prop_map(|rounds| Step::Repair { rounds }),
-        3 => event().prop_map(Step::StaleRepair),
-        3 => event().prop_map(Step::Event),
+        8 => (0..16_u8, prop_oneof![Just(LENGTH), 1..3 * LENGTH]).prop_map(|(file, length)| MarginStep::Write { file, length }),
+        2 => (0..16_u8).prop_map(|file| MarginStep::Delete { file }),
+        3 => Just(MarginStep::Code),
+        2 => Just(MarginStep::Replace),
+        5 => (1..6_u8).prop_map(|rounds| MarginStep::Repair { rounds }),
+        3 => event().prop_map(MarginStep::StaleRepair),
+        3 => event().prop_map(MarginStep::Event),
     ]
 }
 
-impl World {
-    fn happen(&mut self, event: &Event) {
+impl StripeWorld {
+    fn happen(&mut self, event: &MarginEvent) {
         match *event {
-            Event::Set { host, liveness } => self.volume(location(host)).liveness = liveness,
-            Event::ToggleHang { host } if self.facts.hung_volumes.remove(&storage(host)) => {}
-            Event::ToggleHang { host } => drop(self.facts.hung_volumes.insert(storage(host))),
-            Event::Toggle { host, .. } if self.facts.standings.remove(&location(host).node).is_some() => {}
-            Event::Toggle { host, standing } => drop(self.facts.standings.insert(location(host).node, standing)),
-            Event::Recover => {
+            MarginEvent::Set { host, liveness } => self.volume(location(host)).liveness = liveness,
+            MarginEvent::ToggleHang { host } if self.facts.hung_volumes.remove(&storage(host)) => {}
+            MarginEvent::ToggleHang { host } => drop(self.facts.hung_volumes.insert(storage(host))),
+            MarginEvent::Toggle { host, .. } if self.facts.standings.remove(&location(host).node).is_some() => {}
+            MarginEvent::Toggle { host, standing } => drop(self.facts.standings.insert(location(host).node, standing)),
+            MarginEvent::Recover => {
                 self.facts.members.values_mut().for_each(|member| member.liveness = Liveness::Alive);
                 self.facts.standings.clear();
                 self.facts.hung_volumes.clear();
             }
-            Event::Damage { replica } => {
+            MarginEvent::Damage { replica } => {
                 let blocks = query::blocks(&self.cluster.state, None, usize::MAX).expect("readable");
                 let all: Vec<_> =
                     blocks.iter().flat_map(|(block, row)| row.replicas.iter().map(|at| (*block, *at))).collect();
@@ -259,31 +259,31 @@ impl World {
                     self.damage(block, at);
                 }
             }
-            Event::Define { stage } => self.define(stage),
+            MarginEvent::Define { stage } => self.define(stage),
         }
     }
 
-    fn play(&mut self, step: &Step) {
+    fn play(&mut self, step: &MarginStep) {
         let can_write = self.facts.members.values().any(|member| {
             member.liveness == Liveness::Alive
                 && self.facts.standing(member.candidate.location.node) == Availability::InService
         });
         match step {
-            Step::Write { file, length } if can_write => drop(self.write(&format!("/{file}"), *length)),
-            Step::Delete { file } if self.cluster.is_there(&format!("/{file}")) => self.delete(&format!("/{file}")),
-            Step::Write { .. } | Step::Delete { .. } => {}
-            Step::Code => drop(self.keeping_margins(Self::code)),
-            Step::Replace => self.keeping_margins(|world| {
+            MarginStep::Write { file, length } if can_write => drop(self.write(&format!("/{file}"), *length)),
+            MarginStep::Delete { file } if self.cluster.exists(&format!("/{file}")) => self.delete(&format!("/{file}")),
+            MarginStep::Write { .. } | MarginStep::Delete { .. } => {}
+            MarginStep::Code => drop(self.keeping_margins(Self::code)),
+            MarginStep::Replace => self.keeping_margins(|world| {
                 let commit = world.plan_replacement();
                 world.replace(commit);
             }),
-            Step::Repair { rounds } => (0..*rounds).for_each(|_| _ = self.keeping_margins(Self::repair)),
-            Step::StaleRepair(event) => {
+            MarginStep::Repair { rounds } => (0..*rounds).for_each(|_| _ = self.keeping_margins(Self::repair)),
+            MarginStep::StaleRepair(event) => {
                 let commands = self.plan_repair();
                 self.happen(event);
                 self.keeping_margins(|world| commands.into_iter().for_each(|command| drop(world.propose(command))));
             }
-            Step::Event(event) => self.happen(event),
+            MarginStep::Event(event) => self.happen(event),
         }
     }
 }
@@ -299,14 +299,14 @@ proptest! {
         is_spread: bool,
         steps in prop::collection::vec(step(), 20..70),
     ) {
-        let mut world = World::with_racks(&racks, stage, replication);
+        let mut world = StripeWorld::with_racks(&racks, stage, replication);
         world.facts.policy = if is_spread { SpreadRule::Spread } else { SpreadRule::TwoRacks };
         world.fill(8);
         for step in &steps {
             world.play(step);
             world.check_margins_are_true();
         }
-        world.happen(&Event::Recover);
-        world.keeping_margins(World::settle);
+        world.happen(&MarginEvent::Recover);
+        world.keeping_margins(StripeWorld::settle);
     }
 }

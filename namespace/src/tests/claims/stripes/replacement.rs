@@ -5,14 +5,14 @@ use super::*;
 const FILES: usize = 240;
 
 /// Returns a world in which every third file of its stripes is deleted.
-fn thinned() -> World {
+fn thinned() -> StripeWorld {
     let (mut world, _) = coded(7, "any:4+2", FILES);
     (0..FILES).step_by(3).for_each(|file| world.delete(&format!("/{file}")));
     world.limits.dead_share = 1;
     world
 }
 
-fn dead_bytes(world: &World) -> u64 {
+fn dead_bytes(world: &StripeWorld) -> u64 {
     world.stripes().iter().map(|stripe| stripe.live_and_dead_bytes().1).sum()
 }
 

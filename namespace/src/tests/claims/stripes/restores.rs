@@ -2,7 +2,7 @@
 
 use proptest::prelude::*;
 
-use super::world::World;
+use super::world::StripeWorld;
 use super::*;
 use crate::command::{AddReplica, AdoptStripe, ForgetReplica, Layout, SetPolicy};
 use crate::model::description::StripeDescription;
@@ -15,7 +15,7 @@ struct Disks {
     descriptions: Vec<StripeDescription>,
 }
 
-impl World {
+impl StripeWorld {
     fn disks(&self) -> Disks {
         let blocks = query::blocks(&self.cluster.state, None, usize::MAX).expect("readable");
         let is_described = |stripe: &&Stripe| stripe.undescribed().count() < stripe.code.parity();
@@ -60,7 +60,7 @@ impl World {
 
 #[test]
 fn newer_members_are_adopted_as_dead() {
-    let mut world = World::new(6, "any:4+2");
+    let mut world = StripeWorld::new(6, "any:4+2");
     let old = [world.write("/old", LENGTH), world.write("/older", LENGTH)];
     let backup = world.cluster.state.clone();
     world.fill(10);
@@ -74,7 +74,7 @@ fn newer_members_are_adopted_as_dead() {
 
 #[test]
 fn block_that_was_open_in_the_backup_is_committed() {
-    let mut world = World::new(4, "any:2+2");
+    let mut world = StripeWorld::new(4, "any:2+2");
     let other = world.write("/other", LENGTH);
     let layout = Layout { block_size: ByteSize::mib(1), ..LAYOUT };
     let create = Create { destination: Some(to("/open")), ownership: OWNER, layout, targets: locations(&[1, 2, 3]) };
@@ -95,7 +95,7 @@ fn block_that_was_open_in_the_backup_is_committed() {
 
 #[test]
 fn member_of_another_generation_is_not_trusted() {
-    let mut world = World::new(4, "any:2+2");
+    let mut world = StripeWorld::new(4, "any:2+2");
     let blocks = [world.write("/0", LENGTH), world.write("/1", LENGTH)];
     let backup = world.cluster.state.clone();
     world.settle();
@@ -112,7 +112,7 @@ fn member_of_another_generation_is_not_trusted() {
 
 #[test]
 fn malformed_descriptions_are_refused() {
-    let mut world = World::new(4, "any:2+2");
+    let mut world = StripeWorld::new(4, "any:2+2");
     world.write("/0", LENGTH);
     world.write("/1", LENGTH);
     let backup = world.cluster.state.clone();
@@ -148,7 +148,7 @@ fn replicas_stay_until_the_parity_is_described() {
 
 #[test]
 fn two_restores_of_one_backup_use_different_ids() {
-    let mut world = World::new(4, "any");
+    let mut world = StripeWorld::new(4, "any");
     let backup = world.cluster.state.clone();
     let mut first_block = || {
         world.restore(&backup, &world.disks());
@@ -161,7 +161,7 @@ fn two_restores_of_one_backup_use_different_ids() {
 }
 
 #[derive(Debug, Clone)]
-enum Step {
+enum RestoreStep {
     Write,
     Delete(usize),
     Code,
@@ -171,42 +171,42 @@ enum Step {
     Define(&'static str),
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = RestoreStep> {
     prop_oneof![
-        8 => Just(Step::Write),
-        3 => any::<usize>().prop_map(Step::Delete),
-        3 => Just(Step::Code),
-        3 => Just(Step::Replace),
-        8 => Just(Step::Repair),
-        2 => Just(Step::Backup),
-        1 => prop::sample::select(&["any", "any:2+2", "any:4+2", "any:3+3"][..]).prop_map(Step::Define),
+        8 => Just(RestoreStep::Write),
+        3 => any::<usize>().prop_map(RestoreStep::Delete),
+        3 => Just(RestoreStep::Code),
+        3 => Just(RestoreStep::Replace),
+        8 => Just(RestoreStep::Repair),
+        2 => Just(RestoreStep::Backup),
+        1 => prop::sample::select(&["any", "any:2+2", "any:4+2", "any:3+3"][..]).prop_map(RestoreStep::Define),
     ]
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 8, ..ProptestConfig::default() })]
 
-    /// Files that nobody has changed survive two losses after the restore of any backup, as they did before.
+    /// Unchanged files survive two losses after the restore of any backup, as they did before.
     #[test]
     fn restore_keeps_the_margin_of_unchanged_files(steps in prop::collection::vec(step(), 30..120)) {
-        let mut world = World::new(7, "any:4+2");
+        let mut world = StripeWorld::new(7, "any:4+2");
         let mut files: Vec<(String, BlockId)> = Vec::new();
         let mut backups = Vec::new();
         for (number, step) in steps.iter().enumerate() {
             match *step {
-                Step::Write => files.push((format!("/{number}"), world.write(&format!("/{number}"), LENGTH))),
-                Step::Delete(index) if !files.is_empty() => world.delete(&files.swap_remove(index % files.len()).0),
-                Step::Delete(_) => {}
-                Step::Code => drop(world.code()),
-                Step::Replace => {
+                RestoreStep::Write => files.push((format!("/{number}"), world.write(&format!("/{number}"), LENGTH))),
+                RestoreStep::Delete(index) if !files.is_empty() => world.delete(&files.swap_remove(index % files.len()).0),
+                RestoreStep::Delete(_) => {}
+                RestoreStep::Code => drop(world.code()),
+                RestoreStep::Replace => {
                     let commit = world.plan_replacement();
                     world.replace(commit);
                     // The replaced stripes stay on disk for longer than the descriptions take.
                     world.repair();
                 }
-                Step::Repair => drop(world.repair()),
-                Step::Backup => backups.push((world.cluster.state.clone(), files.clone())),
-                Step::Define(stage) => world.define(stage),
+                RestoreStep::Repair => drop(world.repair()),
+                RestoreStep::Backup => backups.push((world.cluster.state.clone(), files.clone())),
+                RestoreStep::Define(stage) => world.define(stage),
             }
         }
         let disks = world.disks();

@@ -6,7 +6,7 @@ use super::*;
 use crate::command::Trash;
 use crate::planning::stripes::StuckReason;
 
-impl World {
+impl StripeWorld {
     fn set_reserves(&mut self, bytes: u64) {
         self.facts.reserves = self.facts.members.keys().map(|storage| (*storage, bytes)).collect();
     }
@@ -70,7 +70,7 @@ proptest! {
         reserve in 4 * LENGTH..8 * LENGTH,
         files in 16..28_usize,
     ) {
-        let mut world = World::new(data + parity, &format!("any:{data}+{parity}"));
+        let mut world = StripeWorld::new(data + parity, &format!("any:{data}+{parity}"));
         world.set_reserves(reserve);
         let blocks = world.fill(files);
         let stripe = world.stripe();

@@ -24,8 +24,8 @@ use crate::planning::repair::{self, Availability, Facts, Liveness, Member, Repai
 use crate::planning::stripes::{self, CodingCandidate, RetirementLimits, StripeFacts, StripePlan, StripeStep};
 use crate::rules::replica_index;
 
-pub(super) struct World {
-    pub(super) cluster: Cluster,
+pub(super) struct StripeWorld {
+    pub(super) cluster: TestNamespace,
     pub(super) session: SessionId,
     pub(super) facts: Facts,
     pub(super) limits: RetirementLimits,
@@ -35,9 +35,9 @@ pub(super) struct World {
     pub(super) replication: u8,
 }
 
-impl World {
+impl StripeWorld {
     pub(super) fn new(hosts: u8, stage: &str) -> Self {
-        let mut cluster = Cluster::formatted();
+        let mut cluster = TestNamespace::formatted();
         cluster.run(SetLevel { level: ClusterLevel::HIGHEST }).expect("raised");
         let session = cluster.open_session();
         let limits = RetirementLimits {
@@ -281,7 +281,7 @@ impl World {
 }
 
 /// The hosts that are not simply up, and a line for each stripe and each other block.
-impl fmt::Display for World {
+impl fmt::Display for StripeWorld {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = |locations: &[BlockLocation]| locations.iter().map(|at| at.node.get()).collect::<Vec<_>>();
         let block = |(id, row): &(BlockId, BlockRow)| {

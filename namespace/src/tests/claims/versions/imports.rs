@@ -10,7 +10,7 @@ fn version(id: u64) -> FileVersion {
     FileVersion { id: VersionId::new(id), is_null: false, lock: ObjectLock::default() }
 }
 
-fn import(cluster: &Cluster, key: &str, id: u64, content: Option<&str>) -> ImportVersion {
+fn import(cluster: &TestNamespace, key: &str, id: u64, content: Option<&str>) -> ImportVersion {
     let bucket = cluster.stat("/b").inode;
     let marker_uid = content.is_none().then_some(0);
     ImportVersion {
@@ -37,7 +37,7 @@ fn snapshot(name: &str, is_copy: bool) -> CreateSnapshot {
     CreateSnapshot { place: at("/b"), name: name.to_owned(), origin: is_copy.then_some(origin) }
 }
 
-fn with_snapshots(states: &[Versioning]) -> Cluster {
+fn with_snapshots(states: &[Versioning]) -> TestNamespace {
     let mut cluster = with_bucket(states);
     cluster.run(AllowSnapshots { place: at("/b"), limit: 9 }).expect("allowed");
     cluster
@@ -110,7 +110,7 @@ fn only_the_owner_of_the_bucket_imports_and_purges() {
 fn history_lists_what_has_changed_between_snapshots() {
     let mut cluster = with_snapshots(&[Versioning::Enabled, LOCKING]);
     let ids = [(); 6].map(|()| cluster.put_version("k", None).id);
-    let take = |cluster: &mut Cluster, name| match cluster.run(snapshot(name, false)) {
+    let take = |cluster: &mut TestNamespace, name| match cluster.run(snapshot(name, false)) {
         Ok(Reply::Snapshot { snapshot }) => snapshot.id,
         other => panic!("{other:?}"),
     };
@@ -159,10 +159,10 @@ fn standby_suspends_lifecycle_rules_until_it_ends() {
     cluster.run(begin_round(true)).expect("begun");
     cluster.run(snapshot("copy", true)).expect("taken");
     cluster.expire_on(5);
-    assert!(cluster.is_there("/b/k"));
+    assert!(cluster.exists("/b/k"));
     cluster.run(DeleteSnapshot { place: at("/b"), name: "copy".to_owned() }).expect("the mirror is retired");
     cluster.expire_on(5);
-    assert!(!cluster.is_there("/b/k"));
+    assert!(!cluster.exists("/b/k"));
 }
 
 #[test]

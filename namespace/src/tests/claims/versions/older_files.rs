@@ -2,7 +2,7 @@
 
 use super::*;
 
-impl Cluster {
+impl TestNamespace {
     fn enable_versioning(&mut self) {
         self.run(SetVersioning { bucket: bucket(), versioning: Versioning::Enabled }).expect("enabled");
     }

@@ -6,7 +6,7 @@ use types::storage_class::ClassId;
 use types::versioning::Versioning;
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, Timestamp};
 
-use super::History;
+use super::SnapshotTestHistory;
 use super::tree::{Tree, by_inode};
 use crate::command::*;
 use crate::model::{Kind, Rows, key};
@@ -56,14 +56,14 @@ pub(super) enum Action {
 
 /// An action, with indexes that choose among what exists when it runs.
 #[derive(Debug, Clone)]
-pub(super) struct Step {
+pub(super) struct SnapshotTestStep {
     action: Action,
     first: Index,
     second: Index,
     number: u8,
 }
 
-pub(super) fn step() -> impl Strategy<Value = Step> {
+pub(super) fn step() -> impl Strategy<Value = SnapshotTestStep> {
     use Action::*;
     let frequent =
         [Snapshot, Snapshot, Collect, Collect, Rename, Rename, Rename, ContinueFile, Link, Overwrite, Mkdir, Delete];
@@ -99,7 +99,7 @@ pub(super) fn step() -> impl Strategy<Value = Step> {
         DeleteVersion,
     ];
     let action = prop::sample::select([&frequent[..], &all].concat());
-    (action, any::<Index>(), any::<Index>(), 0_u8..12).prop_map(|(action, first, second, number)| Step {
+    (action, any::<Index>(), any::<Index>(), 0_u8..12).prop_map(|(action, first, second, number)| SnapshotTestStep {
         action,
         first,
         second,
@@ -115,7 +115,7 @@ fn replacing(place: Where) -> Destination {
     Destination { place, overwrite: true, parents: true }
 }
 
-impl History {
+impl SnapshotTestHistory {
     fn send(&mut self, command: impl Into<Command>) -> Option<Reply> {
         self.cluster.by(self.session, command).ok()
     }
@@ -141,8 +141,8 @@ impl History {
         self.send(PutBlocks { destination: replacing(place), ownership, layout, blocks, min_replicas: 1, mtime: None });
     }
 
-    pub(super) fn run(&mut self, step: &Step) {
-        let Step { action, first, second, number } = *step;
+    pub(super) fn run(&mut self, step: &SnapshotTestStep) {
+        let SnapshotTestStep { action, first, second, number } = *step;
         let tree = Tree::read(&self.cluster.state, InodeId::ROOT);
         let of_kind =
             |kind| tree.nodes.iter().filter(move |(_, node)| node.attributes.kind == kind).map(|(inode, _)| *inode);
@@ -290,7 +290,7 @@ impl History {
         self.send(CommitDeferred { changes: Vec::new(), returned: vec![directory], next_inode: InodeId::NONE });
     }
 
-    fn change_object(&mut self, step: &Step) {
+    fn change_object(&mut self, step: &SnapshotTestStep) {
         let bucket = BUCKET.to_owned();
         let key = [&b"a"[..], b"b", b"a/a"][usize::from(step.number % 3)].to_vec();
         let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
