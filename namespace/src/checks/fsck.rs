@@ -172,7 +172,7 @@ impl Fsck {
             match frame.next(&mut check)? {
                 Some((key, value)) => self.check_entry(&mut check, &key, &value)?,
                 None => {
-                    let frame = self.stack.pop().expect("just looked at");
+                    let frame = self.stack.pop().expect("the stack is not empty");
                     if let Some(parent) = self.stack.last_mut() {
                         add_usage(&mut parent.counted, frame.counted);
                     }
@@ -190,7 +190,7 @@ impl Fsck {
         value: &[u8],
     ) -> Result<(), ViewError> {
         check.budget = check.budget.saturating_sub(1);
-        let frame = self.stack.last_mut().expect("the entry is of the last one");
+        let frame = self.stack.last_mut().expect("the entry belongs to the top frame");
         let name = key::name_of(key)?;
         let is_listed = !key::is_noncurrent_name(name);
         frame.counted.entries += u64::from(is_listed);

@@ -242,7 +242,7 @@ pub fn check(state: &MemoryView) {
     let system = rows.system.as_ref().expect("the cluster is formatted");
     assert_eq!(system.blocks, rows.blocks.len() as u64);
     assert_eq!(system.sessions, rows.sessions.len() as u64);
-    assert!(rows.sessions_with_results.is_subset(&rows.sessions), "results of a session that is over");
+    assert!(rows.sessions_with_results.is_subset(&rows.sessions), "results of a session that has ended");
     check_volume_owners(state, system.replica_index.is_some());
     check_tree(&rows);
     let long = rows.entries.values().chain(rows.unnamed.values()).flat_map(|row| {
@@ -272,7 +272,7 @@ pub fn check(state: &MemoryView) {
 /// Checks that fsck reports no violation and visits the whole tree.
 fn check_fsck(state: &MemoryView) {
     let root = Where { base: InodeId::ROOT, path: Vec::new() };
-    let mut fsck = Fsck::new(state, Caller::SYSTEM, &root).expect("there is a root");
+    let mut fsck = Fsck::new(state, Caller::SYSTEM, &root).expect("the root exists");
     let mut broken = Vec::new();
     let mut report = |finding: PathFinding| match finding.what {
         FindingKind::Broken(invariant) => broken.push((finding.path, invariant)),
@@ -282,7 +282,7 @@ fn check_fsck(state: &MemoryView) {
     let mut index = IndexCheck::default();
     while !index.step(state, 7, &mut report).expect("memory does not fail") {}
     assert_eq!(broken, []);
-    let usage = queries::stat(state, Caller::SYSTEM, &root).expect("there is a root").usage.expect("a directory");
+    let usage = queries::stat(state, Caller::SYSTEM, &root).expect("the root exists").usage.expect("a directory");
     let progress = fsck.looked();
     assert_eq!(
         (progress.files, progress.directories, progress.bytes),
@@ -294,7 +294,7 @@ fn check_fsck(state: &MemoryView) {
 fn check_acls(rows: &DecodedRows) {
     for row in rows.entries.values().chain(rows.unnamed.values()) {
         if let Some(acl) = &row.acl {
-            assert!(acl.is_extended(), "a list that the mode says already");
+            assert!(acl.is_extended(), "the ACL is equivalent to the mode");
             assert_eq!(row.mode & 0o777, acl.mode());
         }
         assert!(row.default_acl.is_none() || row.body == InodeBody::Directory);
@@ -398,7 +398,7 @@ fn check_users(rows: &DecodedRows) {
     let uids: BTreeSet<u32> = rows.users.values().map(|row| row.principal.uid).collect();
     assert_eq!(uids.len(), rows.users.len(), "two users have one uid");
     let of_users = rows.access_keys.iter().filter_map(|(id, user)| Some((user.as_ref()?, id)));
-    assert!(of_users.clone().all(|(user, _)| rows.users.contains_key(user)), "a key of nobody");
+    assert!(of_users.clone().all(|(user, _)| rows.users.contains_key(user)), "an access key has an unknown user");
     let marks: BTreeSet<Vec<u8>> = of_users.map(|(user, id)| key::key_of(user, id)).collect();
     assert_eq!(rows.keys_of_users, marks, "access keys of users");
 }
@@ -413,7 +413,7 @@ fn check_policies(rows: &DecodedRows) {
 /// Checks that trash items, their entries and the expiry index agree (invariant 1 of module `trash`).
 fn check_trash(rows: &DecodedRows) {
     let due = rows.trash.iter().map(|((uid, item), row)| key::trash_due(row.due, *uid, *item));
-    assert_eq!(rows.trash_due, due.collect(), "items in the trash, and when they go");
+    assert_eq!(rows.trash_due, due.collect(), "expiry index of the trash");
     let Some(root) = trash_root(rows) else { return assert!(rows.trash.is_empty(), "items without a trash") };
     let names = rows.entries.keys().chain(rows.references.keys()).filter(|(parent, _)| *parent == root);
     let items: BTreeSet<Vec<u8>> = rows.trash.keys().map(|(_, item)| item.get().to_string().into_bytes()).collect();
@@ -431,7 +431,7 @@ fn check_files(rows: &DecodedRows) {
         assert_eq!(lease.is_some(), file.writing, "the lease of {inode}");
         if let Some(lease) = lease {
             let has_holder = rows.sessions.contains(&lease.session) || (lease.is_recovering() && lease.block.is_some());
-            assert!(has_holder, "{inode} is written by a session that is over");
+            assert!(has_holder, "{inode} is written by a session that has ended");
             written.insert((lease.session, inode));
         }
         let open = lease.and_then(|lease| lease.block).map(|number| BlockId::new(inode, number));
@@ -471,8 +471,8 @@ fn check_files(rows: &DecodedRows) {
     let open: BTreeSet<InodeId> = rows.handles.keys().map(|(inode, _)| *inode).collect();
     let is_held = |inode| rows.leases.contains_key(inode) || open.contains(inode);
     let nameless = rows.unnamed.values().filter(|row| row.links() == 0);
-    assert!(nameless.into_iter().all(|row| is_held(&row.inode)), "a file nobody can name or end");
-    assert_eq!(rows.leases.len(), written.len(), "a lease on nothing");
+    assert!(nameless.into_iter().all(|row| is_held(&row.inode)), "an unnamed file has neither a lease nor a handle");
+    assert_eq!(rows.leases.len(), written.len(), "a lease has no file");
     written.extend(rows.leases.iter().filter_map(|(inode, lease)| Some((lease.writer?, *inode))));
     assert_eq!(rows.open_files, written);
     let writers: BTreeSet<_> = rows.leases.values().filter_map(|lease| lease.writer).collect();
@@ -484,7 +484,7 @@ fn check_files(rows: &DecodedRows) {
 
 /// Checks that each part belongs to an upload, is not also a file, and has valid extents (module `upload`).
 fn check_parts(rows: &DecodedRows) {
-    assert!(rows.uploads_of_parts.is_subset(&rows.uploads), "parts of an upload that is over");
+    assert!(rows.uploads_of_parts.is_subset(&rows.uploads), "parts of an upload that has ended");
     for (inode, part) in &rows.parts {
         let is_file = rows.unnamed.contains_key(inode) || rows.links.contains_key(inode);
         assert!(!is_file && !rows.leases.contains_key(inode), "{inode} is a part and a file");
@@ -510,12 +510,15 @@ fn check_handles(rows: &DecodedRows) {
     assert!(rows.handles.values().all(|row| row.count > 0));
     let files: BTreeSet<InodeId> = rows.entries.values().chain(rows.unnamed.values()).map(|row| row.inode).collect();
     for (session, inode) in &expected_index {
-        assert!(rows.sessions.contains(session), "{inode} is open in a session that is over");
-        assert!(files.contains(inode), "{inode} is open and not there");
+        assert!(rows.sessions.contains(session), "{inode} is open in a session that has ended");
+        assert!(files.contains(inode), "{inode} is open but does not exist");
     }
     for (session, stored) in &rows.open_file_counts {
         let open = expected_index.iter().filter(|(holder, _)| holder == session).count();
-        assert!(stored.is_none_or(|stored| stored as usize == open), "{session} says {stored:?} and has {open} open");
+        assert!(
+            stored.is_none_or(|stored| stored as usize == open),
+            "{session} records {stored:?} and has {open} open"
+        );
     }
 }
 
@@ -523,12 +526,12 @@ fn check_handles(rows: &DecodedRows) {
 fn check_locks(rows: &DecodedRows) {
     let mut held_by: BTreeMap<SessionId, u32> = BTreeMap::new();
     for ((inode, family, owner), row) in &rows.locks {
-        assert!(rows.sessions.contains(&owner.session), "{inode} is locked by a session that is over");
+        assert!(rows.sessions.contains(&owner.session), "{inode} is locked by a session that has ended");
         assert!(
             rows.locked_inodes.contains(&(owner.session, *inode)),
             "a lock on {inode} that its session cannot find"
         );
-        assert!(!row.held.is_empty(), "a row of no lock");
+        assert!(!row.held.is_empty(), "empty lock row");
         for held in &row.held {
             assert!(held.range.first <= held.range.last);
         }
@@ -547,11 +550,11 @@ fn check_locks(rows: &DecodedRows) {
                 assert!(shared || !first_lock.range.overlaps(second_lock.range), "{owner:?} and {other:?} on {inode}");
             }
         }
-        *held_by.entry(owner.session).or_default() += u32::try_from(row.held.len()).expect("few");
+        *held_by.entry(owner.session).or_default() += u32::try_from(row.held.len()).expect("a small number");
     }
     for (session, stored) in &rows.lock_counts {
         let counted = held_by.get(session).copied().unwrap_or_default();
-        assert!(stored.is_none_or(|stored| stored == counted), "{session} says {stored:?} and has {counted}");
+        assert!(stored.is_none_or(|stored| stored == counted), "{session} records {stored:?} and has {counted}");
     }
     for (session, inode) in &rows.locked_inodes {
         let has_lock = rows.locks.keys().any(|(locked, _, owner)| locked == inode && owner.session == *session);
@@ -569,7 +572,7 @@ fn check_delegations(rows: &DecodedRows, system: &SystemRow) {
     assert_eq!(rows.delegations_below, marks.collect(), "marks of delegations");
     let mut held = BTreeMap::new();
     for (session, row) in &rows.holders {
-        assert!(rows.sessions.contains(session), "{session} is over and has a reservation");
+        assert!(rows.sessions.contains(session), "{session} has ended but has a reservation");
         assert!(!rows.links.keys().chain(rows.directories.keys()).any(|inode| row.has_reserved(*inode)), "{row:?}");
         held.extend(row.directories.iter().map(|directory| (*directory, *session)));
     }
@@ -600,7 +603,7 @@ fn check_blocks(rows: &DecodedRows, outside_files: &BTreeSet<BlockId>) {
     }
     for (block, row) in &rows.blocks {
         if row.state == BlockState::Pending {
-            assert_eq!((live.get(block), row.live.get()), (None, 0), "{block} is of no file yet");
+            assert_eq!((live.get(block), row.live.get()), (None, 0), "{block} is preallocated but in use");
             assert_eq!(rows.pending.iter().filter(|(_, other)| other == block).count(), 1, "owners of {block}");
         } else if outside_files.contains(block) {
             assert_eq!(live.get(block), None, "{block} of a journal or a stripe is in an extent");
@@ -614,7 +617,7 @@ fn check_blocks(rows: &DecodedRows, outside_files: &BTreeSet<BlockId>) {
         assert!(held + *allowance as usize <= crate::MAX_PENDING, "{session} may allocate too many blocks");
     }
     for (session, block) in &rows.pending {
-        assert!(rows.sessions.contains(session), "{block} is of a session that is over");
+        assert!(rows.sessions.contains(session), "{block} is of a session that has ended");
         assert_eq!(rows.blocks[block].state, BlockState::Pending, "{block}");
     }
     let mut leaving = BTreeSet::new();

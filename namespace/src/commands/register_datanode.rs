@@ -55,7 +55,7 @@ impl Operation for RegisterDatanode {
             // A registered datanode reports a volume that belongs to another one.
             (Some(found), Some(by_id)) if found.id != by_id.id => {
                 let storage = found.storages.iter().find(|storage| node.storages.contains(storage));
-                let storage = *storage.expect("another node than the one named is found by a storage only");
+                let storage = *storage.expect("a node with another id was matched by a storage");
                 return Err(Error::StorageTaken { storage, owner: found.id }.into());
             }
             (Some(found), _) => found.id,

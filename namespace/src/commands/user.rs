@@ -55,7 +55,7 @@ impl Operation for User {
                 users::require(&txn.rows, name)?;
                 let marks = txn.rows.page(&key::keys_of_user(name), MAX_USER_KEYS)?;
                 if !marks.is_empty() && !with_keys {
-                    let keys = u32::try_from(marks.len()).expect("few");
+                    let keys = u32::try_from(marks.len()).expect("bounded by MAX_USER_KEYS");
                     return Err(Error::UserHasKeys { name: name.to_owned(), keys }.into());
                 }
                 for (mark, _) in marks {

@@ -335,7 +335,7 @@ impl InodeRow {
         }
         match &mut self.body {
             InodeBody::File(file) => Ok(file),
-            InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => unreachable!("looked at above"),
+            InodeBody::Directory | InodeBody::Symlink(_) | InodeBody::Special(_) => unreachable!("checked above"),
         }
     }
 

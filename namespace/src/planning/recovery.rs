@@ -105,8 +105,8 @@ mod tests {
     fn common_prefix_of_intact_replicas_is_kept() {
         let offers = [offer(3, 9, true), offer(1, 7, true), offer(2, 8, false), offer(4, 6, false)];
         assert_eq!(chosen(&offers, bounds(5)), Some((7, vec![1, 2, 3])));
-        assert_eq!(chosen(&offers[2..], bounds(5)), Some((8, vec![2])), "among the interrupted, most is best");
-        assert_eq!(chosen(&offers, bounds(8)), Some((9, vec![3])), "what lost visible bytes does not count");
+        assert_eq!(chosen(&offers[2..], bounds(5)), Some((8, vec![2])), "the longest interrupted replica wins");
+        assert_eq!(chosen(&offers, bounds(8)), Some((9, vec![3])), "replicas below the visible length are ignored");
     }
 
     #[test]

@@ -81,8 +81,7 @@ impl<'a> Caller<'a> {
         }
         let requested = || Right::ALL.into_iter().filter(|right| mask & right.bit() != 0);
         let lacks = |right: &Right| !acl::grants(principal, row, Permissions::of_bits(right.bit()));
-        let right =
-            requested().find(lacks).or_else(|| requested().next()).expect("a mask that is refused asks for something");
+        let right = requested().find(lacks).or_else(|| requested().next()).expect("a denied mask is not empty");
         Err(Error::AccessDenied { place: place(), uid: principal.uid, right })
     }
 

@@ -265,7 +265,7 @@ impl<V: View> KeyWalk<'_, V> {
             if let Some((pending, _)) = frame.pending.last()
                 && next.is_none_or(|name| !comes_before(name, pending))
             {
-                let (name, row) = frame.pending.pop().expect("it was just looked at");
+                let (name, row) = frame.pending.pop().expect("checked above");
                 return self.descend(&name, &row, last_listed).map(Some);
             }
             match frame.page.pop_front() {

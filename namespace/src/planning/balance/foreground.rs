@@ -146,9 +146,9 @@ mod tests {
         assert_eq!((reason.kind, reason.takes), (Kind::Reads, Duration::from_millis(40)));
         assert!(reason.usually < Duration::from_millis(6), "{reason:?}");
         node.look(served(5), NONE);
-        assert_eq!((node.share(), node.why()), (200, Some(reason)), "it tells of what was seen last");
+        assert_eq!((node.share(), node.why()), (200, Some(reason)), "the last reason is kept");
         (0..8).for_each(|_| node.look(NONE, NONE));
-        assert_eq!((node.share(), node.why()), (WHOLE, None), "nobody asks: nobody suffers");
+        assert_eq!((node.share(), node.why()), (WHOLE, None), "an idle datanode is not throttled");
     }
 
     #[test]
@@ -174,7 +174,7 @@ mod tests {
         assert_eq!(node.share(), WHOLE);
         (0..30).for_each(|_| node.look(served(5), NONE));
         node.look(served(40), NONE);
-        assert_eq!(node.share(), WHOLE / 2, "that it is fast again is learnt at once");
+        assert_eq!(node.share(), WHOLE / 2, "the baseline falls quickly");
     }
 
     proptest! {

@@ -38,7 +38,7 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
         generation: GenStamp::FIRST,
         length: ByteSize::new(length),
         state: BlockState::Committed,
-        wanted: u8::try_from(replicas.len()).expect("few"),
+        wanted: u8::try_from(replicas.len()).expect("a small number"),
         replicas: replicas.iter().map(|id| location(*id)).collect(),
         bad: Vec::new(),
         leaving: Vec::new(),
@@ -68,7 +68,9 @@ fn plan(rows: &[BlockRow], facts: &Facts, threshold: u32) -> (Vec<(usize, Move)>
     let moves = rows
         .iter()
         .enumerate()
-        .filter_map(|(at, row)| Some((at, plan.consider(block(u32::try_from(at).expect("few")), row, facts)?)))
+        .filter_map(|(at, row)| {
+            Some((at, plan.consider(block(u32::try_from(at).expect("a small number")), row, facts)?))
+        })
         .collect();
     (moves, plan)
 }
@@ -145,12 +147,12 @@ fn only_healthy_blocks_move() {
     let step = considered(&good, &all).expect("above");
     assert!(is_sound(&step, &good, &all));
     let mut silent = all.clone();
-    silent.members.get_mut(&location(4).storage).expect("it is there").liveness = Liveness::Suspect;
+    silent.members.get_mut(&location(4).storage).expect("exists").liveness = Liveness::Suspect;
     let mut draining = all.clone();
     draining.standings.insert(location(4).node, Availability::Draining);
     for facts in [&silent, &draining] {
         assert_eq!(considered(&good, facts), None);
-        assert!(!is_sound(&step, &good, facts), "what was planned before is not done");
+        assert!(!is_sound(&step, &good, facts), "the earlier plan is stale");
     }
     assert!(!is_sound(&step, &BlockRow { generation: GenStamp::new(2), ..good.clone() }, &all));
 }
@@ -160,7 +162,7 @@ fn source_is_kept_if_another_replica_is_lost() {
     let mut facts = facts((1..=4).map(|id| member(id, 400)));
     let copied = row(&[1, 2, 3], 10);
     assert!(may_give_up(&copied, location(1).storage, location(4), &facts));
-    facts.members.get_mut(&location(2).storage).expect("it is there").liveness = Liveness::Dead;
+    facts.members.get_mut(&location(2).storage).expect("exists").liveness = Liveness::Dead;
     assert!(!may_give_up(&copied, location(1).storage, location(4), &facts));
 }
 
@@ -169,7 +171,7 @@ fn suspect_replica_does_not_cover_rack_of_source() {
     let mut facts = facts((1..=4).map(|id| member(id, 400)));
     let may_move = |facts: &Facts| respects_placement(&row(&[1, 2, 3], 10), location(1), location(4), facts);
     assert!(may_move(&facts));
-    facts.members.get_mut(&location(3).storage).expect("it is there").liveness = Liveness::Suspect;
+    facts.members.get_mut(&location(3).storage).expect("exists").liveness = Liveness::Suspect;
     assert!(!may_move(&facts));
 }
 
@@ -243,7 +245,7 @@ proptest! {
             let bytes: u64 = moves.iter().map(|(_, step)| step.length.get()).sum();
             let distance = imbalance(&rows);
             for (at, step) in &moves {
-                prop_assert!(start[*at].replicas.contains(&step.source), "what was moved once is moved again");
+                prop_assert!(start[*at].replicas.contains(&step.source), "a replica moved twice");
                 *taken.entry(step.target.storage).or_default() += step.length.get();
             }
             apply_moves(&mut rows, &moves);

@@ -110,7 +110,7 @@ fn missing_listed_replica_is_rechecked() {
     let check = Verdict::Check { generation: GenStamp::new(2), length: ByteSize::new(10) };
     let missing = |row: Option<&BlockRow>| judge(known(row), HERE, &Difference::Missing(block(1)), &facts(ALIVE));
     assert_eq!(missing(Some(&row(&[1, 2, 3], &[], &[]))), check);
-    assert_eq!(missing(Some(&row(&[2, 3], &[], &[1]))), Verdict::Wait, "it was given up meanwhile");
+    assert_eq!(missing(Some(&row(&[2, 3], &[], &[1]))), Verdict::Wait, "already abandoned");
     assert_eq!(missing(Some(&row(&[2, 3], &[1], &[]))), Verdict::Wait, "it is known to be bad");
     assert_eq!(missing(None), Verdict::Leave, "the file was removed meanwhile");
     assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 2, 9)), check, "it is too short");
@@ -125,8 +125,12 @@ fn orphan_is_adopted_if_needed_and_otherwise_dropped() {
     assert_eq!(unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 1, 10)), Verdict::Wait, "not while one is short");
     assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 1, 10)), Verdict::Drop, "stale after weeks");
     assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 3, 10)), Verdict::Wait, "from the future");
-    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[1])), stored(1, 1, 10)), Verdict::Wait, "on its way out");
-    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[1], &[])), stored(1, 1, 10)), Verdict::Leave, "goes by its own rule");
+    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[1])), stored(1, 1, 10)), Verdict::Wait, "already being deleted");
+    assert_eq!(
+        unexpected(Some(&row(&[2, 3, 4], &[1], &[])), stored(1, 1, 10)),
+        Verdict::Leave,
+        "repair handles damaged replicas"
+    );
     let writing = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
     assert_eq!(unexpected(Some(&writing), stored(1, 1, 10)), Verdict::Wait);
 }
@@ -255,6 +259,6 @@ fn abandoned_replica_is_dropped_once_unneeded() {
     assert_eq!(
         abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 3, &facts),
         Verdict::Wait,
-        "of a state that this one is not"
+        "unknown generation"
     );
 }

@@ -139,7 +139,7 @@ fn block_in_fewer_racks_than_its_rule_is_crowded() {
     assert!(!is_crowded(&spread(Some(SpreadRule::TwoRacks)), &all) && !is_crowded(&spread(None), &all));
     assert!(is_crowded(&spread(None), &Facts { policy: SpreadRule::Spread, ..all.clone() }));
     let short = BlockRow { spread: Some(SpreadRule::Spread), ..row(&[1, 2], &[], &[]) };
-    assert!(!is_crowded(&short, &all), "that it lacks a replica is worse");
+    assert!(!is_crowded(&short, &all), "under-replication takes precedence");
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn replicas_that_share_one_rack_are_spread() {
     let no_other = facts(&[(1, Alive), (3, Alive), (5, Alive), (7, Alive)]);
     assert_eq!(work_of(&[1, 3, 5], &no_other), None, "there is no other rack");
     let suspect = facts(&[(1, Alive), (2, Suspect), (3, Alive), (5, Alive)]);
-    assert_eq!(work_of(&[1, 3, 5], &suspect), None, "nobody there takes a copy now");
+    assert_eq!(work_of(&[1, 3, 5], &suspect), None, "the other rack has no available target");
 }
 
 fn work_of(replicas: &[u8], facts: &Facts) -> Option<RepairStep> {

@@ -21,7 +21,7 @@ fn oracle(value: &[u8], principal: &Principal, (uid, gid): (u32, u32), requested
     let mask_contains = || bits_of(0x10).is_none_or(contains);
     // 1. The effective user is the owner: the owner's entry decides.
     if principal.uid == uid {
-        return contains(bits_of(0x01).expect("there is one"));
+        return contains(bits_of(0x01).expect("mandatory entry"));
     }
     // 2. The user matches a named user entry: that entry and the mask decide.
     for (tag, bits, id) in &entries {
@@ -44,7 +44,7 @@ fn oracle(value: &[u8], principal: &Principal, (uid, gid): (u32, u32), requested
         return false;
     }
     // 4. Others.
-    contains(bits_of(0x20).expect("there is one"))
+    contains(bits_of(0x20).expect("mandatory entry"))
 }
 
 fn named() -> impl Strategy<Value = Vec<Named>> {
@@ -59,7 +59,7 @@ fn acl() -> impl Strategy<Value = Acl> {
             let group = Some(Permissions::of_bits(group));
             let mask = Some(Permissions::of_bits(mask));
             let entries = AclEntries { group, mask, users, groups, ..Acl::of_mode(mode).into_entries() };
-            entries.build().expect("whole")
+            entries.build().expect("all mandatory entries are set")
         });
     prop_oneof![extended, (0_u32..0o1000).prop_map(Acl::of_mode)]
 }

@@ -17,7 +17,7 @@ fn task_stays_paused_until_resumed() {
     }
     let found = paused(&cluster.state).expect("readable");
     let names: Vec<_> = found.iter().map(|PausedTask { task, by, .. }| (task.name(), by.as_str())).collect();
-    assert_eq!(names, [("repair", "bob"), ("trash", "ann")], "said again, it is paused since the first time");
+    assert_eq!(names, [("repair", "bob"), ("trash", "ann")], "a repeated pause keeps the first record");
     assert!(found.iter().all(|paused| paused.since > Timestamp::EPOCH));
     cluster.run(pause(BackgroundTask::Repair, false, "ann")).expect("it may be resumed");
     cluster.run(pause(BackgroundTask::Ttl, false, "ann")).expect("it runs already");

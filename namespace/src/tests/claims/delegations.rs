@@ -38,7 +38,7 @@ impl DelegationFixture {
     fn new() -> Self {
         let mut cluster = TestNamespace::formatted();
         for command in [mkdir("/top/held/old"), mkdir("/top/beside/in"), put(to("/top/held/file"), b"x")] {
-            cluster.run(command).expect("made");
+            cluster.run(command).expect("created");
         }
         let session = cluster.open_session();
         let Ok(Reply::Granted { grant }) = cluster.delegate(session, OWNER.uid, "/top/held") else { panic!("granted") };
@@ -104,7 +104,7 @@ fn conflicting_command_waits_for_delegation_return() {
         assert_eq!(applied.reply, Err(Error::Delegated { delegations: holder.conflict() }), "{request:?}");
         assert_eq!(applied.writes, []);
         holder.commit(Vec::new());
-        holder.cluster.apply(&request).reply.expect("nothing is in the way");
+        holder.cluster.apply(&request).reply.expect("no conflict");
     }
 }
 
@@ -116,7 +116,7 @@ fn holder_and_unrelated_paths_do_not_conflict() {
         [(session, mkdir("/top/held/new")), (other, mkdir("/top/new")), (other, delete("/top/beside"))]
     {
         let request = cluster.request_of(session, 0, command);
-        cluster.apply(&request).reply.expect("nothing is in the way");
+        cluster.apply(&request).reply.expect("no conflict");
     }
 }
 
@@ -195,7 +195,7 @@ fn grants_have_limits() {
     let DelegationFixture { mut cluster, session, .. } = DelegationFixture::new();
     let deep = "/d".repeat(65);
     for path in ["/tight/in", "/1", "/2", "/3", "/4", &deep] {
-        cluster.run(mkdir(path)).expect("made");
+        cluster.run(mkdir(path)).expect("created");
     }
     cluster.run(SetQuota { place: at("/tight"), quota: Quota { raw_bytes: None, inodes: Some(9000) } }).expect("set");
     let mut outcome =

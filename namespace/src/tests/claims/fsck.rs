@@ -9,7 +9,7 @@ use types::BlockOffset;
 
 /// Checks `path`, and returns all findings and the final progress.
 fn fsck(cluster: &TestNamespace, path: &str) -> (Vec<PathFinding>, FsckProgress) {
-    let mut fsck = Fsck::new(&cluster.state, Caller::SYSTEM, &at(path)).expect("it is there");
+    let mut fsck = Fsck::new(&cluster.state, Caller::SYSTEM, &at(path)).expect("exists");
     let mut findings = Vec::new();
     while !fsck
         .step(&cluster.state, &Facts::default(), 1, &mut |finding| findings.push(finding))
@@ -31,7 +31,7 @@ fn broken(cluster: &TestNamespace) -> Vec<(String, BrokenInvariant)> {
 fn tree() -> (TestNamespace, BlockId) {
     let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
-    cluster.run(mkdir("/a/b")).expect("made");
+    cluster.run(mkdir("/a/b")).expect("created");
     let block = cluster.write(session, "/a/b/f");
     (cluster, block)
 }
@@ -46,7 +46,7 @@ impl TestNamespace {
     where
         T: for<'b> minicbor::Decode<'b, ()> + minicbor::Encode<()>,
     {
-        let mut row: T = self.state.require(&key).expect("it is there");
+        let mut row: T = self.state.require(&key).expect("exists");
         change(&mut row);
         self.damage(key, Some(codec::encode(&row)));
     }
@@ -76,7 +76,7 @@ fn wrong_usage_is_reported_only_at_its_origin() {
     for ancestor in [cluster.stat("/a").inode, InodeId::ROOT] {
         cluster.change(key::directory(ancestor), |row: &mut DirectoryRow| row.usage.bytes += 5);
     }
-    assert_eq!(broken(&cluster), expected, "those above followed");
+    assert_eq!(broken(&cluster), expected, "the error has propagated to the ancestors");
 }
 
 #[test]

@@ -84,7 +84,11 @@ fn invitation_registers_one_key_idempotently() {
     assert_eq!(code(cluster.run(join(1, 3))), Code::NotPermitted, "it is used");
     assert_eq!(cluster.state, joined);
     for (invitation, number) in [(2, 3), (9, 3)] {
-        assert_eq!(code(cluster.run(join(invitation, number))), Code::NotPermitted, "{invitation} is no invitation");
+        assert_eq!(
+            code(cluster.run(join(invitation, number))),
+            Code::NotPermitted,
+            "{invitation} is not an invitation"
+        );
     }
     invariants::check(&cluster.state);
 }
@@ -98,7 +102,7 @@ fn invitation_ends_on_expiry_or_replacement() {
     cluster.clock += VALID;
     assert_eq!((cluster.identity(2), code(cluster.run(join(2, 9)))), (Identity::Expired, Code::NotPermitted));
     for number in 3..7 {
-        cluster.run(invite(&format!("dn{number}"), number, false)).expect("those whose time is over make room");
+        cluster.run(invite(&format!("dn{number}"), number, false)).expect("expired invitations are dropped");
     }
     assert_eq!(code(cluster.run(invite("dn7", 7, false))), Code::NoSpace);
     cluster.run(invite("dn6", 8, false)).expect("it takes the place of another one");
@@ -245,7 +249,7 @@ fn revoked_key_loses_its_sessions() {
     let open = |number| OpenSession { client: "test".to_owned(), owner: Some(SessionOwner::Key(key(number))) };
     let mut opened = |number| match cluster.run(open(number)) {
         Ok(Reply::Session { session }) => session,
-        other => panic!("a session was asked for: {other:?}"),
+        other => panic!("expected a session, got {other:?}"),
     };
     let first = opened(1);
     let second = opened(1);

@@ -37,7 +37,7 @@ fn last_number_is_assigned_and_the_next_is_refused() {
 fn reservation_of_a_delegation_ends_at_the_last_number() {
     let mut cluster = nearly_exhausted(4, 4);
     let ownership = Ownership { mode: 0o700, ..OWNER };
-    cluster.run(Mkdir { place: at("/held"), ownership, parents: false }).expect("made");
+    cluster.run(Mkdir { place: at("/held"), ownership, parents: false }).expect("created");
     let session = cluster.open_session();
     let delegate = Delegate { directory: cluster.stat("/held").inode, layout: LAYOUT, inline_max: ByteSize::new(8) };
     let principal = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };

@@ -70,7 +70,7 @@ impl JournalWriter {
         let session = cluster.open_session();
         for path in ["/d", "/e"] {
             let ownership = Ownership { mode: 0o755, ..OWNER };
-            cluster.run(Mkdir { place: at(path), ownership, parents: false }).expect("made");
+            cluster.run(Mkdir { place: at(path), ownership, parents: false }).expect("created");
         }
         cluster.write(session, "/d/f");
         cluster.write(session, "/d/other");
@@ -188,7 +188,7 @@ fn snapshot_waits_for_journals_below_it_even_in_the_same_session() {
 #[test]
 fn journal_is_refused_where_a_replay_would_be_wrong() {
     let JournalWriter { mut cluster, session, .. } = JournalWriter::new();
-    cluster.run(put(to("/d/inline"), b"x")).expect("made");
+    cluster.run(put(to("/d/inline"), b"x")).expect("created");
     cluster.create(session, Some(to("/d/stream")));
     assert_eq!(cluster.open_journal(session, 0, "/d/inline"), Err(Code::NotSupported));
     assert!(cluster.open_journal(session, 0, "/d/stream").is_err());

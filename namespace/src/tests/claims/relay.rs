@@ -150,7 +150,7 @@ fn recovery_exceeds_a_quota_only_after_the_first_flush() {
 fn call_is_applied_once_until_its_result_expires() {
     let mut gateways = Gateways::new();
     assert_eq!(code(gateways.as_call(0, rename("/a", "/b", false))), Code::NotFound);
-    gateways.send(0, None, mkdir("/a")).expect("made");
+    gateways.send(0, None, mkdir("/a")).expect("created");
     gateways.as_call(0, rename("/a", "/b", false)).expect("a refusal is not stored");
     gateways.cluster.clock += 10 * MINUTE - 1000;
     gateways.cluster.run(ExpireCalls { after: Vec::new(), limit: 10 }).expect("applied");

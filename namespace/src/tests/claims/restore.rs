@@ -17,7 +17,7 @@ fn restore_never_reuses_ids() {
     cluster.state.store(restored);
     invariants::check(&cluster.state);
     assert_eq!(cluster.stat("/kept").inode, kept);
-    let on = policy::safe_mode(&cluster.state).expect("readable").expect("nothing is deleted before somebody looked");
+    let on = policy::safe_mode(&cluster.state).expect("readable").expect("safe mode is on");
     assert_eq!(on.by.as_deref(), Some("ashlar restore"));
     let session = cluster.open_session();
     assert!(session > lost_session, "{session}");

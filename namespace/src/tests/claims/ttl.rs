@@ -45,7 +45,7 @@ impl TestNamespace {
 fn nearest_ttl_decides_expiry() {
     let mut cluster = TestNamespace::formatted();
     for path in ["/d/short/deep", "/d/long", "/other"] {
-        cluster.run(mkdir(path)).expect("made");
+        cluster.run(mkdir(path)).expect("created");
     }
     cluster.run(ttl("/d", Some(10))).expect("set");
     cluster.run(ttl("/d/short", Some(2))).expect("set");
@@ -80,7 +80,7 @@ fn nearest_ttl_decides_expiry() {
 fn file_changed_after_scan_is_kept() {
     let mut cluster = TestNamespace::formatted();
     let session = cluster.open_session();
-    cluster.run(mkdir("/d/in")).expect("made");
+    cluster.run(mkdir("/d/in")).expect("created");
     cluster.run(ttl("/d", Some(10))).expect("set");
     for path in ["/d/touched", "/d/moved", "/d/replaced", "/d/written", "/d/in/lifted", "/d/old"] {
         cluster.run(put(to(path), b"x")).expect("put");
@@ -95,7 +95,7 @@ fn file_changed_after_scan_is_kept() {
     cluster.by(session, Append { place: at("/d/written"), holder: None }).expect("opened");
     cluster.run(ttl("/d/in", Some(100))).expect("set");
     cluster.run(RemoveAged { aged: aged.clone() }).expect("never refused");
-    cluster.run(RemoveAged { aged }).expect("twice is as good as once");
+    cluster.run(RemoveAged { aged }).expect("idempotent");
     invariants::check(&cluster.state);
     for path in ["/d/touched", "/moved", "/d/replaced", "/d/written", "/d/in/lifted"] {
         assert!(cluster.exists(path), "{path}");
@@ -106,7 +106,7 @@ fn file_changed_after_scan_is_kept() {
 #[test]
 fn expiry_keeps_other_hard_links() {
     let mut cluster = TestNamespace::formatted();
-    cluster.run(mkdir("/d")).expect("made");
+    cluster.run(mkdir("/d")).expect("created");
     cluster.run(ttl("/d", Some(1))).expect("set");
     cluster.run(put(to("/f"), b"12345")).expect("put");
     cluster.run(Link { from: at("/f"), to: at("/d/f") }).expect("linked");
@@ -124,8 +124,8 @@ fn expiry_prunes_implicit_directories() {
     let mut cluster = TestNamespace::formatted();
     let bucket =
         Command::CreateBucket(CreateBucket { bucket: "bucket".to_owned(), place: at("/bucket"), ownership: OWNER });
-    cluster.run(bucket).expect("made");
-    cluster.run(mkdir("/bucket/made")).expect("made");
+    cluster.run(bucket).expect("created");
+    cluster.run(mkdir("/bucket/made")).expect("created");
     for key in ["a/b/c", "a/d", "made/e"] {
         let publication = Publication {
             bucket: "bucket".to_owned(),
@@ -149,7 +149,7 @@ fn expiry_prunes_implicit_directories() {
 #[test]
 fn removed_trees_do_not_expire_or_leak_index_rows() {
     let mut cluster = TestNamespace::formatted();
-    cluster.run(mkdir("/d/in")).expect("made");
+    cluster.run(mkdir("/d/in")).expect("created");
     cluster.run(put(to("/d/in/f"), b"x")).expect("put");
     cluster.run(ttl("/d", Some(1))).expect("set");
     cluster.run(ttl("/d/in", Some(1))).expect("set");
@@ -164,7 +164,7 @@ fn removed_trees_do_not_expire_or_leak_index_rows() {
     invariants::check(&cluster.state);
     cluster.collect();
     assert!(!invariants::tags(&cluster.state).contains('z'), "no mark is left");
-    cluster.run(mkdir("/e")).expect("made");
+    cluster.run(mkdir("/e")).expect("created");
     cluster.run(ttl("/e", Some(1))).expect("set");
     cluster.run(delete("/e")).expect("removed while empty");
     invariants::check(&cluster.state);
@@ -182,7 +182,7 @@ fn ttl_requires_permission_to_remove_subtree() {
         })
     };
     for (path, uid) in [("/mine", 1001), ("/mine/his", 1002), ("/mine/his/in", 1002), ("/his", 1002)] {
-        cluster.run(mkdir(path, uid)).expect("made");
+        cluster.run(mkdir(path, uid)).expect("created");
     }
     cluster.run(put(to("/f"), b"x")).expect("put");
     let before = cluster.state.clone();
@@ -211,7 +211,7 @@ fn ttl_requires_permission_to_remove_subtree() {
 fn walk_result_is_independent_of_step_size() {
     let mut cluster = TestNamespace::formatted();
     for directory in ["/a", "/a/b", "/a/b/c", "/a/d", "/e"] {
-        cluster.run(mkdir(directory)).expect("made");
+        cluster.run(mkdir(directory)).expect("created");
         for file in 0..7 {
             cluster.run(put(to(&format!("{directory}/{file}")), b"x")).expect("put");
         }

@@ -184,7 +184,7 @@ impl ReferenceModel {
             atime: object.atime,
             mtime: object.mtime,
             ctime: object.ctime,
-            links: u32::try_from(links).expect("few"),
+            links: u32::try_from(links).expect("a small number"),
             replication: file.map_or(0, |file| file.replication),
             block_size: file.map_or(ByteSize::ZERO, |file| file.block_size),
             writing: file.is_some_and(|file| file.writer.is_some()),

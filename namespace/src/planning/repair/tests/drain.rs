@@ -45,11 +45,11 @@ fn maintenance_causes_neither_copy_nor_removal() {
     let away = standing(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive)]), &[(1, Maintenance)]);
     assert_eq!(work(&row(&[1, 2, 3], &[], &[]), &away), None);
     let four_live = standing(facts(&[(1, Dead), (2, Alive), (3, Alive), (4, Alive), (5, Alive)]), &[(1, Maintenance)]);
-    assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &four_live), None, "one of four may be gone for good");
+    assert_eq!(work(&row(&[1, 2, 3, 4], &[], &[]), &four_live), None, "one of four may be permanently lost");
     assert!(matches!(work(&row(&[1, 2, 3, 4, 5], &[], &[]), &four_live), Some(RepairStep::RemoveExcess { .. })));
     let copy = RepairStep::Copy { sources: vec![location(2)], target: location(4) };
     let two = standing(facts(&[(1, Dead), (2, Alive), (4, Alive)]), &[(1, Maintenance)]);
-    assert_eq!(work(&row(&[1, 2], &[], &[]), &two), Some(copy), "what else is lost is made anew");
+    assert_eq!(work(&row(&[1, 2], &[], &[]), &two), Some(copy), "other losses are still repaired");
     assert_eq!(health(&row(&[1], &[], &[]), &away), Health { wanted: 3, live: 0, counted: 1, unreachable: 1, bad: 0 });
 }
 
@@ -108,7 +108,7 @@ fn block_depends_on_its_only_readable_node() {
     assert!(depends(&[1], 1) && depends(&[1, 3], 1) && depends(&[3, 4], 3), "the node may be silent itself");
     assert!(!depends(&[1, 2], 1) && !depends(&[2], 1) && !depends(&[2, 3], 3));
     let damaged = row(&[1], &[2], &[]);
-    assert!(drain::depends_on(&damaged, &facts, node(1)), "a damaged replica is none");
+    assert!(drain::depends_on(&damaged, &facts, node(1)), "a damaged replica does not count");
     let of_state = |state| drain::depends_on(&BlockRow { state, ..row(&[1], &[], &[]) }, &facts, node(1));
     assert!(of_state(BlockState::Writing) && !of_state(BlockState::Pending));
 }
@@ -119,7 +119,7 @@ fn listed_blockers_are_bounded_and_worst_first() {
         standing(facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (9, Dead)]), &[(1, Draining), (9, Draining)]);
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
     let mut counts = Counts::default();
-    let block = |number: usize| BlockId::new(InodeId::new(9), u32::try_from(number).expect("few"));
+    let block = |number: usize| BlockId::new(InodeId::new(9), u32::try_from(number).expect("a small number"));
     for number in 0..2 * NAMED {
         counts.add(block(number), &row(&[1, 2, 3], &[], &[]), &draining);
     }
@@ -142,7 +142,7 @@ fn drain_blocker_is_explained() {
     let all = row(&[1, 2, 3], &[], &[]);
     assert_eq!(reason_for(&all, &draining(&alive)), Some(of(DrainReason::NoTarget)), "every host has one");
     let mut full = draining(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive)]);
-    full.members.get_mut(&location(4).storage).expect("it is there").candidate.free = ByteSize::new(9);
+    full.members.get_mut(&location(4).storage).expect("exists").candidate.free = ByteSize::new(9);
     assert_eq!(reason_for(&all, &full), Some(DrainExplanation { lacks_room: true, ..of(DrainReason::NoTarget) }));
     let silent = draining(&[(1, Dead), (2, Alive), (3, Dead)]);
     let lost = DrainExplanation { silent: vec![node(1), node(3)], ..of(DrainReason::NoSource) };
@@ -152,11 +152,7 @@ fn drain_blocker_is_explained() {
         Some(DrainExplanation { last: true, ..of(DrainReason::Waiting) })
     );
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
-    assert_eq!(
-        reason_for(&writing, &draining(&alive)),
-        Some(of(DrainReason::Written)),
-        "nothing of it is promised yet"
-    );
+    assert_eq!(reason_for(&writing, &draining(&alive)), Some(of(DrainReason::Written)), "the block is not committed");
     assert_eq!(drain::explain(BLOCK, &all, &draining(&alive), node(2)), None, "it stays");
     assert_eq!(reason_for(&row(&[2], &[], &[]), &draining(&alive)), None, "it has none");
 }
@@ -229,7 +225,7 @@ proptest! {
                 let left = live.iter().filter(stays).filter(|at| **at != replica).count();
                 prop_assert!(left >= usize::from(row.wanted), "invariant 1");
                 let leaves = state_of(&replica) == Draining;
-                prop_assert!(!(leaves && live.contains(&replica)), "what leaves is a source until it is gone");
+                prop_assert!(!(leaves && live.contains(&replica)), "a live draining replica is kept as a source");
             }
             Some(RepairStep::DropBad { replica }) => {
                 prop_assert!(!live.is_empty() && row.bad.contains(&replica), "invariant 1");

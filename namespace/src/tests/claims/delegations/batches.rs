@@ -77,7 +77,7 @@ impl DelegationFixture {
         let mut holder = Self::new();
         let paths = ["/top/held/old", "/top/held/old/a", "/top/held/old/a/a", "/top/held/old/a/a/a", "/top/held/old/b"];
         for path in paths.into_iter().chain(["/top/held/old/b/a"]) {
-            holder.cluster.run(mkdir(path)).expect("made");
+            holder.cluster.run(mkdir(path)).expect("created");
             let change = AttrChange { mode: Some(0o700), ..AttrChange::default() };
             holder.cluster.run(SetAttr { place: at(path), change }).expect("searchable");
         }
