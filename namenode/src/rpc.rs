@@ -27,6 +27,7 @@ mod refusals;
 mod sessions;
 mod snapshots;
 mod space;
+mod status;
 mod upgrade;
 mod volumes;
 
@@ -56,8 +57,8 @@ use crate::queue::Sender;
 use crate::state::raft::{NewPeerQueues, ProposalResults, Refusal, SnapshotFetch};
 
 pub(crate) use access::{AccessControl, trusted_users};
-pub(crate) use admin::{space, status};
 use parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
+pub(crate) use status::{space, status};
 
 /// The HTTP/2 flow control windows of a stream and of a connection, in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;

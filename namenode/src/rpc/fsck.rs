@@ -5,7 +5,7 @@
 
 mod outside;
 mod protection;
-mod readings;
+mod verifier;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ use types::InodeId;
 use super::ServiceContext;
 use outside::OutsideBlocks;
 use protection::{BlockProtection, ProtectionCache, is_unreferenced};
-use readings::{BlockVerdict, BlockVerifier};
+use verifier::{BlockVerdict, BlockVerifier};
 
 /// The number of entries and extents examined between two leadership checks.
 const ROWS_PER_STEP: usize = 1000;

@@ -1,0 +1,108 @@
+//! The status of this member, for the admin service and the metrics.
+
+use std::path::Path;
+
+use namespace::command::Where;
+use namespace::view::ViewError;
+use namespace::{QueryError, policy, query};
+use proto::v1;
+use tonic::Status;
+use types::{ClusterLevel, InodeId, Timestamp};
+
+use super::ServiceContext;
+use crate::member::identity::Founder;
+use crate::state::store::StateStore;
+
+/// Returns the capacity and the free bytes of the file system that holds `dir`, or zeros on an error.
+pub(crate) fn space(dir: &Path) -> (u64, u64) {
+    rustix::fs::statvfs(dir).map_or((0, 0), |stats| (stats.f_blocks * stats.f_frsize, stats.f_bavail * stats.f_frsize))
+}
+
+/// Returns the status of this member.
+pub(crate) async fn status(service: &ServiceContext) -> Result<v1::StatusReply, Status> {
+    let raft = service.state.raft.status().await;
+    let raft = raft.ok_or_else(|| Status::unavailable("the raft thread does not respond"))?;
+    let store = service.state.store.clone();
+    let totals = tokio::task::spawn_blocking(move || count(&store)).await;
+    let totals = totals
+        .map_err(|error| Status::internal(error.to_string()))?
+        .map_err(|error| Status::internal(error.to_string()))?;
+    let members = raft.matched.iter().map(|&(node, matched)| v1::Member {
+        node,
+        address: service.member.roster.address(node).map(|address| address.to_string()).unwrap_or_default(),
+        matched,
+        voter: raft.group.votes(node),
+    });
+    let [datanodes_alive, datanodes_suspect, datanodes_dead] = service.datanodes.count_by_liveness();
+    let counters = &service.state.progress.counters;
+    let is_leader = service.state.raft.leadership().serving;
+    Ok(v1::StatusReply {
+        cluster: service.member.config.cluster.as_bytes().to_vec(),
+        node: service.member.config.settings.member.node,
+        term: raft.term,
+        leader: raft.leader,
+        commit: raft.commit,
+        applied: service.state.progress.applied.get(),
+        first_index: raft.first,
+        last_index: raft.last,
+        members: members.collect(),
+        files: totals.files,
+        directories: totals.directories,
+        bytes: totals.bytes,
+        blocks: totals.blocks,
+        sessions: totals.sessions,
+        redundancy: if is_leader { service.leader.redundancy() } else { None },
+        log: Some(v1::LogStatistics {
+            syncs: counters.syncs.get(),
+            entries: counters.entries.get(),
+            commands: counters.commands.get(),
+            bytes: counters.bytes.get(),
+        }),
+        datanodes_alive,
+        datanodes_suspect,
+        datanodes_dead,
+        disk: service.member.roster.local().disk.map_or_else(Vec::new, |disk| disk.as_bytes().to_vec()),
+        founders: service.member.founders.iter().map(founder).collect(),
+        removed: raft.group.removed,
+        stalled: service.state.raft.stalled(),
+        safe_mode: totals.safe_mode,
+        highest_level: ClusterLevel::HIGHEST.get(),
+    })
+}
+
+fn founder(founder: &Founder) -> v1::Founder {
+    v1::Founder { node: founder.node, disk: founder.disk.as_bytes().to_vec() }
+}
+
+#[derive(Default)]
+struct StateTotals {
+    files: u64,
+    directories: u64,
+    bytes: u64,
+    blocks: u64,
+    sessions: u64,
+    safe_mode: Option<v1::SafeMode>,
+}
+
+fn count(store: &StateStore) -> Result<StateTotals, ViewError> {
+    let guard = store.state();
+    let state = guard.snapshot();
+    let root = Where { base: InodeId::ROOT, path: Vec::new() };
+    let safe_mode = policy::safe_mode(&state)?
+        .map(|on| v1::SafeMode { since: on.since.map_or(0, Timestamp::nanos), by: on.by.unwrap_or_default() });
+    let usage = match query::stat(&state, namespace::Caller::SYSTEM, &root) {
+        Ok(row) => row.usage.unwrap_or_default(),
+        // Not formatted yet.
+        Err(QueryError::Refused(_)) => return Ok(StateTotals::default()),
+        Err(QueryError::View(error)) => return Err(error),
+    };
+    let totals = query::totals(&state)?;
+    Ok(StateTotals {
+        files: usage.files,
+        directories: usage.directories,
+        bytes: usage.bytes,
+        blocks: totals.blocks,
+        sessions: totals.sessions,
+        safe_mode,
+    })
+}
