@@ -50,6 +50,14 @@ pub(crate) enum DiskError {
     Permanent(RequestError),
 }
 
+impl From<&write_back::Error> for DiskError {
+    fn from(error: &write_back::Error) -> Self {
+        let is_full = matches!(error.cause().class().errno(), libc::ENOSPC | libc::EDQUOT);
+        let reply = RequestError::new(if is_full { ErrorCode::NoSpace } else { ErrorCode::Io }, error);
+        if error.is_temporary() { Self::Temporary(reply) } else { Self::Permanent(reply) }
+    }
+}
+
 /// An open disk. Its operations can be cancelled.
 #[derive(Debug)]
 pub(crate) struct Disk {
@@ -213,13 +221,10 @@ impl Disk {
 
     /// Converts an error of the engine, and fences the server if the session has ended.
     fn failed(&self, error: &write_back::Error) -> DiskError {
-        let class = error.cause().class();
         if let Some(lease) = &self.lease {
-            lease.observe(class.code());
+            lease.observe(error.cause().class().code());
         }
-        let is_full = matches!(class.errno(), libc::ENOSPC | libc::EDQUOT);
-        let reply = RequestError::new(if is_full { ErrorCode::NoSpace } else { ErrorCode::Io }, error);
-        if error.is_temporary() { DiskError::Temporary(reply) } else { DiskError::Permanent(reply) }
+        error.into()
     }
 }
 
@@ -246,4 +251,29 @@ impl AttributeCache for TicketCounter {
     }
 
     fn invalidate_attributes(&self, _: InodeId) {}
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{Code, Reason};
+    use write_back::Cause;
+
+    use super::*;
+
+    #[test]
+    fn engine_error_determines_the_errno_and_the_retry() {
+        for (cause, expected) in [
+            (Cause::Refused(Reason::SpaceQuota.into()), (ErrorCode::NoSpace, "permanent")),
+            (Cause::Refused(Code::SessionExpired.into()), (ErrorCode::Io, "permanent")),
+            (Cause::Blocked(Code::NoDatanodes.into()), (ErrorCode::NoSpace, "temporary")),
+            (Cause::Blocked(Reason::SafeMode.into()), (ErrorCode::Io, "temporary")),
+            (Cause::Stalled, (ErrorCode::Io, "temporary")),
+        ] {
+            let outcome = match DiskError::from(&write_back::Error::from(cause)) {
+                DiskError::Temporary(error) => (error.code, "temporary"),
+                DiskError::Permanent(error) => (error.code, "permanent"),
+            };
+            assert_eq!(outcome, expected, "{cause:?}");
+        }
+    }
 }

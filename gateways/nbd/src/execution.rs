@@ -99,3 +99,37 @@ async fn sleep_while_running(mut duration: Duration) {
         duration -= step;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::future::ready;
+
+    use super::*;
+
+    fn full() -> RequestError {
+        RequestError::new(ErrorCode::NoSpace, "full")
+    }
+
+    #[tokio::test]
+    async fn only_temporary_failures_are_retried() {
+        for (failure, expected) in [(DiskError::Temporary(full()), Ok(())), (DiskError::Permanent(full()), Err(full()))]
+        {
+            let next = Cell::new(Err(failure));
+            assert_eq!(RequestRetries::default().run(|| ready(next.replace(Ok(())))).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn timeout_reports_the_failure_of_the_current_step() {
+        for (has_next_step, expected) in [(false, ErrorCode::NoSpace), (true, ErrorCode::Io)] {
+            let retries = RequestRetries::default();
+            let failing = retries.run(|| ready(Err::<(), _>(DiskError::Temporary(full()))));
+            assert!(tokio::time::timeout(Duration::ZERO, failing).await.is_err());
+            if has_next_step {
+                assert_eq!(retries.run(|| ready(Ok(()))).await, Ok(()));
+            }
+            assert_eq!(retries.timed_out(Duration::from_secs(1)).code, expected);
+        }
+    }
+}

@@ -134,3 +134,17 @@ impl Drop for NbdListener {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_is_a_path_only_with_a_slash() {
+        assert_eq!("./a:1".parse(), Ok(ListenAddress::Unix("./a:1".into())));
+        assert_eq!("127.0.0.1:1".parse(), Ok(ListenAddress::Tcp(([127, 0, 0, 1], 1).into())));
+        for text in ["", "disk.sock", "localhost:1", "127.0.0.1", "127.0.0.1:65536"] {
+            assert_eq!(text.parse::<ListenAddress>(), Err(ParseAddressError), "{text}");
+        }
+    }
+}

@@ -37,11 +37,10 @@ enum OptionOutcome {
 
 /// The state of a negotiation.
 pub(crate) struct Negotiation<'a> {
-    exports: &'a Exports,
+    /// The exports, or the reason for which this client may not use them.
+    exports: Result<&'a Exports, String>,
     stop: &'a CancellationToken,
     deadline: Instant,
-    /// The reason for which this client may not use the server.
-    refusal: Option<String>,
     /// Set until the client has started TLS, if the server requires it.
     pending_tls: Option<TlsAcceptor>,
     is_encrypted: bool,
@@ -52,9 +51,8 @@ pub(crate) struct Negotiation<'a> {
 
 impl<'a> Negotiation<'a> {
     pub(crate) fn new(
-        exports: &'a Exports,
+        exports: Result<&'a Exports, String>,
         tls: Option<TlsAcceptor>,
-        refusal: Option<String>,
         stop: &'a CancellationToken,
     ) -> Self {
         let deadline = Instant::now() + NEGOTIATION_TIMEOUT;
@@ -62,7 +60,6 @@ impl<'a> Negotiation<'a> {
             exports,
             stop,
             deadline,
-            refusal,
             pending_tls: tls,
             is_encrypted: false,
             is_structured: false,
@@ -155,7 +152,7 @@ impl<'a> Negotiation<'a> {
 
     /// Returns the exports, unless the client is refused.
     fn exports(&self) -> Result<&'a Exports, OptionError> {
-        self.refusal.clone().map_or(Ok(self.exports), |reason| Err(OptionError::Policy(reason)))
+        self.exports.clone().map_err(OptionError::Policy)
     }
 
     fn capabilities(&self, name: &[u8], ExportInfo { size, is_read_only }: ExportInfo) -> ExportCapabilities {
@@ -197,4 +194,108 @@ async fn read_option(stream: &mut Connection) -> io::Result<(OptionHeader, Resul
 fn unavailable(error: ExportError) -> OptionError {
     info!(%error, "export refused");
     OptionError::Unavailable(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::{Buf as _, BufMut as _};
+    use tokio_rustls::rustls::ServerConfig;
+    use tokio_rustls::rustls::crypto::ring;
+    use tokio_rustls::rustls::server::ResolvesServerCertUsingSni;
+
+    use super::*;
+
+    // The options and reply types, as the specification numbers them.
+    const EXPORT_NAME: (u32, &[u8]) = (1, b"vm");
+    const ABORT: (u32, &[u8]) = (2, b"");
+    const LIST: (u32, &[u8]) = (3, b"");
+    const STARTTLS: (u32, &[u8]) = (5, b"");
+    const INFO: (u32, &[u8]) = (6, &[0; 6]);
+    const GO: (u32, &[u8]) = (7, &[0; 6]);
+    const STRUCTURED_REPLY: (u32, &[u8]) = (8, b"");
+    const LIST_META_CONTEXT: (u32, &[u8]) = (9, &[0; 8]);
+    const SET_META_CONTEXT: (u32, &[u8]) = (10, b"\0\0\0\x02vm\0\0\0\x01\0\0\0\x0fbase:allocation");
+    const ACK: u32 = 1;
+    const META_CONTEXT: u32 = 4;
+    const ERR_UNSUP: u32 = 0x8000_0001;
+    const ERR_POLICY: u32 = 0x8000_0002;
+    const ERR_INVALID: u32 = 0x8000_0003;
+    const ERR_TLS_REQD: u32 = 0x8000_0005;
+    const ERR_TOO_BIG: u32 = 0x8000_0009;
+
+    /// Sends options as a client that may not use the exports, and returns the types of the replies.
+    async fn negotiate(tls: Option<TlsAcceptor>, options: &[(u32, &[u8])]) -> Vec<u32> {
+        let mut input = vec![0, 0, 0, 3];
+        for (code, data) in options {
+            input.put_slice(b"IHAVEOPT");
+            input.put_u32(*code);
+            input.put_u32(data.len() as u32);
+            input.put_slice(data);
+        }
+        let (mut client, server) = tokio::io::duplex(1 << 20);
+        client.write_all(&input).await.expect("buffered");
+        client.shutdown().await.expect("closed");
+        drop(Negotiation::new(Err("refused".to_owned()), tls, &CancellationToken::new()).run(Box::new(server)).await);
+        let mut output = Vec::new();
+        client.read_to_end(&mut output).await.expect("the replies");
+        let mut rest = output.strip_prefix(b"NBDMAGICIHAVEOPT\0\x03").expect("the greeting");
+        let mut kinds = Vec::new();
+        while !rest.is_empty() {
+            assert_eq!(rest.get_u64(), 0x0003_e889_0455_65a9);
+            let [_option, kind, length] = std::array::from_fn(|_| rest.get_u32());
+            rest.advance(length as usize);
+            kinds.push(kind);
+        }
+        kinds
+    }
+
+    #[tokio::test]
+    async fn refused_client_cannot_list_or_open_exports() {
+        assert_eq!(negotiate(None, &[LIST, INFO, GO, LIST_META_CONTEXT]).await, [ERR_POLICY; 4]);
+    }
+
+    #[tokio::test]
+    async fn abort_or_failed_export_name_ends_the_connection() {
+        assert_eq!(negotiate(None, &[ABORT, LIST]).await, [ACK]);
+        assert!(negotiate(None, &[EXPORT_NAME, LIST]).await.is_empty());
+    }
+
+    #[tokio::test]
+    async fn configured_tls_must_be_started_first() {
+        let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+        let builder = builder.with_safe_default_protocol_versions().expect("supported").with_no_client_auth();
+        let config = Arc::new(builder.with_cert_resolver(Arc::new(ResolvesServerCertUsingSni::new())));
+        let tls = || Some(TlsAcceptor::from(config.clone()));
+        assert_eq!(negotiate(tls(), &[LIST, GO, STRUCTURED_REPLY, (99, b"")]).await, [ERR_TLS_REQD; 4]);
+        assert_eq!(negotiate(tls(), &[ABORT]).await, [ACK]);
+        assert_eq!(negotiate(tls(), &[STARTTLS]).await, [ACK]);
+        assert_eq!(negotiate(None, &[STARTTLS]).await, [ERR_POLICY]);
+    }
+
+    #[tokio::test]
+    async fn context_needs_structured_replies() {
+        let replies = negotiate(None, &[SET_META_CONTEXT, STRUCTURED_REPLY, SET_META_CONTEXT]).await;
+        assert_eq!(replies, [ERR_INVALID, ACK, META_CONTEXT, ACK]);
+    }
+
+    #[tokio::test]
+    async fn context_applies_only_to_its_export() {
+        let stop = CancellationToken::new();
+        let mut negotiation = Negotiation::new(Err("refused".to_owned()), None, &stop);
+        for (code, data) in [STRUCTURED_REPLY, SET_META_CONTEXT] {
+            assert!(negotiation.apply(ClientOption::parse(code, data)).await.is_ok());
+        }
+        let export = ExportInfo { size: 1, is_read_only: false };
+        assert!(negotiation.capabilities(b"vm", export).reports_allocation);
+        assert!(!negotiation.capabilities(b"other", export).reports_allocation);
+    }
+
+    #[tokio::test]
+    async fn oversized_option_is_skipped() {
+        let data = vec![0; 65_537];
+        let replies = negotiate(None, &[(GO.0, &data[1..]), (GO.0, &data), (99, &data), ABORT]).await;
+        assert_eq!(replies, [ERR_INVALID, ERR_TOO_BIG, ERR_UNSUP, ACK]);
+    }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use async_recursion::async_recursion as boxed;
 use client::Client;
+use socket_owner::OwnerError;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::rustls::ServerConfig;
@@ -66,12 +66,7 @@ impl Server {
     pub async fn start(client: &Client, settings: ServerSettings) -> Result<Self, ServerError> {
         let ServerSettings { path, listen, read_only, wait, timeout, tls, authenticates_clients } = settings;
         let authenticates_clients = authenticates_clients && tls.is_some();
-        if let ListenAddress::Tcp(address) = listen
-            && !address.ip().is_loopback()
-            && !authenticates_clients
-        {
-            return Err(ServerError::Unauthenticated(address));
-        }
+        check_address(&listen, authenticates_clients)?;
         let fenced = CancellationToken::new();
         let context =
             DiskContext { client: client.with_op_timeout(timeout), read_only, timeout, fenced: fenced.clone() };
@@ -120,7 +115,9 @@ impl Server {
                 }
             };
             let admission = match &accepted {
-                AcceptedSocket::Tcp(stream) if !self.authenticates_clients => check_owner(stream),
+                AcceptedSocket::Tcp(stream) if !self.authenticates_clients => {
+                    check_owner(socket_owner::find(stream), rustix::process::geteuid().as_raw())
+                }
                 AcceptedSocket::Tcp(_) | AcceptedSocket::Unix(_) => Ok(()),
             };
             let permit = admission.and_then(|()| {
@@ -138,7 +135,8 @@ impl Server {
             let tls = self.tls.clone().map(TlsAcceptor::from);
             let stop = stop.clone();
             connections.spawn(async move {
-                let negotiation = Negotiation::new(&exports, tls, permit.as_ref().err().cloned(), &stop);
+                let negotiation =
+                    Negotiation::new(permit.as_ref().map(|_| &*exports).map_err(String::clone), tls, &stop);
                 match serve(negotiation, accepted, &exports, &stop).await {
                     Ok(()) => {}
                     Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
@@ -167,14 +165,52 @@ async fn serve(
     served
 }
 
+/// Refuses an address that other hosts can reach, unless clients are authenticated.
+fn check_address(listen: &ListenAddress, authenticates_clients: bool) -> Result<(), ServerError> {
+    if let ListenAddress::Tcp(address) = *listen
+        && !address.ip().is_loopback()
+        && !authenticates_clients
+    {
+        return Err(ServerError::Unauthenticated(address));
+    }
+    Ok(())
+}
+
 /// Admits only root and the user of this process, because any local user can reach a loopback port.
-fn check_owner(stream: &TcpStream) -> Result<(), String> {
-    let own = rustix::process::geteuid().as_raw();
-    match socket_owner::find(stream) {
+fn check_owner(owner: Result<u32, OwnerError>, own: u32) -> Result<(), String> {
+    match owner {
         Ok(uid) if uid == 0 || uid == own => Ok(()),
         Ok(uid) => {
             Err(format!("user {uid} may not use the server of user {own}; use a Unix socket or client certificates"))
         }
         Err(error) => Err(format!("cannot identify the user: {error}; use a Unix socket or client certificates")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn public_address_needs_client_certificates() {
+        for (text, is_local) in [
+            ("127.0.0.1:1", true),
+            ("[::1]:1", true),
+            ("./disk.sock", true),
+            ("0.0.0.0:1", false),
+            ("[::]:1", false),
+            ("192.0.2.1:1", false),
+        ] {
+            let address = text.parse().expect("an address");
+            assert_eq!(check_address(&address, false).is_ok(), is_local, "{text}");
+            assert!(check_address(&address, true).is_ok(), "{text}");
+        }
+    }
+
+    #[test]
+    fn loopback_admits_only_root_and_the_same_user() {
+        assert_eq!([0, 1000, 1001].map(|uid| check_owner(Ok(uid), 1000).is_ok()), [true, true, false]);
+        assert!(check_owner(Ok(1000), 0).is_err());
+        assert!(check_owner(Err(OwnerError::Unlisted), 0).is_err());
     }
 }

@@ -146,3 +146,16 @@ async fn send_replies(
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn payload_is_read_exactly_or_fails() {
+        let mut input = &b"datanext"[..];
+        assert_eq!(read_payload(&mut input, 4).await.expect("complete"), "data");
+        assert_eq!(input, b"next");
+        assert_eq!(read_payload(&mut input, 5).await.expect_err("truncated").kind(), io::ErrorKind::UnexpectedEof);
+    }
+}

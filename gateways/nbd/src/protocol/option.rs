@@ -257,4 +257,35 @@ mod tests {
             }
         }
     }
+
+    const EXPORT: ExportCapabilities =
+        ExportCapabilities { size: 512, is_read_only: true, is_structured: false, reports_allocation: false };
+
+    #[test]
+    fn client_flags_select_the_padding() {
+        let length = |flags| ClientFlags::parse(flags).map(|flags| flags.export_reply(&EXPORT).len());
+        assert_eq!([1, 3, 7, 1 << 31].map(length), [Some(134), Some(10), None, None]);
+    }
+
+    #[test]
+    fn export_name_has_at_most_4096_bytes() {
+        for (length, is_valid) in [(4096, true), (4097, false)] {
+            let name = vec![b'x'; length];
+            let go = [&length_of(&name).to_be_bytes()[..], &name, &[0, 0]].concat();
+            assert_eq!([ClientOption::parse(1, &name).is_ok(), ClientOption::parse(7, &go).is_ok()], [is_valid; 2]);
+        }
+    }
+
+    #[test]
+    fn replies_have_the_bytes_of_the_specification() {
+        for (reply, kind, data) in [
+            (OptionReply::ExportName(b"vm".to_vec()), 2, &b"\0\0\0\x02vm"[..]),
+            (OptionReply::Export(EXPORT), 3, &[0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1, 7]),
+            (OptionReply::BlockSizes, 3, &[0, 3, 0, 0, 0, 1, 0, 0, 0x10, 0, 2, 0, 0, 0]),
+            (OptionReply::AllocationContext { is_selected: true }, 4, b"\0\0\0\x01base:allocation"),
+            (OptionReply::Error(OptionError::Unavailable("no".to_owned())), 0x8000_0006, b"no"),
+        ] {
+            assert_eq!(reply.encode(), (kind, data.to_vec()));
+        }
+    }
 }

@@ -82,3 +82,45 @@ impl EncodedReply {
         Self { head, data }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::protocol::failure::ErrorCode;
+
+    fn encode(result: Result<DiskResponse, RequestError>, is_structured: bool) -> Vec<u8> {
+        let request = RequestHeader::parse(b"\x25\x60\x95\x13\0\0\0\0<cookie><offset>\0\0\0\x02").expect("valid");
+        let EncodedReply { head, data } = EncodedReply::new(&request, result, is_structured);
+        [head, data.to_vec()].concat()
+    }
+
+    #[test]
+    fn simple_reply_has_data_or_an_errno() {
+        assert_eq!(encode(Ok(DiskResponse::Data("ok".into())), false), b"\x67\x44\x66\x98\0\0\0\0<cookie>ok");
+        let full = RequestError::new(ErrorCode::NoSpace, "full");
+        assert_eq!(encode(Err(full), false), b"\x67\x44\x66\x98\0\0\0\x1c<cookie>");
+    }
+
+    #[test]
+    fn structured_reply_is_one_final_chunk() {
+        let hole = allocation::describe(0..512, &[], true);
+        for (result, kind, payload) in [
+            (Ok(DiskResponse::Done), [0, 0], &b""[..]),
+            (Ok(DiskResponse::Data(Bytes::new())), [0, 0], b""),
+            (Ok(DiskResponse::Data("ok".into())), [0, 1], b"<offset>ok"),
+            (Ok(DiskResponse::Extents(hole)), [0, 5], &[0, 0, 0, 1, 0, 0, 2, 0, 0, 0, 0, 3]),
+            (Err(RequestError::new(ErrorCode::Io, "no")), [0x80, 1], b"\0\0\0\x05\0\x02no"),
+        ] {
+            let length = length_of(payload).to_be_bytes();
+            let expected = [&b"\x66\x8e\x33\xef\0\x01"[..], &kind, b"<cookie>", &length, payload].concat();
+            assert_eq!(encode(result, true), expected);
+        }
+    }
+
+    #[test]
+    fn long_message_is_cut_between_characters() {
+        let reply = encode(Err(RequestError::new(ErrorCode::Io, "€".repeat(30_000))), true);
+        assert_eq!(reply[24..26], 4095_u16.to_be_bytes());
+        assert_eq!(&reply[26..], "€".repeat(1365).as_bytes());
+    }
+}

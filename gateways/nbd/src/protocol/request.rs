@@ -195,4 +195,38 @@ mod tests {
             );
         }
     }
+
+    #[test]
+    fn flags_select_the_command() {
+        let export = ExportCapabilities { reports_allocation: true, ..EXPORT };
+        for (kind, flags, length, expected) in [
+            (READ, FLAG_DO_NOT_FRAGMENT, 32 << 20, DiskCommand::Read),
+            (FLUSH, FLAG_FUA, 0, DiskCommand::Flush),
+            (TRIM, 0, 1 << 30, DiskCommand::Punch),
+            (WRITE_ZEROES, FLAG_FAST_ZERO, 1 << 30, DiskCommand::Punch),
+            (WRITE_ZEROES, FLAG_NO_HOLE, 1 << 30, DiskCommand::WriteZeros),
+            (BLOCK_STATUS, FLAG_ONE_EXTENT, 1, DiskCommand::BlockStatus { max_extents: 1 }),
+        ] {
+            assert_eq!(check(&export, kind, flags, 0, length), Ok(expected));
+        }
+        let simple = ExportCapabilities { is_structured: false, ..EXPORT };
+        assert_eq!(check(&simple, READ, FLAG_DO_NOT_FRAGMENT, 0, 1), Err(ErrorCode::Invalid));
+    }
+
+    #[test]
+    fn fua_flushes_changes_and_only_writes_have_a_payload() {
+        for (kind, is_change, payload) in [(READ, false, 0), (WRITE, true, 9), (TRIM, true, 0), (WRITE_ZEROES, true, 0)]
+        {
+            let header = RequestHeader { flags: FLAG_FUA, kind, cookie: 0, offset: 0, length: 9 };
+            assert_eq!((header.needs_flush(), header.payload_length()), (is_change, payload), "command {kind}");
+            assert!(!RequestHeader { flags: 0, ..header }.needs_flush());
+        }
+    }
+
+    #[test]
+    fn transmission_flags_match_the_specification() {
+        for (is_read_only, is_structured, flags) in [(false, false, 0x96d), (false, true, 0x9ed), (true, true, 0x187)] {
+            assert_eq!(ExportCapabilities { is_read_only, is_structured, ..EXPORT }.flags(), flags);
+        }
+    }
 }
