@@ -139,8 +139,12 @@ impl HeartbeatDiagnostics {
             history.pauses.pop_front();
         }
         history.stopped = report.stopping || history.stopped && history.instance == report.instance;
-        (history.last_heartbeat, history.instance, history.skew) = (now, report.instance, skew);
-        (history.version, history.level, history.unreachable) = (version, report.level, unreachable);
+        history.last_heartbeat = now;
+        history.instance = report.instance;
+        history.skew = skew;
+        history.version = version;
+        history.level = report.level;
+        history.unreachable = unreachable;
     }
 
     pub(crate) fn read(&self, now: Instant) -> Vec<(NodeId, DatanodeDiagnostics)> {

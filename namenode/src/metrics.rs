@@ -111,7 +111,7 @@ struct OrderCounters {
 
 impl fmt::Debug for NamenodeMetrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Metrics").finish_non_exhaustive()
+        f.debug_struct("NamenodeMetrics").finish_non_exhaustive()
     }
 }
 

@@ -92,6 +92,6 @@ mod tests {
         assert_eq!(queue.depth(), 0);
         sender.send(4).expect("there is room");
         drop((sender, receiver));
-        assert_eq!(queue.depth(), 0, "what nobody reads does not wait");
+        assert_eq!(queue.depth(), 0, "a dropped channel is empty");
     }
 }

@@ -464,7 +464,7 @@ mod tests {
                 settings.member.listen = wildcard(1);
             }),
         );
-        assert!(later.check().expect_err("nobody reaches it").contains("advertise"));
+        assert!(later.check().expect_err("it has no reachable address").contains("advertise"));
         let plain = config(&["127.0.0.1:1"], Settings::default().but(|settings| settings.member.listen = wildcard(1)));
         assert!(plain.check().expect_err("it has no keys").contains("--add-keys"));
         let keys_only = Settings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);

@@ -96,7 +96,7 @@ async fn follower_redirects_to_the_leader() {
     let leader = cluster.leader().await;
     let follower = (1..=3).find(|node| *node != leader).expect("two of them");
     let hello = v1::Hello { protocol: proto::PROTOCOL, ..Default::default() };
-    let batch = client::hello(cluster.address(follower), hello.clone()).await.expect("an answer");
+    let batch = client::hello(cluster.address(follower), hello.clone()).await.expect("a reply");
     let not_leader = batch.not_leader.expect("it does not lead");
     assert_eq!(not_leader.leader, cluster.address(leader).to_string());
     assert_eq!(batch.welcome, None);
@@ -142,10 +142,10 @@ async fn new_leader_has_targets_at_once() {
     }
     let unregistered = FakeDatanodeClient { node: 77, ..nodes[0].clone() };
     let leader = cluster.leader().await;
-    assert!(unregistered.heartbeat_to(&cluster, leader, vec![]).await.expect("an answer").unknown);
+    assert!(unregistered.heartbeat_to(&cluster, leader, vec![]).await.expect("a reply").unknown);
     let cluster_ref = &cluster;
     let datanodes = &nodes;
-    eventually("every member hears every datanode", || async move {
+    eventually("every member sees all datanodes alive", || async move {
         for node in datanodes {
             node.heartbeat(cluster_ref, vec![]).await;
         }
@@ -163,7 +163,7 @@ async fn new_leader_has_targets_at_once() {
     let mut client = StreamTestClient::connect(&cluster, session).await;
     let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
     let mut hosts: Vec<String> =
-        created.block.expect("asked for").targets.into_iter().map(|target| target.host).collect();
+        created.block.expect("a block was requested").targets.into_iter().map(|target| target.host).collect();
     hosts.sort();
     assert_eq!(hosts, ["host1", "host2", "host3"]);
     cluster.stop_all().await;

@@ -426,7 +426,7 @@ mod tests {
         let Ok(ClientRequest::Command(Command::PutInline(PutInline { layout, destination, .. }), None)) =
             request(Some(Kind::PutInline(put.clone())), &Settings::default())
         else {
-            panic!("must be taken");
+            panic!("must be accepted");
         };
         assert_eq!(layout, Layout { replication: 3, block_size: ByteSize::mib(128), spread: None, class: None });
         assert_eq!(destination.place.base, InodeId::ROOT);

@@ -112,7 +112,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("audit.log");
         let target = AuditTarget { path: path.clone(), size: ByteSize::new(10), keep: 2 };
-        let mut file = RotatingFile::open(target.clone()).expect("made");
+        let mut file = RotatingFile::open(target.clone()).expect("created");
         for line in ["first\n", "second\n", "third\n", "fourth\n"] {
             file.write(line.as_bytes()).expect("written");
         }
@@ -121,7 +121,7 @@ mod tests {
         assert_eq!([0, 1, 2, 3].map(read), [text("fourth\n"), text("third\n"), text("second\n"), None], "invariant 4");
         // A restarted process appends to the same file.
         drop(file);
-        let mut file = RotatingFile::open(target).expect("there");
+        let mut file = RotatingFile::open(target).expect("exists");
         file.write(b"x\n").expect("written");
         assert_eq!(read(0), text("fourth\nx\n"));
         assert_eq!(file.newest_lines().expect("read"), b"fourth\nx\n");
@@ -129,7 +129,7 @@ mod tests {
         file.write(b"sh").expect("written");
         drop(file);
         let mut file =
-            RotatingFile::open(AuditTarget { path: path.clone(), size: ByteSize::new(10), keep: 2 }).expect("there");
+            RotatingFile::open(AuditTarget { path: path.clone(), size: ByteSize::new(10), keep: 2 }).expect("exists");
         file.write(b"y\n").expect("written");
         assert_eq!(read(0), text("sh\ny\n"));
         // A line longer than the size limit is still written.

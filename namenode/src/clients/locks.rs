@@ -229,7 +229,7 @@ impl LockQueue {
         let messages = self.messages.clone();
         // The send fails only when the thread has stopped, and by then all streams are closed.
         let on_complete = Box::new(move |outcome| drop(messages.send(LockMessage::Outcome(key, outcome))));
-        let proposals = self.proposals.get().expect("connected before anybody asks");
+        let proposals = self.proposals.get().expect("connected before the first request");
         proposals.propose(request, on_complete);
     }
 

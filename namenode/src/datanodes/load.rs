@@ -57,13 +57,13 @@ mod tests {
             load.record(start + Duration::from_millis(millis), reads, ZERO);
             load.foreground.share()
         };
-        assert_eq!(record(0, counters(1000, 90)), WHOLE, "of times that nobody knows");
+        assert_eq!(record(0, counters(1000, 90)), WHOLE, "the first sample is only a baseline");
         let usual = v1::Served { pieces: 1100, micros: 90_000_000 + 100 * 5000 };
         assert_eq!(record(1000, usual), WHOLE);
         let slow = v1::Served { pieces: 1110, micros: usual.micros + 10 * 80_000 };
         assert_eq!(record(1900, slow), WHOLE, "too early");
         assert_eq!(record(2100, slow), WHOLE / 2);
-        assert!(record(3100, ZERO) > WHOLE / 2, "smaller sums say nothing");
-        assert_eq!(record(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX }), 700, "nobody overflows");
+        assert!(record(3100, ZERO) > WHOLE / 2, "decreased counters are ignored");
+        assert_eq!(record(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX }), 700, "no overflow");
     }
 }

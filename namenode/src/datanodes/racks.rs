@@ -75,7 +75,8 @@ impl RackResolver {
             let fallback = read(&dir.join(FALLBACK_FILE)).map_err(|_| problem.clone())?;
             error!(problem, "the rack map is invalid; using the last valid one");
             let mut table = racks.table();
-            (table.map, table.problem) = (fallback, Some(problem));
+            table.map = fallback;
+            table.problem = Some(problem);
         }
         if racks.map.is_none() {
             // A map that was removed from the configuration is treated as if all hosts had left it.
@@ -162,7 +163,8 @@ impl RackResolver {
         table.map = map;
         let dropped: RackMap = previous.into_iter().filter(|(host, _)| !table.map.contains_key(host)).collect();
         table.dropped.extend(dropped);
-        (table.modified, table.matched) = (Some(modified), Some(BTreeSet::new()));
+        table.modified = Some(modified);
+        table.matched = Some(BTreeSet::new());
         Ok(())
     }
 
@@ -369,7 +371,7 @@ mod tests {
         assert_eq!(racks.lookup("dn3", None), None, "nothing waits for the script");
         assert_eq!(racks.resolve("dn2", None).as_deref(), Some("/script/dn2"));
         racks.reload();
-        assert_eq!(racks.lookup("dn3", None).as_deref(), Some("/script/dn3"), "it was wanted");
+        assert_eq!(racks.lookup("dn3", None).as_deref(), Some("/script/dn3"), "the miss queued the host");
     }
 
     /// Checks invariant 2.
@@ -397,7 +399,7 @@ mod tests {
         assert_eq!(racks.lookup("dn1", None).as_deref(), Some("/a"));
         assert!(racks.problem().expect("the map is invalid").contains("map:1: "));
         assert_eq!(racks.resolve("dn2", None), None);
-        let racks = RackResolver::open(&settings).expect("there was a good one");
+        let racks = RackResolver::open(&settings).expect("a fallback copy exists");
         assert_eq!(racks.lookup("dn1", None).as_deref(), Some("/a"));
     }
 
@@ -425,7 +427,7 @@ mod tests {
         write("dn1 /a\n", 2);
         racks.reload();
         assert!(racks.is_current("dn1", None, "/a") && !racks.is_current("dn2", None, "/b"));
-        assert_eq!(racks.resolve("dn2", None), None, "it registers again, and says it itself");
+        assert_eq!(racks.resolve("dn2", None), None, "the reported rack applies");
         assert!(racks.is_current("dn2", None, "/b"));
 
         let settings = Settings::default().but(|settings| settings.member.dir = directory.path().to_owned());

@@ -78,7 +78,7 @@ fn targets_are_alive_have_room_and_are_not_excluded() {
         assert!(datanodes.handle_heartbeat(heartbeat(node, free)));
     }
     let chosen = |request| datanodes.targets(&request).map(|targets| targets.len());
-    assert_eq!(chosen(request(3, &[])), Ok(2), "one is full and one has not been heard");
+    assert_eq!(chosen(request(3, &[])), Ok(2), "one is full and one has sent no heartbeat");
     let too_few = NotEnoughDatanodes { have: 1, least: 2, want: 3, block_size: ByteSize::new(100) };
     assert_eq!(chosen(request(3, &[2])), Err(too_few));
 }
@@ -112,7 +112,10 @@ fn new_address_or_volume_requires_registration() {
     assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
     assert!(!datanodes.handle_heartbeat(Heartbeat { transfer: "127.0.0.1:9".to_owned(), ..heartbeat(1, 500) }));
     assert!(!datanodes.handle_heartbeat(Heartbeat { storages: heartbeat(2, 500).storages, ..heartbeat(1, 500) }));
-    assert!(datanodes.handle_heartbeat(Heartbeat { transfer: String::new(), ..heartbeat(1, 500) }), "it does not say");
+    assert!(
+        datanodes.handle_heartbeat(Heartbeat { transfer: String::new(), ..heartbeat(1, 500) }),
+        "no address is reported"
+    );
 }
 
 #[test]
@@ -126,7 +129,7 @@ fn clone_is_refused_while_original_is_running() {
     assert_eq!(datanodes.detect_duplicate(&moved(row(1))), first, "the same node");
     assert_eq!(datanodes.detect_duplicate(&moved(NodeRow { id: NodeId::new(0), ..row(1) })), first, "the same disk");
     assert_eq!(datanodes.detect_duplicate(&row(1)), None, "it was started again");
-    assert_eq!(datanodes.detect_duplicate(&moved(row(2))), None, "never heard");
+    assert_eq!(datanodes.detect_duplicate(&moved(row(2))), None, "no heartbeat yet");
     datanodes.suspect_after = Duration::ZERO;
     assert_eq!(datanodes.detect_duplicate(&moved(row(1))), None, "the first is silent");
 }
@@ -145,7 +148,7 @@ fn reader_gets_local_replica_first_and_suspect_last() {
     let reader = |host: &str, boot: &[u8]| v1::Reader { host: host.to_owned(), boot: boot.to_vec() };
     let order = datanodes.for_reader(&all, &reader("host2", &[]));
     assert_eq!((order[0].node, order[0].silent), (2, false));
-    assert_eq!((order[2].node, order[2].silent), (3, true), "never heard, and away");
+    assert_eq!((order[2].node, order[2].silent), (3, true), "silent since the start");
     assert!(order.iter().all(|wire| wire.local.is_none()), "it may be another machine of that name");
     assert_eq!(datanodes.for_reader(&all, &reader("", &[])).len(), 3);
     let order = datanodes.for_reader(&all, &reader("another name", &socket().boot));
@@ -176,7 +179,7 @@ fn reader_gets_distance_of_each_replica() {
         distances.collect::<Vec<_>>()
     };
     assert_eq!(distances("host3"), [(3, 0), (1, 2), (2, 4)]);
-    assert_eq!(distances("gateway"), [(2, 2), (1, 4), (3, 4)], "it is no datanode, and in the map");
+    assert_eq!(distances("gateway"), [(2, 2), (1, 4), (3, 4)], "a client that the map lists");
     assert_eq!(distances("stranger"), [(1, 4), (2, 4), (3, 4)]);
 }
 
@@ -191,7 +194,7 @@ fn rack_change_requires_registration() {
         settings.member.dir = dir;
     }));
     datanodes.load(vec![row(1), NodeRow { rack: "/b".to_owned(), ..row(2) }]);
-    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "it says it is elsewhere");
+    assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "its row has another rack");
     assert!(datanodes.handle_heartbeat(heartbeat(2, 500)), "by its address");
     datanodes.load(vec![NodeRow { rack: "/a".to_owned(), ..row(1) }]);
     assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));

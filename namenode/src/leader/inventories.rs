@@ -238,7 +238,7 @@ mod tests {
         assert_eq!(
             report(&inventories, 9, &changes(7, 5, &[1, 2, 3])),
             (vec![deleted(3)], 8, false),
-            "said again, and one more"
+            "two duplicates and one new change"
         );
         assert_eq!(report(&inventories, 0, &changes(7, 8, &[4])), (vec![], 8, false), "no room");
         assert_eq!(report(&inventories, 9, &changes(7, 8, &[4])), (vec![deleted(4)], 9, false));
@@ -278,7 +278,7 @@ mod tests {
         inventories.request_page(key, block(1));
         let request = v1::PageRequest { storage: vec![1; 16], bucket: 3, after: block(1).map(Into::into) };
         assert_eq!(inventories.requests_for(NODE), (vec![], vec![request]));
-        assert_eq!(inventories.requests_for(NODE), (vec![], vec![]), "it has been asked just now");
+        assert_eq!(inventories.requests_for(NODE), (vec![], vec![]), "it was just requested");
         let page = |after| Page { after, stored: vec![], until: None };
         assert!(!inventories.accept_page(&key, &page(None)));
         assert!(inventories.accept_page(&key, &page(block(1))));

@@ -149,7 +149,8 @@ impl StripeStatus {
 
     pub(super) fn set_counts(&self, counts: StripeCounts, classes: ClassTable) {
         let mut state = self.state();
-        (state.counts, state.classes) = (counts, classes);
+        state.counts = counts;
+        state.classes = classes;
     }
 
     pub(super) fn set_survey(&self, counts: StripeCounts) {

@@ -191,7 +191,9 @@ impl Roster {
         if contact.program != hello.program {
             contact.program.clone_from(&hello.program);
         }
-        (contact.instance, contact.last, contact.persisted) = (instance, Some(now), persisted);
+        contact.instance = instance;
+        contact.last = Some(now);
+        contact.persisted = persisted;
         contact.stop = None;
         Ok(())
     }

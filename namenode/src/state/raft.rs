@@ -157,7 +157,7 @@ pub(crate) struct RaftHandle {
 
 impl std::fmt::Debug for RaftHandle {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Handle").field("leadership", &*self.leadership.borrow()).finish_non_exhaustive()
+        f.debug_struct("RaftHandle").field("leadership", &*self.leadership.borrow()).finish_non_exhaustive()
     }
 }
 
@@ -188,7 +188,7 @@ impl RaftHandle {
             Err(TrySendError::Disconnected(RaftInput::Proposal(proposal))) => {
                 (proposal.ticket)(Err(Refusal::NotLeader))
             }
-            Err(_) => unreachable!("what is refused is what was sent"),
+            Err(_) => unreachable!("the channel returns the input that was sent"),
         }
     }
 
@@ -198,7 +198,7 @@ impl RaftHandle {
             Ok(()) => {}
             Err(TrySendError::Full(RaftInput::Read(callback))) => callback(Err(Refusal::Busy)),
             Err(TrySendError::Disconnected(RaftInput::Read(callback))) => callback(Err(Refusal::NotLeader)),
-            Err(_) => unreachable!("what is refused is what was sent"),
+            Err(_) => unreachable!("the channel returns the input that was sent"),
         }
     }
 

@@ -89,7 +89,7 @@ impl StoreGuard<'_> {
 
 impl std::fmt::Debug for StateStore {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Store").field("dir", &self.dir).finish_non_exhaustive()
+        f.debug_struct("StateStore").field("dir", &self.dir).finish_non_exhaustive()
     }
 }
 

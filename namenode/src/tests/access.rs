@@ -88,7 +88,7 @@ async fn checked_user_cannot_act_as_another_user_or_node() {
     let mut admin = AdminClient::new(connect_as(ANN, address).await);
     admin.status(v1::StatusRequest {}).await.expect("everybody may see the status");
     let scrub = v1::ScrubRequest { node: 0, pass: 1, by: String::new() };
-    let refused = admin.scrub(scrub.clone()).await.expect_err("ann is no operator");
+    let refused = admin.scrub(scrub.clone()).await.expect_err("ann is not an operator");
     assert_eq!(refused.code(), tonic::Code::PermissionDenied);
     assert!(refused.message().contains("trusted_users"), "{refused}");
     let fsck = v1::FsckRequest { path: b"/".to_vec(), ..Default::default() };
@@ -129,7 +129,7 @@ async fn session_of_another_user_cannot_be_continued() {
     let address = cluster.address(1);
     // A session that is opened before the cluster level is set has no owner.
     eventually("the cluster has its level", async || {
-        let status = cluster.admin(1).await.upgrade(v1::UpgradeRequest {}).await.expect("an answer").into_inner();
+        let status = cluster.admin(1).await.upgrade(v1::UpgradeRequest {}).await.expect("a reply").into_inner();
         status.level == status.highest
     })
     .await;

@@ -18,7 +18,7 @@ async fn old_sequence_and_closed_session_are_refused() {
     let session = client.open_session().await;
     let first = client.update(1, mkdir("/first", false)).await;
     assert_eq!(code(&first), None);
-    assert_eq!(client.update(1, delete("/first")).await, first, "under a used number, the first answer");
+    assert_eq!(client.update(1, delete("/first")).await, first, "a reused sequence number returns the stored result");
     assert_eq!(code(&client.update(1 + WINDOW, mkdir("/later", false)).await), None);
     assert_eq!(code(&client.update(1, delete("/first")).await), Some(Code::BadSequence));
     assert_eq!(code(&client.read(stat("/first")).await), None);
@@ -63,7 +63,7 @@ async fn change_of_a_client_that_leaves_before_the_reply_is_audited() {
     client.send(1, mkdir("/unanswered", false)).await;
     client.leave();
     eventually("the audit log has it", async || {
-        let audit = cluster.admin(1).await.audit(v1::AuditRequest::default()).await.expect("an answer").into_inner();
+        let audit = cluster.admin(1).await.audit(v1::AuditRequest::default()).await.expect("a reply").into_inner();
         audit.entries.iter().any(|entry| entry.subject == b"/unanswered")
     })
     .await;

@@ -26,7 +26,7 @@ async fn set_default(cluster: &NamenodeCluster, name: &str) -> Result<(), tonic:
 
 async fn list(cluster: &NamenodeCluster, member: u64, with_usage: bool) -> v1::ClassesReply {
     let request = v1::ClassesRequest { with_usage, after: None };
-    cluster.admin(member).await.classes(request).await.expect("an answer").into_inner()
+    cluster.admin(member).await.classes(request).await.expect("a reply").into_inner()
 }
 
 fn layout(class: &str) -> Option<v1::Layout> {

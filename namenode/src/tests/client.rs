@@ -105,12 +105,12 @@ impl StreamTestClient {
         self.tag += 1;
         let op = v1::Op { tag: self.tag, sequence: 0, principal: Some(principal), kind: Some(kind), relay: None };
         self.ops.send(v1::OpBatch { hello: None, ops: vec![op] }).await.expect("the stream is open");
-        self.wait_for_reply(self.tag).await.expect("the stream goes on")
+        self.wait_for_reply(self.tag).await.expect("the stream stays open")
     }
 
     pub(crate) async fn update(&mut self, sequence: u64, kind: Kind) -> Answer {
         let tag = self.send(sequence, kind).await;
-        self.wait_for_reply(tag).await.expect("the stream goes on")
+        self.wait_for_reply(tag).await.expect("the stream stays open")
     }
 
     /// Sends an operation without waiting, and returns its tag.
@@ -134,18 +134,18 @@ impl StreamTestClient {
         self.tag += count as u64;
         self.ops.send(v1::OpBatch { hello: None, ops }).await.expect("the stream is open");
         while self.buffered.len() < count {
-            assert!(self.receive_batch().await, "the stream goes on");
+            assert!(self.receive_batch().await, "the stream stays open");
         }
         let mut replies = std::mem::take(&mut self.buffered);
         replies.sort_unstable_by_key(|reply| reply.tag);
-        replies.into_iter().map(|reply| reply.result.expect("an answer")).collect()
+        replies.into_iter().map(|reply| reply.result.expect("a reply")).collect()
     }
 
     /// Waits for the reply with this tag. Returns `None` if the stream ends first.
     pub(crate) async fn wait_for_reply(&mut self, tag: u64) -> Option<Answer> {
         loop {
             if let Some(at) = self.buffered.iter().position(|reply| reply.tag == tag) {
-                return Some(self.buffered.remove(at).result.expect("an answer"));
+                return Some(self.buffered.remove(at).result.expect("a reply"));
             }
             if !self.receive_batch().await {
                 return None;
@@ -159,7 +159,7 @@ impl StreamTestClient {
             if let Some(changes) = self.notifications.pop_front() {
                 return changes;
             }
-            assert!(self.receive_batch().await, "the stream goes on");
+            assert!(self.receive_batch().await, "the stream stays open");
         }
     }
 

@@ -226,7 +226,7 @@ impl NamenodeCluster {
     pub(crate) async fn status(&self, node: u64) -> v1::StatusReply {
         let client = AdminClient::connect(format!("http://{}", self.address(node))).await;
         let reply = client.expect("it listens").status(v1::StatusRequest {}).await;
-        reply.expect("an answer").into_inner()
+        reply.expect("a reply").into_inner()
     }
 
     /// Requests `node` to transfer leadership to `to`.

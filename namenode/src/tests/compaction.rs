@@ -30,7 +30,7 @@ async fn fragmented_file() -> (NamenodeCluster, Vec<FakeDatanodeClient>, StreamT
     client.open_session().await;
     let allocate = v1::AllocateBlocks { count: PIECES, ..Default::default() };
     let Answer::Blocks(allocated) = client.update(1, v1::op::Kind::AllocateBlocks(allocate)).await else {
-        panic!("blocks were asked for")
+        panic!("expected blocks")
     };
     let done = |block: v1::NewBlock| v1::BlockDone {
         block: block.block,
@@ -83,7 +83,7 @@ async fn gather(cluster: &NamenodeCluster, nodes: &[FakeDatanodeClient], second:
 async fn extents(client: &mut StreamTestClient) -> Vec<v1::LocatedBlock> {
     match client.read(client::open("/log")).await {
         Answer::Opened(opened) => opened.blocks,
-        other => panic!("a file was asked for: {other:?}"),
+        other => panic!("expected an opened file: {other:?}"),
     }
 }
 
@@ -137,6 +137,6 @@ async fn mismatched_replicas_are_not_added_to_the_file() {
     })
     .await;
     assert_eq!(extents(&mut client).await.len(), PIECES as usize);
-    assert!(cluster.status(1).await.blocks <= u64::from(PIECES) + 1, "what was made first is given back");
+    assert!(cluster.status(1).await.blocks <= u64::from(PIECES) + 1, "the first block is released");
     cluster.stop_all().await;
 }

@@ -94,7 +94,7 @@ async fn invited_datanode_reports_only_as_itself_until_expelled() {
     assert!(invited.join(v1::JoinNodeRequest { key: vec![1; 31] }).await.is_err());
 
     let mut datanode = DatanodesClient::new(keyed.channel(&key_pair).await);
-    assert!(datanode.heartbeat(heartbeat(100)).await.expect("an answer").into_inner().unknown, "it has not registered");
+    assert!(datanode.heartbeat(heartbeat(100)).await.expect("a reply").into_inner().unknown, "it has not registered");
     let register = v1::RegisterRequest {
         cluster: CLUSTER.as_bytes().to_vec(),
         node: 7,
@@ -103,19 +103,19 @@ async fn invited_datanode_reports_only_as_itself_until_expelled() {
         rack: "r".to_owned(),
         storages: vec![vec![1; 16]],
     };
-    let registered = datanode.register(register.clone()).await.expect("an answer").into_inner();
-    assert_eq!(registered.result, Some(Registered::Node(100)), "it is not what it says");
-    assert!(!datanode.heartbeat(heartbeat(100)).await.expect("an answer").into_inner().unknown);
-    assert!(datanode.heartbeat(heartbeat(101)).await.expect("an answer").into_inner().unknown, "that is another one");
+    let registered = datanode.register(register.clone()).await.expect("a reply").into_inner();
+    assert_eq!(registered.result, Some(Registered::Node(100)), "the claimed id is ignored");
+    assert!(!datanode.heartbeat(heartbeat(100)).await.expect("a reply").into_inner().unknown);
+    assert!(datanode.heartbeat(heartbeat(101)).await.expect("a reply").into_inner().unknown, "that is another one");
     // Another machine has a copy of its key, and disks of its own.
     let copy =
         v1::RegisterRequest { node: 0, transfer: "127.0.0.1:2".to_owned(), storages: vec![vec![2; 16]], ..register };
-    let refused = datanode.register(copy).await.expect("an answer").into_inner().result;
+    let refused = datanode.register(copy).await.expect("a reply").into_inner().result;
     assert!(matches!(&refused, Some(Registered::Error(error)) if error.message.contains("disk or key")), "{refused:?}");
     let report = keyed.admin().await.report(v1::ReportRequest::default()).await.expect("a report").into_inner();
     assert_eq!(report.datanodes[0].duplicates, ["127.0.0.1:2"], "the doctor names it");
     let status = AdminClient::new(keyed.channel(&key_pair).await).status(v1::StatusRequest {}).await;
-    assert_eq!(status.expect_err("it is no user").code(), tonic::Code::PermissionDenied);
+    assert_eq!(status.expect_err("it is not a user").code(), tonic::Code::PermissionDenied);
 
     let expel = |name: &str| v1::ExpelNodeRequest { name: name.to_owned(), ..Default::default() };
     assert!(keyed.admin().await.expel_node(expel("dn6")).await.is_err());

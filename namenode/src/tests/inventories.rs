@@ -111,7 +111,7 @@ impl FakeInventoryNode {
             | TaskKind::ListDescriptions(_)
             | TaskKind::EncodeStripe(_)
             | TaskKind::CheckStripe(_) => {
-                panic!("no writer was lost, and nobody asked")
+                panic!("unexpected kind of order")
             }
         }
         self.tasks.push(kind);
@@ -188,7 +188,7 @@ async fn vanished_replica_is_verified_and_recreated() {
     })
     .await;
     let checks = disks[1].tasks.iter().filter(|task| matches!(task, TaskKind::Check(_))).count();
-    assert!(checks >= 1, "the datanode was asked first: {:?}", disks[1].tasks);
+    assert!(checks >= 1, "a verification comes first: {:?}", disks[1].tasks);
     cluster.stop_all().await;
 }
 
@@ -264,16 +264,16 @@ async fn suspect_replica_is_damaged_only_if_datanode_confirms() {
     for disk in &disks {
         assert_eq!(client::code(&client.read(report(disk)).await), None);
     }
-    run_until("each datanode has looked", &cluster, &mut disks, |disks, _| {
+    run_until("each datanode has verified its replica", &cluster, &mut disks, |disks, _| {
         disks.iter().all(|disk| disk.tasks.iter().any(|task| matches!(task, TaskKind::Check(_))))
     })
     .await;
-    run_until("nothing came of it", &cluster, &mut disks, |_, status| is_healthy(status)).await;
+    run_until("the block stays healthy", &cluster, &mut disks, |_, status| is_healthy(status)).await;
     assert!(disks.iter().all(|disk| disk.stored.contains_key(&block)));
 
     disks[1].stored.clear();
     assert_eq!(client::code(&client.read(report(&disks[1])).await), None);
-    run_until("it is made anew", &cluster, &mut disks, |disks, status| {
+    run_until("the replica is recreated", &cluster, &mut disks, |disks, status| {
         disks[1].stored.contains_key(&block) && is_healthy(status)
     })
     .await;

@@ -28,7 +28,7 @@ pub(super) fn fast_settings() -> Settings {
 /// Writes a file of one block, and reports it as complete on every target.
 pub(super) async fn write(client: &mut StreamTestClient, path: &str) -> v1::NewBlock {
     let Answer::Created(created) = client.update(1, client::create(path)).await else { panic!("must create") };
-    let block = created.block.expect("asked for");
+    let block = created.block.expect("a block was requested");
     let last = v1::BlockDone {
         block: block.block,
         generation: block.generation,
@@ -109,7 +109,7 @@ async fn refusal_of_a_waiting_writer_plans_its_copy_again() {
     client.open_session().await;
     let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
     let inode = created.attributes.expect("set").inode;
-    let short = created.block.expect("asked for");
+    let short = created.block.expect("a block was requested");
     let replicas = vec![short.targets[0].storage.clone()];
     let previous = Some(v1::BlockDone { block: short.block, generation: short.generation, length: 1000, replicas });
     let add = v1::op::Kind::AddBlock(v1::AddBlock { inode, previous, ..Default::default() });

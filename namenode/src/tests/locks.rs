@@ -41,7 +41,7 @@ async fn lock_survives_failover_and_waiter_retries() {
     let held = v1::HeldLock { session, owner: 1, first: 0, last: 9, kind: Write.into(), pid: 7 };
     assert_eq!(waiter.read(test()).await, Answer::LockHolder(v1::LockHolder { held: Some(held) }));
     let tag = waiter.send(0, lock(inode, range(1, (5, 5), Read), true)).await;
-    assert_eq!(code(&waiter.read(stat("/f")).await), None, "the stream goes on");
+    assert_eq!(code(&waiter.read(stat("/f")).await), None, "the stream stays open");
 
     cluster.stop(cluster.leader().await).await;
     assert!(waiter.wait_for_reply(tag).await.is_none(), "the wait ended with the stream");
@@ -62,11 +62,7 @@ async fn lock_survives_failover_and_waiter_retries() {
     let deadlock = holder.update(0, lock(inode, range(1, (5, 5), Write), true)).await;
     assert_eq!(code(&deadlock), Some(Code::Deadlock));
     assert_eq!(code(&holder.update(4, Kind::CloseSession(v1::CloseSession {})).await), None);
-    assert_eq!(
-        waiter.wait_for_reply(tag).await.map(|answer| code(&answer)),
-        Some(None),
-        "with the session its locks go"
-    );
+    assert_eq!(waiter.wait_for_reply(tag).await.map(|answer| code(&answer)), Some(None), "closing releases the locks");
     cluster.stop_all().await;
 }
 

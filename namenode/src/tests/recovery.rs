@@ -34,7 +34,7 @@ async fn nodes(cluster: &NamenodeCluster) -> Vec<FakeDatanodeClient> {
 /// Creates a file with `visible` bytes visible to readers, and leaves it open.
 async fn abandoned(client: &mut StreamTestClient, path: &str, visible: u64) -> v1::NewBlock {
     let Answer::Created(created) = client.update(1, client::create(path)).await else { panic!("must create") };
-    let block = created.block.expect("asked for");
+    let block = created.block.expect("a block was requested");
     let written = v1::BlockDone {
         block: block.block,
         generation: block.generation,

@@ -43,7 +43,7 @@ async fn token_grants_only_its_right_and_generation() {
     let mut client = StreamTestClient::connect(&cluster, 0).await;
     client.open_session().await;
     let Answer::Created(created) = client.update(1, client::create("/file")).await else { panic!("must create") };
-    let block = created.block.expect("asked for");
+    let block = created.block.expect("a block was requested");
     let inode = created.attributes.expect("set").inode;
     let first_subject = subject(block.block, block.generation);
     let token = proto::token(block.token);
@@ -90,7 +90,7 @@ async fn keys_survive_restart_and_are_rotated() {
     cluster.start_member(1).await;
     cluster.leader().await;
     // Until the log is replayed the reply has no keys, and a datanode then keeps those that it has.
-    eventually("the same keys are told again", || async {
+    eventually("the same keys are sent again", || async {
         let keys = ids(nodes[0].heartbeat_with(&cluster, 1, v1::HeartbeatRequest::default()).await);
         assert!(keys.is_empty() || keys == before, "{keys:?}");
         !keys.is_empty()

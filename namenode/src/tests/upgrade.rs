@@ -13,13 +13,13 @@ async fn new_cluster_has_the_highest_level_and_every_node_is_listed() {
     datanode.heartbeat(&cluster, vec![]).await;
     let status = || async {
         let mut admin = cluster.admin(cluster.leader().await).await;
-        admin.upgrade(v1::UpgradeRequest {}).await.expect("an answer").into_inner()
+        admin.upgrade(v1::UpgradeRequest {}).await.expect("a reply").into_inner()
     };
     let is_settled = || async {
         let status = status().await;
         status.leads && status.nodes.iter().all(|node| node.obstacle.is_empty())
     };
-    eventually("the leader hears all members", is_settled).await;
+    eventually("all members have contacted the leader", is_settled).await;
     let status = status().await;
     let highest = ClusterLevel::HIGHEST.get();
     assert_eq!((status.level, status.highest), (highest, highest));
@@ -55,6 +55,6 @@ async fn older_datanode_is_refused_and_newer_one_tolerated() {
     };
     let reply = datanode.heartbeat_with(&cluster, 1, newer).await;
     assert_eq!((reply.error, reply.leader, reply.level), (None, true, ClusterLevel::HIGHEST.get()));
-    assert_eq!(reply.heard, [v1::StorageHeard { storage: vec![1; 16], next: 1 }], "it need not be said again");
+    assert_eq!(reply.heard, [v1::StorageHeard { storage: vec![1; 16], next: 1 }], "the change is acknowledged");
     cluster.stop_all().await;
 }

@@ -30,7 +30,7 @@ async fn readable_change_is_notified_to_other_sessions() {
     let mut writer = StreamTestClient::connect(&cluster, 0).await;
     watcher.open_session().await;
     writer.open_session().await;
-    let Answer::Attributes(row) = writer.update(1, mkdir("/d", false)).await else { panic!("made") };
+    let Answer::Attributes(row) = writer.update(1, mkdir("/d", false)).await else { panic!("must create") };
     let directory = row.inode;
     assert!(matches!(watcher.read(watch(directory)).await, Answer::Done(_)));
     assert!(matches!(writer.read(watch(directory)).await, Answer::Done(_)));
@@ -39,9 +39,9 @@ async fn readable_change_is_notified_to_other_sessions() {
 
     let tag = writer.send(2, put("/d/f", b"one")).await;
     let notification = watcher.changes().await;
-    assert_eq!(code(&watcher.read(stat("/d/f")).await), None, "what is told can be read");
+    assert_eq!(code(&watcher.read(stat("/d/f")).await), None, "a notified change is readable");
     assert_eq!(notification.changes, [name(directory, "f"), change(directory, What::Attributes(true))]);
-    let Some(Answer::Attributes(file)) = writer.wait_for_reply(tag).await else { panic!("made") };
+    let Some(Answer::Attributes(file)) = writer.wait_for_reply(tag).await else { panic!("must create") };
     assert!(matches!(watcher.read(watch(file.inode)).await, Answer::Done(_)));
     assert_eq!(code(&writer.update(3, delete("/d/f")).await), None);
     let notification = watcher.changes().await;
@@ -54,7 +54,7 @@ async fn readable_change_is_notified_to_other_sessions() {
     let unwatch = Kind::Unwatch(v1::Unwatch { inode: file.inode });
     assert!(matches!(watcher.read(unwatch).await, Answer::Done(_)));
     assert_eq!(code(&watcher.update(1, put("/d/mine", b"")).await), None);
-    let Answer::Attributes(elsewhere) = writer.update(4, put("/elsewhere", b"")).await else { panic!("made") };
+    let Answer::Attributes(elsewhere) = writer.update(4, put("/elsewhere", b"")).await else { panic!("must create") };
     assert!(matches!(watcher.read(watch(ROOT)).await, Answer::Done(_)));
     assert_eq!(code(&writer.update(5, delete("/elsewhere")).await), None);
     let notification = watcher.changes().await;

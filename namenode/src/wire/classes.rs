@@ -65,7 +65,8 @@ pub(crate) fn assign(request: &mut ClientRequest, named: Option<ClassId>, inheri
             Content::Written { .. } | Content::Directory { .. } => {}
         },
         Command::CompleteUpload(CompleteUpload { completion }) => {
-            (completion.layout.class, completion.class) = (inherited, named);
+            completion.layout.class = inherited;
+            completion.class = named;
         }
         Command::CreateUpload(CreateUpload { class, .. })
         | Command::SetFileClass(SetFileClass { class, .. })

@@ -101,7 +101,7 @@ mod tests {
         let rule = Some(placement::Policy::Spread);
         inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, class: None });
         let Ok(ClientRequest::Command(mut command, _)) = request(Some(kind), &Settings::default()) else {
-            panic!("is taken")
+            panic!("must be accepted")
         };
         spread(&mut command, rule);
         match command {

@@ -186,7 +186,7 @@ fn release_that_overtakes_conflict_is_not_missed() {
     let outcomes = vec![queue.run(&request)];
     assert!(outcomes[0].is_err());
     queue.set(ONE, 2, range_lock(1, (0, 9), None));
-    let Ok(LockMessage::Released) = queue.thread.messages.try_recv() else { panic!("it is told") };
+    let Ok(LockMessage::Released) = queue.thread.messages.try_recv() else { panic!("expected a release message") };
     queue.queue.retry_waiters(&queue.state).expect("readable");
     on_complete(Ok(ProposalResults { applied: 1, outcomes }));
     assert_eq!(queue.settle(), granted(&[1]));
@@ -201,7 +201,7 @@ fn wait_that_closes_cycle_fails_with_deadlock() {
     queue.set(TWO, 2, range_lock(3, (20, 29), WRITE));
     queue.acquire(1, (ONE, 10), 3, range_lock(1, (0, 0), READ));
     queue.acquire(2, (TWO, 20), 2, range_lock(3, (0, 0), READ));
-    assert_eq!(queue.settle(), vec![], "a chain is no circle");
+    assert_eq!(queue.settle(), vec![], "a chain is not a cycle");
     queue.acquire(3, (TWO, 20), 2, range_lock(2, (20, 25), READ));
     assert_eq!(queue.settle(), refused(3, Code::Deadlock), "2 waits for 3, 3 for 1, and 1 for 2");
     queue.set(TWO, 3, range_lock(2, (0, 9), None));
@@ -234,10 +234,10 @@ fn cancel_interrupts_wait_unless_grant_is_in_flight() {
 
     queue.acquire(3, (TWO, 20), 2, range_lock(1, (0, 9), READ));
     queue.queue.cancel(owner, inode);
-    assert_eq!(queue.settle(), granted(&[3]), "the proposal was on its way");
+    assert_eq!(queue.settle(), granted(&[3]), "the proposal was in flight");
     queue.acquire(4, (ONE, 10), 2, range_lock(1, (0, 9), WRITE));
     queue.queue.cancel(LockOwner { session: ONE, owner: 1 }, inode);
-    assert_eq!(queue.settle(), refused(4, Code::Interrupted), "on its way, and refused");
+    assert_eq!(queue.settle(), refused(4, Code::Interrupted), "the attempt in flight had a conflict");
 }
 
 /// Checks invariant 3.

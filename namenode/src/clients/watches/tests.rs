@@ -47,7 +47,7 @@ fn backlog_is_batched_and_overflow_invalidates_everything() {
     watches.changed(None, many(MAX_PENDING_CHANGES));
     let mut received = Vec::new();
     while let Some(batch) = watches.take(1) {
-        let WatchEvent::Changes(batch) = batch else { panic!("no more than may wait") };
+        let WatchEvent::Changes(batch) = batch else { panic!("unexpected overflow") };
         assert!(batch.len() <= MAX_CHANGES_PER_EVENT);
         received.extend(batch);
     }
@@ -74,7 +74,7 @@ fn watches_are_counted_and_end_with_their_stream() {
     assert!(watches.any() && watches.has(DIRECTORY));
     watches.stream_ended(2);
     assert!(!watches.any() && !watches.has(DIRECTORY) && !watches.has(InodeId::new(8)));
-    assert!(watches.watch(2, DIRECTORY), "of a stream that has ended, nothing is kept");
+    assert!(watches.watch(2, DIRECTORY), "a closed stream is ignored");
     assert!(!watches.any());
 }
 

@@ -138,7 +138,7 @@ fn scrub_order_stays_until_its_pass_starts() {
     assert_eq!((hand_out(1), hand_out(1), hand_out(3)), (scrub(7), vec![], vec![]));
     orders.scrub(&[NodeId::new(1)], 8);
     orders.scrub_began(NodeId::new(1), 7);
-    assert_eq!(hand_out(1), scrub(8), "another one was asked for meanwhile");
+    assert_eq!(hand_out(1), scrub(8), "a newer pass was ordered");
     orders.scrub_began(NodeId::new(2), 7);
     orders.cancel_scrubs([(NodeId::new(3), 7)]);
     assert_eq!((hand_out(3), hand_out(3)), (order(7, true), vec![]));
@@ -152,7 +152,7 @@ fn recovery_step_stays_until_finished_or_withdrawn() {
     let offer = |generation| v1::task::Kind::Offer(v1::OfferReplica { generation, ..Default::default() });
     orders.order(block(1), LOCATION, offer(2));
     assert_eq!(hand_out(), [v1::Task { kind: Some(offer(2)) }]);
-    assert!(hand_out().is_empty(), "not at once again");
+    assert!(hand_out().is_empty(), "it is not resent immediately");
     orders.order(block(1), LOCATION, offer(3));
     assert_eq!(hand_out(), [v1::Task { kind: Some(offer(3)) }], "a later one takes its place");
     orders.order(block(1), LOCATION, offer(4));

@@ -126,7 +126,7 @@ impl Balance {
     /// Starts the job if it is new, and returns its progress or result. [`Self::advance`] does the work.
     pub(super) fn poll_job(&mut self, job: JobId, row: &JobRow) -> JobOutcome {
         let JobPlan::Balance { threshold_permille, bandwidth } = row.plan else {
-            unreachable!("the caller has looked at the kind");
+            unreachable!("the caller has checked the kind");
         };
         let running = match &mut self.running {
             Some(running) if running.job == job => running,
@@ -322,7 +322,7 @@ impl RunningBalance {
     /// Starts the moves that the limits allow, and replans once all have finished.
     fn start_moves(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
         let BalancePhase::Moving { moves } = &mut self.phase else {
-            unreachable!("the caller has looked at the phase");
+            unreachable!("the caller has checked the phase");
         };
         let mut moves = std::mem::take(moves);
         self.pace.throttled = ctx.datanodes.throttled();

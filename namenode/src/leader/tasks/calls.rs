@@ -34,7 +34,8 @@ impl LeaderTask for CallExpiry {
         if let Some(last) = last
             && matches!(ctx.propose(vec![command.into()]).first(), Some(Ok(_)))
         {
-            (self.after, self.is_busy) = (last, true);
+            self.after = last;
+            self.is_busy = true;
         }
         Ok(NextStep::now_if(self.is_busy))
     }

@@ -424,7 +424,7 @@ fn decide(
             replicas.push(OrphanReplica { block, generation: *generation });
         }
         (Verdict::Adopt, None, _) | (Verdict::Drop, _, Difference::Missing(_)) => {
-            unreachable!("only what is there is dropped, and only for a block that is there it is adopted")
+            unreachable!("a drop needs a stored replica, and an adoption needs a block row")
         }
     }
     Ok(true)

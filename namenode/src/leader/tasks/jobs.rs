@@ -245,7 +245,7 @@ mod tests {
     #[test]
     fn decommission_progress_counts_remaining_blocks() {
         let unknown = drain_progress(&leaving(2, 9), None);
-        assert_eq!((unknown.done, unknown.total), (2, 9), "what was written down holds until the leader knows better");
+        assert_eq!((unknown.done, unknown.total), (2, 9), "stored progress applies until the first scan");
         let tally = Tally { waiting: 5, no_target: 2, ..Tally::default() };
         let begun = drain_progress(&leaving(0, 0), Some(tally));
         assert_eq!((begun.done, begun.total), (0, 7));

@@ -41,7 +41,8 @@ impl Lifecycle {
     fn expire(&mut self, ctx: &LeaderContext, command: ExpireObjects) {
         match ctx.propose(vec![command.clone().into()]).pop() {
             Some(Ok(Reply::Expired { removed, refused })) => {
-                (self.removed, self.refused) = (self.removed + u64::from(removed), self.refused + u64::from(refused));
+                self.removed += u64::from(removed);
+                self.refused += u64::from(refused);
                 ctx.status.counters.done(BackgroundTask::Lifecycle, removed as usize);
                 if refused > 0 && self.blocked.len() < MAX_BLOCKED {
                     self.blocked.insert(command.bucket);

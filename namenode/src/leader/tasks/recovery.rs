@@ -405,8 +405,8 @@ mod tests {
                 has_all_syncs: false,
             }))
         };
-        assert!(!attempt.record_result(&replica(1, 4), offered()), "of an attempt before");
-        assert!(!attempt.record_result(&replica(3, 5), offered()), "of a stranger");
+        assert!(!attempt.record_result(&replica(1, 4), offered()), "from an earlier attempt");
+        assert!(!attempt.record_result(&replica(3, 5), offered()), "from an unknown storage");
         assert!(
             !attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))),
             "of another step"

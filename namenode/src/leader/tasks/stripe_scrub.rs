@@ -86,7 +86,8 @@ impl StripeScrub {
         let bytes = live + dead;
         if stripe.blocks().any(|(block, _)| erasures.contains(*block)) || facts.live(&checker).is_none() {
             warn!(id = %stripe.id, "a degraded stripe was not checked");
-            (self.bytes, self.unchecked) = (self.bytes + bytes, self.unchecked + 1);
+            self.bytes += bytes;
+            self.unchecked += 1;
             return;
         }
         let order = wire::check_order(stripe, checker, ctx.settings.coding.coding_rate.get(), (facts, &ctx.datanodes));

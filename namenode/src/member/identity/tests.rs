@@ -49,8 +49,8 @@ fn directory_that_lost_its_log_or_state_is_quarantined() {
         fs::write(dir.join("log/watermark"), "").expect("writable");
         fs::write(dir.join("state/CURRENT"), "").expect("writable");
         begin(dir, &identity).expect("writable");
-        admit(dir, CLUSTER, 4).expect("whole");
-        fs::remove_file(dir.join(name).join(file)).expect("there");
+        admit(dir, CLUSTER, 4).expect("intact");
+        fs::remove_file(dir.join(name).join(file)).expect("exists");
         let refused = admit(dir, CLUSTER, 4).expect_err("wiped").to_string();
         assert!(refused.contains(name) && refused.contains("is gone") && refused.contains("raft remove"), "{refused}");
         write(dir, &DirectoryIdentity { begun: false, ..identity }).expect("writable");
@@ -80,7 +80,7 @@ fn recorded_quarantine_prevents_start() {
     quarantine(dir.path(), "it was removed").expect("writable");
     let refused = admit(dir.path(), CLUSTER, 4).expect_err("noted").to_string();
     assert!(refused.contains("it was removed"), "{refused}");
-    check(dir.path(), CLUSTER, 4).expect("it is still known whose it is");
+    check(dir.path(), CLUSTER, 4).expect("the identity is intact");
 }
 
 /// Checks the golden text of both versions. Version 1 has no disk id and no founders.

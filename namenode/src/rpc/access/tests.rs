@@ -73,7 +73,11 @@ fn each_kind_of_caller_may_call_its_methods_and_no_others() {
     assert_eq!(allowed(&invited()), &stream | &join);
     assert_eq!(allowed(&keyed(1001, &[])), &stream | &user_methods);
     assert_eq!(allowed(&keyed(0, &[])), &methods() - &node_methods);
-    assert_eq!(allowed(&keyed(0, &[UidRange::ALL])), &(&stream | &user_methods) | &report, "a gateway is no operator");
+    assert_eq!(
+        allowed(&keyed(0, &[UidRange::ALL])),
+        &(&stream | &user_methods) | &report,
+        "a gateway is not an operator"
+    );
     assert_eq!(permission("/ashlar.v1.Admin/Unheard"), None);
     assert_eq!(permission("/other.v1.Admin/Status"), None);
 }

@@ -408,7 +408,8 @@ impl ClientStream {
         let mut class = wanted.class;
         let (replicas, block_size, pipelines) = match command {
             Command::Create(Create { layout, targets, .. }) => {
-                (spread, class) = (layout.spread, layout.class);
+                spread = layout.spread;
+                class = layout.class;
                 (layout.replication, layout.block_size, std::slice::from_mut(targets))
             }
             // `apply` refuses it.
@@ -421,7 +422,8 @@ impl ClientStream {
                 let place = Where { base: *inode, path: Vec::new() };
                 match query::stat(&*self.service.state.store, Caller::SYSTEM, &place) {
                     Ok(row) => {
-                        (spread, class) = (row.spread, row.class);
+                        spread = row.spread;
+                        class = row.class;
                         (row.replication, row.block_size, std::slice::from_mut(targets))
                     }
                     // `apply` refuses the command whether or not it has targets.

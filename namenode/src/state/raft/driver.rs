@@ -201,7 +201,7 @@ impl RaftDriver {
         let now = self.clock.now();
         let mut callback = Some(callback);
         let proposed = self.core.change(now, change, || {
-            let callback = callback.take().expect("asked for once");
+            let callback = callback.take().expect("called once");
             Box::new(move |result| callback(result.map(drop).map_err(ChangeFailure::Lost)))
         });
         if let Some((callback, error)) = callback.zip(proposed.err()) {

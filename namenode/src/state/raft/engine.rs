@@ -151,7 +151,8 @@ impl LogStore for EngineLog {
             self.engine.get_message(GROUP, HARD_STATE).map_err(failed("read"))?.unwrap_or_default();
         if hard_state.term < term {
             // This member cannot have voted in that term, or the term would be stored.
-            (hard_state.term, hard_state.vote) = (term, 0);
+            hard_state.term = term;
+            hard_state.vote = 0;
         }
         hard_state.commit = hard_state.commit.max(index);
         batch.put_message(GROUP, HARD_STATE.to_vec(), &hard_state).map_err(failed("store the vote"))?;
@@ -195,7 +196,7 @@ mod tests {
         append(&log, &[entry(2, 3, "B")]);
         drop(log);
         let log = EngineLog::open(dir.path()).expect("opens");
-        let contents = log.contents().expect("whole");
+        let contents = log.contents().expect("intact");
         assert_eq!((contents.hard_state.vote, contents.truncated, contents.last), (2, (0, 0), 2));
         assert_eq!(log.entries(1, 3, u64::MAX), Ok(vec![entry(1, 1, "a"), entry(2, 3, "B")]));
         assert_eq!(log.entries(1, 3, 1).map(|entries| entries.len()), Ok(1));
@@ -206,7 +207,7 @@ mod tests {
     fn reset_log_starts_after_the_snapshot() {
         for index in [3, 5, 9, 40] {
             // The engine keeps the last block it read for each thread, whatever the directory.
-            std::thread::spawn(move || reset_at(index)).join().expect("as it should be");
+            std::thread::spawn(move || reset_at(index)).join().expect("no panic");
         }
     }
 
@@ -220,7 +221,7 @@ mod tests {
         log.reset(index, 4).expect("stored again");
         drop(log);
         let log = EngineLog::open(dir.path()).expect("opens");
-        let contents = log.contents().expect("whole");
+        let contents = log.contents().expect("intact");
         assert_eq!((contents.truncated, contents.last), ((index, 4), index), "at {index}");
         assert_eq!((contents.hard_state.term, contents.hard_state.vote, contents.hard_state.commit), (4, 0, index));
         log.append(&Append { entries: vec![entry(index + 1, 4, "new")], hard_state: None }).expect("stored");
@@ -238,7 +239,7 @@ mod tests {
         let log = EngineLog::open(&path).expect("opens");
         append(&log, &[entry(1, 1, "a")]);
         fs::rename(&path, &moved).expect("renamed");
-        fs::create_dir(&path).expect("made");
+        fs::create_dir(&path).expect("created");
         let refused = log.append(&Append { entries: vec![entry(2, 1, "b")], hard_state: None });
         let reason = refused.expect_err("it would be lost").to_string();
         assert!(reason.contains("was deleted, moved or unmounted"), "{reason}");
@@ -264,13 +265,13 @@ mod tests {
         let log = EngineLog::open(dir.path()).expect("opens");
         append(&log, &[entry(1, 1, "a")]);
         drop(log);
-        let intact_length = fs::metadata(log_file(dir.path())).expect("there").len();
-        let mark = fs::read(dir.path().join("watermark")).expect("there");
+        let intact_length = fs::metadata(log_file(dir.path())).expect("exists").len();
+        let mark = fs::read(dir.path().join("watermark")).expect("exists");
         let log = EngineLog::open(dir.path()).expect("opens");
         append(&log, &[entry(2, 1, &"torn".repeat(100))]);
         drop(log);
         let file = OpenOptions::new().write(true).open(log_file(dir.path())).expect("opens");
-        let length = file.metadata().expect("there").len();
+        let length = file.metadata().expect("exists").len();
         assert!(length > intact_length, "the second record is in the same file");
         file.set_len(length - 20).expect("cut");
         drop(file);

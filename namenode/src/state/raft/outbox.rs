@@ -91,7 +91,7 @@ impl Outbox {
             if peers.get(&node).is_none_or(|peer| peer.queue.is_closed()) {
                 peers.insert(node, self.open(node));
             }
-            let peer = peers.get(&node).expect("just seen");
+            let peer = peers.get(&node).expect("checked above");
             let bytes = match message.write_to_bytes() {
                 Ok(bytes) => bytes,
                 Err(error) => {

@@ -168,7 +168,7 @@ fn log_is_truncated_up_to_the_persisted_index() {
         std::thread::yield_now();
     }
     member.raft.stop();
-    assert!(truncated().expect("whole") >= applied);
+    assert!(truncated().expect("intact") >= applied);
     let member = RaftFixture::with_truncation(dir.path(), vec![1], 1).expect("starts");
     member.wait_until_serving();
     assert!(member.propose(1).expect("it leads").applied > applied);
@@ -212,7 +212,7 @@ fn follower_refuses_proposals_and_reads() {
     use protobuf::Message as _;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("starts");
-    assert_eq!(member.propose(1).expect_err("nobody leads"), Refusal::NotLeader);
+    assert_eq!(member.propose(1).expect_err("there is no leader"), Refusal::NotLeader);
     assert_eq!(member.read(), Err(Refusal::NotLeader));
     let forwarded = ::raft::eraftpb::Message {
         msg_type: ::raft::eraftpb::MessageType::MsgPropose,
@@ -222,10 +222,10 @@ fn follower_refuses_proposals_and_reads() {
     };
     let messages = vec![forwarded.write_to_bytes().expect("encodes"), vec![0xff; 9]];
     member.raft.handle().messages(messages).expect("room");
-    assert_eq!(member.propose(1).expect_err("nobody leads"), Refusal::NotLeader);
+    assert_eq!(member.propose(1).expect_err("there is no leader"), Refusal::NotLeader);
     assert_eq!(member.progress.applied.get(), 0);
     member.raft.stop();
     let others = RaftFixture::start(dir.path(), vec![1]);
-    assert!(others.is_ok(), "nothing was applied, so nobody is bound to the members yet");
-    others.expect("just seen").raft.stop();
+    assert!(others.is_ok(), "nothing was applied, so the group can still change");
+    others.expect("checked above").raft.stop();
 }

@@ -115,10 +115,12 @@ impl WatermarkFile {
     /// Raises the mark to entries and a vote that were just synced.
     pub(super) fn raise(&mut self, entries: &[Entry], hard_state: Option<&HardState>) -> Result<(), LogError> {
         if let Some(hard_state) = hard_state {
-            (self.mark.term, self.mark.vote) = (hard_state.term, hard_state.vote);
+            self.mark.term = hard_state.term;
+            self.mark.vote = hard_state.vote;
         }
         if let Some(last) = entries.last() {
-            (self.mark.last_index, self.mark.last_term) = (last.index, last.term);
+            self.mark.last_index = last.index;
+            self.mark.last_term = last.term;
         }
         self.write()
     }

@@ -79,11 +79,11 @@ mod tests {
         }
 
         fn scan(&self, _: &[u8], _: &[u8], _: usize) -> Result<Page, ViewError> {
-            unreachable!("nothing here asks for it")
+            unreachable!("not used by these tests")
         }
 
         fn last(&self, _: &[u8], _: &[u8]) -> Result<Option<Row>, ViewError> {
-            unreachable!("nothing here asks for it")
+            unreachable!("not used by these tests")
         }
     }
 

@@ -13,7 +13,7 @@ pub(crate) struct StoreSnapshot<'a> {
 
 impl std::fmt::Debug for StoreSnapshot<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Snapshot").finish_non_exhaustive()
+        f.debug_struct("StoreSnapshot").finish_non_exhaustive()
     }
 }
 

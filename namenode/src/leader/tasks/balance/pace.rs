@@ -112,7 +112,7 @@ mod tests {
         assert!(pace.admit(&step(1, 3, 4), now), "others go on");
         let later = now + Duration::from_secs(10);
         let admitted = (0..100).filter(|_| pace.admit(&step(100, 1, 2), later)).count();
-        assert_eq!(admitted, 11, "what was not used is not saved up");
+        assert_eq!(admitted, 11, "unused bandwidth does not accumulate");
     }
 
     #[test]
@@ -130,6 +130,6 @@ mod tests {
         assert_eq!(admitted, 3, "a second ahead at a quarter of the bandwidth, and one block");
         let note = pace.throttle_note([step(1, 1, 3)].iter());
         assert_eq!(note, "; at 25% of its bandwidth: reads on datanode 3 take 40 ms, 5.1 ms usually");
-        assert_eq!(pace.throttle_note([step(1, 1, 2)].iter()), "", "another datanode's clients are no matter");
+        assert_eq!(pace.throttle_note([step(1, 1, 2)].iter()), "", "uninvolved datanodes are ignored");
     }
 }

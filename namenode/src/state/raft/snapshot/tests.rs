@@ -34,7 +34,7 @@ fn source() -> (TempDir, SnapshotExport) {
     let export = SnapshotExporter::new(dir.path(), store.clone(), &SnapshotExports::new())
         .expect("starts")
         .create_checkpoint()
-        .expect("made");
+        .expect("created");
     commit(&store, 71, 5, b"later");
     (dir, export)
 }
@@ -82,7 +82,7 @@ fn interrupted_install_completes_on_next_start() {
     let manifest = &export.manifest;
     for steps in 0..=5 {
         let (dir, home) = laggard();
-        pull(&export, dir.path()).expect("whole");
+        pull(&export, dir.path()).expect("intact");
         let run = |step: u32| match step {
             1 => home.mark(manifest),
             2 => home.set_aside(),
@@ -100,12 +100,12 @@ fn interrupted_install_completes_on_next_start() {
         for _ in 0..2 {
             finish(&home, EngineLog::open).expect("finished");
         }
-        let contents = EngineLog::open(&home.log()).expect("opens").contents().expect("whole");
+        let contents = EngineLog::open(&home.log()).expect("opens").contents().expect("intact");
         let found = peek(&home.state()).expect("a state");
         assert_eq!((contents.hard_state.term, contents.hard_state.vote), (6, 2), "the vote stays");
         if steps == 0 {
             assert_eq!((found.index, contents.truncated, contents.last), (2, (0, 0), 4));
-            assert_eq!(pull(&export, dir.path()).expect("whole"), 0, "all of it is there");
+            assert_eq!(pull(&export, dir.path()).expect("intact"), 0, "all of it is there");
         } else {
             assert_eq!((found, contents.truncated, contents.last), (manifest.applied(), (70, 5), 70), "{steps}");
             assert_eq!(value(&home.state()).as_deref(), Some(b"new".as_slice()));
@@ -125,7 +125,7 @@ fn state_is_replaced_under_a_running_store() {
     let log = EngineLog::open(&home.log()).expect("opens");
     let store = store(&home.state());
     commit(&store, 3, 1, b"old");
-    pull(&export, dir.path()).expect("whole");
+    pull(&export, dir.path()).expect("intact");
     let replaced = store.replace(|| -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         Ok(install(&home, &export.manifest, &log)?)
     });
@@ -133,7 +133,7 @@ fn state_is_replaced_under_a_running_store() {
     assert_eq!(store.applied(), Ok(Some(export.manifest.applied())));
     assert_eq!(store.get(&7_u32.to_be_bytes()), Ok(Some(b"new".to_vec())));
     assert_eq!(store.persisted(), Ok(70));
-    assert_eq!(log.contents().expect("whole").last, 70);
+    assert_eq!(log.contents().expect("intact").last, 70);
     commit(&store, 71, 5, b"next");
     store.flush().expect("flushed");
 }
@@ -153,7 +153,7 @@ fn interrupted_pull_resumes() {
     incoming.write(&bytes).expect("written");
     drop(incoming);
     fs::write(dir.path().join("state-incoming/000099.sst"), b"of another snapshot").expect("written");
-    assert_eq!(pull(&export, dir.path()).expect("whole"), manifest.bytes() - half);
+    assert_eq!(pull(&export, dir.path()).expect("intact"), manifest.bytes() - half);
     assert!(!dir.path().join("state-incoming/000099.sst").exists());
 }
 
@@ -170,12 +170,12 @@ fn mismatched_file_is_refused_and_fetched_again() {
     let mut incoming = staging.resume(file).expect("readable").expect("missing");
     incoming.write(&wrong).expect("written");
     assert!(matches!(incoming.finish(), Err(StagingError::Corrupt { .. })));
-    assert!(!path.exists(), "it is not taken for a start");
+    assert!(!path.exists(), "it must not be resumed");
     let mut incoming = staging.resume(file).expect("readable").expect("missing");
     assert!(matches!(incoming.write(&[&wrong[..], b"x"].concat()), Err(StagingError::Corrupt { .. })));
     assert!(staging.complete(manifest).is_err(), "files are missing");
     fs::write(&path, &wrong).expect("written");
-    assert_eq!(pull(&export, dir.path()).expect("whole"), manifest.bytes());
+    assert_eq!(pull(&export, dir.path()).expect("intact"), manifest.bytes());
     let other = Manifest { index: 69, ..manifest.clone() };
     assert!(matches!(staging.complete(&other), Err(StagingError::Index { found: (70, 5), expected: (69, 5) })));
 }
@@ -186,7 +186,7 @@ fn checkpoint_is_created_once_and_kept_while_in_use() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = store(&dir.path().join("state"));
     commit(&store, 70, 5, b"new");
-    fs::create_dir(dir.path().join("state-snapshot-3")).expect("made");
+    fs::create_dir(dir.path().join("state-snapshot-3")).expect("created");
     let exports = SnapshotExports::new();
     let exporter = SnapshotExporter::new(dir.path(), store, &exports).expect("starts");
     assert!(!dir.path().join("state-snapshot-3").exists(), "of an earlier process");
@@ -210,7 +210,7 @@ fn checkpoint_is_created_once_and_kept_while_in_use() {
     exports.expire(Duration::ZERO);
     assert_eq!(exports.hold(9), None);
     let files = dir.path().join("state-snapshot-70");
-    assert!(files.exists(), "somebody still reads it");
+    assert!(files.exists(), "a reader still holds it");
     drop(export);
     assert!(!files.exists());
     exports.close();

@@ -131,7 +131,7 @@ fn suspension_and_short_writes_are_not_stalls() {
     assert_eq!(age.sample(Some(1), hour, interval), 3 * interval, "stopped for an hour");
     assert_eq!(age.sample(Some(3), interval, interval), Duration::ZERO, "another write");
     assert_eq!(age.sample(None, interval, interval), Duration::ZERO);
-    assert_eq!(age.sample(None, interval, interval), Duration::ZERO, "nothing to do is no stall");
+    assert_eq!(age.sample(None, interval, interval), Duration::ZERO, "an idle disk is not stalled");
 }
 
 /// Runs a test of this module in a child process, asserts that it aborts, and returns its output.
