@@ -95,7 +95,7 @@ enum StreamCompletion {
 }
 
 /// An operation that has no reply yet.
-struct PendingOperation {
+struct UnansweredOperation {
     operation: AuditedOperation,
     since: Instant,
     /// The principal on whose behalf it runs.
@@ -155,7 +155,7 @@ struct StreamChannels {
 struct InFlightOperations {
     in_flight: usize,
     /// The pending operations, by tag.
-    pending: HashMap<u64, PendingOperation>,
+    pending: HashMap<u64, UnansweredOperation>,
     /// The block and the surviving storages of each `NextGeneration`, by tag.
     renewals: BTreeMap<u64, (BlockId, Vec<StorageId>)>,
     /// The changes in each `CommitDeferred`, by its tag.

@@ -9,7 +9,7 @@ use proto::v1;
 use tracing::warn;
 use types::Code;
 
-use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
+use super::{ClientStream, StreamCompletion, StreamEnd, UnansweredOperation};
 use crate::audit::AuditRecord;
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::state::raft::{ProposalResults, Refusal};
@@ -127,13 +127,20 @@ impl ClientStream {
             let refusal = committed.refusal.as_ref().map(|error| Some(error.typed_code()));
             let results = std::iter::repeat_n(None, committed.applied as usize).chain(refusal);
             for ((operation, principal), refused) in changes.into_iter().zip(results) {
-                self.record(PendingOperation { operation, since: pending.since, principal: Some(principal) }, refused);
+                self.record(
+                    UnansweredOperation { operation, since: pending.since, principal: Some(principal) },
+                    refused,
+                );
             }
         }
         self.record(pending, refused);
     }
 
-    fn record(&mut self, PendingOperation { operation, since, principal }: PendingOperation, refused: Option<Code>) {
+    fn record(
+        &mut self,
+        UnansweredOperation { operation, since, principal }: UnansweredOperation,
+        refused: Option<Code>,
+    ) {
         self.service.metrics.record_reply(&operation, refused, since.elapsed());
         if self.service.clients.audit.should_log(operation.class, refused) {
             let at = SystemTime::now();

@@ -18,7 +18,7 @@ use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, Reason, Sequence, SessionId, Timestamp};
 
 use super::decode::DecodedOp;
-use super::{ClientStream, PendingOperation, StreamCompletion, StreamEnd};
+use super::{ClientStream, StreamCompletion, StreamEnd, UnansweredOperation};
 use crate::clients::locks::{self, LockWait, LockWaitOutcome};
 use crate::clients::watches::MAX_WATCHES_PER_STREAM;
 use crate::clock::wall_clock;
@@ -83,7 +83,7 @@ impl ClientStream {
                 }
                 let operation = request.audit();
                 let principal = self.identity.principal.clone();
-                self.work.pending.insert(tag, PendingOperation { operation, since: Instant::now(), principal });
+                self.work.pending.insert(tag, UnansweredOperation { operation, since: Instant::now(), principal });
                 let principal = self.resolve_principal(op.principal)?;
                 if let Some(pending) = self.work.pending.get_mut(&tag) {
                     pending.principal.clone_from(&principal);
