@@ -1,4 +1,4 @@
-//! The log of a member on its disk: what is written and not synced may be there after a crash, or not, or in part.
+//! The simulated log disk of a member. A crash keeps an arbitrary prefix of the unsynced writes.
 
 use consensus::{Append, Contents, LogError, LogStore};
 use nonpoison::{Mutex, MutexGuard};
@@ -6,24 +6,24 @@ use raft::eraftpb::{Entry, HardState};
 
 use crate::seeded_rng::SeededRng;
 
-/// What is written as one record: all of it is there after a crash, or nothing.
+/// One atomic write to the log.
 #[derive(Debug, Clone)]
-pub(crate) enum Record {
+pub(crate) enum LogDeviceRecord {
     Append { entries: Vec<Entry>, hard_state: Option<HardState> },
     Truncate { index: u64, term: u64 },
     Reset { index: u64, term: u64 },
 }
 
-/// What the synced records amount to.
+/// The state of the log that results from the synced records.
 #[derive(Debug, Default)]
-pub(crate) struct Image {
+pub(crate) struct LogImage {
     hard_state: HardState,
     truncated: (u64, u64),
-    /// From the one behind `truncated` on, without holes.
+    /// The contiguous entries after `truncated`.
     entries: Vec<Entry>,
 }
 
-impl Image {
+impl LogImage {
     fn last(&self) -> u64 {
         self.truncated.0 + self.entries.len() as u64
     }
@@ -32,14 +32,14 @@ impl Image {
         self.entries.get(usize::try_from(index.checked_sub(self.truncated.0 + 1)?).ok()?)
     }
 
-    /// Whether everything up to the entry of this index and term survives a power cut.
+    /// Returns whether the log is durable up to the entry with this index and term.
     pub(crate) fn holds(&self, index: u64, term: u64) -> bool {
         index <= self.truncated.0 || self.entry(index).is_some_and(|entry| entry.term == term)
     }
 
-    fn take(&mut self, record: Record) {
+    fn apply(&mut self, record: LogDeviceRecord) {
         match record {
-            Record::Append { entries, hard_state } => {
+            LogDeviceRecord::Append { entries, hard_state } => {
                 if let Some(first) = entries.first() {
                     assert!(first.index > self.truncated.0 && first.index <= self.last() + 1, "a hole in a log");
                     self.entries.truncate((first.index - self.truncated.0 - 1) as usize);
@@ -50,7 +50,7 @@ impl Image {
                     self.hard_state = hard_state;
                 }
             }
-            Record::Truncate { index, term } => {
+            LogDeviceRecord::Truncate { index, term } => {
                 assert!(self.holds(index, term) && index <= self.last(), "cut at {index}, which is not there");
                 let count = index.saturating_sub(self.truncated.0) as usize;
                 self.entries.drain(..count);
@@ -58,7 +58,7 @@ impl Image {
                     self.truncated = (index, term);
                 }
             }
-            Record::Reset { index, term } => {
+            LogDeviceRecord::Reset { index, term } => {
                 self.entries.clear();
                 self.truncated = (index, term);
                 if self.hard_state.term < term {
@@ -71,42 +71,42 @@ impl Image {
 }
 
 #[derive(Debug, Default)]
-struct Inner {
-    synced: Image,
-    written: Vec<Record>,
+struct LogDeviceState {
+    synced: LogImage,
+    written: Vec<LogDeviceRecord>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Device(Mutex<Inner>);
+pub(crate) struct LogDevice(Mutex<LogDeviceState>);
 
-impl Device {
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+impl LogDevice {
+    fn inner(&self) -> MutexGuard<'_, LogDeviceState> {
         self.0.lock()
     }
 
-    pub(crate) fn write(&self, record: Record) {
+    pub(crate) fn write(&self, record: LogDeviceRecord) {
         self.inner().written.push(record);
     }
 
     pub(crate) fn sync(&self) {
         let mut inner = self.inner();
         for record in std::mem::take(&mut inner.written) {
-            inner.synced.take(record);
+            inner.synced.apply(record);
         }
     }
 
-    /// The power goes: of what was not synced, some first records are there. The next is torn, and cut when the log is
-    /// opened.
-    pub(crate) fn crash(&self, dice: &mut SeededRng) {
+    /// Simulates a power cut, which keeps a random prefix of the unsynced records. A real log discards the torn record
+    /// after it when it is opened.
+    pub(crate) fn crash(&self, rng: &mut SeededRng) {
         let mut inner = self.inner();
         let written = std::mem::take(&mut inner.written);
-        let whole = dice.below(written.len() as u64 + 1) as usize;
-        for record in written.into_iter().take(whole) {
-            inner.synced.take(record);
+        let surviving = rng.below(written.len() as u64 + 1) as usize;
+        for record in written.into_iter().take(surviving) {
+            inner.synced.apply(record);
         }
     }
 
-    /// Of the durable entry at `index`, if it is known.
+    /// Returns the term of the durable entry at `index`, if it is known.
     pub(crate) fn term(&self, index: u64) -> Option<u64> {
         let synced = &self.inner().synced;
         if index == synced.truncated.0 { Some(synced.truncated.1) } else { synced.entry(index).map(|entry| entry.term) }
@@ -117,13 +117,13 @@ impl Device {
     }
 }
 
-impl LogStore for Device {
+impl LogStore for LogDevice {
     fn contents(&self) -> Result<Contents, LogError> {
         let synced = &self.inner().synced;
         Ok(Contents { hard_state: synced.hard_state.clone(), truncated: synced.truncated, last: synced.last() })
     }
 
-    /// Only what is durable may be asked for: the rest must be in the memory of who wrote it.
+    /// Reads durable entries only. The core must serve the others from its cache.
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
         let synced = &self.inner().synced;
         let mut left = budget;
@@ -141,19 +141,19 @@ impl LogStore for Device {
     }
 
     fn append(&self, append: &Append) -> Result<u64, LogError> {
-        self.write(Record::Append { entries: append.entries.clone(), hard_state: append.hard_state.clone() });
+        self.write(LogDeviceRecord::Append { entries: append.entries.clone(), hard_state: append.hard_state.clone() });
         self.sync();
         Ok(0)
     }
 
     fn truncate(&self, index: u64, term: u64) -> Result<(), LogError> {
-        self.write(Record::Truncate { index, term });
+        self.write(LogDeviceRecord::Truncate { index, term });
         self.sync();
         Ok(())
     }
 
     fn reset(&self, index: u64, term: u64) -> Result<(), LogError> {
-        self.write(Record::Reset { index, term });
+        self.write(LogDeviceRecord::Reset { index, term });
         self.sync();
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! The snapshots that a member has for others, as its core asks for them.
+//! The snapshots that a member creates for other members when its core requests them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,59 +6,59 @@ use std::time::Duration;
 use consensus::{Manifest, Snapshots};
 use nonpoison::{Mutex, MutexGuard};
 
-use crate::state::Files;
+use crate::state::SimSnapshot;
 
 #[derive(Debug, Default)]
-enum Current {
+enum ExportPhase {
     #[default]
     None,
-    Making,
-    Made {
-        files: Arc<Files>,
-        used: Duration,
+    Creating,
+    Ready {
+        files: Arc<SimSnapshot>,
+        last_used: Duration,
     },
 }
 
 #[derive(Debug, Default)]
-struct Inner {
+struct ExportSlot {
     now: Duration,
-    current: Current,
+    current: ExportPhase,
     ordered: bool,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Exports(Mutex<Inner>);
+pub(crate) struct SimExports(Mutex<ExportSlot>);
 
-impl Exports {
-    fn inner(&self) -> MutexGuard<'_, Inner> {
+impl SimExports {
+    fn inner(&self) -> MutexGuard<'_, ExportSlot> {
         self.0.lock()
     }
 
-    /// Tells the time, and lets go of what nobody has used for long.
-    pub(crate) fn at(&self, now: Duration, expiry: Duration) {
+    /// Sets the current time, and drops a snapshot that has been unused for `expiry`.
+    pub(crate) fn set_time(&self, now: Duration, expiry: Duration) {
         let mut inner = self.inner();
         inner.now = now;
-        if matches!(&inner.current, Current::Made { used, .. } if now.saturating_sub(*used) >= expiry) {
-            inner.current = Current::None;
+        if matches!(&inner.current, ExportPhase::Ready { last_used, .. } if now.saturating_sub(*last_used) >= expiry) {
+            inner.current = ExportPhase::None;
         }
     }
 
-    /// Whether a checkpoint was ordered since this was asked.
-    pub(crate) fn ordered(&self) -> bool {
+    /// Returns whether a checkpoint was requested since the last call.
+    pub(crate) fn take_request(&self) -> bool {
         std::mem::take(&mut self.inner().ordered)
     }
 
-    pub(crate) fn made(&self, files: Files) {
+    pub(crate) fn publish(&self, files: SimSnapshot) {
         let mut inner = self.inner();
-        let used = inner.now;
-        inner.current = Current::Made { files: Arc::new(files), used };
+        let last_used = inner.now;
+        inner.current = ExportPhase::Ready { files: Arc::new(files), last_used };
     }
 
-    pub(crate) fn get(&self, at: (u64, u64)) -> Option<Arc<Files>> {
+    pub(crate) fn get(&self, at: (u64, u64)) -> Option<Arc<SimSnapshot>> {
         let inner = &mut *self.inner();
         match &mut inner.current {
-            Current::Made { files, used } if files.manifest.at() == at => {
-                *used = inner.now;
+            ExportPhase::Ready { files, last_used } if files.manifest.at() == at => {
+                *last_used = inner.now;
                 Some(files.clone())
             }
             _ => None,
@@ -66,35 +66,35 @@ impl Exports {
     }
 }
 
-impl Snapshots for Exports {
-    fn get_or_order(&self, least: u64) -> Option<Manifest> {
+impl Snapshots for SimExports {
+    fn get_or_order(&self, min_index: u64) -> Option<Manifest> {
         let inner = &mut *self.inner();
         match &mut inner.current {
-            Current::Made { files, used } if files.manifest.index >= least => {
-                *used = inner.now;
+            ExportPhase::Ready { files, last_used } if files.manifest.index >= min_index => {
+                *last_used = inner.now;
                 return Some(files.manifest.clone());
             }
-            Current::Making => return None,
-            Current::Made { .. } | Current::None => {}
+            ExportPhase::Creating => return None,
+            ExportPhase::Ready { .. } | ExportPhase::None => {}
         }
-        inner.current = Current::Making;
+        inner.current = ExportPhase::Creating;
         inner.ordered = true;
         None
     }
 
     fn hold(&self, truncated: u64) -> Option<u64> {
         match &self.inner().current {
-            Current::None => None,
-            Current::Making => Some(truncated),
-            Current::Made { files, .. } => Some(files.manifest.index),
+            ExportPhase::None => None,
+            ExportPhase::Creating => Some(truncated),
+            ExportPhase::Ready { files, .. } => Some(files.manifest.index),
         }
     }
 
     fn idle(&self) -> Option<Duration> {
         let inner = self.inner();
         match &inner.current {
-            Current::Made { used, .. } => Some(inner.now.saturating_sub(*used)),
-            Current::None | Current::Making => None,
+            ExportPhase::Ready { last_used, .. } => Some(inner.now.saturating_sub(*last_used)),
+            ExportPhase::None | ExportPhase::Creating => None,
         }
     }
 }

@@ -1,13 +1,15 @@
-//! A metadata cluster in one thread, from one seed.
+//! A deterministic simulation of a namenode group in one thread.
 //!
-//! Each member is the [`consensus`] core with the queues of the threads around it, a log whose unsynced end may be lost
-//! in a crash, and a state store whose unflushed part is lost. Time is virtual: an event queue. The network loses,
-//! repeats, delays and overtakes; directions are cut; members die at any write or sync, are stopped, have slow disks and
-//! wall clocks that jump; snapshots are cut short; members are added, removed, and lost with their disks. Clients with several operations under way send them again under the
-//! same number until they are answered. Everything is drawn from the seed, so a seed is a run that can be repeated.
+//! Each member consists of the [`consensus`] core, the queues of its threads, a log that may lose its unsynced tail in
+//! a crash, and a state store that loses its unflushed part. Time is virtual and driven by an event queue.
 //!
-//! What must hold is in `oracle.rs`. In the end everything heals, and within a bound of virtual time there is one leader,
-//! all states are equal, every client is answered, and a new client's operations succeed.
+//! The network drops, duplicates, delays and reorders messages, and partitions in either direction. Members crash at
+//! any write or sync, pause, and have slow disks and jumping wall clocks. Snapshot transfers are interrupted. Members
+//! are added, removed, and lost with their disks. Clients run concurrent operations and retry them under the same
+//! sequence number until they get a reply. All choices derive from the seed, so every run is reproducible.
+//!
+//! `oracle.rs` lists the invariants. At the end all faults stop. Within a bounded virtual time there must then be one
+//! leader, equal states and a reply for every client, and the operations of a new client must succeed.
 
 mod device;
 mod exports;
@@ -24,8 +26,8 @@ use std::cell::RefCell;
 use std::io::Write as _;
 use std::panic::{self, AssertUnwindSafe};
 
-pub use world::Seen;
-use world::World;
+pub use world::RunStatistics;
+use world::Simulation;
 
 /// A run that broke an invariant, or panicked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,19 +40,19 @@ thread_local! {
     static LAST_PANIC: RefCell<String> = const { RefCell::new(String::new()) };
 }
 
-/// Keeps the words of a panic for the report instead of printing them. Once in a process.
-pub fn keep_panics() {
+/// Installs a panic hook that records the message for the report instead of printing it. Call it once per process.
+pub fn capture_panics() {
     panic::set_hook(Box::new(|info| {
         LAST_PANIC.with_borrow_mut(|last| *last = info.to_string());
     }));
 }
 
-/// Runs one seed.
+/// Runs one seed and returns its statistics. With `verbose`, prints a trace.
 ///
 /// # Errors
-/// What was violated, in the words of the assertion.
-pub fn run(seed: u64, telling: bool) -> Result<Seen, Violation> {
-    let run = panic::catch_unwind(AssertUnwindSafe(|| World::new(seed, telling).run()));
+/// Returns the message of the failed assertion.
+pub fn run(seed: u64, verbose: bool) -> Result<RunStatistics, Violation> {
+    let run = panic::catch_unwind(AssertUnwindSafe(|| Simulation::new(seed, verbose).run()));
     run.map_err(|panic| {
         let kept = LAST_PANIC.with_borrow(Clone::clone);
         let text = panic.downcast_ref::<String>().cloned();
@@ -60,8 +62,8 @@ pub fn run(seed: u64, telling: bool) -> Result<Seen, Violation> {
     })
 }
 
-/// A line of a trace.
-fn tell(line: &str) {
-    // A reader that has gone away needs no trace.
+/// Prints a line of the trace.
+fn trace(line: &str) {
+    // Ignore a closed pipe.
     let _ = writeln!(std::io::stdout(), "{line}");
 }

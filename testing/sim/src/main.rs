@@ -10,7 +10,7 @@ use clap::Parser;
 
 /// Runs a metadata cluster in one thread under faults drawn from a seed, and checks what must hold.
 #[derive(Debug, Parser)]
-struct Arguments {
+struct SimArguments {
     /// The seeds to run, from..to, without the last.
     #[arg(long, value_parser = range, default_value = "0..100")]
     seeds: Range<u64>,
@@ -28,21 +28,21 @@ fn range(text: &str) -> Result<Range<u64>, String> {
 }
 
 fn main() -> anyhow::Result<ExitCode> {
-    let arguments = Arguments::parse();
+    let arguments = SimArguments::parse();
     let mut out = std::io::stdout();
     let started = Instant::now();
-    sim::keep_panics();
+    sim::capture_panics();
     let mut failed = 0;
     let mut runs = 0;
-    let mut sum = sim::Seen::default();
+    let mut sum = sim::RunStatistics::default();
     for seed in arguments.seeds {
         runs += 1;
         match sim::run(seed, arguments.trace) {
-            Ok(seen) => {
+            Ok(stats) => {
                 if arguments.trace {
-                    writeln!(out, "{seen:?}").context("print")?;
+                    writeln!(out, "{stats:?}").context("print")?;
                 }
-                sum.add(&seen);
+                sum.add(&stats);
             }
             Err(violation) => {
                 failed += 1;

@@ -1,4 +1,4 @@
-//! One member: its disk, and while it runs its core and the queues of the threads around it.
+//! A simulated member: its disk and, while it runs, its core and the queues of its threads.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -8,41 +8,41 @@ use consensus::{Change, Committed, Core, LogStore, Manifest, Merged, Output, Pro
 use namespace::query;
 use types::Timestamp;
 
-use crate::device::{Device, Record};
-use crate::exports::Exports;
-use crate::network::{Call, NetworkMessage, Place};
-use crate::plan::Plan;
-use crate::state::{Files, StateStore};
+use crate::device::{LogDevice, LogDeviceRecord};
+use crate::exports::SimExports;
+use crate::network::{NetworkMessage, SimAddress, SimCall};
+use crate::plan::SimPlan;
+use crate::state::{SimSnapshot, StateStore};
 
-/// The wall clocks begin here.
+/// The initial value of the wall clocks, in nanoseconds since the Unix epoch.
 const EPOCH: u64 = 1_700_000_000_000_000_000;
 
-/// A read, and what had been answered when it was asked for.
+/// A read, with the highest index that had been acknowledged to a client when it was submitted.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Reading {
-    pub(crate) call: Call,
-    pub(crate) asked_at: u64,
+pub(crate) struct SimRead {
+    pub(crate) call: SimCall,
+    pub(crate) min_index: u64,
 }
 
-pub(crate) type MemberOutput = Output<Call, Reading>;
+pub(crate) type MemberOutput = Output<SimCall, SimRead>;
 
-/// What waits for the raft thread.
+/// An input for the Raft thread.
 #[derive(Debug)]
-pub(crate) enum Input {
-    NetworkMessage(Place, Box<NetworkMessage>),
-    Fetched { at: (u64, u64), whole: bool },
+pub(crate) enum RaftThreadInput {
+    NetworkMessage(SimAddress, Box<NetworkMessage>),
+    Fetched { at: (u64, u64), succeeded: bool },
     Transfer,
     Change(Change),
 }
 
 #[derive(Debug)]
-pub(crate) enum LogTask {
+pub(crate) enum SimLogTask {
     Write(Write),
     Truncate { index: u64, term: u64 },
     Barrier,
 }
 
-/// What the log thread is doing.
+/// The batch that the log thread is processing.
 #[derive(Debug)]
 pub(crate) struct LogJob {
     pub(crate) merged: Merged,
@@ -50,7 +50,7 @@ pub(crate) struct LogJob {
     pub(crate) barrier: bool,
 }
 
-/// A snapshot that is being pulled.
+/// A snapshot fetch in progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Pull {
     pub(crate) from: u64,
@@ -58,7 +58,7 @@ pub(crate) struct Pull {
     pub(crate) tries: u64,
 }
 
-/// An installation, and whether the log thread has come to it.
+/// A snapshot installation, which waits until the log thread has reached its barrier.
 #[derive(Debug)]
 pub(crate) struct Installation {
     pub(crate) manifest: Manifest,
@@ -66,27 +66,28 @@ pub(crate) struct Installation {
     pub(crate) begun: bool,
 }
 
+/// The volatile state of a member, which a crash discards.
 #[derive(Debug)]
-pub(crate) struct Running {
-    pub(crate) core: Core<Call, Reading>,
+pub(crate) struct MemberProcess {
+    pub(crate) core: Core<SimCall, SimRead>,
     pub(crate) progressed: Progressed,
-    pub(crate) exports: Arc<Exports>,
-    pub(crate) inbox: VecDeque<Input>,
-    /// When the raft thread goes on.
+    pub(crate) exports: Arc<SimExports>,
+    pub(crate) inbox: VecDeque<RaftThreadInput>,
+    /// The time of the next turn of the Raft thread.
     pub(crate) turn_at: Option<Duration>,
     pub(crate) persisted_by: BTreeMap<u64, u64>,
-    pub(crate) log_queue: VecDeque<LogTask>,
+    pub(crate) log_queue: VecDeque<SimLogTask>,
     pub(crate) log_job: Option<LogJob>,
-    pub(crate) apply_queue: VecDeque<Committed<Call>>,
+    pub(crate) apply_queue: VecDeque<Committed<SimCall>>,
     pub(crate) applying: bool,
     pub(crate) installation: Option<Installation>,
     pub(crate) pull: Option<Pull>,
-    /// Counts the directories that were swapped: a flush of the old one means nothing.
+    /// The number of times that a snapshot has replaced the store. A flush of an earlier generation is ignored.
     pub(crate) store_generation: u64,
 }
 
-impl Running {
-    /// What the log thread does next: as many writes as wait, up to something else.
+impl MemberProcess {
+    /// Takes the next batch for the log thread: the queued writes up to and including the first truncation or barrier.
     pub(crate) fn next_job(&mut self) -> Option<LogJob> {
         if self.log_queue.is_empty() {
             return None;
@@ -94,12 +95,12 @@ impl Running {
         let mut job = LogJob { merged: Merged::default(), truncate: None, barrier: false };
         while let Some(task) = self.log_queue.pop_front() {
             match task {
-                LogTask::Write(write) => job.merged.add(write),
-                LogTask::Truncate { index, term } => {
+                SimLogTask::Write(write) => job.merged.add(write),
+                SimLogTask::Truncate { index, term } => {
                     job.truncate = Some((index, term));
                     break;
                 }
-                LogTask::Barrier => {
+                SimLogTask::Barrier => {
                     job.barrier = true;
                     break;
                 }
@@ -110,26 +111,26 @@ impl Running {
 }
 
 #[derive(Debug)]
-pub(crate) struct Member {
+pub(crate) struct SimMember {
     pub(crate) id: u64,
-    /// Counts the starts: what an earlier process began does not end in a later one.
+    /// The number of starts. Events of an earlier process are dropped.
     pub(crate) incarnation: u64,
     pub(crate) paused_until: Duration,
     pub(crate) slow_until: Duration,
-    /// Of the wall clock, in nanoseconds.
+    /// The offset of the wall clock in nanoseconds.
     pub(crate) wall_offset: i64,
-    pub(crate) device: Arc<Device>,
+    pub(crate) device: Arc<LogDevice>,
     pub(crate) store: StateStore,
-    /// The marker of an installation.
+    /// The durable marker of an unfinished installation.
     pub(crate) marker: Option<Manifest>,
-    /// The files of a snapshot that are there.
-    pub(crate) staging: Option<Files>,
-    pub(crate) running: Option<Running>,
-    /// It never starts again: its disk is lost, or it was removed and knows it.
+    /// The snapshot files that have been fetched so far.
+    pub(crate) staging: Option<SimSnapshot>,
+    pub(crate) running: Option<MemberProcess>,
+    /// Whether the member has stopped permanently, because its disk is lost or it has learned of its removal.
     pub(crate) retired: bool,
 }
 
-impl Member {
+impl SimMember {
     pub(crate) fn new(id: u64, voters: &[u64]) -> Self {
         Self {
             id,
@@ -146,11 +147,11 @@ impl Member {
         }
     }
 
-    pub(crate) fn running(&mut self) -> &mut Running {
+    pub(crate) fn running(&mut self) -> &mut MemberProcess {
         self.running.as_mut().expect("events of a process that has ended are dropped")
     }
 
-    /// Whether it would answer reads without asking others, were it to go on now.
+    /// Returns whether the member holds a valid read lease at `now`, even if it is paused.
     pub(crate) fn has_lease(&self, now: Duration) -> bool {
         let until = self.running.as_ref().and_then(|running| running.core.lease());
         until.is_some_and(|until| until > now)
@@ -161,7 +162,7 @@ impl Member {
         Timestamp::from_nanos(nanos)
     }
 
-    /// The steps of an installation behind its marker. Each is harmless when it has been done.
+    /// Performs one step of an installation. Step 0 writes the marker, and the later steps are idempotent.
     pub(crate) fn install_step(&mut self, step: u8) {
         let manifest = self.marker.clone();
         match step {
@@ -177,7 +178,7 @@ impl Member {
             }
             2 => {
                 let (index, term) = manifest.expect("marked").at();
-                self.device.write(Record::Reset { index, term });
+                self.device.write(LogDeviceRecord::Reset { index, term });
             }
             3 => self.device.sync(),
             4 => self.marker = None,
@@ -185,14 +186,14 @@ impl Member {
         }
     }
 
-    /// Starts a process on what is on the disk.
-    pub(crate) fn start(&mut self, now: Duration, plan: &Plan, seed: u64) {
+    /// Starts a process from the contents of the disk, after completing an interrupted installation.
+    pub(crate) fn start(&mut self, now: Duration, plan: &SimPlan, seed: u64) {
         self.incarnation += 1;
         if self.marker.is_some() {
             (1..5).for_each(|step| self.install_step(step));
         }
-        let exports = Arc::new(Exports::default());
-        exports.at(now, plan.snapshot_expiry);
+        let exports = Arc::new(SimExports::default());
+        exports.set_time(now, plan.snapshot_expiry);
         let settings = Settings {
             node: self.id,
             tick: plan.tick,
@@ -205,7 +206,7 @@ impl Member {
         let core = Core::new(settings, now, self.store.applied(), &log, snapshots);
         let core = core.expect("a member starts on what a crash leaves");
         let applied = self.store.applied().index;
-        self.running = Some(Running {
+        self.running = Some(MemberProcess {
             core,
             progressed: Progressed {
                 applied,

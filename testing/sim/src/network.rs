@@ -1,4 +1,4 @@
-//! Between members, and from clients to members: loss, duplicates, delays, and directions that are cut.
+//! The simulated network between members and clients, with loss, duplication, delays and one-way partitions.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -7,13 +7,13 @@ use consensus::Refusal;
 use namespace::command::{Origin, Reply, Request};
 use raft::eraftpb::Message;
 
-use crate::plan::Plan;
+use crate::plan::SimPlan;
 use crate::seeded_rng::SeededRng;
 
-/// An operation of a client, or its repetition.
+/// Identifies an operation of a client across its retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Call {
-    /// Nothing for what the leader proposes unasked.
+pub(crate) struct SimCall {
+    /// The client, or `None` for the leader's own proposals.
     pub(crate) client: Option<u64>,
     pub(crate) token: u64,
     pub(crate) origin: Option<Origin>,
@@ -21,12 +21,12 @@ pub(crate) struct Call {
 
 #[derive(Debug, Clone)]
 #[expect(clippy::large_enum_variant, reason = "few are under way at once in a simulated network")]
-pub(crate) enum Answer {
+pub(crate) enum SimReply {
     Done {
         outcome: Result<Reply, namespace::Error>,
     },
     Read,
-    /// With the leader, as far as this member knows it; 0 otherwise.
+    /// A refusal, with the leader that the member knows, or 0.
     Refused {
         refusal: Refusal,
         leader: u64,
@@ -40,68 +40,74 @@ pub(crate) enum NetworkMessage {
         persisted: u64,
         truncatable: u64,
     },
-    /// Asks for a file of the snapshot at this index and term.
+    /// A request for a file of the snapshot at this index and term.
     Pull {
         at: (u64, u64),
         file: usize,
     },
-    /// Without bytes: there is no such snapshot any more.
+    /// A snapshot file. `bytes` is `None` if the snapshot no longer exists.
     File {
         at: (u64, u64),
         file: usize,
         bytes: Option<Vec<u8>>,
     },
     Operation {
-        call: Call,
+        call: SimCall,
         request: Box<Request>,
     },
     Read {
-        call: Call,
+        call: SimCall,
     },
-    Answer {
+    Reply {
         token: u64,
-        answer: Box<Answer>,
+        reply: Box<SimReply>,
     },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Place {
+pub(crate) enum SimAddress {
     Member(u64),
     Client(u64),
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Network {
-    /// From, to.
-    cut: BTreeSet<(Place, Place)>,
+pub(crate) struct SimNetwork {
+    /// The blocked directions, as pairs of sender and receiver.
+    cut: BTreeSet<(SimAddress, SimAddress)>,
 }
 
-impl Network {
+impl SimNetwork {
     pub(crate) fn cut(&mut self, from: u64, to: u64) {
-        self.cut.insert((Place::Member(from), Place::Member(to)));
+        self.cut.insert((SimAddress::Member(from), SimAddress::Member(to)));
     }
 
     pub(crate) fn is_open(&self, from: u64, to: u64) -> bool {
-        !self.cut.contains(&(Place::Member(from), Place::Member(to)))
+        !self.cut.contains(&(SimAddress::Member(from), SimAddress::Member(to)))
     }
 
     pub(crate) fn heal(&mut self) {
         self.cut.clear();
     }
 
-    /// After which times the parcel arrives: once, twice, or never.
-    pub(crate) fn arrivals(&self, plan: &Plan, dice: &mut SeededRng, from: Place, to: Place) -> Vec<Duration> {
-        if self.cut.contains(&(from, to)) || dice.happens(plan.loss) {
+    /// Returns the delays after which a message arrives: none if it is lost, and two if it is duplicated.
+    pub(crate) fn arrivals(
+        &self,
+        plan: &SimPlan,
+        rng: &mut SeededRng,
+        from: SimAddress,
+        to: SimAddress,
+    ) -> Vec<Duration> {
+        if self.cut.contains(&(from, to)) || rng.happens(plan.loss) {
             return Vec::new();
         }
-        let mut arrivals = vec![Self::delay(plan, dice)];
-        if dice.happens(plan.duplication) {
-            arrivals.push(Self::delay(plan, dice));
+        let mut arrivals = vec![Self::delay(plan, rng)];
+        if rng.happens(plan.duplication) {
+            arrivals.push(Self::delay(plan, rng));
         }
         arrivals
     }
 
-    fn delay(plan: &Plan, dice: &mut SeededRng) -> Duration {
-        if dice.happens(plan.straggling) { dice.micros(5_000, 2_000_000) } else { dice.micros(100, 4_000) }
+    fn delay(plan: &SimPlan, rng: &mut SeededRng) -> Duration {
+        if rng.happens(plan.straggling) { rng.micros(5_000, 2_000_000) } else { rng.micros(100, 4_000) }
     }
 }

@@ -1,4 +1,4 @@
-//! What clients do: a few names, so that they get in each other's way.
+//! Generates random client operations. They use few names, so that clients conflict often.
 
 use namespace::command::{
     AbandonBlock, AddBlock, AttrChange, BlockDone, Command, Complete, Create, Delete, Destination, Exchange, Layout,
@@ -12,29 +12,29 @@ use crate::seeded_rng::SeededRng;
 
 const OWNER: Ownership = Ownership { uid: 1000, gid: 100, mode: 0o755, umask: None };
 const LAYOUT: Layout = Layout { replication: 2, block_size: ByteSize::new(1 << 20), spread: None, class: None };
-/// What is removed may be had back for so long.
+/// The retention time of the trash in nanoseconds.
 const KEEP_NANOS: u64 = 300_000_000;
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
 
 /// A file that a client has open for writing.
 #[derive(Debug, Clone)]
-pub(crate) struct Open {
+pub(crate) struct SimOpenFile {
     pub(crate) inode: InodeId,
     pub(crate) block: Option<NewBlock>,
 }
 
-fn path(dice: &mut SeededRng) -> Where {
-    let depth = dice.between(1, 4);
-    let names: Vec<&str> = (0..depth).map(|_| dice.one_of(&NAMES)).collect();
+fn path(rng: &mut SeededRng) -> Where {
+    let depth = rng.between(1, 4);
+    let names: Vec<&str> = (0..depth).map(|_| rng.one_of(&NAMES)).collect();
     Where { base: InodeId::ROOT, path: format!("/{}", names.join("/")).into_bytes() }
 }
 
-fn destination(dice: &mut SeededRng) -> Destination {
-    Destination { place: path(dice), overwrite: dice.happens(600_000), parents: dice.happens(500_000) }
+fn destination(rng: &mut SeededRng) -> Destination {
+    Destination { place: path(rng), overwrite: rng.happens(600_000), parents: rng.happens(500_000) }
 }
 
-fn targets(dice: &mut SeededRng) -> Vec<BlockLocation> {
-    let first = dice.below(4) as u8;
+fn targets(rng: &mut SeededRng) -> Vec<BlockLocation> {
+    let first = rng.below(4) as u8;
     let at = |number: u8| BlockLocation {
         node: NodeId::new(100 + u64::from(number)),
         storage: StorageId::from_bytes([number + 1; 16]),
@@ -42,38 +42,38 @@ fn targets(dice: &mut SeededRng) -> Vec<BlockLocation> {
     vec![at(first), at((first + 1) % 4)]
 }
 
-fn done(dice: &mut SeededRng, block: &NewBlock) -> BlockDone {
+fn finished_block(rng: &mut SeededRng, block: &NewBlock) -> BlockDone {
     BlockDone {
         block: block.block,
         generation: block.generation,
-        length: ByteSize::new(dice.between(1, 5000)),
+        length: ByteSize::new(rng.between(1, 5000)),
         replicas: block.targets.iter().map(|target| target.storage).collect(),
     }
 }
 
-/// The next operation on a file that is open.
-fn writing(dice: &mut SeededRng, open: &Open) -> Command {
+/// Returns a random operation on an open file.
+fn write_operation(rng: &mut SeededRng, open: &SimOpenFile) -> Command {
     let inode = open.inode;
-    let last = open.block.as_ref().map(|block| done(dice, block));
-    match (dice.below(4), &open.block) {
-        (0, _) => Command::AddBlock(AddBlock { inode, previous: last, targets: targets(dice), min_replicas: 1 }),
+    let last = open.block.as_ref().map(|block| finished_block(rng, block));
+    match (rng.below(4), &open.block) {
+        (0, _) => Command::AddBlock(AddBlock { inode, previous: last, targets: targets(rng), min_replicas: 1 }),
         (1, Some(block)) => Command::AbandonBlock(AbandonBlock { inode, block: block.block }),
         _ => Command::Complete(Complete { inode, last, min_replicas: 1, publish: None, mtime: None }),
     }
 }
 
-pub(crate) fn next(dice: &mut SeededRng, open: &[Open]) -> Command {
-    if !open.is_empty() && dice.happens(400_000) {
-        let chosen = dice.below(open.len() as u64) as usize;
-        return writing(dice, &open[chosen]);
+pub(crate) fn next(rng: &mut SeededRng, open: &[SimOpenFile]) -> Command {
+    if !open.is_empty() && rng.happens(400_000) {
+        let chosen = rng.below(open.len() as u64) as usize;
+        return write_operation(rng, &open[chosen]);
     }
-    match dice.below(20) {
-        0..4 => Command::Mkdir(Mkdir { place: path(dice), ownership: OWNER, parents: dice.happens(500_000) }),
+    match rng.below(20) {
+        0..4 => Command::Mkdir(Mkdir { place: path(rng), ownership: OWNER, parents: rng.happens(500_000) }),
         4..8 => {
-            let length = dice.one_of(&[0, 20, 300, 4000, 12_000, 12_000]);
-            let content = vec![dice.number() as u8; length];
+            let length = rng.one_of(&[0, 20, 300, 4000, 12_000, 12_000]);
+            let content = vec![rng.number() as u8; length];
             Command::PutInline(PutInline {
-                destination: destination(dice),
+                destination: destination(rng),
                 ownership: OWNER,
                 layout: LAYOUT,
                 content,
@@ -81,16 +81,16 @@ pub(crate) fn next(dice: &mut SeededRng, open: &[Open]) -> Command {
             })
         }
         8..11 => Command::Create(Create {
-            destination: Some(destination(dice)),
+            destination: Some(destination(rng)),
             ownership: OWNER,
             layout: LAYOUT,
-            targets: if dice.happens(700_000) { targets(dice) } else { vec![] },
+            targets: if rng.happens(700_000) { targets(rng) } else { vec![] },
         }),
-        11..14 => Command::Rename(Rename { from: path(dice), to: path(dice), overwrite: dice.happens(500_000) }),
-        14 => Command::Exchange(Exchange { first: path(dice), second: path(dice) }),
+        11..14 => Command::Rename(Rename { from: path(rng), to: path(rng), overwrite: rng.happens(500_000) }),
+        14 => Command::Exchange(Exchange { first: path(rng), second: path(rng) }),
         15..17 => {
-            let place = path(dice);
-            let recursive = dice.happens(600_000);
+            let place = path(rng);
+            let recursive = rng.happens(600_000);
             match place.path.ends_with(b"a") || place.path.ends_with(b"b") {
                 true => Command::Trash(Trash { place, recursive, keep_nanos: KEEP_NANOS }),
                 false => Command::Delete(Delete { place, recursive }),
@@ -98,22 +98,22 @@ pub(crate) fn next(dice: &mut SeededRng, open: &[Open]) -> Command {
         }
         17 => {
             let change = AttrChange { mode: Some(0o750), replication: Some(2), ..AttrChange::default() };
-            Command::SetAttr(SetAttr { place: path(dice), change })
+            Command::SetAttr(SetAttr { place: path(rng), change })
         }
         18 => Command::SetXattr(SetXattr {
-            place: path(dice),
+            place: path(rng),
             name: b"user.note".to_vec(),
-            value: vec![7; dice.one_of(&[1, 900])],
+            value: vec![7; rng.one_of(&[1, 900])],
             mode: XattrMode::Any,
         }),
-        _ => match path(dice) {
+        _ => match path(rng) {
             to if to.path.ends_with(b"a") => {
-                // Items have the numbers that inodes have not.
-                let item = TrashId::new(dice.between(2, 400));
+                // Trash items and inodes take their ids from the same sequence.
+                let item = TrashId::new(rng.between(2, 400));
                 Command::RestoreTrash(RestoreTrash {
                     uid: 0,
                     item,
-                    to: dice.happens(500_000).then_some(to),
+                    to: rng.happens(500_000).then_some(to),
                     parents: true,
                 })
             }

@@ -1,16 +1,16 @@
-//! Who sees everything: what was committed, in one plain state, and what must hold of all members.
+//! The oracle, which applies all committed entries to a reference state and checks the members against it.
 //!
-//! Invariants, checked as things happen; a violation panics:
-//! 1. One leader in each term.
-//! 2. Logs match: an index and a term are one entry, with one entry before it, on every disk.
-//! 3. What is committed is on the disks of a majority of those who vote on it, and no other entry is ever committed in its
-//!    place. While a change of the members is under way, of those who vote before it, and of those who do after it.
-//! 4. All states at one applied index are equal, and equal to one that took the commands one by one.
-//! 5. The rows of that state are whole: counters are the sums, nothing leaks, nothing is an orphan.
-//! 6. An operation of a session is applied once; all answers to it are the same.
+//! Invariants, checked at each event; a violation panics:
+//! 1. Each term has at most one leader.
+//! 2. Logs match: on every disk, an index and a term identify the same entry with the same predecessor.
+//! 3. A committed entry is durable on a majority of the voters, and is never replaced. During a membership change this
+//!    holds for both the old and the new voters.
+//! 4. All states at the same applied index equal the reference state, which applies the commands one by one.
+//! 5. The reference state is consistent: counters match their sums, and no row is leaked or orphaned.
+//! 6. An operation of a session is applied once, and all its replies are equal.
 //! 7. No two members have a lease at one time.
-//! 8. A state that answers a read has everything that was answered before the read was asked for, whoever answers.
-//! 9. All members agree on who the members are, as of each index.
+//! 8. On any member, a read sees everything that was acknowledged before it was submitted.
+//! 9. All members agree on the membership at each index.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -24,31 +24,31 @@ use types::{Sequence, SessionId};
 
 use crate::state::HashedState;
 
-/// Entries between two looks at all rows.
-const LOOK_EVERY: usize = 60;
+/// The number of entries between two full consistency checks.
+const CHECK_INTERVAL: usize = 60;
 
 type Outcome = Result<Reply, namespace::Error>;
 
 #[derive(Debug)]
-struct Entered {
+struct CommittedDigest {
     term: u64,
     data: u64,
-    /// Of the state behind it.
+    /// The hash of the state after the entry.
     state: u64,
 }
 
 #[derive(Debug)]
-pub(crate) struct Oracle {
+pub(crate) struct RaftOracle {
     state: HashedState,
-    /// Of index 1 and on.
-    committed: Vec<Entered>,
-    /// The members, from each index on.
+    /// The committed entries, starting at index 1.
+    committed: Vec<CommittedDigest>,
+    /// Each group, with the index from which it applies.
     groups: Vec<(u64, Group)>,
     answers: BTreeMap<(SessionId, Sequence), (u64, Outcome)>,
     leaders: BTreeMap<u64, u64>,
-    /// By index and term: the entry's content, and the term of the one before it.
+    /// The content hash and the predecessor's term of each written entry, by index and term.
     written: BTreeMap<(u64, u64), (u64, Option<u64>)>,
-    /// A client has been told of something at this index.
+    /// The highest applied index at which a client was sent a reply.
     answered: u64,
     pub(crate) commands: u64,
     pub(crate) repeated: u64,
@@ -60,12 +60,12 @@ fn hash_of(data: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Whether more than half of them do.
-fn most(nodes: &[u64], holds: impl Fn(u64) -> bool) -> bool {
+/// Returns whether `holds` is true for more than half of `nodes`.
+fn is_majority(nodes: &[u64], holds: impl Fn(u64) -> bool) -> bool {
     nodes.iter().filter(|node| holds(**node)).count() * 2 > nodes.len()
 }
 
-impl Oracle {
+impl RaftOracle {
     pub(crate) fn new(founders: &[u64]) -> Self {
         Self {
             state: HashedState::default(),
@@ -80,7 +80,7 @@ impl Oracle {
         }
     }
 
-    /// The members, as of the last that was committed.
+    /// Returns the group as of the last committed entry.
     pub(crate) fn group(&self) -> &Group {
         &self.groups.last().expect("it began with one").1
     }
@@ -97,8 +97,8 @@ impl Oracle {
         self.answered
     }
 
-    /// Invariant 1.
-    pub(crate) fn leads(&mut self, node: u64, term: u64) {
+    /// Records that `node` is the leader of `term`, and checks invariant 1.
+    pub(crate) fn check_leader(&mut self, node: u64, term: u64) {
         let first = *self.leaders.entry(term).or_insert(node);
         assert_eq!(first, node, "two leaders in term {term}");
     }
@@ -107,8 +107,8 @@ impl Oracle {
         self.leaders.len()
     }
 
-    /// Invariant 2, by induction: each entry tells of the one before it.
-    pub(crate) fn written(&mut self, entries: &[Entry], mut before: Option<u64>) {
+    /// Records written entries, and checks invariant 2 by induction over their predecessors.
+    pub(crate) fn check_written(&mut self, entries: &[Entry], mut before: Option<u64>) {
         for entry in entries {
             let content = (hash_of(&entry.data), before);
             let known = self.written.entry((entry.index, entry.term)).or_insert(content);
@@ -122,13 +122,13 @@ impl Oracle {
         }
     }
 
-    /// A member is told to apply this, and that the members are `group` from there on, if it is a change of them. `holds`
-    /// tells whether it is on the disk of a member, or was when that was lost. Invariants 3 to 6, and 9.
+    /// Records that a member applies `entry`, and checks invariants 3 to 6 and 9. `group` is the new group if the entry
+    /// changes it. `holds` returns whether the entry is on a member's disk, or was when that disk was lost.
     pub(crate) fn commit(&mut self, entry: &Entry, group: Option<&Group>, holds: impl Fn(u64) -> bool) {
         let at = entry.index as usize;
-        let told = (entry.term, hash_of(&entry.data));
+        let digest = (entry.term, hash_of(&entry.data));
         if let Some(known) = self.committed.get(at - 1) {
-            assert_eq!((known.term, known.data), told, "another entry is committed at {at}");
+            assert_eq!((known.term, known.data), digest, "another entry is committed at {at}");
             let known = self.groups.iter().find(|(index, _)| *index == entry.index).map(|(_, group)| group);
             assert_eq!(known, group, "other members from {at} on");
             return;
@@ -139,19 +139,19 @@ impl Oracle {
             let batch = Batch::decode(&entry.data).expect("a member made it");
             batch.requests.iter().for_each(|request| self.apply(at as u64, request));
         }
-        self.committed.push(Entered { term: told.0, data: told.1, state: self.state.hash() });
+        self.committed.push(CommittedDigest { term: digest.0, data: digest.1, state: self.state.hash() });
         self.groups.extend(group.map(|group| (entry.index, group.clone())));
-        if self.committed.len().is_multiple_of(LOOK_EVERY) {
-            self.look();
+        if self.committed.len().is_multiple_of(CHECK_INTERVAL) {
+            self.check_consistency();
         }
     }
 
-    /// Invariant 3. A leader may have the last change in its log, and not have applied it; but none before that, and not
-    /// when it proposes the next.
+    /// Returns whether a valid quorum has the entry (invariant 3). A leader may not have applied the latest change yet,
+    /// but it has applied all earlier ones, and also the latest before it proposes another.
     fn may_commit(&self, entry: &Entry, holds: impl Fn(u64) -> bool) -> bool {
         let candidates = if entry.get_entry_type() == EntryType::EntryNormal { 2 } else { 1 };
         self.groups.iter().rev().take(candidates).any(|(_, group)| {
-            most(&group.voters, &holds) && (group.outgoing.is_empty() || most(&group.outgoing, &holds))
+            is_majority(&group.voters, &holds) && (group.outgoing.is_empty() || is_majority(&group.outgoing, &holds))
         })
     }
 
@@ -162,11 +162,11 @@ impl Oracle {
             if let Some((_, first)) = self.answers.get(&(session, sequence)) {
                 self.repeated += 1;
                 assert!(applied.writes.is_empty(), "{sequence} of {session} is applied twice");
-                let over = matches!(
+                let is_expired = matches!(
                     applied.reply,
                     Err(namespace::Error::SessionExpired { .. } | namespace::Error::BadSequence { .. })
                 );
-                assert!(over || applied.reply == *first, "{sequence} of {session} has two answers");
+                assert!(is_expired || applied.reply == *first, "{sequence} of {session} has two answers");
             } else {
                 self.answers.insert((session, sequence), (index, applied.reply.clone()));
             }
@@ -174,40 +174,40 @@ impl Oracle {
         self.state.store(applied.writes);
     }
 
-    /// Invariant 5.
-    pub(crate) fn look(&self) {
+    /// Checks the consistency of the reference state (invariant 5).
+    pub(crate) fn check_consistency(&self) {
         if query::cluster(&self.state).expect("readable").is_some() {
             invariants::check(self.state.view());
         }
     }
 
-    /// Invariant 4.
-    pub(crate) fn state_at(&self, index: u64, state: u64) {
+    /// Checks the hash of a member's state at `index` (invariant 4).
+    pub(crate) fn check_state(&self, index: u64, state: u64) {
         let known = index.checked_sub(1).map_or(HashedState::default().hash(), |at| self.committed[at as usize].state);
         assert_eq!(known, state, "another state at {index}");
     }
 
-    /// A client is told this. Invariants 3 and 6: it is committed, as the only answer.
-    pub(crate) fn answers(&mut self, origin: Option<Origin>, applied: u64, outcome: &Outcome) {
+    /// Checks that a reply to a client is committed and equals earlier replies (invariants 3 and 6).
+    pub(crate) fn check_reply(&mut self, origin: Option<Origin>, applied: u64, outcome: &Outcome) {
         assert!(applied <= self.committed(), "answered before it was committed");
         self.answered = self.answered.max(applied);
         if let Some(Origin { session, sequence }) = origin {
             let known = self.answers.get(&(session, sequence));
             let (index, first) = known.expect("answered, and never applied");
             assert!(*index <= applied, "answered at {applied}, applied at {index}");
-            let over =
+            let is_expired =
                 matches!(outcome, Err(namespace::Error::SessionExpired { .. } | namespace::Error::BadSequence { .. }));
-            assert!(over || outcome == first, "{sequence} of {session}: {outcome:?}, and it was {first:?}");
+            assert!(is_expired || outcome == first, "{sequence} of {session}: {outcome:?}, and it was {first:?}");
         }
     }
 
-    /// Invariant 7.
-    pub(crate) fn leases(&self, holders: usize) {
+    /// Checks the number of lease holders (invariant 7).
+    pub(crate) fn check_leases(&self, holders: usize) {
         assert!(holders <= 1, "{holders} members have a lease");
     }
 
-    /// Invariant 8.
-    pub(crate) fn reads(&self, asked_at: u64, state: u64) {
-        assert!(asked_at <= state, "a stale read: {asked_at} had been answered before, and this state is at {state}");
+    /// Checks that a read is not stale (invariant 8).
+    pub(crate) fn check_read(&self, min_index: u64, state: u64) {
+        assert!(min_index <= state, "a stale read: {min_index} had been answered before, and this state is at {state}");
     }
 }

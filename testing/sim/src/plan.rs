@@ -1,62 +1,62 @@
-//! What a seed is like: how many members, and how bad the weather.
+//! The parameters of a run, such as the group size and the fault rates, derived from its seed.
 
 use std::time::Duration;
 
 use crate::seeded_rng::SeededRng;
 
-/// All chances are per million.
+/// The parameters of one run. All probabilities are per million.
 #[derive(Debug, Clone)]
-pub(crate) struct Plan {
+pub(crate) struct SimPlan {
     pub(crate) members: u64,
     pub(crate) clients: u64,
-    /// How long faults go on.
+    /// The duration of the phase with faults.
     pub(crate) faults_for: Duration,
     pub(crate) tick: Duration,
     pub(crate) loss: u64,
     pub(crate) duplication: u64,
-    /// Messages that are much later than others, and so overtaken.
+    /// The probability that a message is delayed for long enough to be reordered.
     pub(crate) straggling: u64,
-    /// A member dies at one of its writes, syncs, flushes or steps of an installation.
+    /// The probability of a crash at each write, sync, flush or installation step.
     pub(crate) death_at_io: u64,
-    /// Bytes on their way in a snapshot change.
+    /// The probability that a snapshot file is corrupted in transit.
     pub(crate) corruption: u64,
-    /// Between two faults, at most.
+    /// The maximum time between two injected faults.
     pub(crate) fault_every: Duration,
     pub(crate) sync: Duration,
     pub(crate) flush_every: Duration,
     pub(crate) truncate_entries: u64,
     pub(crate) log_keep: u64,
     pub(crate) snapshot_expiry: Duration,
-    /// Of one client, at most.
+    /// The maximum number of concurrent operations of one client.
     pub(crate) outstanding: usize,
     pub(crate) think: Duration,
 }
 
-impl Plan {
-    pub(crate) fn of(dice: &mut SeededRng) -> Self {
-        let millis = |dice: &mut SeededRng, low, high| Duration::from_millis(dice.between(low, high));
+impl SimPlan {
+    pub(crate) fn of(rng: &mut SeededRng) -> Self {
+        let millis = |rng: &mut SeededRng, low, high| Duration::from_millis(rng.between(low, high));
         Self {
-            members: dice.one_of(&[3, 3, 3, 4, 5, 5, 6, 7]),
-            clients: dice.between(2, 6),
-            faults_for: millis(dice, 4_000, 12_000),
+            members: rng.one_of(&[3, 3, 3, 4, 5, 5, 6, 7]),
+            clients: rng.between(2, 6),
+            faults_for: millis(rng, 4_000, 12_000),
             tick: Duration::from_millis(10),
-            loss: dice.one_of(&[0, 1_000, 20_000, 100_000]),
-            duplication: dice.one_of(&[0, 1_000, 30_000]),
-            straggling: dice.one_of(&[0, 5_000, 50_000]),
-            death_at_io: dice.one_of(&[0, 200, 2_000, 10_000]),
-            corruption: dice.one_of(&[0, 50_000]),
-            fault_every: millis(dice, 100, 2_000),
-            sync: millis(dice, 1, 8),
-            flush_every: millis(dice, 50, 1_500),
-            truncate_entries: dice.one_of(&[1, 10, 100]),
-            log_keep: dice.one_of(&[0, 0, 1 << 10, 64 << 10, 1 << 30]),
-            snapshot_expiry: millis(dice, 300, 5_000),
-            outstanding: dice.between(1, 5) as usize,
-            think: millis(dice, 2, 60),
+            loss: rng.one_of(&[0, 1_000, 20_000, 100_000]),
+            duplication: rng.one_of(&[0, 1_000, 30_000]),
+            straggling: rng.one_of(&[0, 5_000, 50_000]),
+            death_at_io: rng.one_of(&[0, 200, 2_000, 10_000]),
+            corruption: rng.one_of(&[0, 50_000]),
+            fault_every: millis(rng, 100, 2_000),
+            sync: millis(rng, 1, 8),
+            flush_every: millis(rng, 50, 1_500),
+            truncate_entries: rng.one_of(&[1, 10, 100]),
+            log_keep: rng.one_of(&[0, 0, 1 << 10, 64 << 10, 1 << 30]),
+            snapshot_expiry: millis(rng, 300, 5_000),
+            outstanding: rng.between(1, 5) as usize,
+            think: millis(rng, 2, 60),
         }
     }
 
-    /// Nothing goes wrong by itself any more.
+    /// Sets all fault probabilities to zero.
     pub(crate) const fn heal(&mut self) {
         (self.loss, self.duplication, self.straggling) = (0, 0, 0);
         (self.death_at_io, self.corruption) = (0, 0);

@@ -1,4 +1,4 @@
-//! The only source of chance: a stream of numbers that is the same for a seed on every machine.
+//! The only source of randomness. A seed gives the same numbers on every machine.
 
 use std::time::Duration;
 
@@ -17,17 +17,17 @@ impl SeededRng {
         self.0.next_u64()
     }
 
-    /// A number below `end`, which is not 0. Slightly uneven, which does not matter here.
+    /// Returns a number in `0..end`, which must not be empty. The slight modulo bias does not matter here.
     pub(crate) fn below(&mut self, end: u64) -> u64 {
         self.number() % end
     }
 
-    /// `low <= number < high`.
+    /// Returns a number in `low..high`.
     pub(crate) fn between(&mut self, low: u64, high: u64) -> u64 {
         low + self.below(high - low)
     }
 
-    /// True in so many of a million cases.
+    /// Returns `true` with a probability of `per_million` in a million.
     pub(crate) fn happens(&mut self, per_million: u64) -> bool {
         self.below(1_000_000) < per_million
     }

@@ -1,4 +1,4 @@
-//! The state store of a member, without a log of its own: what was not flushed is gone after a crash.
+//! The simulated state store of a member. It has no log of its own, so a crash loses all unflushed batches.
 
 use std::collections::VecDeque;
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -7,10 +7,10 @@ use consensus::{AppliedState, Group, Manifest, ManifestFile};
 use namespace::memory::MemoryView;
 use namespace::view::{Page, View, ViewError, Write};
 
-/// Rows in one file of a snapshot.
+/// The number of rows in one snapshot file.
 const FILE_ROWS: usize = 60;
 
-/// A state whose hash is kept up to date. Its value does not depend on the order of the writes that led to it.
+/// A state with an incremental hash, which does not depend on the order of the writes.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HashedState {
     rows: MemoryView,
@@ -32,7 +32,7 @@ impl HashedState {
             if let Some(new) = value {
                 self.hash ^= hash_of(key, new);
             }
-            // One by one, since a key may be written twice.
+            // Store each write separately, because a key may occur twice.
             self.rows.store(vec![Write { key: key.clone(), value: value.clone() }]);
         }
     }
@@ -45,7 +45,7 @@ impl HashedState {
         &self.rows
     }
 
-    /// The files of a snapshot.
+    /// Encodes the rows as the files of a snapshot.
     fn files(&self) -> Vec<Vec<u8>> {
         let rows: Vec<_> = self.rows.rows().iter().collect();
         let row = |bytes: &mut Vec<u8>, part: &[u8]| {
@@ -63,7 +63,7 @@ impl HashedState {
         rows.chunks(FILE_ROWS).map(file).collect()
     }
 
-    fn of_files<'a>(files: impl Iterator<Item = &'a Vec<u8>>) -> Self {
+    fn from_files<'a>(files: impl Iterator<Item = &'a Vec<u8>>) -> Self {
         let mut state = Self::default();
         for file in files {
             let mut rest = &file[..];
@@ -97,14 +97,14 @@ impl View for HashedState {
     }
 }
 
-/// A snapshot: what a member has for others, and what it has pulled so far.
+/// The manifest and the files of a snapshot. A file is `None` until it has been fetched.
 #[derive(Debug, Clone)]
-pub(crate) struct Files {
+pub(crate) struct SimSnapshot {
     pub(crate) manifest: Manifest,
     pub(crate) files: Vec<Option<Vec<u8>>>,
 }
 
-impl Files {
+impl SimSnapshot {
     pub(crate) fn checkpoint(state: &HashedState, applied: &AppliedState) -> Self {
         let contents = state.files();
         let names = contents.iter().enumerate().map(|(number, bytes)| ManifestFile {
@@ -116,7 +116,7 @@ impl Files {
         Self { manifest, files: contents.into_iter().map(Some).collect() }
     }
 
-    /// What is there already of `manifest`, whichever pull brought it.
+    /// Starts a fetch of `manifest`, reusing the matching files of an earlier fetch.
     pub(crate) fn begin(manifest: &Manifest, earlier: Option<&Self>) -> Self {
         let known = |file: &ManifestFile| {
             let earlier = earlier?;
@@ -130,36 +130,38 @@ impl Files {
         self.files.iter().position(Option::is_none)
     }
 
-    /// Takes in a file if it is what the manifest tells.
+    /// Stores a file if it matches the manifest, and returns whether it does.
     pub(crate) fn take(&mut self, number: usize, bytes: Vec<u8>) -> bool {
-        let Some(told) = self.manifest.files.get(number) else { return false };
-        let whole = told.length == bytes.len() as u64 && told.crc == crc32fast::hash(&bytes);
-        if whole {
+        let Some(expected) = self.manifest.files.get(number) else { return false };
+        let is_valid = expected.length == bytes.len() as u64 && expected.crc == crc32fast::hash(&bytes);
+        if is_valid {
             self.files[number] = Some(bytes);
         }
-        whole
+        is_valid
     }
 
     fn state(&self) -> HashedState {
-        HashedState::of_files(self.files.iter().map(|file| file.as_ref().expect("only whole snapshots are installed")))
+        HashedState::from_files(
+            self.files.iter().map(|file| file.as_ref().expect("only whole snapshots are installed")),
+        )
     }
 }
 
 /// A batch that is in memory only.
 #[derive(Debug, Clone)]
-struct Unflushed {
+struct UnflushedBatch {
     writes: Vec<Write>,
     applied: AppliedState,
 }
 
-/// The state as it is, and as it is on disk.
+/// The current state of a member, and its durable version.
 #[derive(Debug)]
 pub(crate) struct StateStore {
     state: HashedState,
     applied: AppliedState,
     disk: HashedState,
     disk_applied: AppliedState,
-    unflushed: VecDeque<Unflushed>,
+    unflushed: VecDeque<UnflushedBatch>,
 }
 
 impl StateStore {
@@ -182,20 +184,20 @@ impl StateStore {
         self.disk_applied.index
     }
 
-    /// Rows and applied index go together.
+    /// Applies the writes and the applied index atomically.
     pub(crate) fn commit(&mut self, writes: Vec<Write>, applied: AppliedState) {
         self.state.store(writes.clone());
         self.applied = applied.clone();
-        self.unflushed.push_back(Unflushed { writes, applied });
+        self.unflushed.push_back(UnflushedBatch { writes, applied });
     }
 
-    /// The batches that a flush which begins now brings to disk.
+    /// Returns the number of batches that a flush would make durable if it began now.
     pub(crate) fn unflushed(&self) -> usize {
         self.unflushed.len()
     }
 
     pub(crate) fn flushed(&mut self, batches: usize) {
-        for Unflushed { writes, applied } in self.unflushed.drain(..batches) {
+        for UnflushedBatch { writes, applied } in self.unflushed.drain(..batches) {
             self.disk.store(writes);
             self.disk_applied = applied;
         }
@@ -207,14 +209,14 @@ impl StateStore {
         self.applied = self.disk_applied.clone();
     }
 
-    /// Makes a checkpoint, which flushes first.
-    pub(crate) fn checkpoint(&mut self) -> Files {
+    /// Flushes the store and returns a checkpoint of it.
+    pub(crate) fn checkpoint(&mut self) -> SimSnapshot {
         self.flushed(self.unflushed.len());
-        Files::checkpoint(&self.disk, &self.disk_applied)
+        SimSnapshot::checkpoint(&self.disk, &self.disk_applied)
     }
 
-    /// Swaps the directory for one that was pulled.
-    pub(crate) fn replace(&mut self, files: &Files) {
+    /// Replaces the store with a fetched snapshot.
+    pub(crate) fn replace(&mut self, files: &SimSnapshot) {
         self.disk = files.state();
         self.disk_applied = files.manifest.applied();
         self.crash();

@@ -1,4 +1,4 @@
-//! Time, and what happens at each point of it.
+//! The event loop and the virtual time of a simulation.
 
 mod apply_thread;
 mod churn;
@@ -13,17 +13,17 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
 
-use crate::member::Member;
-use crate::network::{Network, NetworkMessage, Place};
-use crate::oracle::Oracle;
-use crate::plan::Plan;
+use crate::member::SimMember;
+use crate::network::{NetworkMessage, SimAddress, SimNetwork};
+use crate::oracle::RaftOracle;
+use crate::plan::SimPlan;
 use crate::seeded_rng::SeededRng;
-use churn::Operator;
-use clients::Client;
+use churn::SimOperator;
+use clients::SimClient;
 
-/// What a process does at some time. Dropped when that process has died meanwhile.
+/// A scheduled step of a member's process. It is dropped if the process crashes first.
 #[derive(Debug, Clone)]
-enum Work {
+enum ProcessStep {
     Turn,
     LogWritten,
     LogSynced,
@@ -38,10 +38,10 @@ enum Work {
 }
 
 #[derive(Debug)]
-enum Event {
-    Process { member: u64, incarnation: u64, work: Work },
+enum SimEvent {
+    Process { member: u64, incarnation: u64, work: ProcessStep },
     Restart { member: u64 },
-    Arrival { from: Place, to: Place, parcel: Box<NetworkMessage> },
+    Arrival { from: SimAddress, to: SimAddress, payload: Box<NetworkMessage> },
     ClientTurn { client: u64 },
     ClientRetry { client: u64, token: u64, attempt: u64 },
     ClientRedirect { client: u64, token: u64, attempt: u64 },
@@ -49,9 +49,9 @@ enum Event {
     Churn,
 }
 
-/// What a run has seen.
+/// The statistics of a run.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Seen {
+pub struct RunStatistics {
     pub members: u64,
     pub events: u64,
     pub entries: u64,
@@ -62,15 +62,16 @@ pub struct Seen {
     pub terms: u64,
     pub crashes: u64,
     pub snapshots: u64,
-    /// Members that came, and those that were lost or removed.
+    /// The number of members that were added.
     pub joined: u64,
+    /// The number of members that were lost or removed.
     pub retired: u64,
-    /// Of everything that happened, in its order.
+    /// A hash of all process steps in their order.
     pub trace: u64,
 }
 
-impl Seen {
-    /// The sums over several runs; the trace is of none of them.
+impl RunStatistics {
+    /// Adds the counters of another run. `trace` is not changed.
     pub fn add(&mut self, other: &Self) {
         self.members += other.members;
         self.events += other.events;
@@ -87,7 +88,7 @@ impl Seen {
     }
 }
 
-impl std::fmt::Display for Seen {
+impl std::fmt::Display for RunStatistics {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { members, events, entries, commands, repeated, answered, .. } = self;
         let Self { reads, terms, crashes, snapshots, joined, retired, .. } = self;
@@ -103,79 +104,79 @@ impl std::fmt::Display for Seen {
     }
 }
 
-pub(crate) struct World {
+pub(crate) struct Simulation {
     now: Duration,
-    events: BTreeMap<(Duration, u64), Event>,
+    events: BTreeMap<(Duration, u64), SimEvent>,
     scheduled: u64,
-    dice: SeededRng,
-    plan: Plan,
+    rng: SeededRng,
+    plan: SimPlan,
     seed: u64,
-    network: Network,
-    members: Vec<Member>,
-    clients: Vec<Client>,
-    oracle: Oracle,
-    operator: Operator,
-    /// Faults go on.
-    stormy: bool,
-    seen: Seen,
+    network: SimNetwork,
+    members: Vec<SimMember>,
+    clients: Vec<SimClient>,
+    oracle: RaftOracle,
+    operator: SimOperator,
+    /// Whether faults are still being injected.
+    injects_faults: bool,
+    stats: RunStatistics,
     hasher: DefaultHasher,
-    telling: bool,
+    verbose: bool,
 }
 
-impl World {
-    pub(crate) fn new(seed: u64, telling: bool) -> Self {
-        let mut dice = SeededRng::new(seed);
-        let plan = Plan::of(&mut dice);
+impl Simulation {
+    pub(crate) fn new(seed: u64, verbose: bool) -> Self {
+        let mut rng = SeededRng::new(seed);
+        let plan = SimPlan::of(&mut rng);
         let voters: Vec<u64> = (1..=plan.members).collect();
-        let members = voters.iter().map(|id| Member::new(*id, &voters)).collect();
-        let clients = (0..plan.clients).map(|_| Client::new()).collect();
-        let seen = Seen { members: plan.members, ..Seen::default() };
+        let members = voters.iter().map(|id| SimMember::new(*id, &voters)).collect();
+        let clients = (0..plan.clients).map(|_| SimClient::new()).collect();
+        let stats = RunStatistics { members: plan.members, ..RunStatistics::default() };
         let mut world = Self {
             now: Duration::from_secs(1),
             events: BTreeMap::new(),
             scheduled: 0,
-            dice,
+            rng,
             plan,
             seed,
-            network: Network::default(),
+            network: SimNetwork::default(),
             members,
             clients,
-            oracle: Oracle::new(&voters),
-            operator: Operator::new(seed),
-            stormy: true,
-            seen,
+            oracle: RaftOracle::new(&voters),
+            operator: SimOperator::new(seed),
+            injects_faults: true,
+            stats,
             hasher: DefaultHasher::new(),
-            telling,
+            verbose,
         };
-        world.tell(|world| format!("{:?}", world.plan));
+        world.trace(|world| format!("{:?}", world.plan));
         for member in voters {
             world.start(member);
         }
         for client in 0..world.plan.clients {
-            world.after(Duration::from_millis(300), Event::ClientTurn { client });
+            world.after(Duration::from_millis(300), SimEvent::ClientTurn { client });
         }
-        world.after(Duration::from_secs(1), Event::Fault);
-        if world.operator.is_there() {
-            world.after(Duration::from_secs(1), Event::Churn);
+        world.after(Duration::from_secs(1), SimEvent::Fault);
+        if world.operator.is_enabled() {
+            world.after(Duration::from_secs(1), SimEvent::Churn);
         }
         world
     }
 
-    /// Faults for a while, then healing.
-    pub(crate) fn run(mut self) -> Seen {
+    /// Runs the phase with faults, and then checks that the cluster recovers.
+    pub(crate) fn run(mut self) -> RunStatistics {
         let end = self.now + self.plan.faults_for;
         while self.step(end) {}
         self.heal();
-        self.seen.entries = self.oracle.committed();
-        self.seen.answered = self.clients.iter().map(|client| client.answered).sum();
-        self.seen.reads = self.clients.iter().map(|client| client.reads).sum();
-        (self.seen.commands, self.seen.repeated) = (self.oracle.commands, self.oracle.repeated);
-        self.seen.terms = self.oracle.terms() as u64;
-        self.seen.trace = self.hasher.finish();
-        self.seen
+        self.stats.entries = self.oracle.committed();
+        self.stats.answered = self.clients.iter().map(|client| client.answered).sum();
+        self.stats.reads = self.clients.iter().map(|client| client.reads).sum();
+        (self.stats.commands, self.stats.repeated) = (self.oracle.commands, self.oracle.repeated);
+        self.stats.terms = self.oracle.terms() as u64;
+        self.stats.trace = self.hasher.finish();
+        self.stats
     }
 
-    /// The next event, unless it is later than `end`.
+    /// Handles the next event. If there is none up to `end`, advances the time to `end` and returns `false`.
     fn step(&mut self, end: Duration) -> bool {
         let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= end) else {
             self.now = end;
@@ -184,93 +185,93 @@ impl World {
         let ((now, _), event) = entry.remove_entry();
         assert!(now >= self.now, "time runs backwards");
         self.now = now;
-        self.seen.events += 1;
+        self.stats.events += 1;
         match event {
-            Event::Process { member, incarnation, work } => {
-                let place = &self.members[member as usize - 1];
-                if place.incarnation != incarnation || place.running.is_none() {
+            SimEvent::Process { member, incarnation, work } => {
+                let node = &self.members[member as usize - 1];
+                if node.incarnation != incarnation || node.running.is_none() {
                     return true;
                 }
-                if place.paused_until > now {
-                    let until = place.paused_until;
-                    self.at(until, Event::Process { member, incarnation, work });
+                if node.paused_until > now {
+                    let until = node.paused_until;
+                    self.at(until, SimEvent::Process { member, incarnation, work });
                     return true;
                 }
-                self.note(member, &work);
+                self.record_step(member, &work);
                 self.work(member, work);
             }
-            Event::Restart { member } => self.restart(member),
-            Event::Arrival { from, to, parcel } => self.arrive(from, to, *parcel),
-            Event::ClientTurn { client } => self.client_turn(client),
-            Event::ClientRetry { client, token, attempt } => self.client_retry(client, token, attempt),
-            Event::ClientRedirect { client, token, attempt } => self.client_redirect(client, token, attempt),
-            Event::Fault => self.fault(),
-            Event::Churn => self.churn(),
+            SimEvent::Restart { member } => self.restart(member),
+            SimEvent::Arrival { from, to, payload } => self.arrive(from, to, *payload),
+            SimEvent::ClientTurn { client } => self.client_turn(client),
+            SimEvent::ClientRetry { client, token, attempt } => self.client_retry(client, token, attempt),
+            SimEvent::ClientRedirect { client, token, attempt } => self.client_redirect(client, token, attempt),
+            SimEvent::Fault => self.fault(),
+            SimEvent::Churn => self.churn(),
         }
         true
     }
 
-    fn work(&mut self, member: u64, work: Work) {
+    fn work(&mut self, member: u64, work: ProcessStep) {
         match work {
-            Work::Turn => self.turn(member),
-            Work::LogWritten => self.log_written(member),
-            Work::LogSynced => self.log_synced(member),
-            Work::LogCut => self.log_cut(member),
-            Work::Applied => self.applied(member),
-            Work::FlushBegins => self.flush_begins(member),
-            Work::FlushEnds { batches, generation } => self.flush_ends(member, batches, generation),
-            Work::Checkpoint => self.checkpoint(member),
-            Work::InstallStep(step) => self.install_step(member, step),
-            Work::PullAgain { at, tries } => self.pull_again(member, at, tries),
-            Work::Duties => self.duties(member),
+            ProcessStep::Turn => self.turn(member),
+            ProcessStep::LogWritten => self.log_written(member),
+            ProcessStep::LogSynced => self.log_synced(member),
+            ProcessStep::LogCut => self.log_cut(member),
+            ProcessStep::Applied => self.applied(member),
+            ProcessStep::FlushBegins => self.flush_begins(member),
+            ProcessStep::FlushEnds { batches, generation } => self.flush_ends(member, batches, generation),
+            ProcessStep::Checkpoint => self.checkpoint(member),
+            ProcessStep::InstallStep(step) => self.install_step(member, step),
+            ProcessStep::PullAgain { at, tries } => self.pull_again(member, at, tries),
+            ProcessStep::Duties => self.run_background_tasks(member),
         }
     }
 
-    /// Makes an event part of the trace.
-    fn note(&mut self, member: u64, work: &Work) {
+    /// Adds a step to the trace and to its hash.
+    fn record_step(&mut self, member: u64, work: &ProcessStep) {
         let applied = self.members[member as usize - 1].store.applied().index;
         (self.now, member, std::mem::discriminant(work), applied).hash(&mut self.hasher);
-        if self.telling && !matches!(work, Work::Turn) {
-            self.tell(|_| format!("member {member} {work:?}, applied {applied}"));
+        if self.verbose && !matches!(work, ProcessStep::Turn) {
+            self.trace(|_| format!("member {member} {work:?}, applied {applied}"));
         }
     }
 
-    fn tell(&mut self, text: impl FnOnce(&Self) -> String) {
-        if self.telling {
-            crate::tell(&format!("{:>11.6} {}", self.now.as_secs_f64(), text(self)));
+    fn trace(&mut self, text: impl FnOnce(&Self) -> String) {
+        if self.verbose {
+            crate::trace(&format!("{:>11.6} {}", self.now.as_secs_f64(), text(self)));
         }
     }
 
-    fn at(&mut self, time: Duration, event: Event) {
+    fn at(&mut self, time: Duration, event: SimEvent) {
         self.scheduled += 1;
         self.events.insert((time, self.scheduled), event);
     }
 
-    fn after(&mut self, delay: Duration, event: Event) {
+    fn after(&mut self, delay: Duration, event: SimEvent) {
         self.at(self.now + delay, event);
     }
 
-    fn member(&mut self, member: u64) -> &mut Member {
+    fn member(&mut self, member: u64) -> &mut SimMember {
         &mut self.members[member as usize - 1]
     }
 
-    /// Something that the present process of a member will do.
-    fn later(&mut self, member: u64, delay: Duration, work: Work) {
+    /// Schedules a step for the current process of a member.
+    fn schedule_step(&mut self, member: u64, delay: Duration, work: ProcessStep) {
         let incarnation = self.member(member).incarnation;
-        self.after(delay, Event::Process { member, incarnation, work });
+        self.after(delay, SimEvent::Process { member, incarnation, work });
     }
 
-    fn send(&mut self, from: Place, to: Place, parcel: NetworkMessage) {
-        for delay in self.network.arrivals(&self.plan, &mut self.dice, from, to) {
-            self.after(delay, Event::Arrival { from, to, parcel: Box::new(parcel.clone()) });
+    fn send(&mut self, from: SimAddress, to: SimAddress, payload: NetworkMessage) {
+        for delay in self.network.arrivals(&self.plan, &mut self.rng, from, to) {
+            self.after(delay, SimEvent::Arrival { from, to, payload: Box::new(payload.clone()) });
         }
     }
 
-    /// How long a write or a sync takes.
+    /// Returns a random duration for a write or a sync.
     fn disk_time(&mut self, member: u64) -> Duration {
         let until = self.member(member).slow_until;
         let slow = until > self.now;
-        let most = self.plan.sync.as_micros() as u64 * if slow { 60 } else { 1 };
-        self.dice.micros(most / 4, most + 1)
+        let max_micros = self.plan.sync.as_micros() as u64 * if slow { 60 } else { 1 };
+        self.rng.micros(max_micros / 4, max_micros + 1)
     }
 }

@@ -1,15 +1,15 @@
-//! What the simulator is for, in the short form that every change goes through.
+//! The short run of the simulator that every change must pass.
 
 use std::ops::Range;
 
-/// Seeds that have failed once, with what they found. They stay.
-const KEPT: &str = include_str!("../seeds.txt");
+/// The seeds that have failed in the past, each with the bug that it found. They are never removed.
+const REGRESSION_SEEDS: &str = include_str!("../seeds.txt");
 
-fn hold(seeds: impl Iterator<Item = u64>) -> sim::Seen {
-    let mut sum = sim::Seen::default();
+fn run_seeds(seeds: impl Iterator<Item = u64>) -> sim::RunStatistics {
+    let mut sum = sim::RunStatistics::default();
     for seed in seeds {
         match sim::run(seed, false) {
-            Ok(seen) => sum.add(&seen),
+            Ok(stats) => sum.add(&stats),
             Err(violation) => {
                 panic!("seed {seed}: {}; again: cargo run -p sim -- --seeds {seed} --trace", violation.what)
             }
@@ -18,8 +18,8 @@ fn hold(seeds: impl Iterator<Item = u64>) -> sim::Seen {
     sum
 }
 
-fn hold_all(seeds: Range<u64>) -> sim::Seen {
-    let sum = hold(seeds);
+fn run_with_coverage(seeds: Range<u64>) -> sim::RunStatistics {
+    let sum = run_seeds(seeds);
     // A run in which nothing happened would prove nothing.
     assert!(sum.answered > 5_000 && sum.reads > 1_000, "{sum}");
     assert!(sum.crashes > 100 && sum.repeated > 100 && sum.terms > 100, "{sum}");
@@ -28,27 +28,27 @@ fn hold_all(seeds: Range<u64>) -> sim::Seen {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_trace() {
+fn same_seed_gives_same_trace() {
     for seed in 0..6 {
         assert_eq!(sim::run(seed, false), sim::run(seed, false), "seed {seed}");
     }
-    let trace = |seed| sim::run(seed, false).map(|seen| seen.trace);
+    let trace = |seed| sim::run(seed, false).map(|stats| stats.trace);
     assert_ne!(trace(0), trace(1));
 }
 
 #[test]
-fn seeds_that_failed_once_hold() {
-    let seeds = KEPT.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok());
-    hold(seeds);
+fn regression_seeds_pass() {
+    let seeds = REGRESSION_SEEDS.lines().filter_map(|line| line.split_whitespace().next()?.parse().ok());
+    run_seeds(seeds);
 }
 
-/// In two halves, for two cores.
+/// The seeds are split over two tests, which run in parallel.
 #[test]
-fn the_first_seeds_hold() {
-    hold_all(1_000_000..1_000_100);
+fn first_hundred_seeds_pass() {
+    run_with_coverage(1_000_000..1_000_100);
 }
 
 #[test]
-fn the_next_seeds_hold() {
-    hold_all(1_000_100..1_000_200);
+fn second_hundred_seeds_pass() {
+    run_with_coverage(1_000_100..1_000_200);
 }

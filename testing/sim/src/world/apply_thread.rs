@@ -3,11 +3,11 @@
 use consensus::{Committed, ProposalReplies, execute};
 use namespace::overlay::Overlay;
 
-use super::{Work, World};
-use crate::network::{Answer, Call};
+use super::{ProcessStep, Simulation};
+use crate::network::{SimCall, SimReply};
 
-impl World {
-    pub(super) fn hand_to_apply(&mut self, member: u64, entries: Vec<Committed<Call>>) {
+impl Simulation {
+    pub(super) fn submit_to_apply(&mut self, member: u64, entries: Vec<Committed<SimCall>>) {
         for Committed { entry, group, .. } in &entries {
             let holds = |node: u64| self.members[node as usize - 1].device.holds(entry.index, entry.term);
             self.oracle.commit(entry, group.as_ref(), holds);
@@ -22,31 +22,31 @@ impl World {
             return;
         }
         running.applying = true;
-        let delay = self.dice.micros(20, 900);
-        self.later(member, delay, Work::Applied);
+        let delay = self.rng.micros(20, 900);
+        self.schedule_step(member, delay, ProcessStep::Applied);
     }
 
-    /// Some of the entries that wait become one batch.
+    /// Applies a random number of the queued entries as one batch.
     pub(super) fn applied(&mut self, member: u64) {
         let waiting = self.member(member).running().apply_queue.len() as u64;
-        let count = self.dice.between(1, waiting + 1) as usize;
-        let place = &mut self.members[member as usize - 1];
-        let running = place.running.as_mut().expect("alive");
-        let entries: Vec<Committed<Call>> = running.apply_queue.drain(..count).collect();
-        let mut applied = place.store.applied().clone();
-        let mut overlay = Overlay::new(place.store.state());
+        let count = self.rng.between(1, waiting + 1) as usize;
+        let node = &mut self.members[member as usize - 1];
+        let running = node.running.as_mut().expect("alive");
+        let entries: Vec<Committed<SimCall>> = running.apply_queue.drain(..count).collect();
+        let mut applied = node.store.applied().clone();
+        let mut overlay = Overlay::new(node.store.state());
         let executed = execute(&mut overlay, &mut applied, entries).expect("what is committed can be executed");
         let writes = overlay.into_writes();
-        place.store.commit(writes, applied.clone());
+        node.store.commit(writes, applied.clone());
         running.progressed.applied = applied.index;
         running.progressed.formatted |= executed.formatted;
         running.applying = false;
-        self.oracle.state_at(applied.index, place.store.state().hash());
+        self.oracle.check_state(applied.index, node.store.state().hash());
         for ProposalReplies { ticket, mut outcomes } in executed.answers {
-            // A change of the members has none.
+            // A membership change has no outcome.
             let Some(outcome) = outcomes.pop() else { continue };
-            self.oracle.answers(ticket.origin, applied.index, &outcome);
-            self.answer(member, ticket, Answer::Done { outcome });
+            self.oracle.check_reply(ticket.origin, applied.index, &outcome);
+            self.send_reply(member, ticket, SimReply::Done { outcome });
         }
         if self.member(member).running().core.awaits_apply() {
             self.wake(member);
@@ -59,24 +59,24 @@ impl World {
         let batches = self.member(member).store.unflushed();
         let generation = self.member(member).running().store_generation;
         let delay = self.disk_time(member);
-        self.later(member, delay, Work::FlushEnds { batches, generation });
+        self.schedule_step(member, delay, ProcessStep::FlushEnds { batches, generation });
     }
 
     pub(super) fn flush_ends(&mut self, member: u64, batches: usize, generation: u64) {
-        if self.dies(member) {
+        if self.maybe_crash(member) {
             return;
         }
-        let place = self.member(member);
+        let node = self.member(member);
         // A checkpoint may have flushed meanwhile.
-        let batches = batches.min(place.store.unflushed());
-        if place.running().store_generation == generation {
-            place.store.flushed(batches);
-            place.running.as_mut().expect("alive").progressed.persisted = place.store.persisted();
+        let batches = batches.min(node.store.unflushed());
+        if node.running().store_generation == generation {
+            node.store.flushed(batches);
+            node.running.as_mut().expect("alive").progressed.persisted = node.store.persisted();
         }
-        if !self.dies(member) {
+        if !self.maybe_crash(member) {
             self.wake(member);
             let delay = self.plan.flush_every;
-            self.later(member, delay, Work::FlushBegins);
+            self.schedule_step(member, delay, ProcessStep::FlushBegins);
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Clients: sessions with several operations under way, sent again under the same number until they are answered.
+//! Simulated clients. Each has a session with concurrent operations, which it retries under the same sequence number
+//! until it gets a reply.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -8,47 +9,47 @@ use namespace::Error;
 use namespace::command::{AbandonBlock, AddBlock, Command, Complete, OpenSession, Origin, Reply, Request};
 use types::{Sequence, SessionId, Timestamp};
 
-use super::{Event, World};
-use crate::network::{Answer, Call, NetworkMessage, Place};
-use crate::operations::{self, Open};
+use super::{SimEvent, Simulation};
+use crate::network::{NetworkMessage, SimAddress, SimCall, SimReply};
+use crate::operations::{self, SimOpenFile};
 
-/// An operation is at most so many numbers behind the newest.
+/// The maximum distance between the oldest pending sequence number and the newest.
 const WINDOW: u64 = 12;
 const RETRY: (u64, u64) = (150_000, 900_000);
 const REDIRECT: (u64, u64) = (2_000, 60_000);
-/// Files that a client has open, at most.
-const OPEN: usize = 4;
+/// The maximum number of open files of a client.
+const MAX_OPEN_FILES: usize = 4;
 
 #[derive(Debug, Clone)]
-enum ClientRequest {
+enum SimRequest {
     Operation(Box<Request>),
     Read,
 }
 
 #[derive(Debug, Clone)]
-struct PendingRequest {
-    wish: ClientRequest,
+struct PendingSimRequest {
+    request: SimRequest,
     attempt: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Client {
+pub(super) struct SimClient {
     pub(super) session: Option<SessionId>,
-    /// Of the last operation of the session.
+    /// The sequence number of the session's last operation.
     sequence: u64,
     token: u64,
-    outstanding: BTreeMap<u64, PendingRequest>,
+    outstanding: BTreeMap<u64, PendingSimRequest>,
     leader: u64,
-    open: Vec<Open>,
+    open: Vec<SimOpenFile>,
     pub(super) answered: u64,
     pub(super) reads: u64,
-    /// Operations that were done and not refused.
+    /// The number of successful operations.
     pub(super) done: u64,
-    /// It begins nothing new.
+    /// Whether the client has stopped starting operations.
     pub(super) leaving: bool,
 }
 
-impl Client {
+impl SimClient {
     pub(super) fn new() -> Self {
         Self {
             session: None,
@@ -69,9 +70,9 @@ impl Client {
     }
 
     fn oldest(&self) -> Option<u64> {
-        let sequence = |asked: &PendingRequest| match &asked.wish {
-            ClientRequest::Operation(request) => request.origin.map(|origin| origin.sequence.get()),
-            ClientRequest::Read => None,
+        let sequence = |pending: &PendingSimRequest| match &pending.request {
+            SimRequest::Operation(request) => request.origin.map(|origin| origin.sequence.get()),
+            SimRequest::Read => None,
         };
         self.outstanding.values().filter_map(sequence).min()
     }
@@ -80,16 +81,16 @@ impl Client {
         self.session = None;
         self.sequence = 0;
         self.open.clear();
-        self.outstanding.retain(|_, asked| matches!(&asked.wish, ClientRequest::Read));
+        self.outstanding.retain(|_, pending| matches!(&pending.request, SimRequest::Read));
     }
 
-    /// Learns what an operation has made.
-    fn learn(&mut self, request: &Request, reply: Reply) {
+    /// Updates the session and the open files from a successful reply.
+    fn apply_reply(&mut self, request: &Request, reply: Reply) {
         self.done += 1;
         match (&request.command, reply) {
             (Command::OpenSession(_), Reply::Session { session }) => self.session = Some(session),
-            (Command::Create(_), Reply::Created { attributes, block }) if self.open.len() < OPEN => {
-                self.open.push(Open { inode: attributes.inode, block });
+            (Command::Create(_), Reply::Created { attributes, block }) if self.open.len() < MAX_OPEN_FILES => {
+                self.open.push(SimOpenFile { inode: attributes.inode, block });
             }
             (Command::AddBlock(AddBlock { inode, .. }), Reply::Block { block }) => {
                 if let Some(open) = self.open.iter_mut().find(|open| open.inode == *inode) {
@@ -107,129 +108,132 @@ impl Client {
     }
 }
 
-impl World {
-    fn client(&mut self, client: u64) -> &mut Client {
+impl Simulation {
+    fn client(&mut self, client: u64) -> &mut SimClient {
         &mut self.clients[client as usize]
     }
 
     pub(super) fn client_turn(&mut self, client: u64) {
         let think = self.plan.think.as_micros() as u64;
-        let delay = self.dice.micros(think / 4 + 1, think + 2);
-        self.after(delay, Event::ClientTurn { client });
+        let delay = self.rng.micros(think / 4 + 1, think + 2);
+        self.after(delay, SimEvent::ClientTurn { client });
         let limit = self.plan.outstanding;
-        let place = self.client(client);
-        let far = place.oldest().is_some_and(|oldest| place.sequence - oldest >= WINDOW);
-        if place.leaving || far || place.outstanding.len() >= limit {
+        let state = self.client(client);
+        let is_window_full = state.oldest().is_some_and(|oldest| state.sequence - oldest >= WINDOW);
+        if state.leaving || is_window_full || state.outstanding.len() >= limit {
             return;
         }
-        let Some(session) = place.session else {
-            // One at a time: a second answer would be another session.
-            if place.outstanding.is_empty() {
+        let Some(session) = state.session else {
+            // Open one session at a time, because a second request would create another.
+            if state.outstanding.is_empty() {
                 let command = Command::OpenSession(OpenSession { client: format!("client {client}"), owner: None });
-                self.ask(client, ClientRequest::Operation(request(None, command)));
+                self.submit(client, SimRequest::Operation(request(None, command)));
             }
             return;
         };
-        if self.dice.happens(250_000) {
-            self.ask(client, ClientRequest::Read);
+        if self.rng.happens(250_000) {
+            self.submit(client, SimRequest::Read);
             return;
         }
         let open = self.client(client).open.clone();
-        let command = operations::next(&mut self.dice, &open);
-        let place = self.client(client);
-        place.sequence += 1;
-        let origin = Origin { session, sequence: Sequence::new(place.sequence) };
-        self.ask(client, ClientRequest::Operation(request(Some(origin), command)));
+        let command = operations::next(&mut self.rng, &open);
+        let state = self.client(client);
+        state.sequence += 1;
+        let origin = Origin { session, sequence: Sequence::new(state.sequence) };
+        self.submit(client, SimRequest::Operation(request(Some(origin), command)));
     }
 
-    fn ask(&mut self, client: u64, wish: ClientRequest) {
-        let place = self.client(client);
-        place.token += 1;
-        let token = place.token;
-        place.outstanding.insert(token, PendingRequest { wish, attempt: 0 });
+    fn submit(&mut self, client: u64, request: SimRequest) {
+        let state = self.client(client);
+        state.token += 1;
+        let token = state.token;
+        state.outstanding.insert(token, PendingSimRequest { request, attempt: 0 });
         self.attempt(client, token);
     }
 
     fn attempt(&mut self, client: u64, token: u64) {
-        // A read may be asked of any member.
-        let any = self.dice.happens(500_000).then(|| self.any_member());
-        let place = self.client(client);
-        let leader = place.leader;
-        let Some(asked) = place.outstanding.get_mut(&token) else { return };
-        asked.attempt += 1;
-        let attempt = asked.attempt;
-        let wish = asked.wish.clone();
-        let origin = match &wish {
-            ClientRequest::Operation(request) => request.origin,
-            ClientRequest::Read => None,
+        // Any member can serve a read.
+        let any = self.rng.happens(500_000).then(|| self.any_member());
+        let state = self.client(client);
+        let leader = state.leader;
+        let Some(pending) = state.outstanding.get_mut(&token) else { return };
+        pending.attempt += 1;
+        let attempt = pending.attempt;
+        let request = pending.request.clone();
+        let origin = match &request {
+            SimRequest::Operation(request) => request.origin,
+            SimRequest::Read => None,
         };
-        let call = Call { client: Some(client), token, origin };
-        let (to, parcel) = match wish {
-            ClientRequest::Operation(request) => (leader, NetworkMessage::Operation { call, request }),
-            ClientRequest::Read => (any.unwrap_or(leader), NetworkMessage::Read { call }),
+        let call = SimCall { client: Some(client), token, origin };
+        let (to, payload) = match request {
+            SimRequest::Operation(request) => (leader, NetworkMessage::Operation { call, request }),
+            SimRequest::Read => (any.unwrap_or(leader), NetworkMessage::Read { call }),
         };
-        self.send(Place::Client(client), Place::Member(to), parcel);
-        let delay = self.dice.micros(RETRY.0, RETRY.1);
-        self.after(delay, Event::ClientRetry { client, token, attempt });
+        self.send(SimAddress::Client(client), SimAddress::Member(to), payload);
+        let delay = self.rng.micros(RETRY.0, RETRY.1);
+        self.after(delay, SimEvent::ClientRetry { client, token, attempt });
     }
 
-    /// No answer has come. Whether it was done is not known; the same number tells.
+    /// Retries at a random member after a timeout. The outcome is unknown, but the sequence number prevents a second
+    /// application.
     pub(super) fn client_retry(&mut self, client: u64, token: u64, attempt: u64) {
         let other = self.any_member();
-        let place = self.client(client);
-        if place.outstanding.get(&token).is_some_and(|asked| asked.attempt == attempt) {
-            place.leader = other;
+        let state = self.client(client);
+        if state.outstanding.get(&token).is_some_and(|pending| pending.attempt == attempt) {
+            state.leader = other;
             self.attempt(client, token);
         }
     }
 
-    pub(super) fn answered(&mut self, client: u64, token: u64, answer: Answer) {
-        let Some(asked) = self.client(client).outstanding.get(&token).cloned() else { return };
-        match (answer, asked.wish) {
-            (Answer::Refused { refusal, leader }, _) => self.refused(client, token, asked.attempt, refusal, leader),
-            (Answer::Read, ClientRequest::Read) => {
-                let place = self.client(client);
-                place.outstanding.remove(&token);
-                place.reads += 1;
+    pub(super) fn handle_reply(&mut self, client: u64, token: u64, reply: SimReply) {
+        let Some(pending) = self.client(client).outstanding.get(&token).cloned() else { return };
+        match (reply, pending.request) {
+            (SimReply::Refused { refusal, leader }, _) => {
+                self.handle_refusal(client, token, pending.attempt, refusal, leader)
             }
-            (Answer::Done { outcome }, ClientRequest::Operation(request)) => {
-                let place = self.client(client);
-                place.outstanding.remove(&token);
-                place.answered += 1;
+            (SimReply::Read, SimRequest::Read) => {
+                let state = self.client(client);
+                state.outstanding.remove(&token);
+                state.reads += 1;
+            }
+            (SimReply::Done { outcome }, SimRequest::Operation(request)) => {
+                let state = self.client(client);
+                state.outstanding.remove(&token);
+                state.answered += 1;
                 match outcome {
-                    Ok(reply) => place.learn(&request, reply),
-                    Err(Error::SessionExpired { session }) if place.session == Some(session) => {
-                        place.forget_session();
+                    Ok(reply) => state.apply_reply(&request, reply),
+                    Err(Error::SessionExpired { session }) if state.session == Some(session) => {
+                        state.forget_session();
                     }
                     Err(Error::BadSequence { .. }) => panic!("{:?} was not repeated beyond its window", request.origin),
                     Err(_) => {}
                 }
             }
-            (Answer::Read | Answer::Done { .. }, _) => unreachable!("answers are of the kind that was asked"),
+            (SimReply::Read | SimReply::Done { .. }, _) => unreachable!("answers are of the kind that was asked"),
         }
     }
 
-    fn refused(&mut self, client: u64, token: u64, attempt: u64, refusal: Refusal, leader: u64) {
-        let delay = self.dice.micros(REDIRECT.0, REDIRECT.1);
+    fn handle_refusal(&mut self, client: u64, token: u64, attempt: u64, refusal: Refusal, leader: u64) {
+        let delay = self.rng.micros(REDIRECT.0, REDIRECT.1);
         if refusal == Refusal::NotLeader {
-            // One that was removed never knows of any.
+            // Without a hint, try another member: a removed one never learns of a leader.
             self.client(client).leader = if leader == 0 { self.any_member() } else { leader };
         }
-        // The longer wait of the attempt is still under way; whoever comes first makes the other one idle.
-        self.after(delay, Event::ClientRedirect { client, token, attempt });
+        // The timeout of this attempt is still scheduled. The first of the two events makes the other a no-op.
+        self.after(delay, SimEvent::ClientRedirect { client, token, attempt });
     }
 
     pub(super) fn client_redirect(&mut self, client: u64, token: u64, attempt: u64) {
-        if self.client(client).outstanding.get(&token).is_some_and(|asked| asked.attempt == attempt) {
+        if self.client(client).outstanding.get(&token).is_some_and(|pending| pending.attempt == attempt) {
             self.attempt(client, token);
         }
     }
 
-    /// A client that begins when everything is healed.
+    /// Adds a client after the faults have stopped, and returns its index.
     pub(super) fn fresh_client(&mut self) -> u64 {
         let client = self.clients.len() as u64;
-        self.clients.push(Client::new());
-        self.after(Duration::from_millis(1), Event::ClientTurn { client });
+        self.clients.push(SimClient::new());
+        self.after(Duration::from_millis(1), SimEvent::ClientTurn { client });
         client
     }
 }

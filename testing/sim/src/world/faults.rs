@@ -1,39 +1,39 @@
-//! What goes wrong.
+//! Injects faults.
 
 use std::time::Duration;
 
 use namespace::command::{Command, ExpireSession};
 
-use super::{Event, World};
-use crate::member::Input;
+use super::{SimEvent, Simulation};
+use crate::member::RaftThreadInput;
 
-/// Leases that one command ends.
+/// The number of leases that one command expires.
 const EXPIRE_STEP: u32 = 2;
 
-impl World {
-    /// A member's process ends here and now, if the dice say so. It comes back later.
-    pub(super) fn dies(&mut self, member: u64) -> bool {
-        let dies = self.dice.happens(self.plan.death_at_io);
-        if dies {
+impl Simulation {
+    /// Crashes the member with the probability for an IO step, and returns whether it did.
+    pub(super) fn maybe_crash(&mut self, member: u64) -> bool {
+        let crashes = self.rng.happens(self.plan.death_at_io);
+        if crashes {
             self.crash(member);
         }
-        dies
+        crashes
     }
 
-    /// Kills a member; what is not synced is lost, or not.
+    /// Crashes a member and schedules its restart. Unsynced writes may be lost.
     fn crash(&mut self, member: u64) {
-        let place = &mut self.members[member as usize - 1];
-        if place.running.take().is_none() {
+        let node = &mut self.members[member as usize - 1];
+        if node.running.take().is_none() {
             return;
         }
-        place.device.crash(&mut self.dice);
-        place.store.crash();
-        place.paused_until = Duration::ZERO;
-        self.seen.crashes += 1;
-        self.tell(|_| format!("member {member} dies"));
-        let most = self.dice.one_of(&[100_000, 1_000_000, 6_000_000, 6_000_000]);
-        let delay = self.dice.micros(20_000, most);
-        self.after(delay, Event::Restart { member });
+        node.device.crash(&mut self.rng);
+        node.store.crash();
+        node.paused_until = Duration::ZERO;
+        self.stats.crashes += 1;
+        self.trace(|_| format!("member {member} dies"));
+        let max_micros = self.rng.one_of(&[100_000, 1_000_000, 6_000_000, 6_000_000]);
+        let delay = self.rng.micros(20_000, max_micros);
+        self.after(delay, SimEvent::Restart { member });
     }
 
     pub(super) fn restart(&mut self, member: u64) {
@@ -42,18 +42,18 @@ impl World {
         }
     }
 
-    /// All that there ever were.
+    /// Returns the ids of all members, including retired ones.
     pub(super) fn ids(&self) -> std::ops::RangeInclusive<u64> {
         1..=self.members.len() as u64
     }
 
     pub(super) fn any_member(&mut self) -> u64 {
-        let there: Vec<u64> = self.members.iter().filter(|member| !member.retired).map(|member| member.id).collect();
-        self.dice.one_of(&there)
+        let active: Vec<u64> = self.members.iter().filter(|member| !member.retired).map(|member| member.id).collect();
+        self.rng.one_of(&active)
     }
 
-    pub(super) fn the_leader(&self) -> Option<u64> {
-        let leads = |member: &crate::member::Member| {
+    pub(super) fn current_leader(&self) -> Option<u64> {
+        let leads = |member: &crate::member::SimMember| {
             let leadership = member.running.as_ref().map(|running| running.core.leadership());
             leadership.is_some_and(|leadership| leadership.leader == member.id)
         };
@@ -61,63 +61,64 @@ impl World {
     }
 
     pub(super) fn fault(&mut self) {
-        if !self.stormy {
+        if !self.injects_faults {
             return;
         }
-        let most = self.plan.fault_every.as_micros() as u64;
-        let delay = self.dice.micros(most / 10 + 1, most + 2);
-        self.after(delay, Event::Fault);
-        // Leaders are where it hurts.
-        let anyone = self.any_member();
-        let member = if self.dice.happens(400_000) { self.the_leader().unwrap_or(anyone) } else { anyone };
-        match self.dice.below(14) {
+        let max_micros = self.plan.fault_every.as_micros() as u64;
+        let delay = self.rng.micros(max_micros / 10 + 1, max_micros + 2);
+        self.after(delay, SimEvent::Fault);
+        // Prefer the leader, whose faults have the most effect.
+        let random_member = self.any_member();
+        let member =
+            if self.rng.happens(400_000) { self.current_leader().unwrap_or(random_member) } else { random_member };
+        match self.rng.below(14) {
             0 | 1 => self.crash(member),
             2 => {
-                self.tell(|_| "the power fails".to_owned());
+                self.trace(|_| "the power fails".to_owned());
                 self.ids().for_each(|member| self.crash(member));
             }
             3 | 4 => self.pause(member),
             5 => self.isolate(member, true, true),
             6 => {
-                let inward = self.dice.happens(500_000);
+                let inward = self.rng.happens(500_000);
                 self.isolate(member, inward, !inward);
             }
             7 => self.split(),
             8 | 9 => {
-                self.tell(|_| "the network heals".to_owned());
+                self.trace(|_| "the network heals".to_owned());
                 self.network.heal();
             }
             10 => {
                 let hours = 3_600_000_000_000;
-                let offset = self.dice.below(4 * hours) as i64 - 2 * hours as i64;
-                self.tell(|_| format!("the wall clock of member {member} jumps to {offset}"));
+                let offset = self.rng.below(4 * hours) as i64 - 2 * hours as i64;
+                self.trace(|_| format!("the wall clock of member {member} jumps to {offset}"));
                 self.member(member).wall_offset = offset;
             }
             11 => {
-                let until = self.now + self.dice.micros(100_000, 2_000_000);
-                self.tell(|_| format!("the disk of member {member} is slow"));
+                let until = self.now + self.rng.micros(100_000, 2_000_000);
+                self.trace(|_| format!("the disk of member {member} is slow"));
                 self.member(member).slow_until = until;
             }
-            12 => self.expire_a_session(),
+            12 => self.expire_random_session(),
             _ => {
                 if self.member(member).running.is_some() {
-                    self.tell(|_| format!("member {member} is to hand over the lead"));
-                    self.input(member, Input::Transfer);
+                    self.trace(|_| format!("member {member} is to hand over the lead"));
+                    self.input(member, RaftThreadInput::Transfer);
                 }
             }
         }
     }
 
-    /// As by SIGSTOP and SIGCONT.
+    /// Pauses a member for a random time, like SIGSTOP and SIGCONT.
     fn pause(&mut self, member: u64) {
-        let until = self.now + self.dice.micros(50_000, 2_500_000);
-        self.tell(|_| format!("member {member} is stopped until {:.3}", until.as_secs_f64()));
+        let until = self.now + self.rng.micros(50_000, 2_500_000);
+        self.trace(|_| format!("member {member} is stopped until {:.3}", until.as_secs_f64()));
         self.member(member).paused_until = until;
     }
 
-    /// Cuts one direction, or both.
+    /// Blocks the incoming or outgoing messages of a member, or both.
     fn isolate(&mut self, member: u64, inward: bool, outward: bool) {
-        self.tell(|_| format!("member {member} is cut off, inward {inward}, outward {outward}"));
+        self.trace(|_| format!("member {member} is cut off, inward {inward}, outward {outward}"));
         for other in self.ids().filter(|other| *other != member) {
             if inward {
                 self.network.cut(other, member);
@@ -129,8 +130,8 @@ impl World {
     }
 
     fn split(&mut self) {
-        let sides = self.dice.number();
-        self.tell(|_| format!("the network splits, {sides:b}"));
+        let sides = self.rng.number();
+        self.trace(|_| format!("the network splits, {sides:b}"));
         for one in self.ids() {
             for other in self.ids() {
                 if (sides >> one ^ sides >> other) & 1 == 1 {
@@ -140,15 +141,15 @@ impl World {
         }
     }
 
-    /// As a leader does with a client that is silent.
-    pub(super) fn expire_a_session(&mut self) {
-        let client = self.dice.below(self.clients.len() as u64) as usize;
-        let Some((session, leader)) = self.clients[client].session.zip(self.the_leader()) else { return };
-        let place = self.member(leader);
-        if place.running().installation.is_some() {
+    /// Expires the session of a random client, as a leader does after a timeout.
+    pub(super) fn expire_random_session(&mut self) {
+        let client = self.rng.below(self.clients.len() as u64) as usize;
+        let Some((session, leader)) = self.clients[client].session.zip(self.current_leader()) else { return };
+        let node = self.member(leader);
+        if node.running().installation.is_some() {
             return;
         }
-        self.tell(|_| format!("{session} expires"));
+        self.trace(|_| format!("{session} expires"));
         for _ in 0..4 {
             self.propose(leader, Command::ExpireSession(ExpireSession { session, limit: EXPIRE_STEP }));
         }

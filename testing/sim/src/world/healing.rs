@@ -1,45 +1,46 @@
-//! The end of a run: nothing fails any more, and within a bound everything is as if nothing ever had.
+//! The final phase of a run: faults stop, and the cluster must recover fully within a time limit.
 
 use std::time::Duration;
 
 use namespace::query;
 
-use super::{Event, World};
+use super::{SimEvent, Simulation};
 
-/// Clients go on for a while.
-const CALM: Duration = Duration::from_millis(500);
-/// Virtual time within which all is well.
-const BOUND: Duration = Duration::from_secs(30);
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// The time for which the existing clients continue after the faults.
+const DRAIN_TIME: Duration = Duration::from_millis(500);
+/// The virtual time within which the cluster must converge.
+const RECOVERY_LIMIT: Duration = Duration::from_secs(30);
+const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-impl World {
+impl Simulation {
     pub(super) fn heal(&mut self) {
-        self.tell(|_| "nothing fails any more".to_owned());
-        self.stormy = false;
+        self.trace(|_| "nothing fails any more".to_owned());
+        self.injects_faults = false;
         self.plan.heal();
         self.network.heal();
         for member in self.ids() {
-            let place = self.member(member);
-            (place.paused_until, place.slow_until) = (Duration::ZERO, Duration::ZERO);
-            self.at(self.now, Event::Restart { member });
+            let node = self.member(member);
+            (node.paused_until, node.slow_until) = (Duration::ZERO, Duration::ZERO);
+            self.at(self.now, SimEvent::Restart { member });
         }
-        let end = self.now + CALM;
+        let end = self.now + DRAIN_TIME;
         while self.step(end) {}
         self.clients.iter_mut().for_each(|client| client.leaving = true);
         let fresh = self.fresh_client() as usize;
-        let deadline = self.now + BOUND;
+        let deadline = self.now + RECOVERY_LIMIT;
         while !(self.clients[fresh].done >= 2 && self.converged(fresh)) {
-            assert!(self.now < deadline, "after {BOUND:?} of calm: {}", self.standing(fresh));
+            assert!(self.now < deadline, "after {RECOVERY_LIMIT:?} of calm: {}", self.describe_state(fresh));
             if self.clients[fresh].done >= 2 {
                 self.clients[fresh].leaving = true;
             }
-            let next = self.now + LOOK_EVERY;
+            let next = self.now + CHECK_INTERVAL;
             while self.step(next) {}
         }
-        self.oracle.look();
+        self.oracle.check_consistency();
     }
 
-    /// One leader that all members know, everything applied everywhere, nobody waiting, no garbage, no change half done.
+    /// Returns whether all members agree on one leader and have applied everything, and no request, garbage or
+    /// membership change is pending.
     fn converged(&self, fresh: usize) -> bool {
         let group = self.oracle.group();
         let members = || self.members.iter().filter(|member| group.member(member.id).is_some());
@@ -50,7 +51,7 @@ impl World {
         let serving =
             members().filter(|member| member.running.as_ref().is_some_and(|running| running.core.leadership().serving));
         let committed = self.oracle.committed();
-        let known = self.oracle.state().hash();
+        let expected = self.oracle.state().hash();
         let state = self.oracle.state();
         agreed
             && serving.count() == 1
@@ -58,12 +59,12 @@ impl World {
             && group.outgoing.is_empty()
             && group.learners.is_empty()
             && members().all(|member| member.store.applied().index == committed)
-            && members().all(|member| member.store.state().hash() == known)
+            && members().all(|member| member.store.state().hash() == expected)
             && self.clients[..fresh].iter().all(|client| client.idle())
             && !query::garbage_pending(state).expect("readable")
     }
 
-    fn standing(&self, fresh: usize) -> String {
+    fn describe_state(&self, fresh: usize) -> String {
         let members: Vec<String> = self
             .members
             .iter()

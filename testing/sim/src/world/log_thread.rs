@@ -1,13 +1,13 @@
-//! The log thread of a member. It may die before and after each write and each sync.
+//! The log thread of a member. It may crash before and after each write and each sync.
 
 use consensus::LogStore as _;
 
-use super::{Work, World};
-use crate::device::Record;
-use crate::member::LogTask;
+use super::{ProcessStep, Simulation};
+use crate::device::LogDeviceRecord;
+use crate::member::SimLogTask;
 
-impl World {
-    pub(super) fn hand_to_log(&mut self, member: u64, task: LogTask) {
+impl Simulation {
+    pub(super) fn submit_to_log(&mut self, member: u64, task: SimLogTask) {
         self.member(member).running().log_queue.push_back(task);
         self.begin_log_job(member);
     }
@@ -23,39 +23,39 @@ impl World {
         let number = job.merged.number;
         if sync {
             let delay = self.disk_time(member) / 4;
-            self.later(member, delay, Work::LogWritten);
+            self.schedule_step(member, delay, ProcessStep::LogWritten);
         } else if number > 0 {
-            let delay = self.dice.micros(5, 50);
-            self.later(member, delay, Work::LogSynced);
+            let delay = self.rng.micros(5, 50);
+            self.schedule_step(member, delay, ProcessStep::LogSynced);
         } else {
-            self.cut_or_end(member);
+            self.truncate_or_finish(member);
         }
     }
 
     pub(super) fn log_written(&mut self, member: u64) {
-        if self.dies(member) {
+        if self.maybe_crash(member) {
             return;
         }
-        let place = &mut self.members[member as usize - 1];
-        let running = place.running.as_mut().expect("alive");
+        let node = &mut self.members[member as usize - 1];
+        let running = node.running.as_mut().expect("alive");
         let append = &running.log_job.as_ref().expect("it began").merged.append;
         if let Some(first) = append.entries.first() {
-            self.oracle.written(&append.entries, place.device.term(first.index - 1));
+            self.oracle.check_written(&append.entries, node.device.term(first.index - 1));
         }
-        let record = Record::Append { entries: append.entries.clone(), hard_state: append.hard_state.clone() };
-        place.device.write(record);
-        if !self.dies(member) {
+        let record = LogDeviceRecord::Append { entries: append.entries.clone(), hard_state: append.hard_state.clone() };
+        node.device.write(record);
+        if !self.maybe_crash(member) {
             let delay = self.disk_time(member);
-            self.later(member, delay, Work::LogSynced);
+            self.schedule_step(member, delay, ProcessStep::LogSynced);
         }
     }
 
     pub(super) fn log_synced(&mut self, member: u64) {
-        if self.dies(member) {
+        if self.maybe_crash(member) {
             return;
         }
         self.member(member).device.sync();
-        if self.dies(member) {
+        if self.maybe_crash(member) {
             return;
         }
         let running = self.member(member).running();
@@ -64,29 +64,29 @@ impl World {
         running.progressed.written = running.progressed.written.max(merged.number);
         self.send_messages(member, messages);
         self.wake(member);
-        self.cut_or_end(member);
+        self.truncate_or_finish(member);
     }
 
-    fn cut_or_end(&mut self, member: u64) {
-        let place = self.member(member);
-        let truncate = place.running().log_job.as_mut().expect("it began").truncate.take();
+    fn truncate_or_finish(&mut self, member: u64) {
+        let node = self.member(member);
+        let truncate = node.running().log_job.as_mut().expect("it began").truncate.take();
         if let Some((index, term)) = truncate {
-            place.device.write(Record::Truncate { index, term });
+            node.device.write(LogDeviceRecord::Truncate { index, term });
             let delay = self.disk_time(member);
-            self.later(member, delay, Work::LogCut);
+            self.schedule_step(member, delay, ProcessStep::LogCut);
         } else {
             self.end_log_job(member);
         }
     }
 
     pub(super) fn log_cut(&mut self, member: u64) {
-        if self.dies(member) {
+        if self.maybe_crash(member) {
             return;
         }
         self.member(member).device.sync();
         let truncated = self.member(member).device.contents().expect("readable").truncated.0;
-        self.tell(|_| format!("member {member} has cut its log at {truncated}"));
-        if !self.dies(member) {
+        self.trace(|_| format!("member {member} has cut its log at {truncated}"));
+        if !self.maybe_crash(member) {
             self.end_log_job(member);
         }
     }

@@ -1,4 +1,4 @@
-//! The raft thread of a member: takes inputs, advances the core, and hands out what comes of it.
+//! The Raft thread of a member. It handles inputs, advances the core, and dispatches its outputs.
 
 use std::time::Duration;
 
@@ -8,14 +8,14 @@ use namespace::query;
 use raft::eraftpb::Message;
 use types::{ClusterId, StorageId};
 
-use super::{Event, Work, World};
-use crate::member::{Input, Installation, LogTask, MemberOutput, Reading};
-use crate::network::{Answer, Call, NetworkMessage, Place};
+use super::{ProcessStep, SimEvent, Simulation};
+use crate::member::{Installation, MemberOutput, RaftThreadInput, SimLogTask, SimRead};
+use crate::network::{NetworkMessage, SimAddress, SimCall, SimReply};
 
 const CLUSTER: ClusterId = ClusterId::from_bytes(*b"simulated system");
-/// Between two looks of the leader for what is to be freed.
-const DUTIES: Duration = Duration::from_millis(100);
-/// Entries and blocks that one command frees.
+/// The interval of the leader's background tasks.
+const BACKGROUND_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of entries and blocks that one command frees.
 const GC_STEP: u32 = 20;
 pub(super) const STORAGES: u8 = 4;
 
@@ -23,7 +23,7 @@ pub(super) fn storage(number: u8) -> StorageId {
     StorageId::from_bytes([number + 1; 16])
 }
 
-impl World {
+impl Simulation {
     pub(super) fn start(&mut self, member: u64) {
         let now = self.now;
         let plan = self.plan.clone();
@@ -31,50 +31,52 @@ impl World {
         self.member(member).start(now, &plan, seed);
         let applied = self.member(member).store.applied().index;
         let hash = self.member(member).store.state().hash();
-        self.oracle.state_at(applied, hash);
-        self.tell(|_| format!("member {member} starts at {applied}"));
+        self.oracle.check_state(applied, hash);
+        self.trace(|_| format!("member {member} starts at {applied}"));
         self.turn_at(member, now);
         let flush = self.plan.flush_every;
-        self.later(member, flush, Work::FlushBegins);
-        self.later(member, DUTIES, Work::Duties);
+        self.schedule_step(member, flush, ProcessStep::FlushBegins);
+        self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::Duties);
     }
 
-    pub(super) fn arrive(&mut self, from: Place, to: Place, parcel: NetworkMessage) {
-        match (to, parcel) {
-            (Place::Client(client), NetworkMessage::Answer { token, answer }) => self.answered(client, token, *answer),
-            (Place::Client(_), _) => unreachable!("clients get answers"),
-            (Place::Member(member), parcel) => {
-                let place = self.member(member);
-                if place.running.is_none() {
+    pub(super) fn arrive(&mut self, from: SimAddress, to: SimAddress, payload: NetworkMessage) {
+        match (to, payload) {
+            (SimAddress::Client(client), NetworkMessage::Reply { token, reply }) => {
+                self.handle_reply(client, token, *reply)
+            }
+            (SimAddress::Client(_), _) => unreachable!("clients get answers"),
+            (SimAddress::Member(member), payload) => {
+                let node = self.member(member);
+                if node.running.is_none() {
                     return;
                 }
-                let until = place.paused_until;
+                let until = node.paused_until;
                 if until > self.now {
-                    self.at(until, Event::Arrival { from, to, parcel: Box::new(parcel) });
+                    self.at(until, SimEvent::Arrival { from, to, payload: Box::new(payload) });
                     return;
                 }
-                if let (Place::Member(from), NetworkMessage::Raft { .. } | NetworkMessage::Pull { .. }) =
-                    (from, &parcel)
+                if let (SimAddress::Member(from), NetworkMessage::Raft { .. } | NetworkMessage::Pull { .. }) =
+                    (from, &payload)
                     && self.is_refused(member, from)
                 {
                     return;
                 }
-                match parcel {
+                match payload {
                     NetworkMessage::Pull { at, file } => self.serve_file(member, from, at, file),
-                    NetworkMessage::File { at, file, bytes } => self.take_file(member, at, file, bytes),
-                    parcel => self.input(member, Input::NetworkMessage(from, Box::new(parcel))),
+                    NetworkMessage::File { at, file, bytes } => self.receive_file(member, at, file, bytes),
+                    payload => self.input(member, RaftThreadInput::NetworkMessage(from, Box::new(payload))),
                 }
             }
         }
     }
 
-    pub(super) fn input(&mut self, member: u64, input: Input) {
+    pub(super) fn input(&mut self, member: u64, input: RaftThreadInput) {
         self.member(member).running().inbox.push_back(input);
         self.wake(member);
     }
 
     pub(super) fn wake(&mut self, member: u64) {
-        let at = self.now + self.dice.micros(5, 60);
+        let at = self.now + self.rng.micros(5, 60);
         self.turn_at(member, at);
     }
 
@@ -83,7 +85,7 @@ impl World {
         if running.turn_at.is_none_or(|known| at < known) {
             running.turn_at = Some(at);
             let delay = at.saturating_sub(self.now);
-            self.later(member, delay, Work::Turn);
+            self.schedule_step(member, delay, ProcessStep::Turn);
         }
     }
 
@@ -91,54 +93,54 @@ impl World {
         let now = self.now;
         let expiry = self.plan.snapshot_expiry;
         let running = self.member(member).running();
-        // An earlier one took its place. A paused process is late.
+        // Skip a turn that an earlier one has superseded. That of a paused process is late, and still runs.
         if running.turn_at.is_none_or(|at| at > now) {
             return;
         }
         running.turn_at = None;
-        running.exports.at(now, expiry);
+        running.exports.set_time(now, expiry);
         if running.installation.is_some() {
-            // It goes on when the installation is done.
+            // The end of the installation wakes the thread again.
             return;
         }
         let inputs = std::mem::take(&mut running.inbox);
         for input in inputs {
-            self.take(member, input);
+            self.handle_input(member, input);
         }
         self.advance(member);
         if self.member(member).running().core.format_due() {
             self.propose(member, Command::Format(Format { cluster: CLUSTER, owner: Some((1000, 100)) }));
             self.advance(member);
         }
-        self.carry_out(member);
-        if self.member(member).running().exports.ordered() {
-            let delay = self.dice.micros(500, 40_000);
-            self.later(member, delay, Work::Checkpoint);
+        self.perform_outputs(member);
+        if self.member(member).running().exports.take_request() {
+            let delay = self.rng.micros(500, 40_000);
+            self.schedule_step(member, delay, ProcessStep::Checkpoint);
         }
         let deadline = self.member(member).running().core.deadline();
         self.turn_at(member, deadline.max(now));
     }
 
-    fn take(&mut self, member: u64, input: Input) {
+    fn handle_input(&mut self, member: u64, input: RaftThreadInput) {
         let now = self.now;
         let answered = self.oracle.answered();
         let time = self.member(member).wall_clock(now);
         let running = self.member(member).running();
         let leadership = running.core.leadership();
         let refusal = consensus::Refusal::NotLeader;
-        let (from, parcel) = match input {
-            Input::Fetched { at, whole } => return running.core.fetched(at, whole),
-            Input::Transfer => return running.core.transfer(now, None),
-            Input::Change(change) => {
-                // Refused, the operator asks again.
-                let _ = running.core.change(now, &change, || Call { client: None, token: 0, origin: None });
+        let (from, payload) = match input {
+            RaftThreadInput::Fetched { at, succeeded } => return running.core.fetched(at, succeeded),
+            RaftThreadInput::Transfer => return running.core.transfer(now, None),
+            RaftThreadInput::Change(change) => {
+                // The operator retries a refused change.
+                let _ = running.core.change(now, &change, || SimCall { client: None, token: 0, origin: None });
                 return;
             }
-            Input::NetworkMessage(from, parcel) => (from, *parcel),
+            RaftThreadInput::NetworkMessage(from, payload) => (from, *payload),
         };
-        match parcel {
+        match payload {
             NetworkMessage::Raft { messages, persisted, truncatable } => {
-                if let Place::Member(from) = from {
+                if let SimAddress::Member(from) = from {
                     let known = running.persisted_by.entry(from).or_default();
                     *known = persisted.max(*known);
                 }
@@ -146,24 +148,24 @@ impl World {
                 messages.into_iter().for_each(|message| running.core.step(now, message));
             }
             NetworkMessage::Operation { call, .. } if !leadership.serving => {
-                self.answer(member, call, Answer::Refused { refusal, leader: leadership.leader });
+                self.send_reply(member, call, SimReply::Refused { refusal, leader: leadership.leader });
             }
             NetworkMessage::Operation { call, request } => {
                 let request = Request { time, ..*request };
                 running.core.take(Proposal { requests: vec![request], ticket: call });
             }
-            NetworkMessage::Read { call } => running.core.read(Reading { call, asked_at: answered }),
-            NetworkMessage::Pull { .. } | NetworkMessage::File { .. } | NetworkMessage::Answer { .. } => {
+            NetworkMessage::Read { call } => running.core.read(SimRead { call, min_index: answered }),
+            NetworkMessage::Pull { .. } | NetworkMessage::File { .. } | NetworkMessage::Reply { .. } => {
                 unreachable!("not for this thread")
             }
         }
     }
 
-    /// The leader's own, which nobody waits for.
+    /// Proposes a command of the leader itself, for which no client waits.
     pub(super) fn propose(&mut self, member: u64, command: Command) {
         let time = self.members[member as usize - 1].wall_clock(self.now);
         let request = Request { time, origin: None, command, principal: None, relay: None };
-        let ticket = Call { client: None, token: 0, origin: None };
+        let ticket = SimCall { client: None, token: 0, origin: None };
         self.member(member).running().core.take(Proposal { requests: vec![request], ticket });
     }
 
@@ -175,31 +177,31 @@ impl World {
         running.core.advance(now, progressed, |node| persisted_by.get(&node).copied().unwrap_or_default());
     }
 
-    pub(super) fn carry_out(&mut self, member: u64) {
+    pub(super) fn perform_outputs(&mut self, member: u64) {
         let mut outputs = Vec::new();
         self.member(member).running().core.take_outputs(&mut outputs);
-        // Invariant 1 of the oracle. Who leads without knowing of a later leader leads in its own term still.
+        // Check invariant 1 of the oracle. A deposed leader that does not know it yet still counts for its own term.
         let leadership = self.member(member).running().core.leadership();
         if leadership.leader == member {
-            self.oracle.leads(member, leadership.term);
+            self.oracle.check_leader(member, leadership.term);
         }
-        self.oracle.leases(self.members.iter().filter(|member| member.has_lease(self.now)).count());
+        self.oracle.check_leases(self.members.iter().filter(|member| member.has_lease(self.now)).count());
         for output in outputs {
-            self.carry_out_one(member, output);
+            self.perform_output(member, output);
         }
     }
 
-    fn carry_out_one(&mut self, member: u64, output: MemberOutput) {
+    fn perform_output(&mut self, member: u64, output: MemberOutput) {
         match output {
             Output::Send(messages) => self.send_messages(member, messages),
-            Output::Write(write) => self.hand_to_log(member, LogTask::Write(write)),
-            Output::Truncate { index, term } => self.hand_to_log(member, LogTask::Truncate { index, term }),
-            Output::Apply(entries) => self.hand_to_apply(member, entries),
+            Output::Write(write) => self.submit_to_log(member, SimLogTask::Write(write)),
+            Output::Truncate { index, term } => self.submit_to_log(member, SimLogTask::Truncate { index, term }),
+            Output::Apply(entries) => self.submit_to_apply(member, entries),
             Output::Fetch { from, manifest } => self.pull(member, from, &manifest),
             Output::Install(manifest) => {
                 self.member(member).running().installation =
                     Some(Installation { manifest, log_idle: false, begun: false });
-                self.hand_to_log(member, LogTask::Barrier);
+                self.submit_to_log(member, SimLogTask::Barrier);
             }
             Output::Lost { last, acknowledged } => panic!("member {member} ends at {last} and has had {acknowledged}"),
             Output::Truncatable(index) => {
@@ -208,28 +210,28 @@ impl World {
             }
             Output::Refused(call, refusal) => {
                 let leader = self.member(member).running().core.leadership().leader;
-                self.answer(member, call, Answer::Refused { refusal, leader });
+                self.send_reply(member, call, SimReply::Refused { refusal, leader });
             }
-            Output::Readable(Reading { call, asked_at }, applied) => {
+            Output::Readable(SimRead { call, min_index }, applied) => {
                 assert!(applied <= self.member(member).store.applied().index, "a read of what is not there");
-                self.oracle.reads(asked_at, applied);
-                self.answer(member, call, Answer::Read);
+                self.oracle.check_read(min_index, applied);
+                self.send_reply(member, call, SimReply::Read);
             }
-            Output::ReadRefused(Reading { call, .. }, refusal) => {
+            Output::ReadRefused(SimRead { call, .. }, refusal) => {
                 let leader = self.member(member).running().core.leadership().leader;
-                self.answer(member, call, Answer::Refused { refusal, leader });
+                self.send_reply(member, call, SimReply::Refused { refusal, leader });
             }
         }
     }
 
-    pub(super) fn answer(&mut self, member: u64, call: Call, answer: Answer) {
+    pub(super) fn send_reply(&mut self, member: u64, call: SimCall, reply: SimReply) {
         if let Some(client) = call.client {
-            let parcel = NetworkMessage::Answer { token: call.token, answer: Box::new(answer) };
-            self.send(Place::Member(member), Place::Client(client), parcel);
+            let payload = NetworkMessage::Reply { token: call.token, reply: Box::new(reply) };
+            self.send(SimAddress::Member(member), SimAddress::Client(client), payload);
         }
     }
 
-    /// Messages to one member go together, as over one connection; so they are lost together.
+    /// Sends one batch to each member. As on a real connection, its messages are lost together.
     pub(super) fn send_messages(&mut self, member: u64, messages: Vec<Message>) {
         let progressed = self.member(member).running().progressed;
         let persisted = progressed.persisted;
@@ -237,18 +239,18 @@ impl World {
         for to in self.ids() {
             let messages: Vec<Message> = messages.iter().filter(|message| message.to == to).cloned().collect();
             if !messages.is_empty() {
-                self.tell(|_| format!("member {member} to {to}: {}", brief(&messages)));
-                let parcel = NetworkMessage::Raft { messages, persisted, truncatable };
-                self.send(Place::Member(member), Place::Member(to), parcel);
+                self.trace(|_| format!("member {member} to {to}: {}", summarize(&messages)));
+                let payload = NetworkMessage::Raft { messages, persisted, truncatable };
+                self.send(SimAddress::Member(member), SimAddress::Member(to), payload);
             }
         }
     }
 
-    /// What a leader does unasked: it removes for good what was in the trash for its time, and frees what was removed.
-    pub(super) fn duties(&mut self, member: u64) {
-        self.later(member, DUTIES, Work::Duties);
-        let place = self.member(member);
-        if place.running().installation.is_some() || !place.running().core.leadership().serving {
+    /// Runs the leader's background tasks: trash expiry, garbage collection and the deletion of replicas.
+    pub(super) fn run_background_tasks(&mut self, member: u64) {
+        self.schedule_step(member, BACKGROUND_INTERVAL, ProcessStep::Duties);
+        let node = self.member(member);
+        if node.running().installation.is_some() || !node.running().core.leadership().serving {
             return;
         }
         let view = self.member(member).store.state();
@@ -271,13 +273,13 @@ impl World {
     }
 }
 
-/// Messages in a line of the trace: kind, index, and how many entries follow it.
-fn brief(messages: &[Message]) -> String {
+/// Formats messages for one line of the trace.
+fn summarize(messages: &[Message]) -> String {
     let one = |message: &Message| {
         let Message { msg_type, term, index, commit, reject, .. } = message;
         let entries = message.entries.len();
-        let no = if *reject { ", refused" } else { "" };
-        format!("{msg_type:?} {index}+{entries} of term {term}, commit {commit}{no}")
+        let suffix = if *reject { ", refused" } else { "" };
+        format!("{msg_type:?} {index}+{entries} of term {term}, commit {commit}{suffix}")
     };
     messages.iter().map(one).collect::<Vec<_>>().join("; ")
 }
