@@ -209,7 +209,7 @@ impl Simulation {
                     Err(_) => {}
                 }
             }
-            (SimReply::Read | SimReply::Done { .. }, _) => unreachable!("answers are of the kind that was asked"),
+            (SimReply::Read | SimReply::Done { .. }, _) => unreachable!("a reply matches its request"),
         }
     }
 

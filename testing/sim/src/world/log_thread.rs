@@ -38,7 +38,7 @@ impl Simulation {
         }
         let node = &mut self.members[member as usize - 1];
         let running = node.running.as_mut().expect("alive");
-        let append = &running.log_job.as_ref().expect("it began").merged.append;
+        let append = &running.log_job.as_ref().expect("it is in progress").merged.append;
         if let Some(first) = append.entries.first() {
             self.oracle.check_written(&append.entries, node.device.term(first.index - 1));
         }
@@ -59,7 +59,7 @@ impl Simulation {
             return;
         }
         let running = self.member(member).running();
-        let merged = &mut running.log_job.as_mut().expect("it began").merged;
+        let merged = &mut running.log_job.as_mut().expect("it is in progress").merged;
         let messages = std::mem::take(&mut merged.messages);
         running.progressed.written = running.progressed.written.max(merged.number);
         self.send_messages(member, messages);
@@ -69,7 +69,7 @@ impl Simulation {
 
     fn truncate_or_finish(&mut self, member: u64) {
         let node = self.member(member);
-        let truncate = node.running().log_job.as_mut().expect("it began").truncate.take();
+        let truncate = node.running().log_job.as_mut().expect("it is in progress").truncate.take();
         if let Some((index, term)) = truncate {
             node.device.write(LogDeviceRecord::Truncate { index, term });
             let delay = self.disk_time(member);
@@ -93,7 +93,7 @@ impl Simulation {
 
     fn end_log_job(&mut self, member: u64) {
         let running = self.member(member).running();
-        let job = running.log_job.take().expect("it began");
+        let job = running.log_job.take().expect("it is in progress");
         if job.barrier
             && let Some(installation) = &mut running.installation
         {

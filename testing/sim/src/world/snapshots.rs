@@ -123,7 +123,7 @@ impl Simulation {
         let hash = node.store.state().hash();
         let formatted = node.formatted();
         let running = node.running();
-        let installation = running.installation.take().expect("it began");
+        let installation = running.installation.take().expect("it is in progress");
         assert_eq!(applied, installation.manifest.applied(), "another state was installed");
         (running.progressed.applied, running.progressed.persisted) = (applied.index, applied.index);
         running.progressed.formatted = formatted;
