@@ -2,13 +2,14 @@
 
 mod announce;
 mod changes;
-mod cut;
-mod hand_over;
+mod leadership_transfer;
 mod proposals;
 mod reading;
 mod snapshots;
 #[cfg(test)]
 mod tests;
+mod ticks;
+mod truncation;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -18,28 +19,21 @@ use raft::eraftpb::{EntryType, Message, MessageType};
 use raft::{Config, RawNode, ReadOnlyOption, Ready, SnapshotStatus, StateRole};
 use tracing::{debug, info, warn};
 
-use crate::dice;
 use crate::execute::Committed;
-use crate::lease::{ELECTION_TICKS, PAUSE_TICKS, ReadLease};
+use crate::lease::{ELECTION_TICKS, ReadLease};
 use crate::log::{LogError, LogStore};
 use crate::manifest::{AppliedState, Manifest};
 use crate::reads::PendingReads;
 use crate::storage::{Snapshots, Storage};
 use crate::write::Write;
 use crate::{Leadership, Proposal, Refusal, Status};
-use hand_over::LeadershipTransfer;
+use leadership_transfer::LeadershipTransfer;
 use proposals::PendingEntry;
 use reading::ForwardedReads;
 
 const HEARTBEAT_TICKS: usize = 2;
 /// The context that the library puts into the vote requests of a leadership transfer.
 const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
-/// The number of ticks between two attempts to truncate the log.
-const TRUNCATE_TICKS: u64 = 100;
-/// The number of ticks between two attempts to promote a learner.
-const CHANGE_TICKS: u64 = 4;
-/// The maximum number of ticks for which an idle follower sleeps.
-const IDLE_TICKS: u64 = 4;
 
 /// The configuration of one member's core.
 #[derive(Debug, Clone)]
@@ -237,11 +231,6 @@ impl<P, R> Core<P, R> {
         })
     }
 
-    /// Returns the latest time at which [`advance`](Self::advance) must be called: that of the next tick with work.
-    pub fn deadline(&self) -> Duration {
-        self.next_tick + self.settings.tick * self.idle_ticks()
-    }
-
     /// Returns whether [`advance`](Self::advance) must be called as soon as more entries are applied: a read, a change of the group or
     /// the start of a term waits for them.
     pub fn awaits_apply(&self) -> bool {
@@ -249,22 +238,6 @@ impl<P, R> Core<P, R> {
         let holds_up_leader = self.is_leader() && (!self.leadership().serving || raft.has_pending_conf());
         // The library does not campaign while it counts a change of the group as unapplied.
         holds_up_leader || self.reads.oldest_proven().is_some() || raft.raft_log.applied < self.last_change
-    }
-
-    /// Returns the number of upcoming ticks that only advance counters.
-    fn idle_ticks(&self) -> u32 {
-        let raft = &self.node.raft;
-        let waits = self.held.is_some() || self.installing.is_some() || self.reads.are_pending();
-        if self.stalled || self.active_transfer.is_some() || waits {
-            return 0;
-        }
-        let until = |every: u64| every - self.ticks % every;
-        let due = if self.is_leader() {
-            until(CHANGE_TICKS).min(HEARTBEAT_TICKS.saturating_sub(raft.heartbeat_elapsed()) as u64)
-        } else {
-            (self.election_timeout().saturating_sub(raft.election_elapsed) as u64).min(IDLE_TICKS)
-        };
-        due.min(until(TRUNCATE_TICKS)).saturating_sub(1) as u32
     }
 
     /// Moves the pending outputs to the end of `outputs`.
@@ -300,23 +273,6 @@ impl<P, R> Core<P, R> {
                 let applied = self.progress.applied;
                 self.outputs.extend(reads.into_iter().map(|ticket| Output::Readable(ticket, applied)));
             }
-        }
-    }
-
-    /// Counts the idle ticks that have elapsed. Other ticks wait for [`advance`](Self::advance), so that a queued
-    /// message from the leader is handled before an election can start.
-    fn skip_idle_ticks(&mut self, now: Duration) {
-        // Detect a pause before catching up on any tick. Leases depend on this order (see `lease`).
-        if now > self.next_tick + self.settings.tick * PAUSE_TICKS {
-            warn!(pause = ?(now - self.next_tick), "process pause detected");
-            self.next_tick = now;
-        }
-        for _ in 0..self.idle_ticks() {
-            if now < self.next_tick {
-                return;
-            }
-            self.next_tick += self.settings.tick;
-            self.count_tick();
         }
     }
 
@@ -389,41 +345,6 @@ impl<P, R> Core<P, R> {
     /// old applied index, and panics if it reads the entries after that, as it does to campaign.
     fn is_snapshot_pending(&self) -> bool {
         self.node.raft.raft_log.applied < self.node.store().truncated()
-    }
-
-    fn election_timeout(&self) -> usize {
-        match self.stalled {
-            false => dice::election_timeout(self.settings.seed, self.node.raft.term, ELECTION_TICKS),
-            true => 2 * ELECTION_TICKS - 1,
-        }
-    }
-
-    fn count_tick(&mut self) {
-        self.ticks += 1;
-        // Override the random timeout that the library draws at every role change (invariant 7). Only ticks read it.
-        let timeout = self.election_timeout();
-        self.node.raft.set_randomized_election_timeout(timeout);
-        // A single voter wins as soon as it campaigns, and the library panics if entries are not durable by then.
-        let is_sole_voter = self.node.raft.prs().is_singleton();
-        let durable = !is_sole_voter || self.progress.written >= self.last_submitted;
-        // A stalled member could not persist its own vote, so its clock stops one tick before it would campaign.
-        // Stopping earlier would make it refuse its vote to others.
-        let would_campaign = self.stalled && self.node.raft.election_elapsed + 1 >= timeout;
-        if self.is_leader() || (durable && !would_campaign && !self.is_snapshot_pending()) {
-            self.node.tick();
-        }
-    }
-
-    fn on_tick(&mut self, persisted_by: impl Fn(u64) -> u64) {
-        self.count_tick();
-        self.continue_transfer();
-        if self.ticks.is_multiple_of(CHANGE_TICKS) {
-            self.promote();
-        }
-        if self.ticks.is_multiple_of(TRUNCATE_TICKS) {
-            self.truncate(persisted_by, self.settings.truncate_entries);
-            self.watch_snapshots();
-        }
     }
 
     fn apply_progress(&mut self) {

@@ -21,18 +21,18 @@
 //!    majorities of an older one might not intersect the current ones.
 
 mod core;
-mod dice;
 mod execute;
 mod group;
 mod lease;
-mod length;
 mod log;
+mod log_size;
 mod logger;
 mod manifest;
 mod reads;
 mod storage;
 #[cfg(test)]
 mod tests;
+mod timeouts;
 mod write;
 
 use namespace::command::Request;

@@ -14,8 +14,8 @@ use raft::eraftpb::{Entry, HardState, Snapshot};
 use raft::{GetEntriesContext, RaftState, StorageError};
 
 use crate::group::Group;
-use crate::length::LogSizeEstimate;
 use crate::log::LogStore;
+use crate::log_size::LogSizeEstimate;
 use crate::manifest::Manifest;
 
 /// The size up to which durable entries are cached for slightly lagging followers, in bytes.
