@@ -15,3 +15,6 @@ mod task;
 pub(crate) use decoded_read::DecodedRead;
 pub(crate) use error::DecodeError;
 pub(crate) use task::{run_check, run_encode};
+
+#[cfg(test)]
+mod tests;

@@ -115,7 +115,8 @@ impl StripeLocator {
         Ok(layout)
     }
 
-    fn insert(&self, layout: StripeLayout, requested: Instant) -> Arc<LocatedStripe> {
+    /// Caches a layout in place of an older one of the same stripe. Its age counts from `requested`.
+    pub(crate) fn insert(&self, layout: StripeLayout, requested: Instant) -> Arc<LocatedStripe> {
         let stripe = Arc::new(LocatedStripe { layout: Arc::new(layout), requested, demoted: AtomicU32::new(0) });
         let mut cache = self.cache.lock();
         cache.retain(|cached| cached.layout.id != stripe.layout.id);
