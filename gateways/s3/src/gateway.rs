@@ -1,4 +1,4 @@
-//! A gateway's start and its end.
+//! Startup and shutdown of the gateway.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,27 +17,27 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 use types::{Code, Path};
 
-use crate::auth::access::Access;
+use crate::auth::access::S3Authorizer;
 use crate::auth::buckets::Buckets;
 use crate::auth::identity::Identities;
 use crate::auth::signature;
 use crate::http::access_log::AccessLog;
 use crate::http::exchange::RequestRecorder;
-use crate::http::lenient::Lenient;
-use crate::http::metrics::Metrics;
-use crate::http::preflight::Preflight;
-use crate::http::server::Server;
+use crate::http::lenient::LenientRoute;
+use crate::http::metrics::S3Metrics;
+use crate::http::preflight::CorsHandler;
+use crate::http::server::S3Server;
 use crate::protocol::document;
 use crate::self_check;
 use crate::service::OperationContext;
 use crate::settings::Settings;
 
-/// Everybody may make a bucket, and remove only one's own.
+/// The mode of the bucket directory. Any user can create a bucket, and the sticky bit lets only its owner remove it.
 const ROOT_MODE: u32 = 0o1777;
-/// A signed chunk is held until its signature is verified.
-const MAX_CHUNK: usize = 16 << 20;
+/// The maximum size of a signed chunk in bytes. A chunk is buffered until its signature is verified.
+const MAX_CHUNK_SIZE: usize = 16 << 20;
 
-/// Why a gateway does not start.
+/// The reason why a gateway failed to start.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(
@@ -69,78 +69,85 @@ pub struct Gateway {
     address: SocketAddr,
     certificate: Option<ServerCertificate>,
     stop: CancellationToken,
-    accepting: JoinHandle<()>,
+    server_task: JoinHandle<()>,
     client: Client,
 }
 
 impl Gateway {
-    /// Connects to the cluster and begins to serve. The client's own user is not used: a gateway speaks for the users of
-    /// its access keys, and so is the superuser's.
+    /// Connects to the cluster and starts serving. The user in `config` is ignored: the gateway connects as the
+    /// superuser, so that it can act for the user of each access key.
     #[boxed]
     pub async fn start(settings: Settings, config: client::Config) -> Result<Self, Error> {
         settings.check()?;
         let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;
-        let books = Arc::new(RequestRecorder { metrics: Metrics::new(), log: access_log(&settings)? });
+        let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: access_log(&settings)? });
         let sealing = SealingKey::load(&settings.secrets_key)?;
         let superuser = User { uid: 0, gid: 0, groups: Vec::new() };
         let host = config.host.clone();
         let client = Client::connect(client::Config { user: superuser, ..config }).await?;
-        let root = make_root(&client, &settings.root).await?;
+        let root = ensure_root(&client, &settings.root).await?;
         let identities = Identities::new(client.clone(), sealing.clone());
         let buckets = Buckets::new(client.clone());
         let region = settings.region.clone();
         let md5_etags = settings.md5_etags;
         let context = OperationContext { buckets: buckets.clone(), root, region, md5_etags };
-        let access = Access { identities: identities.clone(), buckets: buckets.clone() };
-        let lenient = Lenient(service(context.clone(), access.clone(), &settings)?.build());
+        let access = S3Authorizer { identities: identities.clone(), buckets: buckets.clone() };
+        let lenient = LenientRoute(service(context.clone(), access.clone(), &settings)?.build());
         let mut service = service(context, access, &settings)?;
         service.set_route(lenient);
         let service = service.build();
-        let preflight = Preflight { buckets, domains: domains(&settings)? };
+        let preflight = CorsHandler { buckets, domains: domains(&settings)? };
         let listener = TcpListener::bind(settings.listen)
             .await
             .map_err(|error| Error::Listen { address: settings.listen, error })?;
         let address = listener.local_addr().map_err(|error| Error::Listen { address: settings.listen, error })?;
         let stop = CancellationToken::new();
-        let server =
-            Server { service, preflight, identities, books, settings, requests: AtomicU64::new(0), started: seed() };
+        let server = S3Server {
+            service,
+            preflight,
+            identities,
+            recorder,
+            settings,
+            requests: AtomicU64::new(0),
+            id_prefix: request_id_prefix(),
+        };
         info!(%address, tls = certificate.is_some(), "S3 gateway started");
-        let accepting = tokio::spawn(server.run(listener, certificate.clone(), stop.clone()));
+        let server_task = tokio::spawn(server.run(listener, certificate.clone(), stop.clone()));
         let check = self_check::run(client.clone(), sealing, format!("the S3 gateway on {host} ({address})"));
         tokio::spawn(stop.clone().run_until_cancelled_owned(check));
-        Ok(Self { address, certificate, stop, accepting, client })
+        Ok(Self { address, certificate, stop, server_task, client })
     }
 
     pub fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// Returns the certificate that it presents, if it uses TLS.
+    /// Returns the server certificate, or `None` without TLS.
     pub fn certificate(&self) -> Option<ServerCertificate> {
         self.certificate.clone()
     }
 
-    /// Lets requests under way end, for a while, and leaves.
+    /// Stops the gateway, after waiting a limited time for requests in progress.
     pub async fn shutdown(self) {
         self.stop.cancel();
         // A panic of the task has been reported by the runtime.
-        self.accepting.await.ok();
+        self.server_task.await.ok();
         if let Err(error) = self.client.close().await {
             debug!(%error, "session did not close cleanly");
         }
     }
 }
 
-/// The directory of buckets, made at the first start of the first gateway.
-async fn make_root(client: &Client, root: &str) -> Result<Path, Error> {
-    let wrong = |problem: String| Error::Root { root: root.to_owned(), problem };
-    let path = Path::parse(root.as_bytes()).map_err(|error| wrong(error.to_string()))?;
+/// Returns the path of the bucket directory, creating the directory if it does not exist.
+async fn ensure_root(client: &Client, root: &str) -> Result<Path, Error> {
+    let invalid_root = |problem: String| Error::Root { root: root.to_owned(), problem };
+    let path = Path::parse(root.as_bytes()).map_err(|error| invalid_root(error.to_string()))?;
     if path.is_root() {
         return Ok(path);
     }
     match client.stat(&path).await {
         Ok(attributes) if attributes.is_directory() => return Ok(path),
-        Ok(_) => return Err(wrong("it is a file".to_owned())),
+        Ok(_) => return Err(invalid_root("it is a file".to_owned())),
         Err(error) if error.code() == Code::NotFound => {}
         Err(error) => return Err(error.into()),
     }
@@ -149,17 +156,17 @@ async fn make_root(client: &Client, root: &str) -> Result<Path, Error> {
     Ok(path)
 }
 
-fn service(context: OperationContext, access: Access, settings: &Settings) -> Result<S3ServiceBuilder, Error> {
+fn service(context: OperationContext, access: S3Authorizer, settings: &Settings) -> Result<S3ServiceBuilder, Error> {
     let mut config = S3Config::default();
     config.xml_max_body_size = document::MAX_LENGTH;
-    config.aws_chunked_stream_max_chunk_size = MAX_CHUNK;
-    // `Lenient` passes bodies on without reading them, and the limits of their operations apply then.
+    config.aws_chunked_stream_max_chunk_size = MAX_CHUNK_SIZE;
+    // `LenientRoute` forwards bodies unread, so the limits of their operations apply in the second pass.
     config.custom_route_max_body_size = None;
-    // Whether a length was said is looked at here.
+    // The gateway itself checks whether a length was declared.
     config.normalize_content_length = false;
-    // In URLs and forms; `signature` refuses it in headers.
+    // Needed for URLs and forms. `signature::check` rejects version 2 in headers.
     config.enable_sig_v2 = true;
-    // Set by `signature` where `Date` is signed in its place. The signature is over its value in any case.
+    // `signature::check` adds this header if the client signed `Date` instead. The signature still covers its value.
     config.unsigned_amz_header_allowlist = vec![signature::DATE.to_owned()];
     let mut builder = S3ServiceBuilder::new(context);
     builder.set_config(Arc::new(StaticConfigProvider::new(Arc::new(config))));
@@ -185,8 +192,8 @@ fn access_log(settings: &Settings) -> Result<Option<AccessLog>, Error> {
     opened.map(Some).map_err(|error| Error::AccessLog { path: path.display().to_string(), error })
 }
 
-/// Sets the request ids of one start apart from those of others.
-fn seed() -> u32 {
+/// Returns a random prefix that keeps request ids unique across restarts.
+fn request_id_prefix() -> u32 {
     let mut bytes = [0; 4];
     match getrandom::fill(&mut bytes) {
         Ok(()) => u32::from_ne_bytes(bytes),

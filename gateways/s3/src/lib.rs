@@ -1,14 +1,14 @@
 //! The S3 gateway of Ashlar: buckets and objects over HTTP, on the same inodes as files.
 //!
-//! A gateway holds no state of its own: any number of them serve one cluster, and any may die at any moment.
+//! A gateway is stateless: any number of them can serve one cluster, and each may crash at any time.
 //!
 //! Invariants, cited by tests:
-//! 1. Nothing is done before the request's signature is verified; what a request may do is decided by the namenode, on
-//!    behalf of the user that the access key belongs to, or of the bucket's owner where its policy allows it (`access`).
-//! 2. An object is seen whole or not at all; what a client leaves half-sent leaves nothing.
-//! 3. A condition is decided in the same step as the change that it guards.
-//! 4. Bytes that do not match a checksum, a digest or a length that came with them are not stored.
-//! 5. What is not supported is answered with `NotImplemented`, never with success.
+//! 1. No operation runs before the request's signature is verified. The namenode checks permissions for the user of the
+//!    access key, or for the bucket's owner if the bucket's policy allows the request (`auth::access`).
+//! 2. An object becomes visible atomically. An incomplete upload leaves nothing behind.
+//! 3. A precondition is evaluated atomically with the change that it guards.
+//! 4. A body that does not match its declared checksum, digest or length is not stored.
+//! 5. An unsupported feature fails with `NotImplemented` and is never silently ignored.
 //!
 //! The layers, from the bottom: `protocol`, `auth`, `operations` and `http`, `service`, `gateway`.
 
@@ -28,5 +28,5 @@ pub use gateway::{Error, Gateway};
 pub use http_listener::TlsSettings;
 pub use settings::Settings;
 
-/// Where buckets are unless settings say otherwise.
+/// The default directory of new buckets.
 pub const DEFAULT_ROOT: &str = "/s3";

@@ -1,4 +1,4 @@
-//! What each operation does, by what it is about.
+//! The S3 operations, grouped by resource.
 
 pub(crate) mod acl;
 pub(crate) mod attributes;

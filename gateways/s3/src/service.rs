@@ -1,5 +1,5 @@
-//! The operations as the S3 library calls them, each handed on to where it is done. What is not here answers
-//! `NotImplemented` (invariant 5).
+//! The `s3s` service, which dispatches each operation to its module. All other operations fail with `NotImplemented`
+//! (invariant 5).
 
 use client::objects::BucketSetting;
 use http::{HeaderMap, Method, StatusCode};
@@ -42,7 +42,7 @@ use s3s::dto::{
 use s3s::{S3, S3Error, S3ErrorCode, S3Request, S3Response, S3Result};
 use types::Path;
 
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::auth::buckets::Buckets;
 use crate::operations::lookup::requested_object;
 use crate::operations::unsupported::granted;
@@ -52,19 +52,19 @@ use crate::operations::{
 };
 use crate::protocol::{event_hold, xml};
 
-/// Everything that operations need.
+/// The state and settings that operations share.
 #[derive(Clone)]
 pub(crate) struct OperationContext {
     pub(crate) buckets: Buckets,
     /// The directory of new buckets.
     pub(crate) root: Path,
     pub(crate) region: String,
-    /// Whether the etag of what is put is the MD5 of its content.
+    /// Whether the etag of a new object is the MD5 of its content.
     pub(crate) md5_etags: bool,
 }
 
 /// Returns the caller that [`crate::auth::access`] has authorized for a request.
-fn caller_of<T>(request: &S3Request<T>) -> S3Result<Caller> {
+fn caller_of<T>(request: &S3Request<T>) -> S3Result<S3Caller> {
     request.extensions.get().cloned().ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
 }
 
@@ -72,13 +72,13 @@ fn caller_of<T>(request: &S3Request<T>) -> S3Result<Caller> {
 impl S3 for OperationContext {
     async fn create_bucket(&self, request: S3Request<CreateBucketInput>) -> S3Result<S3Response<CreateBucketOutput>> {
         let created = bucket::create(&caller_of(&request)?, &self.root, &self.region, &request.input).await;
-        self.buckets.forget(&request.input.bucket);
+        self.buckets.invalidate(&request.input.bucket);
         created.map(S3Response::new)
     }
 
     async fn delete_bucket(&self, request: S3Request<DeleteBucketInput>) -> S3Result<S3Response<DeleteBucketOutput>> {
         let deleted = bucket::delete(&caller_of(&request)?, &request.input).await;
-        self.buckets.forget(&request.input.bucket);
+        self.buckets.invalidate(&request.input.bucket);
         deleted?;
         Ok(S3Response::new(DeleteBucketOutput {}))
     }
@@ -168,7 +168,7 @@ impl S3 for OperationContext {
         request: S3Request<GetBucketCorsInput>,
     ) -> S3Result<S3Response<GetBucketCorsOutput>> {
         let output = settings::get_cors(&caller_of(&request)?, &self.buckets, &request.input.bucket).await?;
-        xml::answer(&output, GetBucketCorsOutput::default())
+        xml::build_response(&output, GetBucketCorsOutput::default())
     }
 
     async fn delete_bucket_cors(
@@ -181,7 +181,7 @@ impl S3 for OperationContext {
 
     async fn list_buckets(&self, request: S3Request<ListBucketsInput>) -> S3Result<S3Response<ListBucketsOutput>> {
         let caller = caller_of(&request)?;
-        xml::answer(&bucket::list(&caller, &self.region, request.input).await?, ListBucketsOutput::default())
+        xml::build_response(&bucket::list(&caller, &self.region, request.input).await?, ListBucketsOutput::default())
     }
 
     async fn put_object(&self, request: S3Request<PutObjectInput>) -> S3Result<S3Response<PutObjectOutput>> {
@@ -193,15 +193,17 @@ impl S3 for OperationContext {
 
     async fn get_object(&self, request: S3Request<GetObjectInput>) -> S3Result<S3Response<GetObjectOutput>> {
         let caller = caller_of(&request)?;
-        let output =
-            get::get(&caller, &request.input, &request.headers).await.map_err(|error| caller.absence(error))?;
+        let output = get::get(&caller, &request.input, &request.headers)
+            .await
+            .map_err(|error| caller.hide_missing_key(error))?;
         Ok(S3Response::new(output))
     }
 
     async fn head_object(&self, request: S3Request<HeadObjectInput>) -> S3Result<S3Response<HeadObjectOutput>> {
         let caller = caller_of(&request)?;
-        let output =
-            get::head(&caller, &request.input, &request.headers).await.map_err(|error| caller.absence(error))?;
+        let output = get::head(&caller, &request.input, &request.headers)
+            .await
+            .map_err(|error| caller.hide_missing_key(error))?;
         Ok(S3Response::new(output))
     }
 
@@ -214,18 +216,18 @@ impl S3 for OperationContext {
         request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
         delete::check_digest(&request.headers)?;
-        xml::answer(&delete::many(&caller_of(&request)?, request.input).await?, DeleteObjectsOutput::default())
+        xml::build_response(&delete::many(&caller_of(&request)?, request.input).await?, DeleteObjectsOutput::default())
     }
 
     async fn list_objects(&self, request: S3Request<ListObjectsInput>) -> S3Result<S3Response<ListObjectsOutput>> {
-        xml::answer(&list::v1(&caller_of(&request)?, request.input).await?, ListObjectsOutput::default())
+        xml::build_response(&list::v1(&caller_of(&request)?, request.input).await?, ListObjectsOutput::default())
     }
 
     async fn list_objects_v2(
         &self,
         request: S3Request<ListObjectsV2Input>,
     ) -> S3Result<S3Response<ListObjectsV2Output>> {
-        xml::answer(&list::v2(&caller_of(&request)?, request.input).await?, ListObjectsV2Output::default())
+        xml::build_response(&list::v2(&caller_of(&request)?, request.input).await?, ListObjectsV2Output::default())
     }
 
     async fn list_object_versions(
@@ -233,7 +235,7 @@ impl S3 for OperationContext {
         request: S3Request<ListObjectVersionsInput>,
     ) -> S3Result<S3Response<ListObjectVersionsOutput>> {
         let listing = list_versions::list(&caller_of(&request)?, request.input).await?;
-        xml::answer(&listing, ListObjectVersionsOutput::default())
+        xml::build_response(&listing, ListObjectVersionsOutput::default())
     }
 
     async fn create_multipart_upload(
@@ -242,7 +244,7 @@ impl S3 for OperationContext {
     ) -> S3Result<S3Response<CreateMultipartUploadOutput>> {
         let output = upload::create(&caller_of(&request)?, &request.input).await?;
         let bare = CreateMultipartUploadOutput { key: None, ..output.clone() };
-        xml::answer(&output, bare)
+        xml::build_response(&output, bare)
     }
 
     async fn upload_part(&self, request: S3Request<UploadPartInput>) -> S3Result<S3Response<UploadPartOutput>> {
@@ -263,7 +265,7 @@ impl S3 for OperationContext {
         let output = complete::complete(&caller_of(&request)?, request.input).await?;
         let version_id = output.version_id.clone();
         let expiration = output.expiration.clone();
-        xml::answer(&output, CompleteMultipartUploadOutput { version_id, expiration, ..Default::default() })
+        xml::build_response(&output, CompleteMultipartUploadOutput { version_id, expiration, ..Default::default() })
     }
 
     async fn abort_multipart_upload(
@@ -274,7 +276,7 @@ impl S3 for OperationContext {
     }
 
     async fn list_parts(&self, request: S3Request<ListPartsInput>) -> S3Result<S3Response<ListPartsOutput>> {
-        xml::answer(&uploads::parts(&caller_of(&request)?, request.input).await?, ListPartsOutput::default())
+        xml::build_response(&uploads::parts(&caller_of(&request)?, request.input).await?, ListPartsOutput::default())
     }
 
     async fn list_multipart_uploads(
@@ -282,7 +284,7 @@ impl S3 for OperationContext {
         request: S3Request<ListMultipartUploadsInput>,
     ) -> S3Result<S3Response<ListMultipartUploadsOutput>> {
         let caller = caller_of(&request)?;
-        xml::answer(&uploads::uploads(&caller, request.input).await?, ListMultipartUploadsOutput::default())
+        xml::build_response(&uploads::uploads(&caller, request.input).await?, ListMultipartUploadsOutput::default())
     }
 
     async fn copy_object(&self, request: S3Request<CopyObjectInput>) -> S3Result<S3Response<CopyObjectOutput>> {
@@ -295,7 +297,7 @@ impl S3 for OperationContext {
         request: S3Request<GetObjectAttributesInput>,
     ) -> S3Result<S3Response<GetObjectAttributesOutput>> {
         let caller = caller_of(&request)?;
-        let output = attributes::get(&caller, &request.input).await.map_err(|error| caller.absence(error))?;
+        let output = attributes::get(&caller, &request.input).await.map_err(|error| caller.hide_missing_key(error))?;
         Ok(S3Response::new(output))
     }
 
@@ -303,8 +305,8 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetObjectTaggingInput>,
     ) -> S3Result<S3Response<GetObjectTaggingOutput>> {
-        let output = tags::of_object(&caller_of(&request)?, requested_object!(request.input)?).await?;
-        xml::answer(&output, GetObjectTaggingOutput { tag_set: Vec::new(), ..output.clone() })
+        let output = tags::get_for_object(&caller_of(&request)?, requested_object!(request.input)?).await?;
+        xml::build_response(&output, GetObjectTaggingOutput { tag_set: Vec::new(), ..output.clone() })
     }
 
     async fn put_object_tagging(
@@ -313,7 +315,7 @@ impl S3 for OperationContext {
     ) -> S3Result<S3Response<PutObjectTaggingOutput>> {
         let name = requested_object!(request.input)?;
         let tag_set = &request.input.tagging.tag_set;
-        let version_id = tags::set_of_object(&caller_of(&request)?, name, tag_set).await?;
+        let version_id = tags::set_for_object(&caller_of(&request)?, name, tag_set).await?;
         Ok(S3Response::new(PutObjectTaggingOutput { version_id }))
     }
 
@@ -321,7 +323,7 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteObjectTaggingInput>,
     ) -> S3Result<S3Response<DeleteObjectTaggingOutput>> {
-        let version_id = tags::set_of_object(&caller_of(&request)?, requested_object!(request.input)?, &[]).await?;
+        let version_id = tags::set_for_object(&caller_of(&request)?, requested_object!(request.input)?, &[]).await?;
         Ok(S3Response::new(DeleteObjectTaggingOutput { version_id }))
     }
 
@@ -329,15 +331,15 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<GetBucketTaggingInput>,
     ) -> S3Result<S3Response<GetBucketTaggingOutput>> {
-        let tag_set = tags::of_bucket(&caller_of(&request)?, &request.input.bucket).await?;
-        xml::answer(&GetBucketTaggingOutput { tag_set }, GetBucketTaggingOutput::default())
+        let tag_set = tags::get_for_bucket(&caller_of(&request)?, &request.input.bucket).await?;
+        xml::build_response(&GetBucketTaggingOutput { tag_set }, GetBucketTaggingOutput::default())
     }
 
     async fn put_bucket_tagging(
         &self,
         request: S3Request<PutBucketTaggingInput>,
     ) -> S3Result<S3Response<PutBucketTaggingOutput>> {
-        tags::set_of_bucket(&caller_of(&request)?, &request.input.bucket, &request.input.tagging.tag_set).await?;
+        tags::set_for_bucket(&caller_of(&request)?, &request.input.bucket, &request.input.tagging.tag_set).await?;
         Ok(S3Response::new(PutBucketTaggingOutput {}))
     }
 
@@ -345,31 +347,31 @@ impl S3 for OperationContext {
         &self,
         request: S3Request<DeleteBucketTaggingInput>,
     ) -> S3Result<S3Response<DeleteBucketTaggingOutput>> {
-        tags::set_of_bucket(&caller_of(&request)?, &request.input.bucket, &[]).await?;
+        tags::set_for_bucket(&caller_of(&request)?, &request.input.bucket, &[]).await?;
         Ok(S3Response::new(DeleteBucketTaggingOutput {}))
     }
 
     async fn get_bucket_acl(&self, request: S3Request<GetBucketAclInput>) -> S3Result<S3Response<GetBucketAclOutput>> {
-        acl::of_bucket(&caller_of(&request)?, &request.input.bucket).await.map(S3Response::new)
+        acl::get_for_bucket(&caller_of(&request)?, &request.input.bucket).await.map(S3Response::new)
     }
 
     async fn get_object_acl(&self, request: S3Request<GetObjectAclInput>) -> S3Result<S3Response<GetObjectAclOutput>> {
         let caller = caller_of(&request)?;
-        let output = acl::of_object(&caller, requested_object!(request.input)?).await;
-        output.map(S3Response::new).map_err(|error| caller.absence(error))
+        let output = acl::get_for_object(&caller, requested_object!(request.input)?).await;
+        output.map(S3Response::new).map_err(|error| caller.hide_missing_key(error))
     }
 
     async fn put_bucket_acl(&self, request: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
         let input = &request.input;
         let list = (granted!(input), input.access_control_policy.as_ref());
-        acl::put_of_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, list).await?;
+        acl::put_for_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, list).await?;
         Ok(S3Response::new(PutBucketAclOutput {}))
     }
 
     async fn put_object_acl(&self, request: S3Request<PutObjectAclInput>) -> S3Result<S3Response<PutObjectAclOutput>> {
         let input = &request.input;
         let list = (granted!(input), input.access_control_policy.as_ref());
-        acl::put_of_object(&caller_of(&request)?, requested_object!(input)?, list).await?;
+        acl::put_for_object(&caller_of(&request)?, requested_object!(input)?, list).await?;
         Ok(S3Response::new(PutObjectAclOutput::default()))
     }
 
@@ -481,7 +483,7 @@ impl S3 for OperationContext {
         request: S3Request<GetBucketLifecycleConfigurationInput>,
     ) -> S3Result<S3Response<GetBucketLifecycleConfigurationOutput>> {
         let output = lifecycle::get(&caller_of(&request)?, &request.input.bucket).await?;
-        xml::answer(&output, GetBucketLifecycleConfigurationOutput::default())
+        xml::build_response(&output, GetBucketLifecycleConfigurationOutput::default())
     }
 
     async fn get_bucket_website(

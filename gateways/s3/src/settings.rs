@@ -1,4 +1,4 @@
-//! What a gateway is told.
+//! The configuration of the gateway.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -12,41 +12,42 @@ use types::ByteSize;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Any other address than loopback takes `tls` or `plain_from`.
+    /// The address to listen on. An address other than loopback requires `tls` or `plain_from`.
     pub listen: SocketAddr,
     pub tls: Option<TlsSettings>,
-    /// Clients that may do without TLS, beside those on this machine: whoever is on the way reads and changes what they send.
+    /// The networks that may use plain HTTP, in addition to this host. Their traffic can be read and modified in
+    /// transit.
     pub plain_from: Networks,
-    /// The file with the key that seals the secrets of access keys; `init` makes it.
+    /// The file with the key that encrypts the secrets of access keys. `ashlar init` creates it.
     pub secrets_key: PathBuf,
-    /// The directory that new buckets are made in.
+    /// The directory in which new buckets are created.
     pub root: String,
-    /// Names under which buckets are found as `bucket.name`; with none, only paths name buckets.
+    /// The domains for virtual-hosted addressing (`BUCKET.DOMAIN`). If empty, only path-style addressing works.
     pub domains: Vec<String>,
-    /// What `GetBucketLocation` answers.
+    /// The region that `GetBucketLocation` returns.
     pub region: String,
     /// Whether the etag of an object is the MD5 of its content, as with S3. It costs 2 s of CPU for each GiB that is put.
     pub md5_etags: bool,
-    /// A client that neither sends nor takes a byte for so long is left.
+    /// The time after which a connection without traffic is closed.
     #[serde(with = "types::duration")]
     pub idle_timeout: Duration,
-    /// The head of a request must be there by then.
+    /// The time within which the headers of a request must arrive.
     #[serde(with = "types::duration")]
     pub header_timeout: Duration,
-    /// Connections at a time; further ones wait.
+    /// The maximum number of connections. Further connections wait.
     pub connections: usize,
-    /// Connections of one address at a time; further ones are closed.
+    /// The maximum number of connections from one address. Further connections are closed.
     pub connections_per_address: usize,
-    /// Bytes in a second that the body of a request must come in with, on the average.
+    /// The minimum average rate of a request body, in bytes per second.
     pub min_body_rate: ByteSize,
-    /// What the client may take beside, for a body.
+    /// The time that a request body may take beyond what `min_body_rate` allows.
     #[serde(with = "types::duration")]
     pub body_patience: Duration,
     /// A file that gets a line for each request, in the format of Amazon's server access logs.
     pub access_log: Option<PathBuf>,
-    /// Who may read metrics without an access key, beside this machine.
+    /// The networks that may read metrics without an access key, in addition to this host.
     pub metrics_from: Networks,
-    /// Whether everybody may.
+    /// Whether every client may read metrics.
     pub public_metrics: bool,
 }
 
@@ -56,18 +57,18 @@ impl Settings {
         Limits { connections, connections_per_address, header_timeout, idle_timeout }
     }
 
-    /// Refuses what would serve nobody, or anybody.
+    /// Rejects limits of zero, and a non-loopback address without `tls` or `plain_from`.
     pub fn check(&self) -> Result<(), crate::Error> {
         if self.tls.is_none() && self.plain_from.is_empty() && !self.listen.ip().is_loopback() {
             return Err(crate::Error::NeedsTls { address: self.listen });
         }
-        for (what, is_zero) in [
+        for (name, is_zero) in [
             ("connections", self.connections == 0),
             ("connections_per_address", self.connections_per_address == 0),
             ("min_body_rate", self.min_body_rate == ByteSize::ZERO),
         ] {
             if is_zero {
-                return Err(crate::Error::Zero(what));
+                return Err(crate::Error::Zero(name));
             }
         }
         Ok(())

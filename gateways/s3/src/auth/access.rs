@@ -1,9 +1,10 @@
-//! On whose behalf a request is done: its signer's, or that of the bucket's owner where a policy allows it; or not at all.
+//! Authorization: decides whether a request runs as its signer, runs as the bucket's owner, or is denied.
 //!
-//! 1. What a policy denies is done for nobody, but that the owner can always see, change and remove the policy itself.
-//! 2. A request that nobody has signed is done only where a policy allows it.
-//! 3. Where a policy or an access control list allows a request, it is done with the rights of the bucket's owner. Else the
-//!    signer's own decide.
+//! 1. A denial in a policy applies to every user, except that the owner can always read, change and remove the policy
+//!    itself.
+//! 2. An anonymous request runs only if a policy or an ACL allows it.
+//! 3. A request that a policy or an ACL allows runs with the permissions of the bucket's owner. Any other request runs
+//!    with those of its signer.
 
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -18,11 +19,11 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Request, S3Result};
 use types::{Code, InodeId};
 
-use crate::auth::acl::{self, Readers};
-use crate::auth::buckets::{Bucket, BucketPolicy, Buckets};
-use crate::auth::identity::{Identities, Identity};
-use crate::auth::policy::{Decision, Extras, Facts, Requester, actions};
-use crate::auth::signature::Verified;
+use crate::auth::acl::{self, CannedAcl};
+use crate::auth::buckets::{BucketPolicy, Buckets, CachedBucket};
+use crate::auth::identity::{Identities, KeyIdentity};
+use crate::auth::policy::{ActionModifiers, PolicyDecision, PolicyRequester, RequestFacts, actions};
+use crate::auth::signature::VerifiedSigner;
 use crate::auth::{signature, snapshot};
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::form::FormFields;
@@ -32,43 +33,46 @@ use crate::protocol::{event_hold, tagging, version, xml};
 
 const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
 const VERSION_ID: &str = "versionId";
-/// What the owner of a bucket can do whatever its policy says: else nobody could mend one that denies everything.
-const ADMINISTRATION: [&str; 4] = ["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy", "GetBucketPolicyStatus"];
-/// What the right to read is, of an access control list.
-const READ_BUCKET: [&str; 3] = ["s3:ListBucket", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads"];
-const READ_OBJECT: [&str; 2] = ["s3:GetObject", "s3:GetObjectVersion"];
-/// Who has signed nothing, as far as mode bits are concerned.
-const NOBODY: u32 = 65534;
+/// The actions that a policy cannot deny to the bucket's owner. Otherwise a policy that denies everything could not be
+/// repaired.
+const POLICY_ADMIN_ACTIONS: [&str; 4] =
+    ["GetBucketPolicy", "PutBucketPolicy", "DeleteBucketPolicy", "GetBucketPolicyStatus"];
+/// The actions that the READ permission of a bucket's ACL grants.
+const BUCKET_READ_ACTIONS: [&str; 3] = ["s3:ListBucket", "s3:ListBucketVersions", "s3:ListBucketMultipartUploads"];
+/// The actions that the READ permission of an object's ACL grants.
+const OBJECT_READ_ACTIONS: [&str; 2] = ["s3:GetObject", "s3:GetObjectVersion"];
+/// The uid and gid under which mode bits are checked for an anonymous request.
+const ANONYMOUS_ID: u32 = 65534;
 
-/// On whose behalf an operation is done.
+/// The principal on whose behalf an authorized operation runs.
 #[derive(Debug, Clone)]
-pub(crate) struct Caller {
+pub(crate) struct S3Caller {
     pub(crate) user: User,
     pub(crate) objects: Objects,
-    /// Whether it may learn that there is nothing at a key. Who may not list the bucket may not.
-    sees_absence: bool,
-    /// The object that was looked at to decide. Another one that takes its place may be secret.
-    only: Option<InodeId>,
-    asked: Arc<AccessRequest>,
+    /// Whether the requester may learn that a key does not exist, which requires permission to list the bucket.
+    may_see_missing_keys: bool,
+    /// The object whose tags or ACL were used to authorize the request. An object that replaces it may be private.
+    authorized_inode: Option<InodeId>,
+    access: Arc<AccessRequest>,
 }
 
-/// On whose behalf the source of a copy is read.
+/// The principal on whose behalf the source of a copy is read.
 #[derive(Debug, Clone)]
-pub(crate) struct SourceReader(pub(crate) Caller);
+pub(crate) struct SourceReader(pub(crate) S3Caller);
 
-/// What decides over a request.
+/// The inputs of an authorization decision.
 #[derive(Debug, Clone)]
 struct AccessRequest {
     buckets: Buckets,
-    identity: Option<Identity>,
-    facts: Facts,
+    identity: Option<KeyIdentity>,
+    facts: RequestFacts,
 }
 
-impl Caller {
-    /// On whose behalf one of several things that a request asks for is done.
-    pub(crate) async fn to_do(&self, actions: &[String], bucket: &str, key: &str) -> S3Result<Self> {
-        let found = self.asked.buckets.find(bucket).await?;
-        AccessRequest::caller(&self.asked, &found, actions, (bucket, Some(key))).await
+impl S3Caller {
+    /// Authorizes further actions of the same request on `key`, and returns the principal that performs them.
+    pub(crate) async fn authorize(&self, actions: &[String], bucket: &str, key: &str) -> S3Result<Self> {
+        let found = self.access.buckets.find(bucket).await?;
+        AccessRequest::caller(&self.access, &found, actions, (bucket, Some(key))).await
     }
 
     /// Returns a caller whose further decisions concern a version other than the one in the request's query.
@@ -81,59 +85,59 @@ impl Caller {
 
     /// Returns whether another operation on an object would be done on behalf of the same user.
     pub(crate) async fn may_also(&self, operation: &str, bucket: &str, key: &str) -> bool {
-        let other = self.to_do(&actions(operation, Extras::default()), bucket, key).await;
+        let other = self.authorize(&actions(operation, ActionModifiers::default()), bucket, key).await;
         other.is_ok_and(|other| other.user.uid == self.user.uid)
     }
 
-    /// The same with what only the body of the request says.
-    fn with_facts(&self, add: impl FnOnce(&mut Facts)) -> Self {
-        let mut asked = (*self.asked).clone();
-        add(&mut asked.facts);
-        Self { asked: Arc::new(asked), ..self.clone() }
+    /// Returns a copy with additional facts, such as those that are known only from the request body.
+    fn with_facts(&self, add: impl FnOnce(&mut RequestFacts)) -> Self {
+        let mut access = (*self.access).clone();
+        add(&mut access.facts);
+        Self { access: Arc::new(access), ..self.clone() }
     }
 
     pub(crate) fn buckets(&self) -> &Buckets {
-        &self.asked.buckets
+        &self.access.buckets
     }
 
-    /// Refuses an object that has taken the place of the one that was decided on.
-    pub(crate) fn check_found(&self, found: &Found) -> S3Result<()> {
-        match self.only {
-            // Clients try again after this one.
+    /// Fails with `ServiceUnavailable` if the object was replaced after the request was authorized.
+    pub(crate) fn check_not_replaced(&self, found: &Found) -> S3Result<()> {
+        match self.authorized_inode {
+            // Clients retry on this error.
             Some(inode) if inode != found.attributes.inode => Err(S3Error::new(S3ErrorCode::ServiceUnavailable)),
             Some(_) | None => Ok(()),
         }
     }
 
-    /// Who may read what is about to be stored, as the request wants it.
-    pub(crate) async fn readers(&self, bucket: &str, wanted: acl::Wanted<'_>) -> S3Result<Readers> {
-        if wanted == acl::Wanted::default() {
-            return Ok(Readers::Owner);
+    /// Validates the ACL requested for a new object against the bucket's settings, and returns it.
+    pub(crate) async fn check_acl(&self, bucket: &str, requested: acl::RequestedAcl<'_>) -> S3Result<CannedAcl> {
+        if requested == acl::RequestedAcl::default() {
+            return Ok(CannedAcl::Owner);
         }
-        let bucket = self.asked.buckets.find(bucket).await?;
-        let readers = wanted.check(bucket.ownership)?;
-        bucket.check_list(readers)?;
+        let bucket = self.access.buckets.find(bucket).await?;
+        let readers = requested.check(bucket.ownership)?;
+        bucket.check_acl_allowed(readers)?;
         Ok(readers)
     }
 
-    /// Gives what was stored its access control list. Until then it is the owner's alone.
-    pub(crate) async fn let_read(&self, readers: Readers, stored: InodeId) -> S3Result<()> {
+    /// Sets the ACL of a newly stored object, which is private until then.
+    pub(crate) async fn set_new_acl(&self, readers: CannedAcl, stored: InodeId) -> S3Result<()> {
         match readers {
-            Readers::Owner => Ok(()),
-            Readers::Users | Readers::Everybody => {
-                readers.store(&self.asked.buckets.superuser().objects(), stored).await
+            CannedAcl::Owner => Ok(()),
+            CannedAcl::Users | CannedAcl::Everybody => {
+                readers.store(&self.access.buckets.superuser().objects(), stored).await
             }
         }
     }
 
     pub(crate) fn is_anonymous(&self) -> bool {
-        self.asked.identity.is_none()
+        self.access.identity.is_none()
     }
 
-    /// The answer for a key where nothing is, which says so only to those who may know.
-    pub(crate) fn absence(&self, error: S3Error) -> S3Error {
+    /// Replaces `NoSuchKey` and `NoSuchVersion` with `AccessDenied` if the requester may not list the bucket.
+    pub(crate) fn hide_missing_key(&self, error: S3Error) -> S3Error {
         match error.code() {
-            S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchVersion if !self.sees_absence => {
+            S3ErrorCode::NoSuchKey | S3ErrorCode::NoSuchVersion if !self.may_see_missing_keys => {
                 S3Error::new(S3ErrorCode::AccessDenied)
             }
             _ => error,
@@ -142,81 +146,84 @@ impl Caller {
 }
 
 impl AccessRequest {
-    fn requester(&self) -> Requester {
-        self.identity.as_ref().map_or(Requester::Anonymous, |identity| Requester::User(identity.user.uid))
+    fn requester(&self) -> PolicyRequester {
+        self.identity.as_ref().map_or(PolicyRequester::Anonymous, |identity| PolicyRequester::User(identity.user.uid))
     }
 
-    fn is_owner(&self, bucket: &Bucket) -> bool {
+    fn is_owner(&self, bucket: &CachedBucket) -> bool {
         self.identity.as_ref().is_some_and(|identity| [0, bucket.owner.uid].contains(&identity.user.uid))
     }
 
-    /// The signer, and nobody else.
-    fn signer(asked: &Arc<Self>) -> S3Result<Caller> {
-        let identity = asked.identity.clone().ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
-        let Identity { user, objects, .. } = identity;
-        Ok(Caller { user, objects, sees_absence: true, only: None, asked: Arc::clone(asked) })
+    /// Returns a caller with the signer's own permissions. Fails with `AccessDenied` for an anonymous request.
+    fn signer(access: &Arc<Self>) -> S3Result<S3Caller> {
+        let identity = access.identity.clone().ok_or_else(|| S3Error::new(S3ErrorCode::AccessDenied))?;
+        let KeyIdentity { user, objects, .. } = identity;
+        Ok(S3Caller { user, objects, may_see_missing_keys: true, authorized_inode: None, access: Arc::clone(access) })
     }
 
+    /// Evaluates the bucket's policy and then its ACLs, and returns the principal that performs `actions`.
     async fn caller(
-        asked: &Arc<Self>,
-        bucket: &Bucket,
+        access: &Arc<Self>,
+        bucket: &CachedBucket,
         actions: &[String],
         (name, key): (&str, Option<&str>),
-    ) -> S3Result<Caller> {
+    ) -> S3Result<S3Caller> {
         let resource = key.map_or_else(|| name.to_owned(), |key| format!("{name}/{key}"));
-        let is_owner = asked.is_owner(bucket);
+        let is_owner = access.is_owner(bucket);
         let needs_tags = matches!(&bucket.policy, BucketPolicy::Known { policy, .. } if policy.needs_tags());
-        let reads = actions.iter().all(|action| READ_OBJECT.contains(&action.as_str()));
+        let reads = actions.iter().all(|action| OBJECT_READ_ACTIONS.contains(&action.as_str()));
         let object = match key {
-            Some(key) if needs_tags || (reads && !is_owner && bucket.has_lists()) => asked.look(name, key).await?,
+            Some(key) if needs_tags || (reads && !is_owner && bucket.acls_enabled()) => {
+                access.find_object(name, key).await?
+            }
             Some(_) | None => None,
         };
         let tags = object.as_ref().map(|found| tagging::pairs(&String::from_utf8_lossy(&found.tags)));
-        // As for S3, they do not decide over what replaces or removes the object.
+        // As in S3, existing tags are ignored for actions that replace or delete the object.
         let changes = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
         let tags = tags.filter(|_| !actions.iter().any(|action| changes.contains(&action.as_str())));
-        let facts = Facts { tags: tags.unwrap_or_default(), ..asked.facts.clone() };
+        let facts = RequestFacts { tags: tags.unwrap_or_default(), ..access.facts.clone() };
         let object = object.map(|found| found.attributes.inode);
-        let decision = asked.decide(bucket, actions, &resource, &facts);
-        if decision == Decision::Denied {
+        let decision = access.decide(bucket, actions, &resource, &facts);
+        if decision == PolicyDecision::Denied {
             return Err(S3Error::new(S3ErrorCode::AccessDenied));
         }
-        snapshot::check_writable(&asked.buckets, bucket, actions, key.unwrap_or_default()).await?;
+        snapshot::check_writable(&access.buckets, bucket, actions, key.unwrap_or_default()).await?;
         if is_owner {
-            return Ok(Caller { only: object, ..Self::signer(asked)? });
+            return Ok(S3Caller { authorized_inode: object, ..Self::signer(access)? });
         }
         let listing = ["s3:ListBucket".to_owned()];
-        let mut is_allowed = decision == Decision::Allowed && !bucket.is_restricted();
+        let mut is_allowed = decision == PolicyDecision::Allowed && !bucket.is_restricted();
         if !is_allowed && key.is_none() {
-            is_allowed = asked.may_list(bucket, actions);
-        } else if let Some(object) = object.filter(|_| !is_allowed && reads && bucket.has_lists()) {
-            let readers = Readers::load(&asked.buckets.superuser().objects(), object).await?;
-            is_allowed = readers.include(asked.identity.is_some());
-        } else if !is_allowed && reads && asked.may_list(bucket, &listing) {
-            // Whoever may list the bucket may know that nothing is there.
+            is_allowed = access.may_list(bucket, actions);
+        } else if let Some(object) = object.filter(|_| !is_allowed && reads && bucket.acls_enabled()) {
+            let readers = CannedAcl::load(&access.buckets.superuser().objects(), object).await?;
+            is_allowed = readers.allows_read(access.identity.is_some());
+        } else if !is_allowed && reads && access.may_list(bucket, &listing) {
+            // A requester who may list the bucket may learn that the key does not exist.
             return Err(S3Error::new(S3ErrorCode::NoSuchKey));
         }
         if !is_allowed {
-            return Ok(Caller { only: object, ..Self::signer(asked)? });
+            return Ok(S3Caller { authorized_inode: object, ..Self::signer(access)? });
         }
-        // As for S3, the key counts as the prefix of a listing that would show it.
+        // As in S3, the permission to list is evaluated with the key as the prefix.
         let prefix = key.map(|key| ("prefix".to_owned(), key.to_owned()));
-        let facts = Facts { query: prefix.into_iter().collect(), ..facts };
-        let sees_absence = match asked.decide(bucket, &listing, name, &facts) {
-            Decision::Allowed => true,
-            Decision::Denied => false,
-            Decision::Unsaid => asked.may_list(bucket, &listing),
+        let facts = RequestFacts { query: prefix.into_iter().collect(), ..facts };
+        let may_see_missing_keys = match access.decide(bucket, &listing, name, &facts) {
+            PolicyDecision::Allowed => true,
+            PolicyDecision::Denied => false,
+            PolicyDecision::NoMatch => access.may_list(bucket, &listing),
         };
         let user = bucket.owner.clone();
         let objects = bucket.objects.clone();
-        let asked = Arc::clone(asked);
-        Ok(Caller { user, objects, sees_absence, only: object, asked })
+        let access = Arc::clone(access);
+        Ok(S3Caller { user, objects, may_see_missing_keys, authorized_inode: object, access })
     }
 
-    /// The object whose tags or whose access control list decide.
-    async fn look(&self, bucket: &str, key: &str) -> S3Result<Option<Found>> {
-        let named = self.facts.query.iter().find(|(name, _)| name == VERSION_ID);
-        let Ok(version) = version::parse(named.map(|(_, version)| version.as_str())) else { return Ok(None) };
+    /// Looks up the object whose tags or ACL the decision needs. Returns `None` if it does not exist.
+    async fn find_object(&self, bucket: &str, key: &str) -> S3Result<Option<Found>> {
+        let parameter = self.facts.query.iter().find(|(name, _)| name == VERSION_ID);
+        let Ok(version) = version::parse(parameter.map(|(_, version)| version.as_str())) else { return Ok(None) };
         match self.buckets.superuser().objects().head_version(bucket, key.as_bytes(), version, false).await {
             Ok(found) => Ok(found.value),
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => Ok(None),
@@ -224,34 +231,41 @@ impl AccessRequest {
         }
     }
 
-    /// Whether the access control list of the bucket lets the requester do this.
-    fn may_list(&self, bucket: &Bucket, actions: &[String]) -> bool {
-        let lists = actions.iter().all(|action| READ_BUCKET.contains(&action.as_str()));
-        lists && bucket.has_lists() && bucket.readers.include(self.identity.is_some())
+    /// Returns whether the bucket's ACL grants all of `actions` to the requester.
+    fn may_list(&self, bucket: &CachedBucket, actions: &[String]) -> bool {
+        let lists = actions.iter().all(|action| BUCKET_READ_ACTIONS.contains(&action.as_str()));
+        lists && bucket.acls_enabled() && bucket.readers.allows_read(self.identity.is_some())
     }
 
-    fn decide(&self, bucket: &Bucket, actions: &[String], resource: &str, facts: &Facts) -> Decision {
-        let administers = |action: &String| ADMINISTRATION.iter().any(|name| action.strip_prefix("s3:") == Some(name));
-        if self.is_owner(bucket) && actions.iter().all(administers) {
-            return Decision::Unsaid;
+    fn decide(
+        &self,
+        bucket: &CachedBucket,
+        actions: &[String],
+        resource: &str,
+        facts: &RequestFacts,
+    ) -> PolicyDecision {
+        let is_policy_admin =
+            |action: &String| POLICY_ADMIN_ACTIONS.iter().any(|name| action.strip_prefix("s3:") == Some(name));
+        if self.is_owner(bucket) && actions.iter().all(is_policy_admin) {
+            return PolicyDecision::NoMatch;
         }
         match &bucket.policy {
-            BucketPolicy::Absent => Decision::Unsaid,
+            BucketPolicy::Absent => PolicyDecision::NoMatch,
             BucketPolicy::Known { policy, .. } => snapshot::decide(policy, self.requester(), actions, resource, facts),
-            BucketPolicy::Unreadable => Decision::Denied,
+            BucketPolicy::Unreadable => PolicyDecision::Denied,
         }
     }
 }
 
-/// Decides over each request before anything is done.
+/// Authorizes each request before its operation runs.
 #[derive(Debug, Clone)]
-pub(crate) struct Access {
+pub(crate) struct S3Authorizer {
     pub(crate) identities: Identities,
     pub(crate) buckets: Buckets,
 }
 
 #[async_trait::async_trait]
-impl S3Access for Access {
+impl S3Access for S3Authorizer {
     async fn check(&self, context: &mut S3AccessContext<'_>) -> S3Result<()> {
         let caller = self.caller(context).await?;
         event_hold::refuse(context.headers().keys().any(|name| event_hold::is_field(name.as_str())))?;
@@ -275,8 +289,8 @@ impl S3Access for Access {
         Ok(())
     }
 
-    /// A form says its key in a field. What the one who signed it lets others put is in a policy of its own, which the library
-    /// has held the form against.
+    /// Authorizes a form upload, whose key is in a form field. `s3s` has already checked the form against its signed
+    /// POST policy.
     async fn post_object(&self, request: &mut S3Request<PostObjectInput>) -> S3Result<()> {
         let fields: FormFields = request.extensions.remove().unwrap_or_default();
         event_hold::refuse(fields.has_event_hold)?;
@@ -290,7 +304,13 @@ impl S3Access for Access {
         }
         let retention = request.input.object_lock_mode.is_some();
         let legal_hold = request.input.object_lock_legal_hold_status.is_some();
-        let extras = Extras { tags: tagging.is_some(), acl: acl.is_some(), retention, legal_hold, ..Extras::default() };
+        let modifiers = ActionModifiers {
+            tags: tagging.is_some(),
+            acl: acl.is_some(),
+            retention,
+            legal_hold,
+            ..ActionModifiers::default()
+        };
         let tags = tagging::new_tags(tagging.as_deref())?;
         let caller = caller_of(request)?.with_facts(|facts| {
             facts.new_tags = tags;
@@ -302,43 +322,45 @@ impl S3Access for Access {
                 None => {}
             }
         });
-        let caller = caller.to_do(&actions("PutObject", extras), bucket, key).await?;
-        if let Some(findings) = request.extensions.get::<RequestDetails>() {
-            findings.known().key = Some(key.clone());
+        let caller = caller.authorize(&actions("PutObject", modifiers), bucket, key).await?;
+        if let Some(details) = request.extensions.get::<RequestDetails>() {
+            details.lock().key = Some(key.clone());
         }
         request.extensions.insert(caller);
         Ok(())
     }
 
-    /// Which tags there will be stands in the document.
+    /// Authorizes the request with the new tags, which are in its body.
     async fn put_object_tagging(&self, request: &mut S3Request<PutObjectTaggingInput>) -> S3Result<()> {
         let PutObjectTaggingInput { bucket, key, tagging, version_id, .. } = &request.input;
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
         let tags = tagging.tag_set.iter().map(|tag| (text(&tag.key), text(&tag.value)));
         let version = version_id.as_ref().is_some_and(|version| !version.is_empty());
-        let actions = actions("PutObjectTagging", Extras { version, ..Extras::default() });
+        let actions = actions("PutObjectTagging", ActionModifiers { version, ..ActionModifiers::default() });
         let caller = caller_of(request)?.with_facts(|facts| facts.new_tags = tags.collect());
-        let caller = caller.to_do(&actions, bucket, key).await?;
+        let caller = caller.authorize(&actions, bucket, key).await?;
         request.extensions.insert(caller);
         Ok(())
     }
 
-    /// What is renamed is gone from where it was.
+    /// Requires permission to read and delete the source, because a rename removes it.
     async fn rename_object(&self, request: &mut S3Request<RenameObjectInput>) -> S3Result<()> {
         let caller = caller_of(request)?;
         let RenameObjectInput { bucket, rename_source, .. } = &request.input;
         let source = key::rename_source(bucket, rename_source)?;
-        let taken = [actions("GetObject", Extras::default()), actions("DeleteObject", Extras::default())].concat();
-        same_user(caller, &caller.for_version(None).to_do(&taken, bucket, &source).await?)
+        let source_actions =
+            [actions("GetObject", ActionModifiers::default()), actions("DeleteObject", ActionModifiers::default())]
+                .concat();
+        require_same_user(caller, &caller.for_version(None).authorize(&source_actions, bucket, &source).await?)
     }
 }
 
-fn caller_of<T>(request: &S3Request<T>) -> S3Result<&Caller> {
+fn caller_of<T>(request: &S3Request<T>) -> S3Result<&S3Caller> {
     request.extensions.get().ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
 }
 
-/// What is renamed in one step is so on behalf of one user.
-fn same_user(one: &Caller, other: &Caller) -> S3Result<()> {
+/// Fails unless both callers are the same user. A rename is one operation and so has one principal.
+fn require_same_user(one: &S3Caller, other: &S3Caller) -> S3Result<()> {
     if one.user.uid == other.user.uid {
         Ok(())
     } else {
@@ -346,7 +368,7 @@ fn same_user(one: &Caller, other: &Caller) -> S3Result<()> {
     }
 }
 
-/// The source of a copy is read with the right to read it, not with the right to write the copy.
+/// Authorizes reading the source of a copy, independently of the permission to write the destination.
 async fn source_reader<T>(
     request: &S3Request<T>,
     source: &CopySource,
@@ -359,65 +381,68 @@ async fn source_reader<T>(
         CopySource::Outpost { .. } => return Err(not_implemented("an outpost")),
     };
     if let Some(expected) = expected {
-        check_owner(&*caller.asked.buckets.find(bucket).await?, expected)?;
+        check_owner(&*caller.access.buckets.find(bucket).await?, expected)?;
     }
     let version = version.as_deref().filter(|version| !version.is_empty());
-    let extras = Extras { version: version.is_some(), ..Extras::default() };
-    caller.for_version(version).to_do(&actions("GetObject", extras), bucket, key).await.map(SourceReader)
+    let modifiers = ActionModifiers { version: version.is_some(), ..ActionModifiers::default() };
+    caller.for_version(version).authorize(&actions("GetObject", modifiers), bucket, key).await.map(SourceReader)
 }
 
-fn check_owner(bucket: &Bucket, expected: &str) -> S3Result<()> {
+fn check_owner(bucket: &CachedBucket, expected: &str) -> S3Result<()> {
     if expected.parse() == Ok(bucket.owner.uid) { Ok(()) } else { Err(S3Error::new(S3ErrorCode::AccessDenied)) }
 }
 
-impl Access {
-    async fn caller(&self, context: &mut S3AccessContext<'_>) -> S3Result<Caller> {
-        let verified = context.extensions_mut().get::<Verified>().and_then(|verified| verified.access_key.clone());
+impl S3Authorizer {
+    async fn caller(&self, context: &mut S3AccessContext<'_>) -> S3Result<S3Caller> {
+        let verified =
+            context.extensions_mut().get::<VerifiedSigner>().and_then(|verified| verified.access_key.clone());
         let access_key = context.credentials().map(|credentials| credentials.access_key.clone()).or(verified);
         let identity = match access_key {
             Some(access_key) => Some(self.identities.find(&access_key).await?),
             None => None,
         };
         let peer = context.extensions_mut().get::<Peer>().copied();
-        let findings = context.extensions_mut().get::<RequestDetails>().cloned().unwrap_or_default();
-        findings.found(context.s3_op().name(), identity.as_ref().map(|identity| identity.user.uid), context.s3_path());
+        let details = context.extensions_mut().get::<RequestDetails>().cloned().unwrap_or_default();
+        details.record(context.s3_op().name(), identity.as_ref().map(|identity| identity.user.uid), context.s3_path());
         let mut facts = facts(context, peer.ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))?);
         facts.user = identity.as_ref().and_then(|identity| identity.name.clone());
         if identity.is_some() {
-            let verified = context.extensions_mut().get::<Verified>().and_then(|verified| verified.signature.clone());
-            let seen = || signature::signature(context.headers(), context.uri(), facts.now);
-            facts.signature = Some(verified.unwrap_or_else(seen));
+            let verified =
+                context.extensions_mut().get::<VerifiedSigner>().and_then(|verified| verified.signature.clone());
+            let from_request = || signature::signature(context.headers(), context.uri(), facts.now);
+            facts.signature = Some(verified.unwrap_or_else(from_request));
         }
-        let asked = Arc::new(AccessRequest { buckets: self.buckets.clone(), identity, facts });
+        let access = Arc::new(AccessRequest { buckets: self.buckets.clone(), identity, facts });
         let operation = context.s3_op().name();
         let (name, key) = match (operation, context.s3_path().get_bucket_name()) {
-            ("CreateBucket", _) | (_, None) => return AccessRequest::signer(&asked),
+            ("CreateBucket", _) | (_, None) => return AccessRequest::signer(&access),
             (_, Some(name)) => (name, context.s3_path().get_object_key()),
         };
         let bucket = self.buckets.find(name).await?;
-        findings.known().owner = Some(bucket.owner.uid);
+        details.lock().owner = Some(bucket.owner.uid);
         if let Some(expected) = context.headers().get(EXPECTED_OWNER) {
             check_owner(&bucket, &String::from_utf8_lossy(expected.as_bytes()))?;
         }
         if matches!(operation, "DeleteObjects" | "PutObjectTagging") && matches!(bucket.policy, BucketPolicy::Absent) {
             // Only a policy could admit a request without a signature.
-            return AccessRequest::signer(&asked);
+            return AccessRequest::signer(&access);
         }
         if matches!(operation, "DeleteObjects" | "PostObject" | "PutObjectTagging") {
-            // What decides stands in the body, and is looked at once that is read.
-            return AccessRequest::signer(&asked).or_else(|_| {
-                let user = User { uid: NOBODY, gid: NOBODY, groups: Vec::new() };
+            // The decision depends on the body, so it is deferred until the body has been read.
+            return AccessRequest::signer(&access).or_else(|_| {
+                let user = User { uid: ANONYMOUS_ID, gid: ANONYMOUS_ID, groups: Vec::new() };
                 let objects = self.buckets.objects_of(user.clone());
-                Ok(Caller { user, objects, sees_absence: false, only: None, asked })
+                Ok(S3Caller { user, objects, may_see_missing_keys: false, authorized_inode: None, access })
             });
         }
-        AccessRequest::caller(&asked, &bucket, &actions(operation, extras(context, &asked.facts)), (name, key)).await
+        AccessRequest::caller(&access, &bucket, &actions(operation, modifiers(context, &access.facts)), (name, key))
+            .await
     }
 }
 
-fn extras(context: &S3AccessContext<'_>, facts: &Facts) -> Extras {
+fn modifiers(context: &S3AccessContext<'_>, facts: &RequestFacts) -> ActionModifiers {
     let grants = |name: &str| name == "x-amz-acl" || name.starts_with("x-amz-grant-");
-    Extras {
+    ActionModifiers {
         version: facts.query.iter().any(|(name, value)| name == VERSION_ID && !value.is_empty()),
         tags: context.headers().get("x-amz-tagging").is_some_and(|value| !value.is_empty()),
         acl: context.headers().keys().any(|name| grants(name.as_str())),
@@ -431,13 +456,13 @@ fn extras(context: &S3AccessContext<'_>, facts: &Facts) -> Extras {
     }
 }
 
-fn facts(context: &S3AccessContext<'_>, peer: Peer) -> Facts {
+fn facts(context: &S3AccessContext<'_>, peer: Peer) -> RequestFacts {
     let query = context.uri().query().unwrap_or_default().as_bytes();
     let query = form_urlencoded::parse(query).into_owned().collect();
-    let asked_about = |name: &str| {
+    let is_condition_header = |name: &str| {
         name.starts_with("x-amz-") || matches!(name, "referer" | "user-agent" | "if-match" | "if-none-match")
     };
-    let names = context.headers().keys().filter(|name| asked_about(name.as_str()));
+    let names = context.headers().keys().filter(|name| is_condition_header(name.as_str()));
     let header = |name: &http::HeaderName| {
         let values = context.headers().get_all(name).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
         (name.as_str().to_owned(), values.collect::<Vec<_>>().join(","))
@@ -445,7 +470,7 @@ fn facts(context: &S3AccessContext<'_>, peer: Peer) -> Facts {
     let headers: Vec<_> = names.map(header).collect();
     let tags = headers.iter().find(|(name, _)| name == "x-amz-tagging");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    Facts {
+    RequestFacts {
         source: Some(peer.address.ip()),
         tls: peer.tls.map(|tls| tls.version.trim_start_matches("TLSv").parse().unwrap_or(f64::NAN)),
         query,
@@ -457,6 +482,6 @@ fn facts(context: &S3AccessContext<'_>, peer: Peer) -> Facts {
             _ => None,
         },
         now: now.as_secs_f64(),
-        ..Facts::default()
+        ..RequestFacts::default()
     }
 }

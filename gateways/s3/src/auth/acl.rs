@@ -1,5 +1,6 @@
-//! Access control lists: the canned ones that let everybody, or every user, read a bucket's list or an object. They count only in
-//! buckets whose ownership controls enable them, as for S3, where that is not so at the beginning.
+//! Access control lists (ACLs). Only the canned ACLs that grant read access to everyone or to all users are supported.
+//!
+//! As in S3, ACLs apply only in buckets whose ownership controls enable them, and are disabled by default.
 
 use client::objects::Objects;
 use s3s::dto::{AccessControlPolicy, Grant, Grantee, ObjectOwnership, Permission, Type};
@@ -9,25 +10,26 @@ use types::InodeId;
 use crate::protocol::dto::owner;
 use crate::protocol::failure;
 
-/// Attributes of the directory of a bucket, or of an object. Only gateways see them.
-const READERS: &[u8] = b"trusted.s3.acl";
-const OWNERSHIP: &[u8] = b"trusted.s3.ownership";
+/// The extended attribute that stores the ACL of a bucket or an object. Only gateways can read it.
+const ACL_XATTR: &[u8] = b"trusted.s3.acl";
+/// The extended attribute that stores the ownership controls of a bucket.
+const OWNERSHIP_XATTR: &[u8] = b"trusted.s3.ownership";
 
 const ALL_USERS: &str = "http://acs.amazonaws.com/groups/global/AllUsers";
 const AUTHENTICATED_USERS: &str = "http://acs.amazonaws.com/groups/global/AuthenticatedUsers";
 
-/// Who may read because of a list.
+/// A supported ACL, named after the group that it allows to read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Readers {
+pub(crate) enum CannedAcl {
     Owner,
-    /// Whoever has signed.
+    /// All authenticated users.
     Users,
     Everybody,
 }
 
-impl Readers {
-    /// As `x-amz-acl` names it; none for a list that is not supported.
-    pub(crate) fn of_canned(name: &str) -> Option<Self> {
+impl CannedAcl {
+    /// Parses a value of `x-amz-acl`. Returns `None` for an unsupported ACL.
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name {
             "private" | "bucket-owner-full-control" => Some(Self::Owner),
             "authenticated-read" => Some(Self::Users),
@@ -52,7 +54,7 @@ impl Readers {
         }
     }
 
-    pub(crate) const fn include(self, is_user: bool) -> bool {
+    pub(crate) const fn allows_read(self, is_user: bool) -> bool {
         match self {
             Self::Owner => false,
             Self::Users => is_user,
@@ -60,7 +62,7 @@ impl Readers {
         }
     }
 
-    /// The whole list: the owner may do everything.
+    /// Returns the grants of this ACL, beginning with full control for the owner `uid`.
     pub(crate) fn grants(self, uid: u32) -> Vec<Grant> {
         let user = owner(uid);
         let grantee = Grantee {
@@ -84,8 +86,8 @@ impl Readers {
         std::iter::once(all).chain(group).collect()
     }
 
-    /// Reads a list that grants what a canned one does.
-    pub(crate) fn of_policy(policy: &AccessControlPolicy, uid: u32) -> Option<Self> {
+    /// Returns the canned ACL that has exactly the grants of `policy`, or `None` if there is none.
+    pub(crate) fn from_policy(policy: &AccessControlPolicy, uid: u32) -> Option<Self> {
         let granted = policy.grants.as_deref()?;
         let same = |one: &Grant, other: &Grant| {
             let grantee = |grant: &Grant| grant.grantee.clone().map(|grantee| (grantee.id, grantee.uri));
@@ -97,33 +99,33 @@ impl Readers {
         })
     }
 
-    /// Those of an inode; `objects` are the superuser's.
+    /// Loads the ACL of an inode. `objects` must act as the superuser.
     pub(crate) async fn load(objects: &Objects, inode: InodeId) -> S3Result<Self> {
-        let kept = objects.attribute(inode, READERS).await.map_err(failure::of)?;
-        // What does not read lets nobody in.
-        Ok(kept.and_then(|name| Self::of_canned(str::from_utf8(&name).ok()?)).unwrap_or(Self::Owner))
+        let stored = objects.attribute(inode, ACL_XATTR).await.map_err(failure::of)?;
+        // An unparsable value is treated as private.
+        Ok(stored.and_then(|name| Self::from_name(str::from_utf8(&name).ok()?)).unwrap_or(Self::Owner))
     }
 
     pub(crate) async fn store(self, objects: &Objects, inode: InodeId) -> S3Result<()> {
         let value = (self != Self::Owner).then(|| self.canned().as_bytes());
-        objects.set_attribute(inode, READERS, value).await.map_err(failure::of)
+        objects.set_attribute(inode, ACL_XATTR, value).await.map_err(failure::of)
     }
 }
 
-/// Whether lists count in a bucket.
+/// The object ownership setting of a bucket, which determines whether ACLs apply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) enum Ownership {
-    /// They do not. So it is until something else is said.
+pub(crate) enum OwnershipMode {
+    /// ACLs are disabled.
     #[default]
     Enforced,
     Preferred,
     Writer,
-    /// The controls were removed: lists count.
+    /// The ownership controls were deleted, which enables ACLs.
     Removed,
 }
 
-impl Ownership {
-    pub(crate) fn of_name(name: &str) -> Option<Self> {
+impl OwnershipMode {
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
         match name {
             ObjectOwnership::BUCKET_OWNER_ENFORCED => Some(Self::Enforced),
             ObjectOwnership::BUCKET_OWNER_PREFERRED => Some(Self::Preferred),
@@ -132,7 +134,7 @@ impl Ownership {
         }
     }
 
-    /// None if the bucket has no controls.
+    /// Returns the S3 name of the setting, or `None` if the bucket has no ownership controls.
     pub(crate) const fn name(self) -> Option<&'static str> {
         match self {
             Self::Enforced => Some(ObjectOwnership::BUCKET_OWNER_ENFORCED),
@@ -143,35 +145,35 @@ impl Ownership {
     }
 
     pub(crate) async fn load(objects: &Objects, bucket: InodeId) -> S3Result<Self> {
-        let kept = objects.attribute(bucket, OWNERSHIP).await.map_err(failure::of)?;
-        Ok(match kept.as_deref() {
+        let stored = objects.attribute(bucket, OWNERSHIP_XATTR).await.map_err(failure::of)?;
+        Ok(match stored.as_deref() {
             Some(b"") => Self::Removed,
-            Some(name) => str::from_utf8(name).ok().and_then(Self::of_name).unwrap_or_default(),
+            Some(name) => str::from_utf8(name).ok().and_then(Self::from_name).unwrap_or_default(),
             None => Self::default(),
         })
     }
 
     pub(crate) async fn store(self, objects: &Objects, bucket: InodeId) -> S3Result<()> {
         let value = (self != Self::Enforced).then(|| self.name().unwrap_or_default().as_bytes());
-        objects.set_attribute(bucket, OWNERSHIP, value).await.map_err(failure::of)
+        objects.set_attribute(bucket, OWNERSHIP_XATTR, value).await.map_err(failure::of)
     }
 }
 
-/// What a request wants to be granted.
+/// The ACL that the headers of a request specify.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct RequestedAcl<'a> {
     pub(crate) canned: Option<&'a str>,
-    /// Something by `x-amz-grant-...`.
+    /// Whether the request has an `x-amz-grant-*` header.
     pub(crate) granted: bool,
 }
 
-impl Wanted<'_> {
-    /// Refuses lists where they do not count, but for those that say what holds anyway.
-    pub(crate) fn check(self, ownership: Ownership) -> S3Result<Readers> {
-        let readers = self.canned.map_or(Some(Readers::Owner), Readers::of_canned).filter(|_| !self.granted);
+impl RequestedAcl<'_> {
+    /// Returns the requested ACL. Fails if it is unsupported, or if it is not private and the bucket has ACLs disabled.
+    pub(crate) fn check(self, ownership: OwnershipMode) -> S3Result<CannedAcl> {
+        let readers = self.canned.map_or(Some(CannedAcl::Owner), CannedAcl::from_name).filter(|_| !self.granted);
         match (readers, ownership) {
-            (Some(Readers::Owner), _) => Ok(Readers::Owner),
-            (_, Ownership::Enforced) => Err(S3Error::new(S3ErrorCode::AccessControlListNotSupported)),
+            (Some(CannedAcl::Owner), _) => Ok(CannedAcl::Owner),
+            (_, OwnershipMode::Enforced) => Err(S3Error::new(S3ErrorCode::AccessControlListNotSupported)),
             (Some(readers), _) => Ok(readers),
             (None, _) => Err(failure::not_implemented("this access control list")),
         }
@@ -183,31 +185,38 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_list_is_one_of_the_canned_ones_or_refused() {
+    fn only_grants_of_canned_acls_are_accepted() {
         let policy = |grants| AccessControlPolicy { grants: Some(grants), owner: Some(owner(7)) };
-        for readers in [Readers::Owner, Readers::Users, Readers::Everybody] {
-            assert_eq!(Readers::of_canned(readers.canned()), Some(readers));
+        for readers in [CannedAcl::Owner, CannedAcl::Users, CannedAcl::Everybody] {
+            assert_eq!(CannedAcl::from_name(readers.canned()), Some(readers));
             let mut grants = readers.grants(7);
             grants.reverse();
-            assert_eq!(Readers::of_policy(&policy(grants), 7), Some(readers));
-            assert_eq!(Readers::of_policy(&policy(readers.grants(8)), 7), None);
+            assert_eq!(CannedAcl::from_policy(&policy(grants), 7), Some(readers));
+            assert_eq!(CannedAcl::from_policy(&policy(readers.grants(8)), 7), None);
         }
-        let both = [Readers::Users.grants(7), Readers::Everybody.grants(7)].concat();
-        assert_eq!([Readers::of_policy(&policy(both), 7), Readers::of_policy(&policy(Vec::new()), 7)], [None, None]);
+        let both = [CannedAcl::Users.grants(7), CannedAcl::Everybody.grants(7)].concat();
+        assert_eq!(
+            [CannedAcl::from_policy(&policy(both), 7), CannedAcl::from_policy(&policy(Vec::new()), 7)],
+            [None, None]
+        );
     }
 
     #[test]
-    fn lists_count_where_ownership_controls_let_them() {
-        let judged = |canned, ownership| {
-            let wanted = Wanted { canned: Some(canned), granted: false };
-            wanted.check(ownership).map_err(|error| error.code().clone())
+    fn acls_apply_only_if_ownership_controls_enable_them() {
+        let check = |canned, ownership| {
+            let requested = RequestedAcl { canned: Some(canned), granted: false };
+            requested.check(ownership).map_err(|error| error.code().clone())
         };
-        assert_eq!(judged("private", Ownership::Enforced), Ok(Readers::Owner));
-        assert_eq!(judged("public-read", Ownership::Enforced), Err(S3ErrorCode::AccessControlListNotSupported));
-        assert_eq!(judged("public-read", Ownership::Removed), Ok(Readers::Everybody));
-        assert_eq!(judged("authenticated-read", Ownership::Writer), Ok(Readers::Users));
-        assert_eq!(judged("public-read-write", Ownership::Writer), Err(S3ErrorCode::NotImplemented));
-        assert!(Wanted { canned: None, granted: true }.check(Ownership::Enforced).is_err());
-        assert!(Readers::Everybody.include(false) && !Readers::Users.include(false) && !Readers::Owner.include(true));
+        assert_eq!(check("private", OwnershipMode::Enforced), Ok(CannedAcl::Owner));
+        assert_eq!(check("public-read", OwnershipMode::Enforced), Err(S3ErrorCode::AccessControlListNotSupported));
+        assert_eq!(check("public-read", OwnershipMode::Removed), Ok(CannedAcl::Everybody));
+        assert_eq!(check("authenticated-read", OwnershipMode::Writer), Ok(CannedAcl::Users));
+        assert_eq!(check("public-read-write", OwnershipMode::Writer), Err(S3ErrorCode::NotImplemented));
+        assert!(RequestedAcl { canned: None, granted: true }.check(OwnershipMode::Enforced).is_err());
+        assert!(
+            CannedAcl::Everybody.allows_read(false)
+                && !CannedAcl::Users.allows_read(false)
+                && !CannedAcl::Owner.allows_read(true)
+        );
     }
 }

@@ -1,5 +1,4 @@
-//! What a gateway knows of buckets: their owners, and what is kept with them. Looked up for each request, remembered for
-//! a moment.
+//! A short-lived cache of the owners and settings of buckets, which every request needs.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -13,31 +12,32 @@ use nonpoison::{Mutex, MutexGuard};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::InodeId;
 
-use crate::auth::acl::{Ownership, Readers};
-use crate::auth::policy::{Policy, Record};
+use crate::auth::acl::{CannedAcl, OwnershipMode};
+use crate::auth::policy::{Policy, PolicyRecord};
 use crate::auth::public_access::PublicAccessBlock;
-use crate::protocol::cors::Rules;
+use crate::protocol::cors::CorsRules;
 use crate::protocol::failure;
 
-/// A policy that another gateway has changed holds here after this. One that is changed here holds at once.
-const REMEMBERED: Duration = Duration::from_secs(1);
-/// Buckets remembered at a time.
-const MANY: usize = 10_000;
+/// The maximum age of a cache entry, and so the delay until a change through another gateway applies here. A change
+/// through this gateway applies immediately.
+const CACHE_TTL: Duration = Duration::from_secs(1);
+/// The maximum number of cached buckets.
+const CACHE_CAPACITY: usize = 10_000;
 
-/// A bucket as it was looked up.
+/// The owner and settings of a bucket at the time of a lookup.
 #[derive(Debug)]
-pub(crate) struct Bucket {
-    /// Its directory.
+pub(crate) struct CachedBucket {
+    /// The bucket's directory.
     pub(crate) inode: InodeId,
     pub(crate) owner: User,
-    /// On the owner's behalf.
+    /// The object API, acting as the owner.
     pub(crate) objects: Objects,
     pub(crate) policy: BucketPolicy,
     pub(crate) block: Option<PublicAccessBlock>,
-    pub(crate) cors: Option<Rules>,
-    pub(crate) ownership: Ownership,
-    /// Who may list it because of its access control list.
-    pub(crate) readers: Readers,
+    pub(crate) cors: Option<CorsRules>,
+    pub(crate) ownership: OwnershipMode,
+    /// The bucket's ACL, which grants permission to list it.
+    pub(crate) readers: CannedAcl,
     /// Whether versioning was ever configured.
     pub(crate) is_versioned: bool,
     pub(crate) lifecycle: Vec<LifecycleRule>,
@@ -47,51 +47,52 @@ pub(crate) struct Bucket {
 pub(crate) enum BucketPolicy {
     Absent,
     Known {
-        record: Record,
+        record: PolicyRecord,
         policy: Policy,
     },
-    /// Of a later version, say. It may forbid anything, and so forbids everything.
+    /// The stored policy cannot be parsed, for example because a newer version wrote it. It could deny anything, so it
+    /// denies everything.
     Unreadable,
 }
 
-impl Bucket {
-    /// Whether a public policy gives nobody but the owner a right.
+impl CachedBucket {
+    /// Returns whether the policy is public and the public access block therefore disables its grants.
     pub(crate) fn is_restricted(&self) -> bool {
         let restricts = self.block.is_some_and(|block| block.restrict_public_buckets);
         restricts && matches!(&self.policy, BucketPolicy::Known { policy, .. } if policy.is_public())
     }
 
-    /// Whether the access control lists of the bucket and of its objects let others in.
-    pub(crate) fn has_lists(&self) -> bool {
+    /// Returns whether the ACLs of the bucket and of its objects can grant access.
+    pub(crate) fn acls_enabled(&self) -> bool {
         let ignored = self.block.is_some_and(|block| block.ignore_public_acls || block.restrict_public_buckets);
-        self.ownership != Ownership::Enforced && !ignored
+        self.ownership != OwnershipMode::Enforced && !ignored
     }
 
-    /// Refuses a list that lets others in, where that is blocked.
-    pub(crate) fn check_list(&self, readers: Readers) -> S3Result<()> {
-        if readers != Readers::Owner && self.block.is_some_and(|block| block.block_public_acls) {
+    /// Fails with `AccessDenied` if the ACL is not private and the bucket blocks public ACLs.
+    pub(crate) fn check_acl_allowed(&self, readers: CannedAcl) -> S3Result<()> {
+        if readers != CannedAcl::Owner && self.block.is_some_and(|block| block.block_public_acls) {
             return Err(S3Error::new(S3ErrorCode::AccessDenied));
         }
         Ok(())
     }
 }
 
-/// Looks buckets up. Clones share what they remember.
+/// Looks up buckets through a cache that all clones share.
 #[derive(Clone)]
-pub(crate) struct Buckets(Arc<BucketState>);
+pub(crate) struct Buckets(Arc<BucketsInner>);
 
-struct BucketState {
-    /// Speaks as uid 0.
+struct BucketsInner {
+    /// A client that acts as the superuser.
     client: Client,
-    known: Mutex<BucketCache>,
+    cache: Mutex<BucketCache>,
     classes: ClassCache,
 }
 
 #[derive(Default)]
 struct BucketCache {
-    buckets: HashMap<String, (Instant, Arc<Bucket>)>,
-    /// What was looked up before the latest change is not remembered.
-    changes: u64,
+    buckets: HashMap<String, (Instant, Arc<CachedBucket>)>,
+    /// The number of invalidations. A lookup that overlaps one is not cached.
+    invalidations: u64,
 }
 
 impl fmt::Debug for Buckets {
@@ -102,10 +103,10 @@ impl fmt::Debug for Buckets {
 
 impl Buckets {
     pub(crate) fn new(client: Client) -> Self {
-        Self(Arc::new(BucketState { classes: ClassCache::new(client.admin()), client, known: Mutex::default() }))
+        Self(Arc::new(BucketsInner { classes: ClassCache::new(client.admin()), client, cache: Mutex::default() }))
     }
 
-    /// What gateways do by themselves.
+    /// Returns the superuser's client, for operations of the gateway itself.
     pub(crate) fn superuser(&self) -> &Client {
         &self.0.client
     }
@@ -114,35 +115,35 @@ impl Buckets {
         &self.0.classes
     }
 
-    /// What is done on behalf of a user.
+    /// Returns the object API, acting as `user`.
     pub(crate) fn objects_of(&self, user: User) -> Objects {
         self.0.client.as_user(user).objects()
     }
 
-    /// A bucket as it was a moment ago at the earliest.
-    pub(crate) async fn find(&self, name: &str) -> S3Result<Arc<Bucket>> {
-        let remembered = self.known().buckets.get(name).filter(|(since, _)| since.elapsed() < REMEMBERED).cloned();
-        match remembered {
+    /// Returns a bucket, from the cache if its entry is younger than [`CACHE_TTL`].
+    pub(crate) async fn find(&self, name: &str) -> S3Result<Arc<CachedBucket>> {
+        let cached = self.cache().buckets.get(name).filter(|(fetched_at, _)| fetched_at.elapsed() < CACHE_TTL).cloned();
+        match cached {
             Some((_, bucket)) => Ok(bucket),
             None => self.look_up(name).await,
         }
     }
 
-    /// A bucket as it is now.
-    pub(crate) async fn look_up(&self, name: &str) -> S3Result<Arc<Bucket>> {
-        let since = Instant::now();
-        let changes = self.known().changes;
+    /// Reads a bucket from the cluster and updates the cache.
+    pub(crate) async fn look_up(&self, name: &str) -> S3Result<Arc<CachedBucket>> {
+        let fetched_at = Instant::now();
+        let invalidations = self.cache().invalidations;
         let superuser = self.0.client.objects();
         let BucketDetails { bucket: found, versioning, lifecycle, .. } =
             superuser.bucket_details(name).await.map_err(failure::of)?;
         let inode = found.attributes.inode;
         let (ownership, readers) = if found.attributes.no_xattrs {
-            (Ownership::default(), Readers::Owner)
+            (OwnershipMode::default(), CannedAcl::Owner)
         } else {
-            tokio::try_join!(Ownership::load(&superuser, inode), Readers::load(&superuser, inode))?
+            tokio::try_join!(OwnershipMode::load(&superuser, inode), CannedAcl::load(&superuser, inode))?
         };
         let owner = User { uid: found.attributes.uid, gid: found.attributes.gid, groups: Vec::new() };
-        let mut bucket = Bucket {
+        let mut bucket = CachedBucket {
             inode,
             objects: self.objects_of(owner.clone()),
             owner,
@@ -155,58 +156,59 @@ impl Buckets {
             lifecycle,
         };
         for (setting, value) in found.settings {
-            bucket.take(name, setting, &value);
+            bucket.apply_setting(name, setting, &value);
         }
         let bucket = Arc::new(bucket);
-        let mut known = self.known();
-        if known.changes == changes {
-            if known.buckets.len() >= MANY {
-                known.buckets.clear();
+        let mut cache = self.cache();
+        if cache.invalidations == invalidations {
+            if cache.buckets.len() >= CACHE_CAPACITY {
+                cache.buckets.clear();
             }
-            known.buckets.insert(name.to_owned(), (since, Arc::clone(&bucket)));
+            cache.buckets.insert(name.to_owned(), (fetched_at, Arc::clone(&bucket)));
         }
         Ok(bucket)
     }
 
-    /// After each change of a bucket through this gateway.
-    pub(crate) fn forget(&self, name: &str) {
-        let mut known = self.known();
-        known.changes += 1;
-        known.buckets.remove(name);
+    /// Invalidates the cache entry of a bucket. Must be called after each change of the bucket through this gateway.
+    pub(crate) fn invalidate(&self, name: &str) {
+        let mut cache = self.cache();
+        cache.invalidations += 1;
+        cache.buckets.remove(name);
     }
 
-    fn known(&self) -> MutexGuard<'_, BucketCache> {
-        self.0.known.lock()
+    fn cache(&self) -> MutexGuard<'_, BucketCache> {
+        self.0.cache.lock()
     }
 }
 
-impl Bucket {
-    fn take(&mut self, name: &str, setting: BucketSetting, value: &[u8]) {
-        let unreadable = |what: &'static str| {
+impl CachedBucket {
+    /// Decodes a stored setting. An unparsable one is logged and takes its most restrictive value.
+    fn apply_setting(&mut self, name: &str, setting: BucketSetting, value: &[u8]) {
+        let log_unreadable = |what: &'static str| {
             tracing::error!(bucket = name, setting = what, "cannot parse a stored bucket setting");
         };
         match setting {
             BucketSetting::Policy => {
-                let read = Record::decode(value).and_then(|record| {
+                let decoded = PolicyRecord::decode(value).and_then(|record| {
                     let policy = record.policy(name).ok()?;
                     Some(BucketPolicy::Known { record, policy })
                 });
-                self.policy = read.unwrap_or_else(|| {
-                    unreadable("policy");
+                self.policy = decoded.unwrap_or_else(|| {
+                    log_unreadable("policy");
                     BucketPolicy::Unreadable
                 });
             }
             BucketSetting::PublicAccessBlock => {
-                let read = PublicAccessBlock::decode(value);
-                self.block = read.or_else(|| {
-                    unreadable("public access block");
+                let decoded = PublicAccessBlock::decode(value);
+                self.block = decoded.or_else(|| {
+                    log_unreadable("public access block");
                     Some(PublicAccessBlock::ALL)
                 });
             }
             BucketSetting::Cors => {
-                self.cors = Rules::decode(value);
+                self.cors = CorsRules::decode(value);
                 if self.cors.is_none() {
-                    unreadable("CORS rules");
+                    log_unreadable("CORS rules");
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Who asks: access keys, their secrets and their users, as the replicated state has them.
+//! Authentication: resolves access keys to their secrets and users, from the replicated state.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -15,39 +15,39 @@ use types::Code;
 
 use crate::protocol::failure;
 
-/// A key that was taken away opens nothing after this.
-const REMEMBERED: Duration = Duration::from_secs(5);
-/// The same of a key that follows a user, who may be disabled or change at any time.
-const FOLLOWED: Duration = Duration::from_millis(500);
-/// Keys remembered at a time.
-const MANY: usize = 10_000;
+/// The maximum age of a cached key, and so the time for which a deleted key still works.
+const KEY_TTL: Duration = Duration::from_secs(5);
+/// The maximum age of a cached key that follows a user, who can be disabled or changed at any time.
+const USER_KEY_TTL: Duration = Duration::from_millis(500);
+/// The maximum number of cached keys.
+const CACHE_CAPACITY: usize = 10_000;
 
-/// An access key, as it was looked up.
+/// A cache entry for an access key.
 struct CachedKey {
     secret: SecretKey,
-    identity: Identity,
-    until: Instant,
+    identity: KeyIdentity,
+    expires_at: Instant,
 }
 
 /// The user behind an access key.
 #[derive(Debug, Clone)]
-pub(crate) struct Identity {
+pub(crate) struct KeyIdentity {
     pub(crate) user: User,
-    /// Of the user of the cluster that the key follows.
+    /// The name of the cluster user that the key follows, if any.
     pub(crate) name: Option<String>,
-    /// On the user's behalf.
+    /// The object API, acting as the user.
     pub(crate) objects: Objects,
 }
 
-/// Looks access keys up. Clones share what they remember.
+/// Looks up access keys through a cache that all clones share.
 #[derive(Clone)]
 pub(crate) struct Identities(Arc<IdentityState>);
 
 struct IdentityState {
-    /// Speaks as uid 0.
+    /// A client that acts as the superuser.
     client: Client,
     sealing: SealingKey,
-    known: Mutex<HashMap<String, CachedKey>>,
+    cache: Mutex<HashMap<String, CachedKey>>,
 }
 
 impl fmt::Debug for Identities {
@@ -58,47 +58,46 @@ impl fmt::Debug for Identities {
 
 impl Identities {
     pub(crate) fn new(client: Client, sealing: SealingKey) -> Self {
-        Self(Arc::new(IdentityState { client, sealing, known: Mutex::default() }))
+        Self(Arc::new(IdentityState { client, sealing, cache: Mutex::default() }))
     }
 
-    /// The user of an access key.
-    pub(crate) async fn find(&self, access_key: &str) -> S3Result<Identity> {
+    /// Returns the user of an access key. Fails with `InvalidAccessKeyId` if the key is unknown or disabled.
+    pub(crate) async fn find(&self, access_key: &str) -> S3Result<KeyIdentity> {
         self.look_up(access_key).await.map(|(_, identity)| identity)
     }
 
-    async fn look_up(&self, id: &str) -> S3Result<(SecretKey, Identity)> {
-        if let Some(found) = self.remembered(id) {
+    async fn look_up(&self, id: &str) -> S3Result<(SecretKey, KeyIdentity)> {
+        if let Some(found) = self.cached(id) {
             return Ok(found);
         }
         let key = self.0.client.objects().access_key(id).await.map_err(|error| match error.code() {
             Code::NotFound | Code::InvalidArgument => S3Error::new(S3ErrorCode::InvalidAccessKeyId),
             _ => failure::of(error),
         })?;
-        // As for a key that is not there: what S3 answers for an inactive one.
+        // S3 reports an inactive key like a missing one.
         if key.disabled {
             return Err(S3Error::new(S3ErrorCode::InvalidAccessKeyId));
         }
-        let remembered_for = if key.name.is_some() { FOLLOWED } else { REMEMBERED };
+        let ttl = if key.name.is_some() { USER_KEY_TTL } else { KEY_TTL };
         let secret = self.0.sealing.open(id, &key.sealed).map_err(|error| {
             tracing::error!(access_key = id, %error, "cannot decrypt a secret");
             S3Error::new(S3ErrorCode::InternalError)
         })?;
         let secret = SecretKey::from(secret.as_str());
         let objects = self.0.client.as_user(key.user.clone()).objects();
-        let identity = Identity { user: key.user, name: key.name, objects };
-        let mut known = self.0.known.lock();
-        if known.len() >= MANY {
-            known.clear();
+        let identity = KeyIdentity { user: key.user, name: key.name, objects };
+        let mut cache = self.0.cache.lock();
+        if cache.len() >= CACHE_CAPACITY {
+            cache.clear();
         }
-        let remembered =
-            CachedKey { secret: secret.clone(), identity: identity.clone(), until: Instant::now() + remembered_for };
-        known.insert(id.to_owned(), remembered);
+        let cached = CachedKey { secret: secret.clone(), identity: identity.clone(), expires_at: Instant::now() + ttl };
+        cache.insert(id.to_owned(), cached);
         Ok((secret, identity))
     }
 
-    fn remembered(&self, id: &str) -> Option<(SecretKey, Identity)> {
-        let known = self.0.known.lock();
-        let found = known.get(id).filter(|known| Instant::now() < known.until)?;
+    fn cached(&self, id: &str) -> Option<(SecretKey, KeyIdentity)> {
+        let cache = self.0.cache.lock();
+        let found = cache.get(id).filter(|entry| Instant::now() < entry.expires_at)?;
         Some((found.secret.clone(), found.identity.clone()))
     }
 }

@@ -1,10 +1,9 @@
-//! Bucket policies: who may do what to a bucket and its objects, as Amazon's policy language says it. Pure: a policy and
-//! the facts of a request in, a decision out.
+//! Bucket policies in the AWS policy language. This module has no IO: it maps a policy and the facts of a request to a
+//! decision.
 //!
-//! 1. A statement that denies goes before any that allows.
-//! 2. A policy that is not understood to the last word is refused when it is put; nothing in one is ever passed over.
-//! 3. The names of users are looked up once, when the policy is put: later no name can come to mean another user, and
-//!    none can stop to mean its own.
+//! 1. A `Deny` statement overrides every `Allow` statement.
+//! 2. A policy with any unsupported element is rejected when it is set. No part of a policy is ever ignored.
+//! 3. User names are resolved once, when the policy is set. Afterwards a name always refers to the same uid.
 
 mod action;
 mod condition;
@@ -14,27 +13,27 @@ pub(crate) mod malformed;
 mod pattern;
 mod record;
 
-pub(crate) use action::{Extras, actions};
+pub(crate) use action::{ActionModifiers, actions};
 pub(crate) use document::Policy;
-pub(crate) use facts::{Facts, Signature};
-pub(crate) use malformed::Malformed;
-pub(crate) use record::Record;
+pub(crate) use facts::{RequestFacts, Signature};
+pub(crate) use malformed::PolicyError;
+pub(crate) use record::PolicyRecord;
 
-/// Who sent a request.
+/// The sender of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Requester {
-    /// Nobody has signed it.
+pub(crate) enum PolicyRequester {
+    /// The request is unsigned.
     Anonymous,
     User(u32),
 }
 
-/// What a policy has to say of a request.
+/// The result of evaluating a policy for a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Decision {
+pub(crate) enum PolicyDecision {
     Denied,
     Allowed,
-    /// No statement is about it.
-    Unsaid,
+    /// No statement denies the request, and at least one of its actions is not allowed.
+    NoMatch,
 }
 
 #[cfg(test)]

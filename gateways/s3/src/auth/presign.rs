@@ -1,26 +1,26 @@
-//! URLs that let whoever has them read or write one object for a while, without a key of their own.
+//! Presigned URLs, which let their bearer read or write one object for a limited time without an access key.
 
 use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use s3s_sigv4::AmzDate;
 
-/// As S3 has it, and as gateways take it.
+/// The maximum lifetime of a presigned URL, in S3 and in the gateway.
 pub const MAX_LIFETIME: Duration = Duration::from_secs(7 * 24 * 3600);
 const SERVICE: &str = "s3";
 
-/// What a URL is to be good for.
+/// The parameters of a presigned URL.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Presign<'a> {
-    /// Of a gateway: `http://127.0.0.1:9000`.
+    /// The URL of a gateway, such as `http://127.0.0.1:9000`.
     pub endpoint: &'a str,
     pub region: &'a str,
     pub access_key: &'a str,
     pub secret: &'a str,
-    /// `GET`, `HEAD`, `PUT` or `DELETE`.
+    /// The HTTP method: `GET`, `HEAD`, `PUT` or `DELETE`.
     pub method: &'a str,
     pub bucket: &'a str,
-    /// Empty for a request on the bucket.
+    /// The object key, or an empty string for a request on the bucket.
     pub key: &'a str,
     /// Further parameters of the request, such as `partNumber` or `response-content-type`.
     pub query: &'a [(&'a str, &'a str)],
@@ -56,7 +56,7 @@ impl Presign<'_> {
         Ok(format!("{endpoint}{}?{query}", path.join("/")))
     }
 
-    /// The query of the URL, signature included.
+    /// Returns the query string of the URL, including the signature.
     fn sign(&self, host: &str, path: &str) -> Result<String, PresignError> {
         if !(Duration::from_secs(1)..=MAX_LIFETIME).contains(&self.lifetime) {
             return Err(PresignError::Lifetime);
@@ -82,7 +82,7 @@ impl Presign<'_> {
     }
 }
 
-/// A time as signatures have it.
+/// Converts a time to the format used in signatures.
 pub(crate) fn date(now: SystemTime) -> Result<AmzDate, PresignError> {
     let now = time::OffsetDateTime::from(now);
     let (year, month, day) = now.to_calendar_date();
@@ -95,7 +95,7 @@ pub(crate) fn date(now: SystemTime) -> Result<AmzDate, PresignError> {
 mod tests {
     use super::*;
 
-    /// The key, date and object of the example in Amazon's description of signature version 4.
+    /// Returns the example from the AWS documentation of Signature Version 4.
     fn example() -> Presign<'static> {
         Presign {
             endpoint: "https://examplebucket.s3.amazonaws.com",
@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_is_signed_as_in_amazons_example() {
+    fn signature_matches_aws_example() {
         let query = example().sign("examplebucket.s3.amazonaws.com", "/test.txt").expect("legal");
         assert_eq!(
             query,
@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_encoded_and_what_cannot_be_meant_is_refused() {
+    fn keys_are_encoded_and_invalid_parameters_rejected() {
         let url = Presign { endpoint: "http://127.0.0.1:9000/", key: "a b/+\u{e9}", ..example() }.url().expect("legal");
         assert!(url.starts_with("http://127.0.0.1:9000/examplebucket/a%20b/%2B%C3%A9?X-Amz-Algorithm="), "{url}");
         for endpoint in ["127.0.0.1:9000", "http://", "http://h/path"] {

@@ -1,4 +1,4 @@
-//! What the owner of a bucket wants never to be public, whatever a policy says.
+//! The public access block of a bucket, which overrides public policies and ACLs.
 
 use minicbor::{Decode, Encode};
 use s3s::dto::PublicAccessBlockConfiguration;
@@ -7,16 +7,16 @@ const VERSION: u8 = 1;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct PublicAccessBlock {
-    /// An access control list that lets others in is refused.
+    /// Whether requests that set a public ACL are rejected.
     #[n(0)]
     pub(crate) block_public_acls: bool,
-    /// Those that are there do not count.
+    /// Whether existing ACLs are ignored.
     #[n(1)]
     pub(crate) ignore_public_acls: bool,
-    /// A public policy is refused when it is put.
+    /// Whether requests that set a public policy are rejected.
     #[n(2)]
     pub(crate) block_public_policy: bool,
-    /// While the policy is public, it gives nobody a right but the owner.
+    /// Whether the grants of a public policy are ignored.
     #[n(3)]
     pub(crate) restrict_public_buckets: bool,
 }
@@ -29,7 +29,7 @@ impl PublicAccessBlock {
         restrict_public_buckets: true,
     };
 
-    pub(crate) fn read(configuration: &PublicAccessBlockConfiguration) -> Self {
+    pub(crate) fn from_dto(configuration: &PublicAccessBlockConfiguration) -> Self {
         Self {
             block_public_acls: configuration.block_public_acls == Some(true),
             ignore_public_acls: configuration.ignore_public_acls == Some(true),
@@ -38,7 +38,7 @@ impl PublicAccessBlock {
         }
     }
 
-    pub(crate) fn show(self) -> PublicAccessBlockConfiguration {
+    pub(crate) fn to_dto(self) -> PublicAccessBlockConfiguration {
         PublicAccessBlockConfiguration {
             block_public_acls: Some(self.block_public_acls),
             ignore_public_acls: Some(self.ignore_public_acls),
@@ -53,7 +53,7 @@ impl PublicAccessBlock {
         bytes
     }
 
-    /// None if it does not read, or is of a later version.
+    /// Decodes a stored setting. Returns `None` if it is corrupt or has a newer version.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         match bytes.split_first() {
             Some((&VERSION, body)) => minicbor::decode(body).ok(),
@@ -67,11 +67,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_keeps_its_bytes() {
+    fn encoding_is_stable() {
         let block = PublicAccessBlock { block_public_policy: true, ..PublicAccessBlock::default() };
         assert_eq!(hex::encode(block.encode()), "0184f4f4f5f4");
         assert_eq!(PublicAccessBlock::decode(&block.encode()), Some(block));
-        assert_eq!(PublicAccessBlock::read(&block.show()), block);
+        assert_eq!(PublicAccessBlock::from_dto(&block.to_dto()), block);
         assert_eq!([PublicAccessBlock::decode(b""), PublicAccessBlock::decode(b"\x01\xff")], [None, None]);
     }
 }

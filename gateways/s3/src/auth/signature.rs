@@ -1,7 +1,7 @@
-//! How a request is signed, as far as that can be judged without the secret. The S3 library refuses the same requests with
-//! other codes; here they are those of S3.
+//! Checks of a request's signature that do not need the secret. `s3s` rejects the same requests, but not with the error
+//! codes of S3.
 //!
-//! Version 2 is taken in URLs and forms, which common tools still sign with it, and not in headers.
+//! Signature Version 2 is accepted in URLs and forms, where common tools still use it, but not in headers.
 
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderValue, StatusCode, Uri};
@@ -18,7 +18,8 @@ const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 pub(crate) const DATE: &str = "x-amz-date";
 const DIGEST: &str = "x-amz-content-sha256";
 
-/// Drops a header that says nothing, as if it was not there, and refuses one that cannot be meant.
+/// Validates the syntax of the authentication headers. Removes an empty `Authorization` header, and derives a missing
+/// `x-amz-date` from `Date`.
 pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
     let Some(value) = headers.get(AUTHORIZATION) else { return Ok(()) };
     let value = value.to_str().map_err(|_| unsupported())?;
@@ -60,38 +61,38 @@ pub(crate) fn check(headers: &mut HeaderMap) -> S3Result<()> {
     Ok(())
 }
 
-/// How a request is signed whose signature is right, at `now` in seconds since 1970.
+/// Returns the properties of an already verified signature. `now` is in seconds since the Unix epoch.
 pub(crate) fn signature(headers: &HeaderMap, uri: &Uri, now: f64) -> Signature {
     if query::has(uri.query(), "X-Amz-Signature") {
         let date = query::value(uri.query(), "X-Amz-Date");
-        return Signature { place: "REST-QUERY-STRING", version: ALGORITHM, age: age(date.as_deref(), now) };
+        return Signature { auth_type: "REST-QUERY-STRING", version: ALGORITHM, age: age(date.as_deref(), now) };
     }
     if query::has(uri.query(), "Signature") {
-        return Signature { place: "REST-QUERY-STRING", version: "AWS", age: None };
+        return Signature { auth_type: "REST-QUERY-STRING", version: "AWS", age: None };
     }
     if headers.contains_key(AUTHORIZATION) {
         let date = headers.get(DATE).and_then(|date| date.to_str().ok());
-        return Signature { place: "REST-HEADER", version: ALGORITHM, age: age(date, now) };
+        return Signature { auth_type: "REST-HEADER", version: ALGORITHM, age: age(date, now) };
     }
-    // Of a form, in whose fields it stands.
-    Signature { place: "POST", version: ALGORITHM, age: None }
+    // The remaining case is a form upload, whose signature is in its fields.
+    Signature { auth_type: "POST", version: ALGORITHM, age: None }
 }
 
 /// Returns the age in milliseconds of a signature with this `x-amz-date`.
 pub(crate) fn age(date: Option<&str>, now: f64) -> Option<f64> {
-    let at = AmzDate::parse(date?).ok()?.to_time()?;
-    Some((now - at.as_second() as f64) * 1000.0)
+    let timestamp = AmzDate::parse(date?).ok()?.to_time()?;
+    Some((now - timestamp.as_second() as f64) * 1000.0)
 }
 
-/// The time of a `Date` header in the form in which it is signed. The library looks for it in one place only.
+/// Converts a `Date` header to the format of `x-amz-date`, the only header in which `s3s` looks for the time.
 fn amz_date(value: &HeaderValue) -> Option<HeaderValue> {
     let date = value.to_str().ok()?;
     if AmzDate::parse(date).is_ok() {
         return Some(value.clone());
     }
-    let at = Timestamp::parse(TimestampFormat::HttpDate, date).ok()?;
-    let at = presign::date(time::OffsetDateTime::from(at).into()).ok()?;
-    HeaderValue::from_str(&at.fmt_iso8601()).ok()
+    let timestamp = Timestamp::parse(TimestampFormat::HttpDate, date).ok()?;
+    let timestamp = presign::date(time::OffsetDateTime::from(timestamp).into()).ok()?;
+    HeaderValue::from_str(&timestamp.fmt_iso8601()).ok()
 }
 
 fn unsupported() -> S3Error {
@@ -102,7 +103,7 @@ fn unsupported() -> S3Error {
 
 /// The signer of a request, as the first pass has verified it. An unsigned request has none.
 #[derive(Debug, Clone)]
-pub(crate) struct Verified {
+pub(crate) struct VerifiedSigner {
     pub(crate) access_key: Option<String>,
     pub(crate) signature: Option<Signature>,
 }
@@ -111,10 +112,10 @@ pub(crate) struct Verified {
 mod tests {
     use super::*;
 
-    const GOOD: &str = "AWS4-HMAC-SHA256 Credential=K/20240101/us-east-1/s3/aws4_request, SignedHeaders=host;x-amz-date, \
+    const VALID_HEADER: &str = "AWS4-HMAC-SHA256 Credential=K/20240101/us-east-1/s3/aws4_request, SignedHeaders=host;x-amz-date, \
                         Signature=0000000000000000000000000000000000000000000000000000000000000000";
 
-    fn judged(authorization: &str, date: Option<&str>, digest: Option<&str>) -> Result<bool, S3ErrorCode> {
+    fn check_headers(authorization: &str, date: Option<&str>, digest: Option<&str>) -> Result<bool, S3ErrorCode> {
         let mut headers = HeaderMap::new();
         for (name, value) in [("authorization", Some(authorization)), (DATE, date), (DIGEST, digest)] {
             if let Some(value) = value {
@@ -125,26 +126,33 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_a_signature_is_told_as_s3_tells_it() {
+    fn malformed_signatures_get_s3_error_codes() {
         let date = Some("20240101T000000Z");
-        assert_eq!(judged(GOOD, date, Some("UNSIGNED-PAYLOAD")), Ok(true));
-        assert_eq!(judged(&GOOD.replace("000", "zzz"), date, None), Ok(true), "the signature itself is judged later");
-        assert_eq!(judged("AWS K:c2lnbmF0dXJl", None, None), Err(S3ErrorCode::AccessDenied));
-        assert_eq!([judged("", None, None), judged("  ", None, None)], [Ok(false), Ok(false)]);
-        assert_eq!(judged("Basic eDp5", date, None), Err(S3ErrorCode::InvalidArgument));
-        assert_eq!(judged("AWS4-HMAC-SHA256 Credential=K", date, None), Err(S3ErrorCode::AuthorizationHeaderMalformed));
+        assert_eq!(check_headers(VALID_HEADER, date, Some("UNSIGNED-PAYLOAD")), Ok(true));
         assert_eq!(
-            [judged(GOOD, None, None), judged(GOOD, Some("today"), None)],
+            check_headers(&VALID_HEADER.replace("000", "zzz"), date, None),
+            Ok(true),
+            "the signature itself is judged later"
+        );
+        assert_eq!(check_headers("AWS K:c2lnbmF0dXJl", None, None), Err(S3ErrorCode::AccessDenied));
+        assert_eq!([check_headers("", None, None), check_headers("  ", None, None)], [Ok(false), Ok(false)]);
+        assert_eq!(check_headers("Basic eDp5", date, None), Err(S3ErrorCode::InvalidArgument));
+        assert_eq!(
+            check_headers("AWS4-HMAC-SHA256 Credential=K", date, None),
+            Err(S3ErrorCode::AuthorizationHeaderMalformed)
+        );
+        assert_eq!(
+            [check_headers(VALID_HEADER, None, None), check_headers(VALID_HEADER, Some("today"), None)],
             [Err(S3ErrorCode::AccessDenied), Err(S3ErrorCode::AccessDenied)]
         );
-        assert_eq!(judged(GOOD, date, Some("rubbish")), Err(S3ErrorCode::InvalidArgument));
+        assert_eq!(check_headers(VALID_HEADER, date, Some("rubbish")), Err(S3ErrorCode::InvalidArgument));
     }
 
     #[test]
-    fn a_date_header_stands_for_the_other_one() {
+    fn date_header_substitutes_for_amz_date() {
         let date = |date: &str| {
             let mut headers = HeaderMap::new();
-            headers.insert(AUTHORIZATION, HeaderValue::from_static(GOOD));
+            headers.insert(AUTHORIZATION, HeaderValue::from_static(VALID_HEADER));
             headers.insert("date", HeaderValue::from_str(date).expect("legal"));
             check(&mut headers).ok().map(|()| headers[DATE].to_str().expect("text").to_owned())
         };

@@ -1,6 +1,8 @@
-//! Signature version 2, with which boto3 and the AWS CLI still sign URLs and forms for us-east-1 unless they are told otherwise.
-//! It covers only some parameters of a query: a URL that has others besides could be made to do something else. Nor does it bound
-//! how long a URL lives. Headers that are signed may stand in the query.
+//! Additional checks for Signature Version 2, which boto3 and the AWS CLI use by default for URLs and forms in
+//! us-east-1.
+//!
+//! The signature covers only some query parameters, so adding others could turn a URL into a different operation. It
+//! also does not limit the lifetime of a URL. Signed headers may be passed in the query.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -11,10 +13,10 @@ use s3s_sigv2::Mode;
 use crate::auth::presign::MAX_LIFETIME;
 use crate::protocol::{query, query_headers};
 
-/// What the names of such headers begin with.
-const HEADER: &str = "x-amz-";
+/// The prefix of query parameters that represent headers.
+const HEADER_PREFIX: &str = "x-amz-";
 /// Parameters that are not signed, and do not choose the operation.
-const UNSIGNED: [&str; 20] = [
+const UNSIGNED_PARAMETERS: [&str; 20] = [
     "AWSAccessKeyId",
     "Signature",
     "Expires",
@@ -37,28 +39,29 @@ const UNSIGNED: [&str; 20] = [
     "version-id-marker",
 ];
 
-/// Refuses a URL of version 2 whose signature does not say what it is for, or that lives longer than one of version 4 may. Adds the
-/// headers that it brings: the signature is over them.
+/// Rejects a version 2 URL that has an unsigned parameter which could select the operation, or that outlives
+/// [`MAX_LIFETIME`]. Copies the headers in the query to `headers`, because the signature covers them.
 pub(crate) fn check(query: Option<&str>, headers: &mut HeaderMap, now: SystemTime) -> S3Result<()> {
-    let refused = |message: String| Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
+    let deny = |message: String| Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
     if !query::has(query, "Signature") {
         return Ok(());
     }
     let (names, values): (Vec<_>, Vec<_>) = form_urlencoded::parse(query.unwrap_or_default().as_bytes()).unzip();
-    let last = (now + MAX_LIFETIME).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let max_expiry = (now + MAX_LIFETIME).duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let expires = names.iter().zip(&values).find(|(name, _)| *name == "Expires");
-    if expires.is_some_and(|(_, value)| value.parse::<u64>().is_ok_and(|expires| expires > last)) {
-        return refused("A presigned URL must expire within 7 days".to_owned());
+    if expires.is_some_and(|(_, value)| value.parse::<u64>().is_ok_and(|expires| expires > max_expiry)) {
+        return deny("A presigned URL must expire within 7 days".to_owned());
     }
-    // What is there twice is not signed either.
+    // The signature does not cover a repeated parameter.
     let is_covered = |name: &str| is_signed(name) && names.iter().filter(|other| *other == name).count() == 1;
-    for (name, value) in names.iter().zip(&values).filter(|(name, _)| name.starts_with(HEADER)) {
+    for (name, value) in names.iter().zip(&values).filter(|(name, _)| name.starts_with(HEADER_PREFIX)) {
         query_headers::insert(headers, name, value)?;
     }
-    let is_known = |name: &str| UNSIGNED.contains(&name) || name.starts_with(HEADER) || is_covered(name);
+    let is_known =
+        |name: &str| UNSIGNED_PARAMETERS.contains(&name) || name.starts_with(HEADER_PREFIX) || is_covered(name);
     match names.iter().find(|name| !is_known(name)) {
         None => Ok(()),
-        Some(name) => refused(format!("Signature version 2 does not cover the parameter {name:?}; use version 4")),
+        Some(name) => deny(format!("Signature version 2 does not cover the parameter {name:?}; use version 4")),
     }
 }
 
@@ -80,7 +83,7 @@ mod tests {
     }
 
     #[test]
-    fn headers_may_stand_in_the_query() {
+    fn headers_can_be_passed_in_query() {
         let mut headers: HeaderMap =
             [(HeaderName::from_static("x-amz-acl"), HeaderValue::from_static("sent"))].into_iter().collect();
         let query = "Signature=s&Expires=1&x-amz-acl=private&x-amz-meta-a=b%20c";
@@ -93,21 +96,25 @@ mod tests {
     }
 
     #[test]
-    fn a_url_lives_for_a_week_at_most() {
-        let until = |expires: &str| check(Some(&format!("AWSAccessKeyId=K&Signature=s&Expires={expires}")));
-        assert!(until("604800").is_ok() && until("604801").is_err() && until("99999999999").is_err());
+    fn url_lifetime_is_limited_to_one_week() {
+        let check_expiry = |expires: &str| check(Some(&format!("AWSAccessKeyId=K&Signature=s&Expires={expires}")));
+        assert!(
+            check_expiry("604800").is_ok() && check_expiry("604801").is_err() && check_expiry("99999999999").is_err()
+        );
     }
 
     #[test]
-    fn what_a_signature_does_not_cover_is_refused() {
+    fn unsigned_parameters_are_rejected() {
         let url = "AWSAccessKeyId=K&Signature=s&Expires=1";
-        for legal in
+        for valid in
             ["", "&versionId=null&response-content-type=a%2Fb", "&prefix=a&marker=b", "&uploadId=1&partNumber=2"]
         {
-            assert!(check(Some(&format!("{url}{legal}"))).is_ok(), "{legal}");
+            assert!(check(Some(&format!("{url}{valid}"))).is_ok(), "{valid}");
         }
-        for odd in ["&x-id=DeleteObject", "&publicAccessBlock", "&renameObject=", "&%78-id=PutObjectAcl", "&acl&acl"] {
-            assert!(check(Some(&format!("{url}{odd}"))).is_err(), "{odd}");
+        for uncovered in
+            ["&x-id=DeleteObject", "&publicAccessBlock", "&renameObject=", "&%78-id=PutObjectAcl", "&acl&acl"]
+        {
+            assert!(check(Some(&format!("{url}{uncovered}"))).is_err(), "{uncovered}");
         }
         assert!(check(Some("x-id=GetObject&X-Amz-Signature=s")).is_ok() && check(None).is_ok());
     }

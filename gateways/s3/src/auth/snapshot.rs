@@ -2,13 +2,18 @@
 
 use s3s::S3Result;
 
-use crate::auth::buckets::{Bucket, Buckets};
-use crate::auth::policy::{Decision, Facts, Policy, Requester};
+use crate::auth::buckets::{Buckets, CachedBucket};
+use crate::auth::policy::{Policy, PolicyDecision, PolicyRequester, RequestFacts};
 use crate::protocol::failure;
 use crate::protocol::key::{SNAPSHOT_PREFIX, in_snapshot};
 
 /// Refuses a change of a key in a snapshot before any content is received. Without snapshots, the prefix is an ordinary one.
-pub(super) async fn check_writable(buckets: &Buckets, bucket: &Bucket, actions: &[String], key: &str) -> S3Result<()> {
+pub(super) async fn check_writable(
+    buckets: &Buckets,
+    bucket: &CachedBucket,
+    actions: &[String],
+    key: &str,
+) -> S3Result<()> {
     let changes = |action: &String| action.starts_with("s3:Put") || action.starts_with("s3:Delete");
     if !key.starts_with(SNAPSHOT_PREFIX) || !actions.iter().any(changes) {
         return Ok(());
@@ -25,22 +30,22 @@ pub(super) async fn check_writable(buckets: &Buckets, bucket: &Bucket, actions: 
 /// Either evaluation can deny it. Both must allow it, because an `Allow` can exclude keys by `NotResource`.
 pub(super) fn decide(
     policy: &Policy,
-    requester: Requester,
+    requester: PolicyRequester,
     actions: &[String],
     resource: &str,
-    facts: &Facts,
-) -> Decision {
+    facts: &RequestFacts,
+) -> PolicyDecision {
     let literal = policy.decide(requester, actions, resource, facts);
     let Some((resource, facts)) = without_snapshot(resource, facts) else { return literal };
     match (literal, policy.decide(requester, actions, &resource, &facts)) {
-        (Decision::Denied, _) | (_, Decision::Denied) => Decision::Denied,
-        (Decision::Allowed, Decision::Allowed) => Decision::Allowed,
-        (Decision::Unsaid, _) | (_, Decision::Unsaid) => Decision::Unsaid,
+        (PolicyDecision::Denied, _) | (_, PolicyDecision::Denied) => PolicyDecision::Denied,
+        (PolicyDecision::Allowed, PolicyDecision::Allowed) => PolicyDecision::Allowed,
+        (PolicyDecision::NoMatch, _) | (_, PolicyDecision::NoMatch) => PolicyDecision::NoMatch,
     }
 }
 
 /// Removes the snapshot from the key, the listing prefix and the copy source. Returns `None` if none of them has one.
-fn without_snapshot(resource: &str, facts: &Facts) -> Option<(String, Facts)> {
+fn without_snapshot(resource: &str, facts: &RequestFacts) -> Option<(String, RequestFacts)> {
     let prefix = facts.query.iter().position(|(name, _)| name == "prefix");
     let prefix = prefix.and_then(|at| Some((at, in_snapshot(&facts.query[at].1)?)));
     let source = facts.headers.iter().position(|(name, _)| name == "x-amz-copy-source");
@@ -69,12 +74,12 @@ fn bare_path(path: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    fn decision(statement: &str, action: &str, resource: &str, facts: &Facts) -> Decision {
+    fn decision(statement: &str, action: &str, resource: &str, facts: &RequestFacts) -> PolicyDecision {
         let text = format!(
             r#"{{"Version": "2012-10-17", "Statement": [{{"Principal": "*", "Action": "{action}", {statement}}}]}}"#
         );
         let policy = Policy::parse(&text, "photos", |_| None).expect("valid");
-        decide(&policy, Requester::Anonymous, &[action.to_owned()], resource, facts)
+        decide(&policy, PolicyRequester::Anonymous, &[action.to_owned()], resource, facts)
     }
 
     #[test]
@@ -84,15 +89,15 @@ mod tests {
         let allow_others = r#""Effect": "Allow", "NotResource": "arn:aws:s3:::photos/secret/*""#;
         let allow_public = r#""Effect": "Allow", "Resource": "arn:aws:s3:::photos/public/*""#;
         for (statement, key, expected) in [
-            (deny, ".snapshot/x/secret/a", Decision::Denied),
-            (deny, ".snapshot/x/public/a", Decision::Unsaid),
-            (deny, "a/.snapshot/x/secret/a", Decision::Unsaid),
-            (deny_snapshots, ".snapshot/x/public/a", Decision::Denied),
-            (allow_others, ".snapshot/x/secret/a", Decision::Unsaid),
-            (allow_others, ".snapshot/x/public/a", Decision::Allowed),
-            (allow_public, ".snapshot/x/public/a", Decision::Unsaid),
+            (deny, ".snapshot/x/secret/a", PolicyDecision::Denied),
+            (deny, ".snapshot/x/public/a", PolicyDecision::NoMatch),
+            (deny, "a/.snapshot/x/secret/a", PolicyDecision::NoMatch),
+            (deny_snapshots, ".snapshot/x/public/a", PolicyDecision::Denied),
+            (allow_others, ".snapshot/x/secret/a", PolicyDecision::NoMatch),
+            (allow_others, ".snapshot/x/public/a", PolicyDecision::Allowed),
+            (allow_public, ".snapshot/x/public/a", PolicyDecision::NoMatch),
         ] {
-            let decided = decision(statement, "s3:GetObject", &format!("photos/{key}"), &Facts::default());
+            let decided = decision(statement, "s3:GetObject", &format!("photos/{key}"), &RequestFacts::default());
             assert_eq!(decided, expected, "{statement} {key}");
         }
     }
@@ -101,11 +106,14 @@ mod tests {
     fn deny_covers_prefix_and_copy_source_in_snapshot() {
         let pair = |name: &str, value: &str| vec![(name.to_owned(), value.to_owned())];
         let deny = r#""Effect": "Deny", "Resource": "arn:aws:s3:::photos", "Condition": {"StringLike": {"s3:prefix": "secret/*"}}"#;
-        let facts = Facts { query: pair("prefix", ".snapshot/x/secret/"), ..Facts::default() };
-        assert_eq!(decision(deny, "s3:ListBucket", "photos", &facts), Decision::Denied);
+        let facts = RequestFacts { query: pair("prefix", ".snapshot/x/secret/"), ..RequestFacts::default() };
+        assert_eq!(decision(deny, "s3:ListBucket", "photos", &facts), PolicyDecision::Denied);
         let deny = r#""Effect": "Deny", "Resource": "arn:aws:s3:::photos/*",
             "Condition": {"StringLike": {"s3:x-amz-copy-source": "/other/secret/*"}}"#;
-        let facts = Facts { headers: pair("x-amz-copy-source", "/other/.snapshot/x/secret/a"), ..Facts::default() };
-        assert_eq!(decision(deny, "s3:PutObject", "photos/a", &facts), Decision::Denied);
+        let facts = RequestFacts {
+            headers: pair("x-amz-copy-source", "/other/.snapshot/x/secret/a"),
+            ..RequestFacts::default()
+        };
+        assert_eq!(decision(deny, "s3:PutObject", "photos/a", &facts), PolicyDecision::Denied);
     }
 }

@@ -1,4 +1,4 @@
-//! Users by their names, as the policies of buckets name them: those of the cluster, and else those of this machine.
+//! Resolves the user names in bucket policies. Users of the cluster take precedence over accounts of this host.
 
 use std::collections::BTreeMap;
 
@@ -8,17 +8,17 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::protocol::failure;
 
-/// Numbers of users, as far as they were looked up.
+/// The uids of the names that have been looked up.
 #[derive(Debug, Default)]
-pub(crate) struct Users(BTreeMap<String, Option<u32>>);
+pub(crate) struct ResolvedUsers(BTreeMap<String, Option<u32>>);
 
-impl Users {
-    /// None for a name that nobody has, or that was not looked up yet.
+impl ResolvedUsers {
+    /// Returns the uid of a name, or `None` if the user does not exist or has not been looked up.
     pub(crate) fn get(&self, name: &str) -> Option<u32> {
         self.0.get(name).copied().flatten()
     }
 
-    /// Looks a name up; false if that was done before.
+    /// Looks up a name and records the result. Returns `false` if the name was already looked up.
     pub(crate) async fn look_up(&mut self, client: &Client, name: &str) -> S3Result<bool> {
         if self.0.contains_key(name) {
             return Ok(false);

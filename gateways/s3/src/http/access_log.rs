@@ -1,7 +1,7 @@
 //! The access log: a line for each request, in the format of Amazon's server access logs.
 //!
-//! A thread of its own writes the lines. A request never waits for it: what it cannot take up is counted and lost. When the
-//! file is moved away, as logrotate does, the next lines go to a new one of the name.
+//! A dedicated thread writes the lines, and requests never wait for it: lines that do not fit in its queue are dropped
+//! and counted. If the file is renamed, as by logrotate, it is recreated.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -11,31 +11,31 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-/// Lines that wait for the thread.
-const WAITING: usize = 16 << 10;
-/// What stands where there is nothing.
+/// The maximum number of lines queued for the writer thread.
+const QUEUE_CAPACITY: usize = 16 << 10;
+/// The placeholder for an empty field.
 const ABSENT: &str = "-";
 
-/// A request and its answer, as the log tells them. Texts are as they came.
+/// The logged properties of a request and its response. Strings are not yet escaped.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Entry {
+pub(crate) struct AccessLogEntry {
     pub(crate) owner: Option<String>,
     pub(crate) bucket: Option<String>,
-    /// Seconds since 1970.
-    pub(crate) at: i64,
+    /// The arrival time in seconds since the Unix epoch.
+    pub(crate) timestamp: i64,
     pub(crate) address: String,
     pub(crate) requester: Option<String>,
     pub(crate) request_id: String,
     pub(crate) operation: String,
     pub(crate) key: Option<String>,
-    /// Method, path and query without what signs it, version.
+    /// The request line, without the signature parameters.
     pub(crate) request: String,
     pub(crate) status: u16,
     pub(crate) error: Option<String>,
     pub(crate) sent: u64,
     pub(crate) object_size: Option<u64>,
     pub(crate) total: Duration,
-    /// Until the head of the answer was ready.
+    /// The time until the response headers were ready.
     pub(crate) turn_around: Duration,
     pub(crate) referer: Option<String>,
     pub(crate) agent: Option<String>,
@@ -47,12 +47,12 @@ pub(crate) struct Entry {
     pub(crate) tls: Option<String>,
 }
 
-impl Entry {
-    /// The fields in the order of Amazon's format.
+impl AccessLogEntry {
+    /// Formats the entry as a line of an S3 server access log.
     pub(crate) fn line(&self) -> String {
-        let plain = |text: Option<&str>| text.filter(|text| !text.is_empty()).map_or(ABSENT.to_owned(), word);
+        let plain = |text: Option<&str>| text.filter(|text| !text.is_empty()).map_or(ABSENT.to_owned(), escape_field);
         let quoted = |text: Option<&str>| match text {
-            Some(text) if !text.is_empty() => format!("\"{}\"", inside_quotes(text)),
+            Some(text) if !text.is_empty() => format!("\"{}\"", escape_quoted(text)),
             Some(_) | None => ABSENT.to_owned(),
         };
         let number =
@@ -60,7 +60,7 @@ impl Entry {
         let fields = [
             plain(self.owner.as_deref()),
             plain(self.bucket.as_deref()),
-            format!("[{}]", time(self.at)),
+            format!("[{}]", time(self.timestamp)),
             plain(Some(&self.address)),
             plain(self.requester.as_deref()),
             plain(Some(&self.request_id)),
@@ -76,14 +76,14 @@ impl Entry {
             quoted(self.referer.as_deref()),
             quoted(self.agent.as_deref()),
             plain(self.version_id.as_deref()),
-            // The host's own id, which has no meaning here.
+            // The host id, which does not apply.
             ABSENT.to_owned(),
             plain(self.signature),
             plain(self.cipher.as_deref()),
             plain(self.authentication),
             plain(self.host.as_deref()),
             plain(self.tls.as_deref()),
-            // Access point, and whether an access control list decided.
+            // The access point ARN and the `aclRequired` flag.
             ABSENT.to_owned(),
             ABSENT.to_owned(),
         ];
@@ -91,20 +91,19 @@ impl Entry {
     }
 }
 
-/// A text without spaces, quotes and control characters, which are written as in URLs: no client writes lines of its own
-/// into the log.
-fn word(text: &str) -> String {
-    escaped(text, |byte| byte.is_ascii_graphic() && byte != b'"')
+/// Percent-encodes spaces, quotes and control characters, so that a client cannot forge fields or lines.
+fn escape_field(text: &str) -> String {
+    percent_encode(text, |byte| byte.is_ascii_graphic() && byte != b'"')
 }
 
-fn inside_quotes(text: &str) -> String {
-    escaped(text, |byte| (byte.is_ascii_graphic() || byte == b' ') && byte != b'"')
+fn escape_quoted(text: &str) -> String {
+    percent_encode(text, |byte| (byte.is_ascii_graphic() || byte == b' ') && byte != b'"')
 }
 
-fn escaped(text: &str, stays: impl Fn(u8) -> bool) -> String {
+fn percent_encode(text: &str, is_safe: impl Fn(u8) -> bool) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
-        if stays(byte) {
+        if is_safe(byte) {
             escaped.push(char::from(byte));
         } else {
             escaped.push_str(&format!("%{byte:02X}"));
@@ -113,16 +112,16 @@ fn escaped(text: &str, stays: impl Fn(u8) -> bool) -> String {
     escaped
 }
 
-/// `06/Feb/2019:00:00:38 +0000`
-fn time(at: i64) -> String {
+/// Formats a Unix time like `06/Feb/2019:00:00:38 +0000`.
+fn time(timestamp: i64) -> String {
     const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
-    let at = time::OffsetDateTime::from_unix_timestamp(at).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
-    let month = MONTHS[usize::from(u8::from(at.month())) - 1];
-    let (hour, minute, second) = at.to_hms();
-    format!("{:02}/{month}/{}:{hour:02}:{minute:02}:{second:02} +0000", at.day(), at.year())
+    let timestamp = time::OffsetDateTime::from_unix_timestamp(timestamp).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
+    let month = MONTHS[usize::from(u8::from(timestamp.month())) - 1];
+    let (hour, minute, second) = timestamp.to_hms();
+    format!("{:02}/{month}/{}:{hour:02}:{minute:02}:{second:02} +0000", timestamp.day(), timestamp.year())
 }
 
-/// Writes entries to a file. Dropped, it writes what waits, and ends.
+/// Appends entries to a file. Dropping it flushes the queue and stops the thread.
 #[derive(Debug)]
 pub(crate) struct AccessLog {
     lines: Option<SyncSender<String>>,
@@ -131,15 +130,15 @@ pub(crate) struct AccessLog {
 
 impl AccessLog {
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
-        let file = Target::open(path)?;
-        let (lines, receiver) = sync_channel(WAITING);
+        let file = AccessLogFile::open(path)?;
+        let (lines, receiver) = sync_channel(QUEUE_CAPACITY);
         let thread = std::thread::Builder::new().name("s3-access-log".to_owned());
         let thread = thread.spawn(move || write(file, &receiver))?;
         Ok(Self { lines: Some(lines), thread: Some(thread) })
     }
 
-    /// False if there was no room for the line.
-    pub(crate) fn write(&self, entry: &Entry) -> bool {
+    /// Queues an entry. Returns `false` if the queue is full.
+    pub(crate) fn write(&self, entry: &AccessLogEntry) -> bool {
         let mut line = entry.line();
         line.push('\n');
         self.lines.as_ref().is_some_and(|lines| lines.try_send(line).is_ok())
@@ -156,42 +155,42 @@ impl Drop for AccessLog {
     }
 }
 
-struct Target {
+struct AccessLogFile {
     path: PathBuf,
     file: File,
 }
 
-impl Target {
+impl AccessLogFile {
     fn open(path: PathBuf) -> io::Result<Self> {
         let file = open(&path)?;
         Ok(Self { path, file })
     }
 
-    /// Opens the file anew if another is at its name by now, or none.
-    fn follow(&mut self) -> io::Result<()> {
-        let own = self.file.metadata()?;
-        let same = match std::fs::metadata(&self.path) {
-            Ok(there) => (there.dev(), there.ino()) == (own.dev(), own.ino()),
+    /// Reopens the file if its path has been removed or refers to another file.
+    fn reopen_if_rotated(&mut self) -> io::Result<()> {
+        let current = self.file.metadata()?;
+        let is_same_file = match std::fs::metadata(&self.path) {
+            Ok(at_path) => (at_path.dev(), at_path.ino()) == (current.dev(), current.ino()),
             Err(error) if error.kind() == io::ErrorKind::NotFound => false,
             Err(error) => return Err(error),
         };
-        if !same {
+        if !is_same_file {
             self.file = open(&self.path)?;
         }
         Ok(())
     }
 }
 
-/// Who asked for what is for administrators' eyes.
+/// Opens the log for appending. It reveals the activity of users, so it is not world-readable.
 fn open(path: &Path) -> io::Result<File> {
     OpenOptions::new().append(true).create(true).mode(0o640).open(path)
 }
 
-fn write(mut target: Target, lines: &Receiver<String>) {
+fn write(mut target: AccessLogFile, lines: &Receiver<String>) {
     while let Ok(first) = lines.recv() {
         let mut batch = first;
-        batch.extend(lines.try_iter().take(WAITING));
-        if let Err(error) = target.follow().and_then(|()| target.file.write_all(batch.as_bytes())) {
+        batch.extend(lines.try_iter().take(QUEUE_CAPACITY));
+        if let Err(error) = target.reopen_if_rotated().and_then(|()| target.file.write_all(batch.as_bytes())) {
             tracing::error!(path = %target.path.display(), %error, "access log lines lost");
         }
     }
@@ -201,11 +200,11 @@ fn write(mut target: Target, lines: &Receiver<String>) {
 mod tests {
     use super::*;
 
-    fn entry() -> Entry {
-        Entry {
+    fn entry() -> AccessLogEntry {
+        AccessLogEntry {
             owner: Some("1000".to_owned()),
             bucket: Some("photos".to_owned()),
-            at: 1_549_411_238,
+            timestamp: 1_549_411_238,
             address: "192.0.2.3".to_owned(),
             requester: Some("1001".to_owned()),
             request_id: "3E57427F3EXAMPLE".to_owned(),
@@ -230,17 +229,17 @@ mod tests {
     }
 
     #[test]
-    fn a_line_has_the_fields_of_the_format_in_their_order() {
+    fn line_matches_s3_log_format() {
         let line = "1000 photos [06/Feb/2019:00:00:38 +0000] 192.0.2.3 1001 3E57427F3EXAMPLE REST.GET.OBJECT a%20b%22%0A.jpg \
                     \"GET /photos/a%20b HTTP/1.1\" 404 NoSuchKey 113 - 7 5 - \"S3Console/0.4 %22x%22\" - - SigV4 \
                     TLS13_AES_128_GCM_SHA256 AuthHeader photos.example.com TLSv1.3 - -";
         assert_eq!(entry().line(), line);
-        let nothing = Entry { status: 200, ..Entry::default() };
-        assert_eq!(nothing.line(), "- - [01/Jan/1970:00:00:00 +0000] - - - - - - 200 - - - 0 0 - - - - - - - - - - -");
+        let empty = AccessLogEntry { status: 200, ..AccessLogEntry::default() };
+        assert_eq!(empty.line(), "- - [01/Jan/1970:00:00:00 +0000] - - - - - - 200 - - - 0 0 - - - - - - - - - - -");
     }
 
     #[test]
-    fn a_log_that_was_moved_away_goes_on_in_a_new_file() {
+    fn log_is_reopened_after_rotation() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("access.log");
         let moved = dir.path().join("access.log.1");
@@ -249,7 +248,7 @@ mod tests {
         drop(log);
         let log = AccessLog::open(path.clone()).expect("opened again");
         std::fs::rename(&path, &moved).expect("moved");
-        assert!(log.write(&Entry { status: 200, ..entry() }));
+        assert!(log.write(&AccessLogEntry { status: 200, ..entry() }));
         drop(log);
         let lines = |path: &Path| std::fs::read_to_string(path).expect("there").lines().count();
         assert_eq!([lines(&moved), lines(&path)], [1, 1]);

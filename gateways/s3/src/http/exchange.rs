@@ -1,4 +1,4 @@
-//! A request and its answer from the first byte to the last: what is learnt on the way, and what is written down at the end.
+//! Tracks each request until the last byte of its response, and then records it in the metrics and logs.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,42 +12,42 @@ use http_listener::Peer;
 use hyper::body::{Frame, SizeHint};
 use s3s::{Body, StdError};
 
-use crate::http::access_log::{AccessLog, Entry};
-use crate::http::metrics::Metrics;
+use crate::http::access_log::{AccessLog, AccessLogEntry};
+use crate::http::metrics::S3Metrics;
 use crate::protocol::query;
 use crate::protocol::request_details::RequestDetails;
 
-/// Where exchanges are written down.
+/// The metrics and the access log in which requests are recorded.
 #[derive(Debug)]
 pub(crate) struct RequestRecorder {
-    pub(crate) metrics: Metrics,
+    pub(crate) metrics: S3Metrics,
     pub(crate) log: Option<AccessLog>,
 }
 
-/// One exchange under way. It is written down when it is dropped, whatever ended it.
-pub(crate) struct Exchange {
-    books: Arc<RequestRecorder>,
-    findings: RequestDetails,
-    begun: Instant,
-    /// Taken when the exchange is written down.
-    entry: Entry,
-    /// What a put brings.
-    brought: Option<u64>,
+/// A request in progress. It is recorded on drop, so that aborted requests are included.
+pub(crate) struct RequestTracker {
+    recorder: Arc<RequestRecorder>,
+    details: RequestDetails,
+    started: Instant,
+    /// The log entry, which is completed on drop.
+    entry: AccessLogEntry,
+    /// The declared length of the request body in bytes.
+    request_length: Option<u64>,
     method: Method,
 }
 
-impl Exchange {
-    pub(crate) fn begin<B>(books: Arc<RequestRecorder>, request: &Request<B>, peer: Peer, id: &str) -> Self {
-        books.metrics.in_flight.inc();
+impl RequestTracker {
+    pub(crate) fn begin<B>(recorder: Arc<RequestRecorder>, request: &Request<B>, peer: Peer, id: &str) -> Self {
+        recorder.metrics.in_flight.inc();
         let headers = request.headers();
-        let (signature, authentication) = signed(request);
+        let (signature, authentication) = signature_kind(request);
         let host = text(headers, HOST).or_else(|| request.uri().authority().map(|authority| authority.to_string()));
-        let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let entry = Entry {
-            at: i64::try_from(at.as_secs()).unwrap_or(i64::MAX),
+        let timestamp = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let entry = AccessLogEntry {
+            timestamp: i64::try_from(timestamp.as_secs()).unwrap_or(i64::MAX),
             address: peer.address.ip().to_string(),
             request_id: id.to_owned(),
-            request: format!("{} {} {:?}", request.method(), unsigned(request.uri()), request.version()),
+            request: format!("{} {} {:?}", request.method(), strip_credentials(request.uri()), request.version()),
             referer: text(headers, REFERER),
             agent: text(headers, USER_AGENT),
             version_id: query::value(request.uri().query(), "versionId").map(Into::into),
@@ -56,78 +56,78 @@ impl Exchange {
             host,
             cipher: peer.tls.map(|tls| tls.cipher.to_owned()),
             tls: peer.tls.map(|tls| tls.version.to_owned()),
-            ..Entry::default()
+            ..AccessLogEntry::default()
         };
         let length = text(headers, HeaderName::from_static("x-amz-decoded-content-length"));
-        let brought = length.or_else(|| text(headers, CONTENT_LENGTH)).and_then(|length| length.parse().ok());
+        let request_length = length.or_else(|| text(headers, CONTENT_LENGTH)).and_then(|length| length.parse().ok());
         let method = request.method().clone();
-        Self { books, findings: RequestDetails::default(), begun: Instant::now(), entry, brought, method }
+        Self { recorder, details: RequestDetails::default(), started: Instant::now(), entry, request_length, method }
     }
 
-    pub(crate) fn findings(&self) -> RequestDetails {
-        self.findings.clone()
+    pub(crate) fn details(&self) -> RequestDetails {
+        self.details.clone()
     }
 
-    /// The head of the answer is ready; the exchange ends with its body.
-    pub(crate) fn answered(mut self, response: Response<Body>) -> Response<Sent> {
-        self.entry.turn_around = self.begun.elapsed();
+    /// Records the response headers, and wraps the body so that tracking ends when it is dropped.
+    pub(crate) fn track_response(mut self, response: Response<Body>) -> Response<TrackedBody> {
+        self.entry.turn_around = self.started.elapsed();
         self.entry.status = response.status().as_u16();
         let failed = response.status().is_client_error() || response.status().is_server_error();
-        self.entry.error = if failed { response.body().bytes().as_deref().and_then(code) } else { None };
-        let of_object = match self.method {
+        self.entry.error = if failed { response.body().bytes().as_deref().and_then(error_code) } else { None };
+        let size = match self.method {
             Method::GET | Method::HEAD if !failed => object_size(response.headers()),
-            Method::PUT => self.brought,
+            Method::PUT => self.request_length,
             _ => None,
         };
-        self.entry.object_size = of_object.filter(|_| self.findings.known().key.is_some());
+        self.entry.object_size = size.filter(|_| self.details.lock().key.is_some());
         if matches!(response.status(), StatusCode::FORBIDDEN | StatusCode::UNAUTHORIZED) {
-            self.denied();
+            self.log_denial();
         }
-        // The library's own lines tell refusals and failures alike, and are off.
+        // The logging of `s3s` is disabled, because it does not distinguish client errors from server errors.
         if response.status().is_server_error() && response.status() != StatusCode::NOT_IMPLEMENTED {
             let request_id = &self.entry.request_id;
             let error = &self.entry.error;
             tracing::warn!(request_id, error, status = self.entry.status, "request failed");
         }
-        response.map(|body| Sent { body, exchange: self })
+        response.map(|body| TrackedBody { body, tracker: self })
     }
 
-    /// One line for each operation that was refused for want of a right.
-    fn denied(&self) {
-        let known = self.findings.known();
+    /// Writes an audit event for a request that was denied.
+    fn log_denial(&self) {
+        let summary = self.details.lock();
         tracing::warn!(
             target: "s3_gateway::audit",
             request_id = self.entry.request_id,
             address = self.entry.address,
-            requester = known.requester,
-            operation = known.operation,
-            bucket = known.bucket,
-            key = known.key,
+            requester = summary.requester,
+            operation = summary.operation,
+            bucket = summary.bucket,
+            key = summary.key,
             error = self.entry.error,
             "denied"
         );
     }
 }
 
-impl Drop for Exchange {
+impl Drop for RequestTracker {
     fn drop(&mut self) {
-        let metrics = &self.books.metrics;
+        let metrics = &self.recorder.metrics;
         metrics.in_flight.dec();
-        let known = self.findings.known().clone();
+        let summary = self.details.lock().clone();
         let mut entry = std::mem::take(&mut self.entry);
-        entry.total = self.begun.elapsed();
-        let took = entry.total;
+        entry.total = self.started.elapsed();
+        let elapsed = entry.total;
         metrics.sent.inc_by(entry.sent);
-        // Without an answer the client went away while one was made.
+        // There is no status if the client disconnected before the response was ready.
         let status = if entry.status == 0 { CLIENT_CLOSED } else { entry.status };
-        let operation = if known.operation.is_empty() { "unknown" } else { &known.operation };
-        metrics.answered(operation, status, took);
+        let operation = if summary.operation.is_empty() { "unknown" } else { &summary.operation };
+        metrics.record_request(operation, status, elapsed);
         entry.status = status;
-        entry.operation = name_of(&self.method, &known.operation, known.key.is_some());
-        entry.requester = known.requester.map(|uid| uid.to_string());
-        entry.owner = known.owner.map(|uid| uid.to_string());
-        (entry.bucket, entry.key) = (known.bucket, known.key);
-        // The query of a presigned request is a right, and stays out of logs.
+        entry.operation = operation_name(&self.method, &summary.operation, summary.key.is_some());
+        entry.requester = summary.requester.map(|uid| uid.to_string());
+        entry.owner = summary.owner.map(|uid| uid.to_string());
+        (entry.bucket, entry.key) = (summary.bucket, summary.key);
+        // The query of a presigned request is a credential, so it is not logged.
         tracing::info!(
             target: "s3_gateway::access",
             request_id = entry.request_id,
@@ -137,10 +137,10 @@ impl Drop for Exchange {
             key = entry.key,
             status,
             sent = entry.sent,
-            micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+            micros = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX),
             "request"
         );
-        if let Some(log) = &self.books.log
+        if let Some(log) = &self.recorder.log
             && !log.write(&entry)
         {
             metrics.unlogged.inc();
@@ -148,16 +148,16 @@ impl Drop for Exchange {
     }
 }
 
-/// As web servers mark a request whose client did not wait for the answer.
+/// The status that web servers log if the client disconnects before the response.
 const CLIENT_CLOSED: u16 = 499;
 
-/// The body of an answer, which counts what is sent and ends the exchange.
-pub(crate) struct Sent {
+/// A response body that counts the bytes sent and owns the tracker of its request.
+pub(crate) struct TrackedBody {
     body: Body,
-    exchange: Exchange,
+    tracker: RequestTracker,
 }
 
-impl hyper::body::Body for Sent {
+impl hyper::body::Body for TrackedBody {
     type Data = Bytes;
     type Error = StdError;
 
@@ -168,7 +168,7 @@ impl hyper::body::Body for Sent {
         let this = &mut *self;
         let polled = Pin::new(&mut this.body).poll_frame(context);
         if let Poll::Ready(Some(Ok(frame))) = &polled {
-            this.exchange.entry.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
+            this.tracker.entry.sent += frame.data_ref().map_or(0, |data| data.len() as u64);
         }
         polled
     }
@@ -186,8 +186,8 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
     headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 
-/// How a request is signed, and where that stands.
-fn signed<B>(request: &Request<B>) -> (Option<&'static str>, Option<&'static str>) {
+/// Returns the signature version and the authentication type of a request, as named in the access log.
+fn signature_kind<B>(request: &Request<B>) -> (Option<&'static str>, Option<&'static str>) {
     let header = request.headers().get(AUTHORIZATION).map(|value| value.as_bytes());
     if header.is_some_and(|value| value.starts_with(b"AWS4-")) {
         (Some("SigV4"), Some("AuthHeader"))
@@ -202,8 +202,8 @@ fn signed<B>(request: &Request<B>) -> (Option<&'static str>, Option<&'static str
     }
 }
 
-/// Path and query, without what makes a presigned URL a right.
-pub(crate) fn unsigned(uri: &http::Uri) -> String {
+/// Returns the path and query without the credentials of a presigned URL.
+pub(crate) fn strip_credentials(uri: &http::Uri) -> String {
     let secret = |pair: &&str| {
         let name = pair.split('=').next().unwrap_or_default();
         ["X-Amz-Signature", "X-Amz-Security-Token", "Signature"].iter().any(|secret| name.eq_ignore_ascii_case(secret))
@@ -217,8 +217,8 @@ pub(crate) fn unsigned(uri: &http::Uri) -> String {
     }
 }
 
-/// The code in the XML of an error.
-fn code(body: &[u8]) -> Option<String> {
+/// Extracts the error code from the XML body of an error response.
+fn error_code(body: &[u8]) -> Option<String> {
     let text = str::from_utf8(body).ok()?;
     let (code, _) = text.split_once("<Code>")?.1.split_once("</Code>")?;
     Some(code.to_owned())
@@ -231,8 +231,8 @@ fn object_size(headers: &HeaderMap) -> Option<u64> {
     }
 }
 
-/// `REST.GET.OBJECT`, as the access log names it.
-fn name_of(method: &Method, operation: &str, has_key: bool) -> String {
+/// Returns the name of an operation in the access log, such as `REST.GET.OBJECT`.
+fn operation_name(method: &Method, operation: &str, has_key: bool) -> String {
     let resource = match operation {
         "ListBuckets" => "SERVICE",
         "GetBucketLocation" => "LOCATION",
@@ -266,19 +266,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_makes_a_url_a_right_stays_out_of_the_log() {
+    fn url_credentials_are_not_logged() {
         let uri = "/b/k?X-Amz-Algorithm=A&X-Amz-Signature=abc&x-id=GetObject&X-Amz-Security-Token=t".parse();
-        assert_eq!(unsigned(&uri.expect("legal")), "/b/k?X-Amz-Algorithm=A&x-id=GetObject");
-        assert_eq!(unsigned(&"/b/k".parse().expect("legal")), "/b/k");
+        assert_eq!(strip_credentials(&uri.expect("legal")), "/b/k?X-Amz-Algorithm=A&x-id=GetObject");
+        assert_eq!(strip_credentials(&"/b/k".parse().expect("legal")), "/b/k");
     }
 
     #[test]
-    fn operations_codes_and_sizes_are_read_off() {
-        assert_eq!(name_of(&Method::GET, "GetObject", true), "REST.GET.OBJECT");
-        assert_eq!(name_of(&Method::GET, "ListObjectsV2", false), "REST.GET.BUCKET");
-        assert_eq!(name_of(&Method::PUT, "CopyObject", true), "REST.COPY.OBJECT");
-        assert_eq!(code(b"<Error><Code>NoSuchKey</Code></Error>").as_deref(), Some("NoSuchKey"));
-        assert_eq!(code(b"\xff<Code>"), None);
+    fn operation_error_code_and_size_are_extracted() {
+        assert_eq!(operation_name(&Method::GET, "GetObject", true), "REST.GET.OBJECT");
+        assert_eq!(operation_name(&Method::GET, "ListObjectsV2", false), "REST.GET.BUCKET");
+        assert_eq!(operation_name(&Method::PUT, "CopyObject", true), "REST.COPY.OBJECT");
+        assert_eq!(error_code(b"<Error><Code>NoSuchKey</Code></Error>").as_deref(), Some("NoSuchKey"));
+        assert_eq!(error_code(b"\xff<Code>"), None);
         let mut headers = HeaderMap::new();
         headers.insert(CONTENT_LENGTH, "5".parse().expect("legal"));
         assert_eq!(object_size(&headers), Some(5));
@@ -287,30 +287,30 @@ mod tests {
     }
 
     #[test]
-    fn signatures_are_told_apart() {
-        let of = |uri: &str, header: Option<&str>| {
+    fn signature_kinds_are_distinguished() {
+        let kind_of = |uri: &str, header: Option<&str>| {
             let mut request = Request::builder().uri(uri);
             if let Some(header) = header {
                 request = request.header(AUTHORIZATION, header);
             }
-            signed(&request.body(()).expect("legal"))
+            signature_kind(&request.body(()).expect("legal"))
         };
-        assert_eq!(of("/", None), (None, None));
-        assert_eq!(of("/", Some("AWS4-HMAC-SHA256 Credential=x")), (Some("SigV4"), Some("AuthHeader")));
-        assert_eq!(of("/b?X-Amz-Signature=a", None), (Some("SigV4"), Some("QueryString")));
-        assert_eq!(of("/b?Signature=a", None), (Some("SigV2"), Some("QueryString")));
+        assert_eq!(kind_of("/", None), (None, None));
+        assert_eq!(kind_of("/", Some("AWS4-HMAC-SHA256 Credential=x")), (Some("SigV4"), Some("AuthHeader")));
+        assert_eq!(kind_of("/b?X-Amz-Signature=a", None), (Some("SigV4"), Some("QueryString")));
+        assert_eq!(kind_of("/b?Signature=a", None), (Some("SigV2"), Some("QueryString")));
     }
 
     #[test]
-    fn an_exchange_is_written_down_however_it_ends() {
-        let books = Arc::new(RequestRecorder { metrics: Metrics::new(), log: None });
+    fn completed_and_aborted_requests_are_recorded() {
+        let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: None });
         let peer = Peer { address: ([192, 0, 2, 1], 1).into(), tls: None };
         let request = Request::builder().uri("/b/k").body(()).expect("legal");
-        let whole = Exchange::begin(Arc::clone(&books), &request, peer, "1");
-        "GetObject".clone_into(&mut whole.findings().known().operation);
-        drop(whole.answered(Response::new(Body::from(Bytes::from_static(b"abc")))));
-        drop(Exchange::begin(Arc::clone(&books), &request, peer, "2"));
-        let text = books.metrics.text();
+        let completed = RequestTracker::begin(Arc::clone(&recorder), &request, peer, "1");
+        "GetObject".clone_into(&mut completed.details().lock().operation);
+        drop(completed.track_response(Response::new(Body::from(Bytes::from_static(b"abc")))));
+        drop(RequestTracker::begin(Arc::clone(&recorder), &request, peer, "2"));
+        let text = recorder.metrics.text();
         for line in [
             "ashlar_s3_requests_total{operation=\"GetObject\",status=\"200\"} 1",
             "ashlar_s3_requests_total{operation=\"unknown\",status=\"499\"} 1",

@@ -1,8 +1,8 @@
-//! What is left of the body of a request that was answered before all of it was taken.
+//! Draining the unread body of a request that was answered early.
 //!
-//! A client that is still sending does not look for an answer. If the connection is closed while bytes are under way, it is
-//! told of a reset and never sees why it was refused. So some of what is left is taken in and thrown away, as long as it
-//! arrives quickly. A client that has stalled gets its answer within seconds.
+//! A client that is still sending does not read the response. Closing the connection at that point resets it, and the
+//! client never sees the error. A limited amount of the body is therefore read and discarded, as long as it arrives
+//! quickly. A stalled client gets its response within seconds.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,81 +17,89 @@ use hyper::body::{Body, Frame, SizeHint};
 use nonpoison::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-/// Of one body. A part has as much with most clients.
-const DRAINED: u64 = 16 << 20;
-/// The time for a drain, and the bytes that extend it by a second.
-const DRAIN_TIME: Duration = Duration::from_secs(3);
+/// The maximum number of bytes drained from one body, which covers the part size of most clients.
+const MAX_DRAIN_BYTES: u64 = 16 << 20;
+/// The base timeout of a drain.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The number of received bytes that extend the timeout by one second.
 const DRAIN_RATE: u64 = 64 << 10;
 
-/// Where a body comes back to.
-pub(crate) struct Leftover<B> {
-    back: Arc<Mutex<Option<Left<B>>>>,
-    /// The client sends the body when it is asked for it, and not before.
-    waits: bool,
+/// Receives the unread remainder of a [`DrainableBody`] and drains it.
+pub(crate) struct BodyDrainer<B> {
+    slot: Arc<Mutex<Option<UnreadBody<B>>>>,
+    /// Whether the client waits for `100 Continue` before it sends the body.
+    expects_continue: bool,
     version: Version,
 }
 
-struct Left<B> {
+struct UnreadBody<B> {
     body: B,
-    /// Whether anybody has asked for a byte of it.
-    asked: bool,
-    /// Nothing more comes, though it has not ended.
+    /// Whether the body was polled, which sends `100 Continue`.
+    was_polled: bool,
+    /// Whether reading failed before the end of the body.
     broken: bool,
 }
 
-/// A body that is handed back when it is dropped, unless it was read to its end.
-pub(crate) struct Lent<B> {
-    left: Option<Left<B>>,
-    back: Arc<Mutex<Option<Left<B>>>>,
+/// A body that passes its unread remainder to a [`BodyDrainer`] when it is dropped.
+pub(crate) struct DrainableBody<B> {
+    unread: Option<UnreadBody<B>>,
+    slot: Arc<Mutex<Option<UnreadBody<B>>>>,
 }
 
-pub(crate) fn lend<B: Body<Data = Bytes> + Unpin>(request: Request<B>) -> (Request<Lent<B>>, Leftover<B>) {
-    let back = Arc::default();
+pub(crate) fn make_drainable<B: Body<Data = Bytes> + Unpin>(
+    request: Request<B>,
+) -> (Request<DrainableBody<B>>, BodyDrainer<B>) {
+    let slot = Arc::default();
     let version = request.version();
     let expects = request.headers().get(EXPECT);
-    let waits = expects.is_some_and(|expects| expects.as_bytes().eq_ignore_ascii_case(b"100-continue"));
-    let leftover = Leftover { back: Arc::clone(&back), waits: waits && version == Version::HTTP_11, version };
-    let request = request.map(|body| Lent { left: Some(Left { body, asked: false, broken: false }), back });
-    (request, leftover)
+    let expects_continue = expects.is_some_and(|expects| expects.as_bytes().eq_ignore_ascii_case(b"100-continue"));
+    let drainer = BodyDrainer {
+        slot: Arc::clone(&slot),
+        expects_continue: expects_continue && version == Version::HTTP_11,
+        version,
+    };
+    let request =
+        request.map(|body| DrainableBody { unread: Some(UnreadBody { body, was_polled: false, broken: false }), slot });
+    (request, drainer)
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Leftover<B> {
+impl<B: Body<Data = Bytes> + Unpin> BodyDrainer<B> {
     /// Returns whether reading the body has failed.
     pub(crate) fn is_broken(&self) -> bool {
-        self.back.lock().as_ref().is_some_and(|left| left.broken)
+        self.slot.lock().as_ref().is_some_and(|unread| unread.broken)
     }
 
-    /// Takes in what is left. If it does not come to the end, the connection cannot be used again, and the answer says so:
-    /// a client that is not told sends its next request into a connection that is about to be closed.
-    pub(crate) async fn settle<T>(self, response: &mut Response<T>) {
+    /// Drains the body. If that does not reach its end, adds `Connection: close`, so that the client does not send its
+    /// next request on a connection that is about to be closed.
+    pub(crate) async fn drain_or_close<T>(self, response: &mut Response<T>) {
         let version = self.version;
         if !self.drain().await && version <= Version::HTTP_11 {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
     }
 
-    /// Takes in what is left, up to a bound, and says whether that was all. A client that waits to be asked for the body, and
-    /// was not, sends none.
+    /// Discards the remainder up to the limits, and returns whether the body ended. Reads nothing if the client is
+    /// still waiting for `100 Continue`.
     async fn drain(self) -> bool {
-        let left = self.back.lock().take();
-        let Some(Left { mut body, asked, broken }) = left else { return true };
-        if broken || body.is_end_stream() || (self.waits && !asked) {
+        let unread = self.slot.lock().take();
+        let Some(UnreadBody { mut body, was_polled, broken }) = unread else { return true };
+        if broken || body.is_end_stream() || (self.expects_continue && !was_polled) {
             return !broken && body.is_end_stream();
         }
-        let mut taken = 0;
+        let mut drained = 0;
         let started = Instant::now();
-        while taken < DRAINED {
-            match timeout_at(started + DRAIN_TIME + Duration::from_secs(taken / DRAIN_RATE), body.frame()).await {
+        while drained < MAX_DRAIN_BYTES {
+            match timeout_at(started + DRAIN_TIMEOUT + Duration::from_secs(drained / DRAIN_RATE), body.frame()).await {
                 Ok(None) => return true,
                 Ok(Some(Err(_))) | Err(_) => return false,
-                Ok(Some(Ok(frame))) => taken += frame.data_ref().map_or(0, |data| data.len() as u64),
+                Ok(Some(Ok(frame))) => drained += frame.data_ref().map_or(0, |data| data.len() as u64),
             }
         }
         body.is_end_stream()
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Lent<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for DrainableBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
@@ -100,30 +108,30 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Lent<B> {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = &mut *self;
-        let Some(left) = this.left.as_mut().filter(|left| !left.broken) else { return Poll::Ready(None) };
-        left.asked = true;
-        let polled = Pin::new(&mut left.body).poll_frame(context);
+        let Some(unread) = this.unread.as_mut().filter(|unread| !unread.broken) else { return Poll::Ready(None) };
+        unread.was_polled = true;
+        let polled = Pin::new(&mut unread.body).poll_frame(context);
         match polled {
-            Poll::Ready(None) => this.left = None,
-            Poll::Ready(Some(Err(_))) => left.broken = true,
+            Poll::Ready(None) => this.unread = None,
+            Poll::Ready(Some(Err(_))) => unread.broken = true,
             Poll::Ready(Some(Ok(_))) | Poll::Pending => {}
         }
         polled
     }
 
     fn is_end_stream(&self) -> bool {
-        self.left.as_ref().is_none_or(|left| left.broken || left.body.is_end_stream())
+        self.unread.as_ref().is_none_or(|unread| unread.broken || unread.body.is_end_stream())
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.left.as_ref().map_or_else(|| SizeHint::with_exact(0), |left| left.body.size_hint())
+        self.unread.as_ref().map_or_else(|| SizeHint::with_exact(0), |unread| unread.body.size_hint())
     }
 }
 
-impl<B> Drop for Lent<B> {
+impl<B> Drop for DrainableBody<B> {
     fn drop(&mut self) {
-        if let Some(left) = self.left.take() {
-            *self.back.lock() = Some(left);
+        if let Some(unread) = self.unread.take() {
+            *self.slot.lock() = Some(unread);
         }
     }
 }
@@ -150,101 +158,104 @@ mod tests {
         idle_timeout: Duration::from_secs(60),
     };
 
-    /// A request with a body of so many pieces of 1 MiB, and a count of those that were asked for.
-    fn pieces(
-        many: u64,
-        waits: bool,
+    /// Returns a request whose body has `chunk_count` chunks of 1 MiB, and a counter of the chunks read.
+    fn chunked_request(
+        chunk_count: u64,
+        expects_continue: bool,
     ) -> (Request<impl Body<Data = Bytes, Error = Infallible> + Unpin>, Arc<AtomicU64>) {
-        let asked = Arc::new(AtomicU64::new(0));
-        let count = Arc::clone(&asked);
-        let pieces = stream::iter(0..many).map(move |_| {
+        let chunks_read = Arc::new(AtomicU64::new(0));
+        let count = Arc::clone(&chunks_read);
+        let chunks = stream::iter(0..chunk_count).map(move |_| {
             count.fetch_add(1, Ordering::Relaxed);
             Ok(Frame::data(Bytes::from(vec![0; 1 << 20])))
         });
-        let expects = if waits { "100-continue" } else { "" };
-        let request = Request::builder().header(EXPECT, expects).body(StreamBody::new(Box::pin(pieces)));
-        (request.expect("legal"), asked)
+        let expects = if expects_continue { "100-continue" } else { "" };
+        let request = Request::builder().header(EXPECT, expects).body(StreamBody::new(Box::pin(chunks)));
+        (request.expect("legal"), chunks_read)
     }
 
     #[tokio::test]
-    async fn what_was_not_taken_is_thrown_away_up_to_a_bound() {
-        for (many, waits, reads, expected, whole) in [
+    async fn unread_body_is_drained_up_to_limit() {
+        for (chunk_count, expects_continue, reads, expected, is_drained) in [
             (3, false, 0, 3, true),
             (3, false, 2, 3, true),
             (40, false, 1, 17, false),
             (3, true, 0, 0, false),
             (3, true, 1, 3, true),
         ] {
-            let (request, asked) = pieces(many, waits);
-            let (mut request, leftover) = lend(request);
+            let (request, chunks_read) = chunked_request(chunk_count, expects_continue);
+            let (mut request, drainer) = make_drainable(request);
             for _ in 0..reads {
                 request.body_mut().frame().await.expect("there are more").expect("never fails");
             }
             drop(request);
-            assert_eq!(leftover.drain().await, whole, "{many} {waits} {reads}");
-            assert_eq!(asked.load(Ordering::Relaxed), expected, "{many} {waits} {reads}");
+            assert_eq!(drainer.drain().await, is_drained, "{chunk_count} {expects_continue} {reads}");
+            assert_eq!(chunks_read.load(Ordering::Relaxed), expected, "{chunk_count} {expects_continue} {reads}");
         }
     }
 
     #[tokio::test]
-    async fn of_a_body_that_was_read_to_its_end_nothing_comes_back() {
-        let (request, _) = pieces(2, false);
-        let (request, leftover) = lend(request);
+    async fn fully_read_body_needs_no_drain() {
+        let (request, _) = chunked_request(2, false);
+        let (request, drainer) = make_drainable(request);
         assert_eq!(request.into_body().collect().await.expect("never fails").to_bytes().len(), 2 << 20);
-        assert!(leftover.back.lock().is_none());
-        assert!(leftover.drain().await);
+        assert!(drainer.slot.lock().is_none());
+        assert!(drainer.drain().await);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn stalled_body_does_not_delay_the_answer() {
+    async fn stalled_body_does_not_delay_response() {
         let stalled = stream::pending::<Result<Frame<Bytes>, Infallible>>();
-        let (request, leftover) = lend(Request::new(StreamBody::new(stalled)));
+        let (request, drainer) = make_drainable(Request::new(StreamBody::new(stalled)));
         let started = Instant::now();
         drop(request);
-        assert!(!leftover.drain().await);
-        assert_eq!(started.elapsed(), DRAIN_TIME);
+        assert!(!drainer.drain().await);
+        assert_eq!(started.elapsed(), DRAIN_TIMEOUT);
     }
 
     #[tokio::test]
-    async fn a_body_that_broke_is_not_asked_again() {
+    async fn failed_body_is_not_polled_again() {
         let broken = stream::iter([Err::<Frame<Bytes>, _>("it broke"), Ok(Frame::data(Bytes::from_static(b"x")))]);
-        let (mut request, leftover) = lend(Request::new(StreamBody::new(broken)));
+        let (mut request, drainer) = make_drainable(Request::new(StreamBody::new(broken)));
         assert!(request.body_mut().frame().await.expect("the error").is_err());
         assert!(request.body_mut().frame().await.is_none());
         drop(request);
-        assert!(!leftover.drain().await);
+        assert!(!drainer.drain().await);
     }
 
-    /// What a server says that refuses every request unread, until it closes the connection.
-    async fn told(requests: &[&[u8]]) -> String {
+    /// Sends `requests` to a server that rejects each without reading it, and returns its output until it closes the
+    /// connection.
+    async fn responses_to(requests: &[&[u8]]) -> String {
         let (mut client, server) = tokio::io::duplex(1 << 20);
-        let answer = |request: Request<Incoming>| async {
-            let (request, leftover) = lend(request);
+        let handler = |request: Request<Incoming>| async {
+            let (request, drainer) = make_drainable(request);
             drop(request);
             let mut response = Response::new(Empty::<Bytes>::new());
             *response.status_mut() = StatusCode::FORBIDDEN;
-            leftover.settle(&mut response).await;
+            drainer.drain_or_close(&mut response).await;
             response
         };
         let peer = ([192, 0, 2, 1], 1).into();
-        let serving = tokio::spawn(http_listener::converse(server, peer, LIMITS, CancellationToken::new(), answer));
+        let serving = tokio::spawn(http_listener::converse(server, peer, LIMITS, CancellationToken::new(), handler));
         for request in requests {
             client.write_all(request).await.expect("it is read");
         }
-        let mut told = String::new();
-        client.read_to_string(&mut told).await.expect("it is closed in order");
+        let mut output = String::new();
+        client.read_to_string(&mut output).await.expect("it is closed in order");
         serving.await.expect("ends");
-        told
+        output
     }
 
     #[tokio::test]
-    async fn a_connection_that_will_be_closed_is_told_so() {
-        let waiting = told(&[b"PUT / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 9\r\n\r\n"]).await;
+    async fn undrained_body_sets_connection_close() {
+        let waiting =
+            responses_to(&[b"PUT / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 9\r\n\r\n"]).await;
         assert!(waiting.starts_with("HTTP/1.1 403") && waiting.contains("connection: close\r\n"), "{waiting}");
 
         let body = vec![0; 3 << 20];
         let head = format!("PUT / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", body.len());
-        let sending = told(&[head.as_bytes(), &body, b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"]).await;
+        let sending =
+            responses_to(&[head.as_bytes(), &body, b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"]).await;
         assert_eq!(sending.matches("HTTP/1.1 403").count(), 2, "{sending}");
         let (first, _) = sending.split_once("\r\n\r\n").expect("two answers");
         assert!(!first.contains("connection: close"), "{sending}");

@@ -1,4 +1,4 @@
-//! What a gateway counts, in the text format of Prometheus.
+//! The Prometheus metrics of the gateway.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,20 +12,20 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Request {
+struct S3RequestLabels {
     operation: String,
     status: u16,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct Operation {
+struct S3OperationLabels {
     operation: String,
 }
 
-pub(crate) struct Metrics {
+pub(crate) struct S3Metrics {
     registry: Registry,
-    requests: Family<Request, Counter>,
-    seconds: Family<Operation, Histogram, fn() -> Histogram>,
+    requests: Family<S3RequestLabels, Counter>,
+    seconds: Family<S3OperationLabels, Histogram, fn() -> Histogram>,
     pub(crate) received: Counter,
     pub(crate) sent: Counter,
     pub(crate) in_flight: Gauge,
@@ -33,13 +33,13 @@ pub(crate) struct Metrics {
     pub(crate) unlogged: Counter,
 }
 
-impl fmt::Debug for Metrics {
+impl fmt::Debug for S3Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Metrics").finish_non_exhaustive()
     }
 }
 
-impl Metrics {
+impl S3Metrics {
     pub(crate) fn new() -> Self {
         let mut metrics = Self {
             registry: Registry::with_prefix("ashlar_s3"),
@@ -70,9 +70,11 @@ impl Metrics {
         metrics
     }
 
-    pub(crate) fn answered(&self, operation: &str, status: u16, took: Duration) {
-        self.requests.get_or_create(&Request { operation: operation.to_owned(), status }).inc();
-        self.seconds.get_or_create(&Operation { operation: operation.to_owned() }).observe(took.as_secs_f64());
+    pub(crate) fn record_request(&self, operation: &str, status: u16, elapsed: Duration) {
+        self.requests.get_or_create(&S3RequestLabels { operation: operation.to_owned(), status }).inc();
+        self.seconds
+            .get_or_create(&S3OperationLabels { operation: operation.to_owned() })
+            .observe(elapsed.as_secs_f64());
     }
 
     pub(crate) fn text(&self) -> String {
@@ -85,24 +87,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_metric_that_rules_and_dashboards_name_exists() {
-        let metrics = Metrics::new();
-        metrics.answered("GetObject", 200, Duration::ZERO);
-        let told = metrics.text();
-        let known = telemetry::names_in(&told, "ashlar_s3_");
+    fn metrics_in_alerts_and_dashboards_exist() {
+        let metrics = S3Metrics::new();
+        metrics.record_request("GetObject", 200, Duration::ZERO);
+        let exposition = metrics.text();
+        let exported = telemetry::names_in(&exposition, "ashlar_s3_");
         for text in [
             include_str!("../../../../docs/operations/alerts.yml"),
             include_str!("../../../../docs/operations/grafana.json"),
         ] {
-            assert!(telemetry::names_in(text, "ashlar_s3_").is_subset(&known));
+            assert!(telemetry::names_in(text, "ashlar_s3_").is_subset(&exported));
         }
     }
 
     #[test]
-    fn what_was_counted_is_told() {
-        let metrics = Metrics::new();
-        metrics.answered("GetObject", 200, Duration::from_millis(3));
-        metrics.answered("GetObject", 404, Duration::from_millis(3));
+    fn recorded_values_are_exported() {
+        let metrics = S3Metrics::new();
+        metrics.record_request("GetObject", 200, Duration::from_millis(3));
+        metrics.record_request("GetObject", 404, Duration::from_millis(3));
         metrics.sent.inc_by(7);
         let text = metrics.text();
         for line in [

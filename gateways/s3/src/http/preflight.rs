@@ -1,4 +1,4 @@
-//! Requests of pages of other origins, at the server: what a browser asks in advance, and what an answer carries for it.
+//! CORS in the server: preflight requests, and the CORS headers of ordinary responses.
 
 use http::header::{ACCESS_CONTROL_REQUEST_HEADERS, ACCESS_CONTROL_REQUEST_METHOD, HOST, ORIGIN};
 use http::{HeaderMap, HeaderName, Request, StatusCode};
@@ -10,38 +10,38 @@ use crate::protocol::failure;
 use crate::protocol::failure::respond;
 
 #[derive(Debug)]
-pub(crate) struct Preflight {
+pub(crate) struct CorsHandler {
     pub(crate) buckets: Buckets,
     pub(crate) domains: Option<MultiDomain>,
 }
 
-/// What a request says of the page that sends it.
+/// The properties of a cross-origin request that CORS rules match.
 #[derive(Debug, Clone)]
-pub(crate) struct FromPage {
+pub(crate) struct CorsRequest {
     origin: String,
     method: String,
     bucket: String,
 }
 
-impl Preflight {
-    /// None for a request that is not of a page, or of no bucket.
-    pub(crate) fn page_of<B>(&self, request: &Request<B>) -> Option<FromPage> {
+impl CorsHandler {
+    /// Returns the CORS properties of a request, or `None` if it has no `Origin` header or no bucket.
+    pub(crate) fn cors_request<B>(&self, request: &Request<B>) -> Option<CorsRequest> {
         let origin = text(request.headers(), ORIGIN)?;
         let bucket = self.bucket(request)?;
-        Some(FromPage { origin, method: request.method().as_str().to_owned(), bucket })
+        Some(CorsRequest { origin, method: request.method().as_str().to_owned(), bucket })
     }
 
-    /// What is added to the answer to such a request. A bucket that cannot be looked up has no rules, and the browser keeps
-    /// the answer from its page.
-    pub(crate) async fn headers(&self, page: &FromPage) -> HeaderMap {
-        let bucket = self.buckets.find(&page.bucket).await.ok();
+    /// Returns the CORS headers of the response. They are empty if no rule matches or the bucket lookup fails, so that
+    /// the browser hides the response from the page.
+    pub(crate) async fn headers(&self, cors: &CorsRequest) -> HeaderMap {
+        let bucket = self.buckets.find(&cors.bucket).await.ok();
         let rules = bucket.as_ref().and_then(|bucket| bucket.cors.as_ref());
-        rules.and_then(|rules| rules.answer(&page.origin, &page.method, &[])).unwrap_or_default()
+        rules.and_then(|rules| rules.response_headers(&cors.origin, &cors.method, &[])).unwrap_or_default()
     }
 
-    /// Answers what a browser asks before it sends a request of a page.
-    pub(crate) async fn answer<B>(&self, request: &Request<B>) -> http::Response<Body> {
-        match self.ask(request).await {
+    /// Responds to a preflight request.
+    pub(crate) async fn respond_to_preflight<B>(&self, request: &Request<B>) -> http::Response<Body> {
+        match self.preflight_headers(request).await {
             Ok(headers) => {
                 let mut response = http::Response::new(Body::empty());
                 *response.headers_mut() = headers;
@@ -51,21 +51,21 @@ impl Preflight {
         }
     }
 
-    async fn ask<B>(&self, request: &Request<B>) -> S3Result<HeaderMap> {
-        let wrong = |message| refused("BadRequest", StatusCode::BAD_REQUEST, message);
+    async fn preflight_headers<B>(&self, request: &Request<B>) -> S3Result<HeaderMap> {
+        let bad_request = |message| cors_error("BadRequest", StatusCode::BAD_REQUEST, message);
         let origin = text(request.headers(), ORIGIN)
-            .ok_or_else(|| wrong("Insufficient information. Origin request header needed."))?;
+            .ok_or_else(|| bad_request("Insufficient information. Origin request header needed."))?;
         let method = text(request.headers(), ACCESS_CONTROL_REQUEST_METHOD)
-            .ok_or_else(|| wrong("Invalid Access-Control-Request-Method: null"))?;
-        let listed = text(request.headers(), ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
+            .ok_or_else(|| bad_request("Invalid Access-Control-Request-Method: null"))?;
+        let header_list = text(request.headers(), ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
         let headers: Vec<String> =
-            listed.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        let forbidden = |message| refused("AccessForbidden", StatusCode::FORBIDDEN, message);
+            header_list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        let forbidden = |message| cors_error("AccessForbidden", StatusCode::FORBIDDEN, message);
         let bucket = self.bucket(request).ok_or_else(|| S3Error::new(S3ErrorCode::MethodNotAllowed))?;
         let bucket = self.buckets.find(&bucket).await?;
         let rules = bucket.cors.as_ref();
         let rules = rules.ok_or_else(|| forbidden("CORSResponse: CORS is not enabled for this bucket."))?;
-        rules.answer(&origin, &method, &headers).ok_or_else(|| {
+        rules.response_headers(&origin, &method, &headers).ok_or_else(|| {
             forbidden(
                 "CORSResponse: This CORS request is not allowed: no rule of the bucket matches its origin, method and \
                  headers.",
@@ -73,18 +73,18 @@ impl Preflight {
         })
     }
 
-    /// The bucket that a request names, by its host or its path.
+    /// Returns the bucket that the host or the path of a request addresses.
     fn bucket<B>(&self, request: &Request<B>) -> Option<String> {
         let host = text(request.headers(), HOST);
         let host = host.or_else(|| request.uri().authority().map(|authority| authority.as_str().to_owned()));
-        let named = match (&self.domains, host.as_deref()) {
+        let host_bucket = match (&self.domains, host.as_deref()) {
             (Some(domains), Some(host)) if !is_address(host) => {
                 domains.parse_host_header(host).ok()?.bucket().map(str::to_owned)
             }
             (_, _) => None,
         };
         let path = urlencoding::decode(request.uri().path()).ok()?;
-        let path = s3s::path::parse_virtual_hosted_style(named.as_deref(), &path).ok()?;
+        let path = s3s::path::parse_virtual_hosted_style(host_bucket.as_deref(), &path).ok()?;
         path.get_bucket_name().map(str::to_owned)
     }
 }
@@ -97,6 +97,6 @@ fn text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
     headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
 }
 
-fn refused(code: &'static str, status: StatusCode, message: &'static str) -> S3Error {
+fn cors_error(code: &'static str, status: StatusCode, message: &'static str) -> S3Error {
     failure::custom(code, status, message)
 }

@@ -1,4 +1,4 @@
-//! The server: connections, what a client may take of time and room, and what every answer carries.
+//! The HTTP server: connection limits, timeouts, routing, and the headers common to all responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,38 +21,38 @@ use tracing::warn;
 use crate::auth::identity::Identities;
 use crate::auth::signature;
 use crate::auth::signature_v2;
-use crate::http::exchange::{Exchange, RequestRecorder, Sent};
-use crate::http::leftover::{self, Lent};
-use crate::http::preflight::Preflight;
-use crate::protocol::document::{self, Document, Verdict};
+use crate::http::exchange::{RequestRecorder, RequestTracker, TrackedBody};
+use crate::http::leftover::{self, DrainableBody};
+use crate::http::preflight::CorsHandler;
+use crate::protocol::document::{self, DigestErrorSlot, VerifiedBody};
 use crate::protocol::event_hold;
 use crate::protocol::failure::{self, respond};
 use crate::protocol::form;
 use crate::protocol::xml;
 use crate::settings::Settings;
 
-/// The name of no bucket begins like this.
-const HEALTH: &str = "/-/health";
-const METRICS: &str = "/-/metrics";
-const PLAIN: &str = "text/plain; charset=utf-8";
+/// The path of the health check. It cannot collide with a bucket, whose name never starts with `-`.
+const HEALTH_PATH: &str = "/-/health";
+const METRICS_PATH: &str = "/-/metrics";
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 const REQUEST_ID: &str = "x-amz-request-id";
-/// What there is an operation for. `OPTIONS` is answered apart.
+/// The methods that S3 operations use. `OPTIONS` is handled separately.
 const METHODS: [Method; 5] = [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE];
 
-/// A request whose body comes back if it is not read.
-type PacedRequest = Request<Lent<Paced<Incoming>>>;
+/// A request whose body has a minimum rate, and is drained if it is not read.
+type PacedRequest = Request<DrainableBody<Paced<Incoming>>>;
 
-pub(crate) struct Server {
+pub(crate) struct S3Server {
     pub(crate) service: S3Service,
-    pub(crate) preflight: Preflight,
+    pub(crate) preflight: CorsHandler,
     pub(crate) identities: Identities,
-    pub(crate) books: Arc<RequestRecorder>,
+    pub(crate) recorder: Arc<RequestRecorder>,
     pub(crate) settings: Settings,
     pub(crate) requests: AtomicU64,
-    pub(crate) started: u32,
+    pub(crate) id_prefix: u32,
 }
 
-impl Server {
+impl S3Server {
     pub(crate) async fn run(
         self,
         listener: TcpListener,
@@ -60,43 +60,49 @@ impl Server {
         stop: CancellationToken,
     ) {
         let limits = self.settings.limits();
-        let counted = self.books.metrics.connections.clone();
+        let counted = self.recorder.metrics.connections.clone();
         let server = Arc::new(self);
-        let answer = move |request, peer| {
+        let handler = move |request, peer| {
             let server = Arc::clone(&server);
-            async move { server.answer(request, peer).await }
+            async move { server.handle(request, peer).await }
         };
-        http_listener::Server { listener, certificate, limits, counted }.run(stop, answer).await;
+        http_listener::Server { listener, certificate, limits, counted }.run(stop, handler).await;
     }
 
-    async fn answer(&self, request: Request<Incoming>, peer: Peer) -> Response<Sent> {
+    async fn handle(&self, request: Request<Incoming>, peer: Peer) -> Response<TrackedBody> {
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
-        let id = format!("{:08X}{number:08X}", self.started);
-        let exchange = Exchange::begin(Arc::clone(&self.books), &request, peer, &id);
+        let id = format!("{:08X}{number:08X}", self.id_prefix);
+        let tracker = RequestTracker::begin(Arc::clone(&self.recorder), &request, peer, &id);
         let path = request.uri().path().to_owned();
         let pace = Pace { rate: self.settings.min_body_rate.get(), patience: self.settings.body_patience };
-        let received = self.books.metrics.received.clone();
-        let (request, leftover) = leftover::lend(request.map(|body| Paced::new(body, pace, received)));
-        let mut response = self.respond_to(request, peer, &exchange, &id).await;
-        if response.status().is_server_error() && leftover.is_broken() {
-            // The library reports any failure to read a document as its own.
+        let received = self.recorder.metrics.received.clone();
+        let (request, drainer) = leftover::make_drainable(request.map(|body| Paced::new(body, pace, received)));
+        let mut response = self.respond_to(request, peer, &tracker, &id).await;
+        if response.status().is_server_error() && drainer.is_broken() {
+            // `s3s` reports every failure to read an XML body as an internal error.
             response = respond(S3Error::with_message(S3ErrorCode::RequestTimeout, "the body did not arrive in time"));
         }
-        leftover.settle(&mut response).await;
-        response = failure::with_origin(response, &path, &id);
+        drainer.drain_or_close(&mut response).await;
+        response = failure::add_request_context(response, &path, &id);
         if let Ok(id) = HeaderValue::from_str(&id) {
             response.headers_mut().insert(REQUEST_ID, id);
         }
-        exchange.answered(response)
+        tracker.track_response(response)
     }
 
-    async fn respond_to(&self, request: PacedRequest, peer: Peer, exchange: &Exchange, id: &str) -> Response<Body> {
-        let reads = matches!(*request.method(), Method::GET | Method::HEAD);
+    async fn respond_to(
+        &self,
+        request: PacedRequest,
+        peer: Peer,
+        tracker: &RequestTracker,
+        id: &str,
+    ) -> Response<Body> {
+        let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
         match request.uri().path() {
-            HEALTH if reads => say(exchange, "Health", PLAIN, "ok\n".to_owned()),
-            _ if !self.takes(peer) => respond(self.needs_tls(peer)),
-            METRICS if reads => match self.tells_metrics(&request, peer).await {
-                Ok(()) => say(exchange, "Metrics", MEDIA_TYPE, self.books.metrics.text()),
+            HEALTH_PATH if is_read => text_response(tracker, "Health", PLAIN_TEXT, "ok\n".to_owned()),
+            _ if !self.allows_transport(peer) => respond(self.tls_required_error(peer)),
+            METRICS_PATH if is_read => match self.authorize_metrics(&request, peer).await {
+                Ok(()) => text_response(tracker, "Metrics", MEDIA_TYPE, self.recorder.metrics.text()),
                 Err(refusal) => respond(refusal),
             },
             _ if http_listener::size_of_headers(request.headers()) > http_listener::MAX_HEADERS as usize => {
@@ -104,20 +110,20 @@ impl Server {
                 respond(failure::custom("RequestHeaderSectionTooLarge", StatusCode::BAD_REQUEST, message))
             }
             _ if request.method() == Method::OPTIONS => {
-                "Preflight".clone_into(&mut exchange.findings().known().operation);
-                self.preflight.answer(&request).await
+                "Preflight".clone_into(&mut tracker.details().lock().operation);
+                self.preflight.respond_to_preflight(&request).await
             }
             _ if !METHODS.contains(request.method()) => respond(S3Error::new(S3ErrorCode::MethodNotAllowed)),
-            _ => self.serve_request(request, peer, exchange, id).await,
+            _ => self.serve_request(request, peer, tracker, id).await,
         }
     }
 
-    /// Whether requests of a client are served over its connection.
-    fn takes(&self, peer: Peer) -> bool {
+    /// Returns whether the connection uses TLS or the client may use plain HTTP.
+    fn allows_transport(&self, peer: Peer) -> bool {
         peer.tls.is_some() || peer.is_on_this_machine() || self.settings.plain_from.contains(peer.address.ip())
     }
 
-    fn needs_tls(&self, peer: Peer) -> S3Error {
+    fn tls_required_error(&self, peer: Peer) -> S3Error {
         let from = peer.address.ip().to_canonical();
         let message = match &self.settings.tls {
             Some(_) => format!("This gateway requires TLS for requests from {from}: use https://"),
@@ -126,8 +132,9 @@ impl Server {
         S3Error::with_message(S3ErrorCode::AccessDenied, message)
     }
 
-    /// Numbers say who is at work here: they are for this machine, listed networks and whoever has an access key.
-    async fn tells_metrics(&self, request: &PacedRequest, peer: Peer) -> S3Result<()> {
+    /// Allows access to the metrics from this host, from `metrics_from`, or with an access key. Metrics reveal
+    /// activity, so they are not public by default.
+    async fn authorize_metrics(&self, request: &PacedRequest, peer: Peer) -> S3Result<()> {
         if self.settings.public_metrics || peer.is_trusted(request, &self.settings.metrics_from) {
             return Ok(());
         }
@@ -136,18 +143,24 @@ impl Server {
                 key: curl -u KEY:SECRET";
             return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
         };
-        let known = self.identities.get_secret_key(&id).await?;
-        match bool::from(known.expose().as_bytes().ct_eq(secret.as_bytes())) {
+        let expected_secret = self.identities.get_secret_key(&id).await?;
+        match bool::from(expected_secret.expose().as_bytes().ct_eq(secret.as_bytes())) {
             true => Ok(()),
             false => Err(S3Error::new(S3ErrorCode::SignatureDoesNotMatch)),
         }
     }
 
-    async fn serve_request(&self, request: PacedRequest, peer: Peer, exchange: &Exchange, id: &str) -> Response<Body> {
-        let page = self.preflight.page_of(&request);
+    async fn serve_request(
+        &self,
+        request: PacedRequest,
+        peer: Peer,
+        tracker: &RequestTracker,
+        id: &str,
+    ) -> Response<Body> {
+        let cors = self.preflight.cors_request(&request);
         let (mut head, body) = request.into_parts();
         head.extensions.insert(peer);
-        head.extensions.insert(exchange.findings());
+        head.extensions.insert(tracker.details());
         let mut response = match self.call(head, body).await {
             Ok(response) => response,
             Err(error) => {
@@ -155,19 +168,19 @@ impl Server {
                 respond(S3Error::new(S3ErrorCode::InternalError))
             }
         };
-        if let Some(page) = page {
-            response.headers_mut().extend(self.preflight.headers(&page).await);
+        if let Some(cors) = cors {
+            response.headers_mut().extend(self.preflight.headers(&cors).await);
         }
         response
     }
 }
 
-impl Server {
-    /// Hands a request to the S3 library, once what the library does not look at was looked at.
+impl S3Server {
+    /// Passes a request to `s3s`, adding the checks that it lacks and correcting its response.
     async fn call(
         &self,
         mut head: http::request::Parts,
-        body: Lent<Paced<Incoming>>,
+        body: DrainableBody<Paced<Incoming>>,
     ) -> Result<Response<Body>, s3s::HttpError> {
         let query = head.uri.query();
         let checked = signature::check(&mut head.headers)
@@ -178,14 +191,14 @@ impl Server {
             Err(error) => return Ok(respond(error)),
         };
         let is_too_long = document::is_too_long(&head.method, query, &head.headers);
-        let looks = head.method == Method::HEAD;
+        let is_head = head.method == Method::HEAD;
         let boundary = form::boundary(&head.method, &head.headers);
         let is_form = boundary.is_some();
-        let verdict = Verdict::default();
+        let digest_error = DigestErrorSlot::default();
         let body = match (expected, boundary) {
-            (Some(expected), _) => Body::http_body_unsync(Document::new(body, expected, verdict.clone())),
+            (Some(expected), _) => Body::http_body_unsync(VerifiedBody::new(body, expected, digest_error.clone())),
             (None, None) => Body::http_body_unsync(body),
-            (None, Some(boundary)) => match form::begin(&boundary, body).await {
+            (None, Some(boundary)) => match form::peek_fields(&boundary, body).await {
                 Ok((fields, body)) => {
                     head.extensions.insert(fields);
                     Body::http_body_unsync(body)
@@ -195,7 +208,7 @@ impl Server {
         };
         let body = event_hold::scan_document(&mut head, body);
         let mut response = self.service.call(Request::from_parts(head, body)).await?;
-        // The library reports its own limit as an internal error, which clients retry.
+        // `s3s` reports its size limit as an internal error, which clients would retry.
         if is_too_long && response.status() == StatusCode::INTERNAL_SERVER_ERROR {
             let message = format!("The document in the request is longer than {} bytes.", document::MAX_LENGTH);
             return Ok(respond(S3Error::with_message(S3ErrorCode::MaxMessageLengthExceeded, message)));
@@ -204,17 +217,22 @@ impl Server {
         if is_form {
             form::correct_refusal(&mut response);
         }
-        // The library answers so to GET only.
-        if looks && response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
+        // `s3s` sets status 206 only for GET.
+        if is_head && response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {
             *response.status_mut() = StatusCode::PARTIAL_CONTENT;
         }
-        Ok(verdict.take().map_or(response, respond))
+        Ok(digest_error.take().map_or(response, respond))
     }
 }
 
-fn say(exchange: &Exchange, operation: &str, kind: &'static str, text: String) -> Response<Body> {
-    operation.clone_into(&mut exchange.findings().known().operation);
+fn text_response(
+    tracker: &RequestTracker,
+    operation: &str,
+    content_type: &'static str,
+    text: String,
+) -> Response<Body> {
+    operation.clone_into(&mut tracker.details().lock().operation);
     let mut response = Response::new(Body::from(Bytes::from(text)));
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }

@@ -1,63 +1,65 @@
-//! What is known of an object besides its content, as `GetObjectAttributes` tells it.
+//! The `GetObjectAttributes` operation.
 
 use client::objects::Found;
 use s3s::S3Result;
 use s3s::dto::{
-    Checksum as Sums, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts, ObjectAttributes,
-    ObjectPart,
+    Checksum as ChecksumDto, GetObjectAttributesInput, GetObjectAttributesOutput, GetObjectAttributesParts,
+    ObjectAttributes, ObjectPart,
 };
 
 use super::complete::checksum_type;
 use super::lookup::requested_object;
 use super::storage_class::ClassNames;
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::dto::timestamp;
 use crate::protocol::failure::{invalid, not_implemented};
-use crate::protocol::parts::{Kept as _, PartList};
+use crate::protocol::parts::{PartList, StoredMetadata as _};
 use crate::protocol::properties::{Properties, set_checksum};
 use crate::protocol::version;
 
-/// Parts of one answer.
+/// The maximum number of parts in one response.
 const MAX_PARTS: usize = 1000;
 
-pub(crate) async fn get(caller: &Caller, input: &GetObjectAttributesInput) -> S3Result<GetObjectAttributesOutput> {
+pub(crate) async fn get(caller: &S3Caller, input: &GetObjectAttributesInput) -> S3Result<GetObjectAttributesOutput> {
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
     let name = requested_object!(input)?;
-    // One header may name several, or several one each.
-    let named = input.object_attributes.iter().map(ObjectAttributes::as_str);
-    let asked: Vec<&str> = named.flat_map(|names| names.split(',')).map(str::trim).collect();
-    let known = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
-    if asked.is_empty() || asked.iter().any(|name| !known.contains(name)) {
+    // Attribute names may be comma-separated, or spread over several headers.
+    let headers = input.object_attributes.iter().map(ObjectAttributes::as_str);
+    let requested: Vec<&str> = headers.flat_map(|names| names.split(',')).map(str::trim).collect();
+    let supported = ["ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize"];
+    if requested.is_empty() || requested.iter().any(|name| !supported.contains(name)) {
         return Err(invalid("Invalid attribute name specified."));
     }
     let (found, version, class) = name.head_with_class(caller, true).await?;
     let classes = ClassNames::load(caller).await?;
-    let asks = |name: &str| asked.contains(&name);
+    let is_requested = |name: &str| requested.contains(&name);
     let mut output = GetObjectAttributesOutput {
         version_id: version::header(version),
         last_modified: Some(timestamp(found.attributes.mtime)),
-        e_tag: asks("ETag").then(|| s3s::dto::ETag::Strong(found.etag.clone())),
-        object_size: asks("ObjectSize").then(|| i64::try_from(found.attributes.length.get()).unwrap_or(i64::MAX)),
-        storage_class: asks("StorageClass").then(|| classes.of(class)),
+        e_tag: is_requested("ETag").then(|| s3s::dto::ETag::Strong(found.etag.clone())),
+        object_size: is_requested("ObjectSize")
+            .then(|| i64::try_from(found.attributes.length.get()).unwrap_or(i64::MAX)),
+        storage_class: is_requested("StorageClass").then(|| classes.of(class)),
         ..Default::default()
     };
-    let checksum = Properties::decode(&found.properties).checksum.filter(|_| asks("Checksum") && found.as_given);
+    let checksum =
+        Properties::decode(&found.properties).checksum.filter(|_| is_requested("Checksum") && found.as_given);
     if let Some(checksum) = checksum {
-        let mut sums = Sums { checksum_type: Some(checksum_type(&checksum)), ..Default::default() };
-        set_checksum!(sums, checksum);
-        output.checksum = Some(sums);
+        let mut dto = ChecksumDto { checksum_type: Some(checksum_type(&checksum)), ..Default::default() };
+        set_checksum!(dto, checksum);
+        output.checksum = Some(dto);
     }
-    if asks("ObjectParts") {
+    if is_requested("ObjectParts") {
         output.object_parts = parts(&found, input.max_parts, input.part_number_marker)?;
     }
     Ok(output)
 }
 
-/// The parts of an object that was made of some.
+/// Returns one page of the parts of an object, or `None` if it was not created by a multipart upload.
 fn parts(found: &Found, max: Option<i32>, marker: Option<i32>) -> S3Result<Option<GetObjectAttributesParts>> {
-    let list = PartList::of_bytes(&found.part_list)?;
+    let list = PartList::from_bytes(&found.part_list)?;
     if list.lengths.is_empty() {
         return Ok(None);
     }

@@ -1,4 +1,4 @@
-//! Buckets.
+//! Creating, deleting, inspecting and listing buckets.
 
 use s3s::dto::{
     Bucket, BucketLocationConstraint, CreateBucketInput, CreateBucketOutput, DeleteBucketInput,
@@ -10,30 +10,30 @@ use types::{Code, Path};
 use super::list::{from_token, to_token};
 use super::unsupported::granted;
 use super::{lock, ownership};
-use crate::auth::access::Caller;
-use crate::auth::acl::{Ownership, Readers};
+use crate::auth::access::S3Caller;
+use crate::auth::acl::{CannedAcl, OwnershipMode};
 use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::tagging;
 
-/// Others have no right in a bucket unless its owner gives it, by mode or by policy.
+/// The mode of a new bucket, which is private until its owner changes the mode or sets a policy.
 const BUCKET_MODE: u32 = 0o700;
-/// Told of in one answer at most.
+/// The maximum number of buckets in one response.
 const MAX_BUCKETS: usize = 10_000;
-/// The one region whose name S3 does not say.
-const UNNAMED_REGION: &str = "us-east-1";
+/// The region that S3 reports as an empty location constraint.
+const DEFAULT_REGION: &str = "us-east-1";
 
 pub(crate) async fn create(
-    caller: &Caller,
+    caller: &S3Caller,
     root: &Path,
     region: &str,
     input: &CreateBucketInput,
 ) -> S3Result<CreateBucketOutput> {
-    let (tags, ownership, readers) = check_wish(region, input)?;
+    let (tags, ownership, readers) = validate_create(region, input)?;
     let name = types::Name::new(input.bucket.as_bytes());
-    let place = name.and_then(|name| root.join(name)).map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
+    let path = name.and_then(|name| root.join(name)).map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
     let wants_lock = input.object_lock_enabled_for_bucket == Some(true);
-    match caller.objects.create_bucket(&input.bucket, &place, BUCKET_MODE).await {
+    match caller.objects.create_bucket(&input.bucket, &path, BUCKET_MODE).await {
         Ok(directory) => {
             if wants_lock && let Err(refusal) = lock::enable(caller, &input.bucket).await {
                 if let Err(error) = caller.objects.delete_bucket(&input.bucket).await {
@@ -42,28 +42,28 @@ pub(crate) async fn create(
                 return Err(refusal);
             }
             let superuser = caller.buckets().superuser().objects();
-            if ownership != Ownership::default() {
+            if ownership != OwnershipMode::default() {
                 ownership.store(&superuser, directory.inode).await?;
             }
-            if readers != Readers::Owner {
+            if readers != CannedAcl::Owner {
                 readers.store(&superuser, directory.inode).await?;
             }
             if !tags.is_empty() {
-                super::tags::set_of_bucket(caller, &input.bucket, tags).await?;
+                super::tags::set_for_bucket(caller, &input.bucket, tags).await?;
             }
-            Ok(created(&input.bucket))
+            Ok(create_output(&input.bucket))
         }
         Err(error) if error.code() == Code::Exists => match caller.objects.bucket(&input.bucket).await {
-            // As S3 itself: in its oldest region making one's own bucket again is no error.
-            Ok(there) if there.attributes.uid == caller.user.uid && region == UNNAMED_REGION => {
+            // As in S3, recreating one's own bucket succeeds in us-east-1.
+            Ok(existing) if existing.attributes.uid == caller.user.uid && region == DEFAULT_REGION => {
                 if wants_lock && !lock::is_enabled(caller, &input.bucket).await? {
                     let message =
                         "the bucket exists without object lock; enable versioning and put a lock configuration";
                     return Err(S3Error::with_message(S3ErrorCode::BucketAlreadyOwnedByYou, message));
                 }
-                Ok(created(&input.bucket))
+                Ok(create_output(&input.bucket))
             }
-            Ok(there) if there.attributes.uid == caller.user.uid => {
+            Ok(existing) if existing.attributes.uid == caller.user.uid => {
                 Err(S3Error::new(S3ErrorCode::BucketAlreadyOwnedByYou))
             }
             Ok(_) | Err(_) => Err(S3Error::new(S3ErrorCode::BucketAlreadyExists)),
@@ -76,52 +76,57 @@ pub(crate) async fn create(
     }
 }
 
-/// Refuses what a bucket cannot be; its tags, if it is to have some, and its access control list.
-fn check_wish<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(&'a [Tag], Ownership, Readers)> {
+/// Validates a `CreateBucket` request, and returns the tags, ownership setting and ACL of the new bucket.
+fn validate_create<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(&'a [Tag], OwnershipMode, CannedAcl)> {
     if input.bucket_namespace.as_ref().is_some_and(|namespace| namespace.as_str() != "global") {
         return Err(not_implemented("a bucket namespace"));
     }
-    let asked = input.object_ownership.as_ref().map(|asked| ownership::read(asked.as_str())).transpose()?;
-    let ownership = asked.unwrap_or_default();
-    let readers = granted!(input).check(ownership).map_err(|refused| match asked {
-        Some(Ownership::Enforced) => S3Error::new(S3ErrorCode::InvalidBucketAclWithObjectOwnership),
-        Some(_) | None => refused,
+    let requested =
+        input.object_ownership.as_ref().map(|requested| ownership::parse(requested.as_str())).transpose()?;
+    let ownership = requested.unwrap_or_default();
+    let readers = granted!(input).check(ownership).map_err(|error| match requested {
+        Some(OwnershipMode::Enforced) => S3Error::new(S3ErrorCode::InvalidBucketAclWithObjectOwnership),
+        Some(_) | None => error,
     })?;
-    let Some(wish) = &input.create_bucket_configuration else { return Ok((&[], ownership, readers)) };
-    if wish.bucket.is_some() || wish.location.is_some() {
+    let Some(configuration) = &input.create_bucket_configuration else { return Ok((&[], ownership, readers)) };
+    if configuration.bucket.is_some() || configuration.location.is_some() {
         return Err(not_implemented("a directory bucket"));
     }
-    let there = wish.location_constraint.as_ref().map(|there| there.as_str()).filter(|there| !there.is_empty());
-    if there.is_some_and(|there| there != region) {
+    let constraint = configuration
+        .location_constraint
+        .as_ref()
+        .map(|constraint| constraint.as_str())
+        .filter(|constraint| !constraint.is_empty());
+    if constraint.is_some_and(|constraint| constraint != region) {
         let message = format!("The specified location-constraint is not valid; the region of this gateway is {region}");
         return Err(S3Error::with_message(S3ErrorCode::InvalidLocationConstraint, message));
     }
-    let tags = wish.tags.as_deref().unwrap_or_default();
-    tagging::check(tags, tagging::Limits::BUCKET)?;
+    let tags = configuration.tags.as_deref().unwrap_or_default();
+    tagging::check(tags, tagging::TagLimits::BUCKET)?;
     Ok((tags, ownership, readers))
 }
 
-fn created(bucket: &str) -> CreateBucketOutput {
+fn create_output(bucket: &str) -> CreateBucketOutput {
     CreateBucketOutput { location: Some(format!("/{bucket}")), ..Default::default() }
 }
 
-pub(crate) async fn delete(caller: &Caller, input: &DeleteBucketInput) -> S3Result<()> {
+pub(crate) async fn delete(caller: &S3Caller, input: &DeleteBucketInput) -> S3Result<()> {
     caller.objects.delete_bucket(&input.bucket).await.map_err(failure::of)
 }
 
-pub(crate) async fn head(caller: &Caller, region: &str, bucket: &str) -> S3Result<HeadBucketOutput> {
+pub(crate) async fn head(caller: &S3Caller, region: &str, bucket: &str) -> S3Result<HeadBucketOutput> {
     caller.objects.bucket(bucket).await.map_err(failure::of)?;
     Ok(HeadBucketOutput { bucket_region: Some(region.to_owned()), ..Default::default() })
 }
 
-pub(crate) async fn location(caller: &Caller, region: &str, bucket: &str) -> S3Result<GetBucketLocationOutput> {
+pub(crate) async fn location(caller: &S3Caller, region: &str, bucket: &str) -> S3Result<GetBucketLocationOutput> {
     caller.objects.bucket(bucket).await.map_err(failure::of)?;
-    let named = (region != UNNAMED_REGION).then(|| BucketLocationConstraint::from(region.to_owned()));
-    Ok(GetBucketLocationOutput { location_constraint: named })
+    let constraint = (region != DEFAULT_REGION).then(|| BucketLocationConstraint::from(region.to_owned()));
+    Ok(GetBucketLocationOutput { location_constraint: constraint })
 }
 
-/// The buckets of the caller; the superuser's are all.
-pub(crate) async fn list(caller: &Caller, region: &str, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
+/// Lists the caller's buckets, or all buckets for the superuser.
+pub(crate) async fn list(caller: &S3Caller, region: &str, input: ListBucketsInput) -> S3Result<ListBucketsOutput> {
     let ListBucketsInput { bucket_region, continuation_token, max_buckets, prefix } = input;
     let max = match max_buckets {
         None => MAX_BUCKETS,
@@ -130,14 +135,14 @@ pub(crate) async fn list(caller: &Caller, region: &str, input: ListBucketsInput)
     };
     let after = continuation_token.as_deref().map(from_token).transpose()?.unwrap_or_default();
     let all = caller.objects.buckets().await.map_err(failure::of)?;
-    let is_here = bucket_region.is_none_or(|asked| asked == region);
-    let mut wanted = all.into_iter().filter(|bucket| {
+    let matches_region = bucket_region.is_none_or(|requested| requested == region);
+    let mut matching = all.into_iter().filter(|bucket| {
         let is_own = caller.user.uid == 0 || bucket.attributes.uid == caller.user.uid;
-        let is_asked = is_here && prefix.as_ref().is_none_or(|prefix| bucket.name.starts_with(prefix));
-        is_own && is_asked && bucket.name.as_bytes() > after.as_slice()
+        let matches_filter = matches_region && prefix.as_ref().is_none_or(|prefix| bucket.name.starts_with(prefix));
+        is_own && matches_filter && bucket.name.as_bytes() > after.as_slice()
     });
-    let page: Vec<_> = wanted.by_ref().take(max).collect();
-    let next = page.last().filter(|_| wanted.next().is_some()).map(|last| to_token(last.name.as_bytes()));
+    let page: Vec<_> = matching.by_ref().take(max).collect();
+    let next = page.last().filter(|_| matching.next().is_some()).map(|last| to_token(last.name.as_bytes()));
     let buckets = page.into_iter().map(|bucket| Bucket {
         name: Some(bucket.name),
         creation_date: Some(timestamp(bucket.created)),

@@ -1,4 +1,4 @@
-//! Putting an object together of its parts.
+//! The `CompleteMultipartUpload` operation, which assembles an object from its parts.
 
 use client::objects::{Completion, ObjectLock, Part, Stored, UploadName, Versioned};
 use md5::{Digest as _, Md5};
@@ -8,79 +8,83 @@ use types::Code;
 
 use super::upload;
 use super::{lifecycle, put};
-use crate::auth::access::Caller;
-use crate::auth::acl::Readers;
+use crate::auth::access::S3Caller;
+use crate::auth::acl::CannedAcl;
 use crate::protocol::digest::raw;
 use crate::protocol::failure::{self, not_implemented};
-use crate::protocol::parts::{Begun, ChecksumKind, Kept as _, PartList, PartNotes, whole};
-use crate::protocol::properties::{Algorithm, Checksum, Properties, given_checksums, set_checksum};
+use crate::protocol::parts::{
+    ChecksumKind, PartList, PartMetadata, StoredMetadata as _, UploadMetadata, multipart_checksum,
+};
+use crate::protocol::properties::{Algorithm, Checksum, Properties, declared_checksums, set_checksum};
 use crate::protocol::{condition, version};
 
-/// Of a part that is not the last.
-const MIN_PART: u64 = 5 << 20;
+/// The minimum size in bytes of every part except the last.
+const MIN_PART_SIZE: u64 = 5 << 20;
 const MAX_PARTS: usize = 10_000;
-/// Parts asked for at a time.
-const PAGE: u32 = 1000;
+/// The number of parts fetched from the namenode per query.
+const PAGE_SIZE: u32 = 1000;
 
-/// A part that the client wants in the object.
-struct Wanted {
+/// A part as the request lists it.
+struct RequestedPart {
     number: u16,
     etag: String,
     checksum: Option<Checksum>,
 }
 
-/// A part that is there, as wanted.
-struct Chosen {
+/// An uploaded part that matches the request.
+struct SelectedPart {
     part: Part,
     checksum: Option<Checksum>,
 }
 
 pub(crate) async fn complete(
-    caller: &Caller,
+    caller: &S3Caller,
     input: CompleteMultipartUploadInput,
 ) -> S3Result<CompleteMultipartUploadOutput> {
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
     let upload = upload::name(&input.bucket, &input.key, &input.upload_id)?;
-    let condition = condition::of_change(input.if_match.as_ref(), input.if_none_match.as_ref())?;
-    let wanted = wanted(input.multipart_upload.as_ref().and_then(|upload| upload.parts.as_deref()))?;
-    let etag = etag(&wanted)?;
-    let (said, there) = match there(caller, &upload).await {
+    let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
+    let requested = parse_parts(input.multipart_upload.as_ref().and_then(|upload| upload.parts.as_deref()))?;
+    let etag = etag(&requested)?;
+    let (encoded, uploaded) = match load_upload(caller, &upload).await {
         Ok(found) => found,
-        // It may be complete already, of the very same parts: the state machine knows.
-        Err(error) if error.code() == Code::NoSuchUpload => return again(caller, &input, &upload, etag).await,
+        // This may be a retry of a completed upload, which the namenode recognizes by the etag.
+        Err(error) if error.code() == Code::NoSuchUpload => {
+            return repeat_completion(caller, &input, &upload, etag).await;
+        }
         Err(error) => return Err(failure::of(error)),
     };
-    let begun = Begun::of_bytes(&said)?;
-    let chosen = choose(&wanted, there)?;
-    let lengths: Vec<u64> = chosen.iter().map(|chosen| chosen.part.length).collect();
+    let metadata = UploadMetadata::from_bytes(&encoded)?;
+    let selected = select_parts(&requested, uploaded)?;
+    let lengths: Vec<u64> = selected.iter().map(|selected| selected.part.length).collect();
     check_lengths(&lengths, input.mpu_object_size)?;
-    let checksum = checksum_of(&begun, &chosen);
-    check_given(&input, checksum.as_ref())?;
-    let part_list = part_list(&chosen, lengths).to_bytes();
-    let properties = Properties { checksum: checksum.clone(), ..begun.properties };
+    let checksum = checksum_of(&metadata, &selected);
+    verify_declared_checksum(&input, checksum.as_ref())?;
+    let part_list = part_list(&selected, lengths).to_bytes();
+    let properties = Properties { checksum: checksum.clone(), ..metadata.properties };
     let completion = Completion {
-        parts: chosen.iter().map(|chosen| (chosen.part.number, chosen.part.inode)).collect(),
+        parts: selected.iter().map(|selected| (selected.part.number, selected.part.inode)).collect(),
         etag,
         properties: properties.encode(),
-        attributes: put::tags(begun.tags.as_deref())?,
+        attributes: put::tags(metadata.tags.as_deref())?,
         condition,
         part_list,
     };
     let tags = put::stored_tags(&completion.attributes);
     let stored = caller
         .objects
-        .complete_version(&upload, completion, begun.lock.unwrap_or_default())
+        .complete_version(&upload, completion, metadata.lock.unwrap_or_default())
         .await
         .map_err(failure::of)?;
-    let readers = begun.acl.as_deref().and_then(Readers::of_canned).unwrap_or(Readers::Owner);
-    caller.let_read(readers, stored.value.attributes.inode).await?;
-    Ok(answer(caller, &input, stored, checksum, &tags).await)
+    let readers = metadata.acl.as_deref().and_then(CannedAcl::from_name).unwrap_or(CannedAcl::Owner);
+    caller.set_new_acl(readers, stored.value.attributes.inode).await?;
+    Ok(build_output(caller, &input, stored, checksum, &tags).await)
 }
 
-async fn answer(
-    caller: &Caller,
+async fn build_output(
+    caller: &S3Caller,
     input: &CompleteMultipartUploadInput,
     Versioned { value: stored, version, .. }: Versioned<Stored>,
     checksum: Option<Checksum>,
@@ -103,15 +107,15 @@ async fn answer(
     output
 }
 
-/// What the checksum of a stored object is of.
+/// Returns whether a stored checksum is `COMPOSITE` or `FULL_OBJECT`.
 pub(crate) fn checksum_type(checksum: &Checksum) -> ChecksumType {
     let kind = if checksum.is_composite() { ChecksumKind::Composite } else { ChecksumKind::FullObject };
     ChecksumType::from_static(kind.name())
 }
 
-/// The same request once more, after it was done: the same answer.
-async fn again(
-    caller: &Caller,
+/// Repeats the response for an upload that was already completed with the same parts.
+async fn repeat_completion(
+    caller: &S3Caller,
     input: &CompleteMultipartUploadInput,
     upload: &UploadName,
     etag: String,
@@ -125,37 +129,37 @@ async fn again(
         caller.objects.complete_version(upload, completion, ObjectLock::default()).await.map_err(failure::of)?;
     let found = caller.objects.head(&input.bucket, &upload.key).await.map_err(failure::of)?;
     let checksum = Properties::decode(&found.properties).checksum;
-    Ok(answer(caller, input, stored, checksum.filter(|_| found.as_given), &found.tags).await)
+    Ok(build_output(caller, input, stored, checksum.filter(|_| found.as_given), &found.tags).await)
 }
 
-/// What the client names, checked for what can be told without the upload.
-fn wanted(parts: Option<&[CompletedPart]>) -> S3Result<Vec<Wanted>> {
+/// Parses the parts that a request lists, and validates their count, numbers and order.
+fn parse_parts(parts: Option<&[CompletedPart]>) -> S3Result<Vec<RequestedPart>> {
     let malformed = || S3Error::new(S3ErrorCode::MalformedXML);
     let parts = parts.filter(|parts| !parts.is_empty() && parts.len() <= MAX_PARTS).ok_or_else(malformed)?;
-    let mut wanted: Vec<Wanted> = Vec::with_capacity(parts.len());
+    let mut requested: Vec<RequestedPart> = Vec::with_capacity(parts.len());
     for part in parts {
         let number = upload::number(part.part_number.ok_or_else(malformed)?)?;
         let etag = part.e_tag.as_ref().ok_or_else(malformed)?.value().to_owned();
-        let mut given =
-            given_checksums!(part).into_iter().filter_map(|(algorithm, value)| Some((algorithm, value.clone()?)));
-        let checksum = given.next().map(|(algorithm, value)| Checksum { algorithm, value });
-        if wanted.last().is_some_and(|last| last.number >= number) {
+        let mut declared =
+            declared_checksums!(part).into_iter().filter_map(|(algorithm, value)| Some((algorithm, value.clone()?)));
+        let checksum = declared.next().map(|(algorithm, value)| Checksum { algorithm, value });
+        if requested.last().is_some_and(|last| last.number >= number) {
             return Err(S3Error::new(S3ErrorCode::InvalidPartOrder));
         }
-        wanted.push(Wanted { number, etag, checksum });
+        requested.push(RequestedPart { number, etag, checksum });
     }
-    Ok(wanted)
+    Ok(requested)
 }
 
-/// The MD5 of the MD5s, and their number.
-fn etag(wanted: &[Wanted]) -> S3Result<String> {
+/// Returns the multipart etag: the MD5 of the parts' MD5s, followed by the number of parts.
+fn etag(requested: &[RequestedPart]) -> S3Result<String> {
     let mut md5 = Md5::new();
-    for part in wanted {
-        // Parts get nothing else for an etag, so there is no part with another one.
+    for part in requested {
+        // The etag of every part has the form of an MD5, so any other value matches no part.
         let raw = hex::decode(&part.etag).ok().filter(|raw| raw.len() == 16);
         md5.update(raw.ok_or_else(|| invalid_part(part.number))?);
     }
-    Ok(format!("{}-{}", hex::encode(md5.finalize()), wanted.len()))
+    Ok(format!("{}-{}", hex::encode(md5.finalize()), requested.len()))
 }
 
 fn invalid_part(number: u16) -> S3Error {
@@ -164,12 +168,12 @@ fn invalid_part(number: u16) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidPart, message)
 }
 
-/// What was said when the upload was begun, and all of its parts.
-async fn there(caller: &Caller, upload: &UploadName) -> Result<(Vec<u8>, Vec<Part>), client::Error> {
+/// Returns the encoded metadata of an upload and all of its parts.
+async fn load_upload(caller: &S3Caller, upload: &UploadName) -> Result<(Vec<u8>, Vec<Part>), client::Error> {
     let mut all: Vec<Part> = Vec::new();
     loop {
         let after = all.last().map_or(0, |part| part.number);
-        let page = caller.objects.parts(upload, after, PAGE).await?;
+        let page = caller.objects.parts(upload, after, PAGE_SIZE).await?;
         all.extend(page.parts);
         if !page.more {
             return Ok((page.upload.properties, all));
@@ -177,50 +181,52 @@ async fn there(caller: &Caller, upload: &UploadName) -> Result<(Vec<u8>, Vec<Par
     }
 }
 
-/// The parts that are wanted, if all are there as the client says.
-fn choose(wanted: &[Wanted], there: Vec<Part>) -> S3Result<Vec<Chosen>> {
-    let mut there = there.into_iter();
-    let mut chosen = Vec::with_capacity(wanted.len());
-    for Wanted { number, etag, checksum } in wanted {
-        let part = there.by_ref().find(|part| part.number >= *number).filter(|part| part.number == *number);
+/// Matches each requested part with an uploaded one. Fails with `InvalidPart` if one is missing or has a different etag
+/// or checksum.
+fn select_parts(requested: &[RequestedPart], uploaded: Vec<Part>) -> S3Result<Vec<SelectedPart>> {
+    let mut uploaded = uploaded.into_iter();
+    let mut selected = Vec::with_capacity(requested.len());
+    for RequestedPart { number, etag, checksum } in requested {
+        let part = uploaded.by_ref().find(|part| part.number >= *number).filter(|part| part.number == *number);
         let part = part.filter(|part| part.etag == *etag).ok_or_else(|| invalid_part(*number))?;
-        let known = PartNotes::of_bytes(&part.properties)?.checksum;
-        if checksum.as_ref().is_some_and(|checksum| Some(checksum) != known.as_ref()) {
+        let stored = PartMetadata::from_bytes(&part.properties)?.checksum;
+        if checksum.as_ref().is_some_and(|checksum| Some(checksum) != stored.as_ref()) {
             return Err(invalid_part(*number));
         }
-        chosen.push(Chosen { part, checksum: known });
+        selected.push(SelectedPart { part, checksum: stored });
     }
-    Ok(chosen)
+    Ok(selected)
 }
 
-fn check_lengths(lengths: &[u64], said: Option<i64>) -> S3Result<()> {
+fn check_lengths(lengths: &[u64], declared: Option<i64>) -> S3Result<()> {
     let all_but_last = lengths.split_last().map_or(&[][..], |(_, others)| others);
-    if all_but_last.iter().any(|length| *length < MIN_PART) {
+    if all_but_last.iter().any(|length| *length < MIN_PART_SIZE) {
         return Err(S3Error::new(S3ErrorCode::EntityTooSmall));
     }
     let total: u64 = lengths.iter().sum();
-    if said.is_some_and(|said| u64::try_from(said) != Ok(total)) {
+    if declared.is_some_and(|declared| u64::try_from(declared) != Ok(total)) {
         let message = format!("the parts have {total} bytes, which does not match x-amz-mp-object-size");
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
     Ok(())
 }
 
-/// The checksum of the object: of the kind that was asked for at the beginning, else what the parts came with.
-fn checksum_of(begun: &Begun, chosen: &[Chosen]) -> Option<Checksum> {
+/// Combines the checksums of the parts, using the algorithm of the upload or else that of the parts. Returns `None` if
+/// a part has no checksum of that algorithm.
+fn checksum_of(metadata: &UploadMetadata, selected: &[SelectedPart]) -> Option<Checksum> {
     let sums: Option<Vec<_>> =
-        chosen.iter().map(|chosen| Some((chosen.checksum.clone()?, chosen.part.length))).collect();
+        selected.iter().map(|selected| Some((selected.checksum.clone()?, selected.part.length))).collect();
     let sums = sums?;
-    let algorithm = begun.algorithm.or_else(|| sums.first().map(|(checksum, _)| checksum.algorithm))?;
-    let unsaid = match algorithm {
+    let algorithm = metadata.algorithm.or_else(|| sums.first().map(|(checksum, _)| checksum.algorithm))?;
+    let default_kind = match algorithm {
         Algorithm::Crc32 | Algorithm::Crc32c | Algorithm::Crc64Nvme => ChecksumKind::FullObject,
         Algorithm::Sha1 | Algorithm::Sha256 => ChecksumKind::Composite,
     };
-    whole(begun.kind.unwrap_or(unsaid), algorithm, &sums)
+    multipart_checksum(metadata.kind.unwrap_or(default_kind), algorithm, &sums)
 }
 
-/// Refuses an object that is not the one that was meant.
-fn check_given(input: &CompleteMultipartUploadInput, computed: Option<&Checksum>) -> S3Result<()> {
+/// Verifies the checksum and checksum type that the request declares against the computed ones.
+fn verify_declared_checksum(input: &CompleteMultipartUploadInput, computed: Option<&Checksum>) -> S3Result<()> {
     let kind = input.checksum_type.as_ref();
     if let (Some(kind), Some(computed)) = (kind, computed)
         && *kind != checksum_type(computed)
@@ -228,7 +234,7 @@ fn check_given(input: &CompleteMultipartUploadInput, computed: Option<&Checksum>
         let message = "the checksum type does not match that of the upload";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
-    for (algorithm, value) in given_checksums!(input) {
+    for (algorithm, value) in declared_checksums!(input) {
         let Some(value) = value else { continue };
         // The number of parts may be left out.
         let matches = computed.is_some_and(|computed| {
@@ -243,9 +249,9 @@ fn check_given(input: &CompleteMultipartUploadInput, computed: Option<&Checksum>
     Ok(())
 }
 
-/// What is kept of the parts: their checksums, too, if all have one of the same algorithm.
-fn part_list(chosen: &[Chosen], lengths: Vec<u64>) -> PartList {
-    let checksums: Option<Vec<&Checksum>> = chosen.iter().map(|chosen| chosen.checksum.as_ref()).collect();
+/// Builds the stored part list. It includes checksums only if every part has one of the same algorithm.
+fn part_list(selected: &[SelectedPart], lengths: Vec<u64>) -> PartList {
+    let checksums: Option<Vec<&Checksum>> = selected.iter().map(|selected| selected.checksum.as_ref()).collect();
     let checksums = checksums.unwrap_or_default();
     let algorithm = checksums.first().map(|checksum| checksum.algorithm);
     if checksums.iter().any(|checksum| Some(checksum.algorithm) != algorithm) {
@@ -262,7 +268,7 @@ mod tests {
     use super::*;
     use crate::protocol::digest;
 
-    fn named(number: i32, etag: &str) -> CompletedPart {
+    fn completed_part(number: i32, etag: &str) -> CompletedPart {
         let e_tag = Some(ETag::Strong(etag.to_owned()));
         CompletedPart { part_number: Some(number), e_tag, ..Default::default() }
     }
@@ -275,54 +281,60 @@ mod tests {
             length,
             modified: Timestamp::EPOCH,
             etag: etag.to_owned(),
-            properties: PartNotes { checksum: Some(checksum) }.to_bytes(),
+            properties: PartMetadata { checksum: Some(checksum) }.to_bytes(),
         }
     }
 
     const A: &str = "0cc175b9c0f1b6a831c399e269772661";
     const B: &str = "92eb5ffee6ae2fec3ad71c777531578f";
 
-    fn code<T>(refused: S3Result<T>) -> S3ErrorCode {
-        refused.err().expect("must be refused").code().clone()
+    fn code<T>(result: S3Result<T>) -> S3ErrorCode {
+        result.err().expect("must be refused").code().clone()
     }
 
     #[test]
-    fn what_is_named_must_be_in_order_and_there() {
-        assert_eq!(code(wanted(None)), S3ErrorCode::MalformedXML);
-        assert_eq!(code(wanted(Some(&[]))), S3ErrorCode::MalformedXML);
-        assert_eq!(code(wanted(Some(&[CompletedPart::default()]))), S3ErrorCode::MalformedXML);
-        assert_eq!(code(wanted(Some(&[named(2, A), named(1, B)]))), S3ErrorCode::InvalidPartOrder);
-        assert_eq!(code(wanted(Some(&[named(1, A), named(1, A)]))), S3ErrorCode::InvalidPartOrder);
-        assert_eq!(code(wanted(Some(&[named(0, A)]))), S3ErrorCode::InvalidArgument);
-        let there = || vec![part(1, A, 5), part(2, B, 6), part(4, A, 7)];
-        let chosen = |parts: &[CompletedPart]| choose(&wanted(Some(parts))?, there());
-        let found = chosen(&[named(1, A), named(4, A)]).expect("there");
-        let numbers: Vec<u16> = found.iter().map(|one| one.part.number).collect();
+    fn listed_parts_must_be_ordered_and_uploaded() {
+        assert_eq!(code(parse_parts(None)), S3ErrorCode::MalformedXML);
+        assert_eq!(code(parse_parts(Some(&[]))), S3ErrorCode::MalformedXML);
+        assert_eq!(code(parse_parts(Some(&[CompletedPart::default()]))), S3ErrorCode::MalformedXML);
+        assert_eq!(
+            code(parse_parts(Some(&[completed_part(2, A), completed_part(1, B)]))),
+            S3ErrorCode::InvalidPartOrder
+        );
+        assert_eq!(
+            code(parse_parts(Some(&[completed_part(1, A), completed_part(1, A)]))),
+            S3ErrorCode::InvalidPartOrder
+        );
+        assert_eq!(code(parse_parts(Some(&[completed_part(0, A)]))), S3ErrorCode::InvalidArgument);
+        let uploaded = || vec![part(1, A, 5), part(2, B, 6), part(4, A, 7)];
+        let select = |parts: &[CompletedPart]| select_parts(&parse_parts(Some(parts))?, uploaded());
+        let found = select(&[completed_part(1, A), completed_part(4, A)]).expect("there");
+        let numbers: Vec<u16> = found.iter().map(|selected| selected.part.number).collect();
         assert_eq!(numbers, vec![1, 4]);
-        assert_eq!(code(chosen(&[named(1, B)])), S3ErrorCode::InvalidPart);
-        assert_eq!(code(chosen(&[named(3, A)])), S3ErrorCode::InvalidPart);
-        assert_eq!(code(chosen(&[named(1, A), named(9, A)])), S3ErrorCode::InvalidPart);
-        let other_sum = CompletedPart { checksum_crc32: Some("AAAAAA==".to_owned()), ..named(1, A) };
-        assert_eq!(code(chosen(&[other_sum])), S3ErrorCode::InvalidPart);
-        let right_sum = CompletedPart { checksum_crc32: Some("AAAAAQ==".to_owned()), ..named(1, A) };
-        assert!(chosen(&[right_sum]).is_ok());
+        assert_eq!(code(select(&[completed_part(1, B)])), S3ErrorCode::InvalidPart);
+        assert_eq!(code(select(&[completed_part(3, A)])), S3ErrorCode::InvalidPart);
+        assert_eq!(code(select(&[completed_part(1, A), completed_part(9, A)])), S3ErrorCode::InvalidPart);
+        let other_sum = CompletedPart { checksum_crc32: Some("AAAAAA==".to_owned()), ..completed_part(1, A) };
+        assert_eq!(code(select(&[other_sum])), S3ErrorCode::InvalidPart);
+        let right_sum = CompletedPart { checksum_crc32: Some("AAAAAQ==".to_owned()), ..completed_part(1, A) };
+        assert!(select(&[right_sum]).is_ok());
     }
 
     /// The value is that of `md5(unhex(A) + unhex(B))`.
     #[test]
-    fn the_etag_is_the_digest_of_the_digests_and_their_number() {
-        let parts = wanted(Some(&[named(1, A), named(2, B)])).expect("legal");
+    fn etag_is_md5_of_part_md5s_and_count() {
+        let parts = parse_parts(Some(&[completed_part(1, A), completed_part(2, B)])).expect("legal");
         let both = [hex::decode(A).expect("hex"), hex::decode(B).expect("hex")].concat();
         assert_eq!(etag(&parts).expect("legal"), format!("{}-2", hex::encode(Md5::digest(&both))));
-        let rubbish = wanted(Some(&[named(1, "rubbish")])).expect("legal so far");
-        assert_eq!(code(etag(&rubbish)), S3ErrorCode::InvalidPart);
+        let invalid = parse_parts(Some(&[completed_part(1, "rubbish")])).expect("legal so far");
+        assert_eq!(code(etag(&invalid)), S3ErrorCode::InvalidPart);
     }
 
     #[test]
-    fn only_the_last_part_may_be_short_and_the_length_must_be_the_one_said() {
-        assert!(check_lengths(&[MIN_PART, 1], None).is_ok() && check_lengths(&[0], Some(0)).is_ok());
-        assert_eq!(code(check_lengths(&[MIN_PART - 1, MIN_PART], None)), S3ErrorCode::EntityTooSmall);
-        assert!(check_lengths(&[MIN_PART, 3], Some((5 << 20) + 3)).is_ok());
+    fn part_sizes_and_declared_size_are_checked() {
+        assert!(check_lengths(&[MIN_PART_SIZE, 1], None).is_ok() && check_lengths(&[0], Some(0)).is_ok());
+        assert_eq!(code(check_lengths(&[MIN_PART_SIZE - 1, MIN_PART_SIZE], None)), S3ErrorCode::EntityTooSmall);
+        assert!(check_lengths(&[MIN_PART_SIZE, 3], Some((5 << 20) + 3)).is_ok());
         assert_eq!(code(check_lengths(&[3], Some(4))), S3ErrorCode::InvalidRequest);
         assert_eq!(code(check_lengths(&[3], Some(-3))), S3ErrorCode::InvalidRequest);
     }

@@ -1,5 +1,7 @@
-//! Copies of objects, and of parts of them: they share blocks with what they were copied from, unless it is read on behalf of
-//! another user than the copy is written for. Then the bytes pass through here.
+//! The `CopyObject` and `UploadPartCopy` operations.
+//!
+//! A copy shares the blocks of its source. If source and destination are authorized as different users, the data is
+//! streamed through the gateway instead.
 
 use client::objects::{Found, ObjectLock, ObjectReader, ObjectVersion, PutOptions, Source, Stored, TAGS};
 use md5::{Digest as _, Md5};
@@ -15,23 +17,23 @@ use super::lookup::RequestedObject;
 use super::unsupported::{acl_of, properties_of, unsupported};
 use super::upload;
 use super::{lifecycle, lock, put, storage_class};
-use crate::auth::access::{Caller, SourceReader};
-use crate::protocol::condition::{self, Verdict, Wanted};
-use crate::protocol::digest::{self, Digested, Digester};
+use crate::auth::access::{S3Caller, SourceReader};
+use crate::protocol::condition::{self, PreconditionResult, ReadPreconditions};
+use crate::protocol::digest::{self, BodyDigests, Digester};
 use crate::protocol::dto::timestamp;
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::lock::lock_of;
-use crate::protocol::parts::{Begun, Kept as _, PartNotes};
+use crate::protocol::parts::{PartMetadata, StoredMetadata as _, UploadMetadata};
 use crate::protocol::properties::{Algorithm, Checksum, Properties, set_checksum};
 use crate::protocol::{key, version};
 
-/// How often a source that changes meanwhile is looked at anew.
-const ATTEMPTS: usize = 8;
-/// Of an etag that is the MD5 of the content.
+/// The maximum number of attempts to copy a source that changes concurrently.
+const MAX_ATTEMPTS: usize = 8;
+/// The length of an MD5 in hexadecimal digits.
 const MD5_DIGITS: usize = 32;
 
 /// The object that was chosen as the source of a copy.
-struct ChosenSource {
+struct ResolvedSource {
     object: Source,
     /// The version that the request names.
     requested: Option<VersionId>,
@@ -39,54 +41,60 @@ struct ChosenSource {
     version_id: Option<String>,
 }
 
-fn from(source: &CopySource) -> S3Result<RequestedObject<'_>> {
+fn parse_source(source: &CopySource) -> S3Result<RequestedObject<'_>> {
     let CopySource::Bucket { bucket, key, version_id } = source else {
         return Err(not_implemented("a copy from an access point"));
     };
     RequestedObject::new(bucket, key, version_id.as_deref())
 }
 
-/// The source as it is now, if it is what the request makes a condition.
-async fn look(reader: &Caller, from: RequestedObject<'_>, wanted: &Wanted<'_>) -> S3Result<(Found, ChosenSource)> {
+/// Looks up the source, and checks the `x-amz-copy-source-if-*` preconditions against it.
+async fn find_source(
+    reader: &S3Caller,
+    from: RequestedObject<'_>,
+    preconditions: &ReadPreconditions<'_>,
+) -> S3Result<(Found, ResolvedSource)> {
     let (found, version) = from.head(reader, false).await.map_err(|error| match error.code() {
         S3ErrorCode::MethodNotAllowed => {
             S3Error::with_message(S3ErrorCode::InvalidRequest, "the source of a copy cannot be a delete marker")
         }
-        _ => reader.absence(error),
+        _ => reader.hide_missing_key(error),
     })?;
     let modified = i64::try_from(found.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
-    match wanted.judge(&found.etag, modified) {
-        Verdict::Holds => {}
-        Verdict::Failed | Verdict::NotModified => return Err(S3Error::new(S3ErrorCode::PreconditionFailed)),
+    match preconditions.evaluate(&found.etag, modified) {
+        PreconditionResult::Holds => {}
+        PreconditionResult::Failed | PreconditionResult::NotModified => {
+            return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
+        }
     }
     let bucket = from.bucket.to_owned();
     let key = from.key.as_bytes().to_vec();
     let object = Source { bucket, key, inode: found.attributes.inode, etag: found.etag.clone() };
-    Ok((found, ChosenSource { object, requested: from.version, version_id: version::header(version) }))
+    Ok((found, ResolvedSource { object, requested: from.version, version_id: version::header(version) }))
 }
 
-/// What is kept with the source still belongs to its content.
+/// Returns the stored checksum of an object, unless its content has changed since the upload.
 fn checksum_of(found: &Found) -> Option<Checksum> {
     Properties::decode(&found.properties).checksum.filter(|_| found.as_given)
 }
 
-/// On whose behalf the source is read, as the check of access has found.
-pub(crate) fn reader(extensions: &http::Extensions) -> S3Result<&Caller> {
+/// Returns the principal that was authorized to read the source.
+pub(crate) fn reader(extensions: &http::Extensions) -> S3Result<&S3Caller> {
     let found = extensions.get().map(|SourceReader(reader)| reader);
     found.ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))
 }
 
-pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
+pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
     key::check(&input.key)?;
     unsupported!(input).refuse()?;
     let caller = &storage_class::storing_in(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
-    let readers = caller.readers(&input.bucket, acl_of!(input)).await?;
+    let readers = caller.check_acl(&input.bucket, acl_of!(input)).await?;
     if input.copy_source_sse_customer_algorithm.is_some() || input.copy_source_sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
-    let from = from(&input.copy_source)?;
+    let from = parse_source(&input.copy_source)?;
     let replaces = replaces_metadata(input.metadata_directive.as_ref())?;
     let is_onto_itself = from.bucket == input.bucket && from.key == input.key && from.version.is_none();
     if is_onto_itself && !replaces && input.storage_class.is_none() {
@@ -94,26 +102,26 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
                        object's metadata, storage class, website redirect location or encryption attributes.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     }
-    let condition = condition::of_change(input.if_match.as_ref(), input.if_none_match.as_ref())?;
-    let wanted = Wanted {
+    let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
+    let preconditions = ReadPreconditions {
         if_match: input.copy_source_if_match.as_ref(),
         if_none_match: input.copy_source_if_none_match.as_ref(),
         if_modified_since: input.copy_source_if_modified_since.as_ref(),
         if_unmodified_since: input.copy_source_if_unmodified_since.as_ref(),
     };
-    let asked = input.checksum_algorithm.as_ref().map(|named| upload::algorithm(named.as_str())).transpose()?;
-    for _ in 0..ATTEMPTS {
-        let (found, source) = look(reader, from, &wanted).await?;
+    let requested = input.checksum_algorithm.as_ref().map(|name| upload::algorithm(name.as_str())).transpose()?;
+    for _ in 0..MAX_ATTEMPTS {
+        let (found, source) = find_source(reader, from, &preconditions).await?;
         let mut properties = if replaces { properties_of!(input) } else { Properties::decode(&found.properties) };
         put::check_metadata(&properties)?;
         properties.checksum = checksum_of(&found);
         let mut etag = found.as_given.then(|| found.etag.clone());
-        if let Some(algorithm) =
-            asked.filter(|asked| properties.checksum.as_ref().is_none_or(|had| had.algorithm != *asked))
+        if let Some(algorithm) = requested
+            .filter(|requested| properties.checksum.as_ref().is_none_or(|stored| stored.algorithm != *requested))
         {
-            let Some(digested) = digest(reader, &source, None, algorithm).await? else { continue };
-            etag = etag.or_else(|| Some(digested.md5_digits()));
-            properties.checksum = Some(digested.checksum);
+            let Some(computed) = digest(reader, &source, None, algorithm).await? else { continue };
+            etag = etag.or_else(|| Some(computed.md5_hex()));
+            properties.checksum = Some(computed.checksum);
         }
         let checksum = properties.checksum.clone();
         let attributes = tags(&input, &found)?;
@@ -129,11 +137,11 @@ pub(crate) async fn object(caller: &Caller, reader: &Caller, input: CopyObjectIn
                 caller.objects.copy_version(&source.object, (&input.bucket, input.key.as_bytes()), options, lock);
             copied.await.map(|copied| Some((copied.value, copied.version)))
         } else {
-            transfer((reader, &source), (caller, &input.bucket, &input.key), options, lock).await
+            stream_object((reader, &source), (caller, &input.bucket, &input.key), options, lock).await
         };
         match stored {
             Ok(Some((stored, version))) => {
-                caller.let_read(readers, stored.attributes.inode).await?;
+                caller.set_new_acl(readers, stored.attributes.inode).await?;
                 return Ok(CopyObjectOutput {
                     expiration: lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags)
                         .await,
@@ -166,7 +174,7 @@ fn copy_result(stored: Stored, checksum: Option<Checksum>) -> CopyObjectResult {
 
 /// Stores a copy from or to the key of a directory. Such a key has no versions.
 async fn store_empty(
-    (caller, bucket, key): (&Caller, &str, &str),
+    (caller, bucket, key): (&S3Caller, &str, &str),
     options: PutOptions,
     lock: ObjectLock,
 ) -> Result<(Stored, Option<ObjectVersion>), client::Error> {
@@ -177,10 +185,10 @@ async fn store_empty(
     Ok((written.value, written.version))
 }
 
-/// Writes the bytes of the source anew; none if it has changed.
-async fn transfer(
-    (reader, source): (&Caller, &ChosenSource),
-    (caller, bucket, key): (&Caller, &str, &str),
+/// Streams the source into a new object. Returns `None` if the source has changed.
+async fn stream_object(
+    (reader, source): (&S3Caller, &ResolvedSource),
+    (caller, bucket, key): (&S3Caller, &str, &str),
     options: PutOptions,
     lock: ObjectLock,
 ) -> Result<Option<(Stored, Option<ObjectVersion>)>, client::Error> {
@@ -193,9 +201,9 @@ async fn transfer(
     writer.finish_version(options, lock).await.map(|written| Some((written.value, written.version)))
 }
 
-/// The source, if it is still the one that was looked at.
-async fn open(reader: &Caller, source: &ChosenSource) -> Result<Option<ObjectReader>, client::Error> {
-    let ChosenSource { object: source, requested, .. } = source;
+/// Opens the source. Returns `None` if it has changed since the lookup.
+async fn open(reader: &S3Caller, source: &ResolvedSource) -> Result<Option<ObjectReader>, client::Error> {
+    let ResolvedSource { object: source, requested, .. } = source;
     let opened = reader.objects.open_version(&source.bucket, &source.key, *requested, false).await?;
     let Some(object) = opened.value else { return Ok(None) };
     let found = object.found();
@@ -211,7 +219,7 @@ fn replaces_metadata(directive: Option<&MetadataDirective>) -> S3Result<bool> {
     }
 }
 
-/// The tags of the copy: those of the source, unless others are to take their place.
+/// Returns the tags of the copy: those of the source, or those of the request if the directive is `REPLACE`.
 fn tags(input: &CopyObjectInput, found: &Found) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
     match input.tagging_directive.as_ref().map(TaggingDirective::as_str) {
         None | Some(TaggingDirective::COPY) if found.tags.is_empty() => Ok(Vec::new()),
@@ -221,18 +229,18 @@ fn tags(input: &CopyObjectInput, found: &Found) -> S3Result<Vec<(Vec<u8>, Vec<u8
     }
 }
 
-/// Reads the source, or a range of it, for its digests; none if it has changed.
+/// Computes the digests of the source or of a range of it. Returns `None` if the source has changed.
 async fn digest(
-    reader: &Caller,
-    source: &ChosenSource,
+    reader: &S3Caller,
+    source: &ResolvedSource,
     range: Option<(u64, u64)>,
     algorithm: Algorithm,
-) -> S3Result<Option<Digested>> {
+) -> S3Result<Option<BodyDigests>> {
     let Some(mut object) = open(reader, source).await.map_err(failure::of)? else { return Ok(None) };
     if let Some((start, end)) = range {
         object.seek(start, end);
     }
-    let mut digester = Digester::new(digest::Wanted { algorithm, md5: true });
+    let mut digester = Digester::new(digest::DigestSelection { algorithm, md5: true });
     loop {
         match object.next_chunk().await {
             Ok(Some(chunk)) => digester.update(chunk).await.map_err(S3Error::internal_error)?,
@@ -245,8 +253,8 @@ async fn digest(
 }
 
 pub(crate) async fn part(
-    caller: &Caller,
-    reader: &Caller,
+    caller: &S3Caller,
+    reader: &S3Caller,
     input: UploadPartCopyInput,
 ) -> S3Result<UploadPartCopyOutput> {
     if input.sse_customer_algorithm.is_some() || input.copy_source_sse_customer_algorithm.is_some() {
@@ -254,20 +262,20 @@ pub(crate) async fn part(
     }
     let name = upload::name(&input.bucket, &input.key, &input.upload_id)?;
     let number = upload::number(input.part_number)?;
-    let from = from(&input.copy_source)?;
-    let asked = input.copy_source_range.as_deref().map(range).transpose()?;
-    let begun = upload::begun(caller, &name).await?;
-    let caller = &storage_class::storing_in(caller, begun.storage_class.as_deref()).await?;
-    let wanted = Wanted {
+    let from = parse_source(&input.copy_source)?;
+    let requested = input.copy_source_range.as_deref().map(range).transpose()?;
+    let metadata = upload::load_metadata(caller, &name).await?;
+    let caller = &storage_class::storing_in(caller, metadata.storage_class.as_deref()).await?;
+    let preconditions = ReadPreconditions {
         if_match: input.copy_source_if_match.as_ref(),
         if_none_match: input.copy_source_if_none_match.as_ref(),
         if_modified_since: input.copy_source_if_modified_since.as_ref(),
         if_unmodified_since: input.copy_source_if_unmodified_since.as_ref(),
     };
-    for _ in 0..ATTEMPTS {
-        let (found, source) = look(reader, from, &wanted).await?;
+    for _ in 0..MAX_ATTEMPTS {
+        let (found, source) = find_source(reader, from, &preconditions).await?;
         let length = found.attributes.length.get();
-        let (start, end) = match asked {
+        let (start, end) = match requested {
             None => (0, length),
             Some((first, last)) if last < length => (first, last + 1),
             Some(_) => {
@@ -276,9 +284,9 @@ pub(crate) async fn part(
             }
         };
         let copied = if found.is_inline || caller.user.uid != reader.user.uid {
-            write(caller, (&name, number), (reader, &source), (start, end), begun.algorithm).await?
+            stream_part(caller, (&name, number), (reader, &source), (start, end), metadata.algorithm).await?
         } else {
-            share(caller, (&name, number), &begun, &found, &source, (start, end)).await?
+            share_part(caller, (&name, number), &metadata, &found, &source, (start, end)).await?
         };
         if let Some((etag, checksum, modified)) = copied {
             let last_modified = Some(timestamp(modified));
@@ -296,39 +304,41 @@ pub(crate) async fn part(
     Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source kept changing during the copy"))
 }
 
-/// What a copied part came to; none if the source has changed.
-type Copied = Option<(String, Option<Checksum>, types::Timestamp)>;
+/// The etag, checksum and modification time of a copied part, or `None` if the source has changed.
+type CopiedPart = Option<(String, Option<Checksum>, types::Timestamp)>;
 
-/// A part that shares the blocks of the source. Its bytes are read only where the upload is to have a checksum that is not
-/// known of them.
-async fn share(
-    caller: &Caller,
+/// Creates a part that shares the blocks of the source. Reads the data only if the upload requires a checksum that is
+/// not stored.
+async fn share_part(
+    caller: &S3Caller,
     (upload, number): (&client::objects::UploadName, u16),
-    begun: &Begun,
+    metadata: &UploadMetadata,
     found: &Found,
-    source: &ChosenSource,
+    source: &ResolvedSource,
     (start, end): (u64, u64),
-) -> S3Result<Copied> {
+) -> S3Result<CopiedPart> {
     let is_whole = start == 0 && end == found.attributes.length.get();
     let known = checksum_of(found).filter(|checksum| is_whole && !checksum.is_composite());
-    let mut checksum = match begun.algorithm {
+    let mut checksum = match metadata.algorithm {
         None => known,
         Some(algorithm) => known.filter(|checksum| checksum.algorithm == algorithm),
     };
     let mut etag = if is_whole && found.as_given && is_md5(&found.etag) {
         found.etag.clone()
     } else {
-        // Without the bytes there is no MD5 of them. This names them as exactly, and is as long.
+        // The real MD5 would require reading the data. This etag has the same length and also identifies the content.
         hex::encode(Md5::digest(format!("{} {} {start}-{end}", source.object.inode, found.etag)))
     };
-    if let (Some(algorithm), None) = (begun.algorithm, &checksum) {
-        let Some(digested) = digest(caller, source, Some((start, end)), algorithm).await? else { return Ok(None) };
-        etag = digested.md5_digits();
-        checksum = Some(digested.checksum);
+    if let (Some(algorithm), None) = (metadata.algorithm, &checksum) {
+        let Some(computed) = digest(caller, source, Some((start, end)), algorithm).await? else { return Ok(None) };
+        etag = computed.md5_hex();
+        checksum = Some(computed.checksum);
     }
-    let notes = PartNotes { checksum: checksum.clone() }.to_bytes();
-    let shared =
-        caller.objects.share_part(upload, number, &source.object, (start, end - start), etag.clone(), notes).await;
+    let part_metadata = PartMetadata { checksum: checksum.clone() }.to_bytes();
+    let shared = caller
+        .objects
+        .share_part(upload, number, &source.object, (start, end - start), etag.clone(), part_metadata)
+        .await;
     match shared {
         Ok(stored) => Ok(Some((etag, checksum, stored.modified))),
         Err(error) if matches!(error.code(), Code::SourceChanged | Code::StoredOtherwise) => Ok(None),
@@ -336,17 +346,17 @@ async fn share(
     }
 }
 
-/// A part whose bytes are written anew: the object lives with its inode and has no blocks to share, or is of another user.
-async fn write(
-    caller: &Caller,
+/// Creates a part by streaming the data, for a source that is inline or is read as another user.
+async fn stream_part(
+    caller: &S3Caller,
     (upload, number): (&client::objects::UploadName, u16),
-    (reader, source): (&Caller, &ChosenSource),
+    (reader, source): (&S3Caller, &ResolvedSource),
     (start, end): (u64, u64),
     algorithm: Option<Algorithm>,
-) -> S3Result<Copied> {
+) -> S3Result<CopiedPart> {
     let Some(mut object) = open(reader, source).await.map_err(failure::of)? else { return Ok(None) };
     let mut digester =
-        Digester::new(digest::Wanted { algorithm: algorithm.unwrap_or(Algorithm::Crc64Nvme), md5: true });
+        Digester::new(digest::DigestSelection { algorithm: algorithm.unwrap_or(Algorithm::Crc64Nvme), md5: true });
     let mut writer = caller.objects.part_writer(upload, number).await.map_err(failure::of)?;
     if start < end {
         object.seek(start, end);
@@ -361,11 +371,11 @@ async fn write(
             writer.write(chunk).await.map_err(failure::of)?;
         }
     }
-    let digested = digester.finish().await.map_err(S3Error::internal_error)?;
-    let etag = digested.md5_digits();
-    let checksum = Some(digested.checksum);
-    let notes = PartNotes { checksum: checksum.clone() }.to_bytes();
-    let stored = writer.finish(etag.clone(), notes).await.map_err(failure::of)?;
+    let computed = digester.finish().await.map_err(S3Error::internal_error)?;
+    let etag = computed.md5_hex();
+    let checksum = Some(computed.checksum);
+    let part_metadata = PartMetadata { checksum: checksum.clone() }.to_bytes();
+    let stored = writer.finish(etag.clone(), part_metadata).await.map_err(failure::of)?;
     Ok(Some((etag, checksum, stored.modified)))
 }
 
@@ -373,22 +383,22 @@ fn is_md5(etag: &str) -> bool {
     etag.len() == MD5_DIGITS && etag.bytes().all(|byte| byte.is_ascii_hexdigit())
 }
 
-/// First and last byte, both of which must be said.
+/// Parses `x-amz-copy-source-range` into the offsets of the first and the last byte. Both are required.
 fn range(text: &str) -> S3Result<(u64, u64)> {
-    let wrong = || {
+    let malformed = || {
         invalid(
             "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are the \
              zero-based offsets of the first and last bytes to copy",
         )
     };
-    let (first, last) = text.strip_prefix("bytes=").and_then(|range| range.split_once('-')).ok_or_else(wrong)?;
+    let (first, last) = text.strip_prefix("bytes=").and_then(|range| range.split_once('-')).ok_or_else(malformed)?;
     let number = |digits: &str| {
-        let legal = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
-        digits.parse::<u64>().ok().filter(|_| legal)
+        let is_valid = !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit());
+        digits.parse::<u64>().ok().filter(|_| is_valid)
     };
     match (number(first), number(last)) {
         (Some(first), Some(last)) if first <= last => Ok((first, last)),
-        (Some(_) | None, _) => Err(wrong()),
+        (Some(_) | None, _) => Err(malformed()),
     }
 }
 
@@ -397,18 +407,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_to_copy_says_both_ends() {
+    fn copy_range_requires_both_offsets() {
         assert_eq!(range("bytes=0-0").expect("legal"), (0, 0));
         assert_eq!(range("bytes=5-10").expect("legal"), (5, 10));
-        for wrong in
+        for text in
             ["", "0-1", "bytes=-5", "bytes=5-", "bytes=5", "bytes=6-5", "bytes=0-1,3-4", "bytes=+1-2", "bytes=a-b"]
         {
-            assert_eq!(*range(wrong).expect_err("refused").code(), S3ErrorCode::InvalidArgument, "{wrong}");
+            assert_eq!(*range(text).expect_err("refused").code(), S3ErrorCode::InvalidArgument, "{text}");
         }
     }
 
     #[test]
-    fn directives_are_known_or_refused() {
+    fn unknown_directives_are_rejected() {
         let directive = |name: &'static str| replaces_metadata(Some(&MetadataDirective::from_static(name)));
         assert!(!replaces_metadata(None).expect("legal") && !directive("COPY").expect("legal"));
         assert!(directive("REPLACE").expect("legal") && directive("copy").is_err());

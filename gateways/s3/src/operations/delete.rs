@@ -1,4 +1,4 @@
-//! Removing objects.
+//! The `DeleteObject` and `DeleteObjects` operations.
 
 use client::objects::Condition;
 use futures::{StreamExt as _, stream};
@@ -12,29 +12,29 @@ use types::VersionId;
 
 use super::lookup::{RequestedObject, requested_object};
 use super::versioning;
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::auth::policy;
 use crate::protocol::condition;
 use crate::protocol::document;
 use crate::protocol::failure::{self, not_implemented};
 use crate::protocol::version;
 
-/// Objects that one request removes at a time.
-const AT_ONCE: usize = 16;
+/// The number of objects that one request deletes concurrently.
+const CONCURRENCY: usize = 16;
 const MAX_OBJECTS: usize = 1000;
 
-pub(crate) async fn one(caller: &Caller, input: DeleteObjectInput) -> S3Result<DeleteObjectOutput> {
+pub(crate) async fn one(caller: &S3Caller, input: DeleteObjectInput) -> S3Result<DeleteObjectOutput> {
     if input.if_match_last_modified_time.is_some() || input.if_match_size.is_some() {
         return Err(not_implemented("a condition on time or size"));
     }
     refuse_mfa(input.mfa.as_deref())?;
-    let condition = condition::of_change(input.if_match.as_ref(), None)?;
+    let condition = condition::for_write(input.if_match.as_ref(), None)?;
     delete(caller, requested_object!(input)?, condition, input.bypass_governance_retention == Some(true)).await
 }
 
 /// Deletes the named version permanently. Without a version, a bucket with versioning gets a delete marker.
 async fn delete(
-    caller: &Caller,
+    caller: &S3Caller,
     name: RequestedObject<'_>,
     condition: Option<Condition>,
     bypass_governance: bool,
@@ -65,7 +65,7 @@ fn refuse_mfa(token: Option<&str>) -> S3Result<()> {
     token.map_or(Ok(()), |_| Err(not_implemented("MFA delete")))
 }
 
-/// A list of what is to be removed must not have lost anything on its way.
+/// Requires a digest header, so that a list of keys that was corrupted in transit is never deleted.
 pub(crate) fn check_digest(headers: &HeaderMap) -> S3Result<()> {
     if document::has_digest(headers) {
         return Ok(());
@@ -74,7 +74,7 @@ pub(crate) fn check_digest(headers: &HeaderMap) -> S3Result<()> {
     Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message))
 }
 
-pub(crate) async fn many(caller: &Caller, input: DeleteObjectsInput) -> S3Result<DeleteObjectsOutput> {
+pub(crate) async fn many(caller: &S3Caller, input: DeleteObjectsInput) -> S3Result<DeleteObjectsOutput> {
     let objects = input.delete.objects;
     if objects.is_empty() || objects.len() > MAX_OBJECTS {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
@@ -83,12 +83,12 @@ pub(crate) async fn many(caller: &Caller, input: DeleteObjectsInput) -> S3Result
     let bypass = input.bypass_governance_retention == Some(true);
     let quiet = input.delete.quiet == Some(true);
     let bucket = input.bucket.as_str();
-    let done =
+    let results =
         stream::iter(objects).map(|object| async move { (remove(caller, bucket, &object, bypass).await, object) });
-    let done: Vec<_> = done.buffered(AT_ONCE).collect().await;
+    let results: Vec<_> = results.buffered(CONCURRENCY).collect().await;
     let mut deleted = Vec::new();
     let mut errors = Vec::new();
-    for (result, object) in done {
+    for (result, object) in results {
         let ObjectIdentifier { key, version_id, .. } = object;
         match result {
             Ok(_) if quiet => {}
@@ -108,7 +108,7 @@ pub(crate) async fn many(caller: &Caller, input: DeleteObjectsInput) -> S3Result
 }
 
 async fn remove(
-    caller: &Caller,
+    caller: &S3Caller,
     bucket: &str,
     object: &ObjectIdentifier,
     bypass_governance: bool,
@@ -119,10 +119,14 @@ async fn remove(
     // In this operation alone, Amazon reports a malformed id as a missing version.
     let version = version::parse(object.version_id.as_deref()).map_err(|_| S3ErrorCode::NoSuchVersion)?;
     let name = RequestedObject { version, ..RequestedObject::new(bucket, &object.key, None)? };
-    let wanted = object.e_tag.clone().map(ETagCondition::ETag);
-    let condition = condition::of_change(wanted.as_ref(), None)?;
-    let extras = policy::Extras { version: name.version.is_some(), bypass_governance, ..policy::Extras::default() };
+    let if_match = object.e_tag.clone().map(ETagCondition::ETag);
+    let condition = condition::for_write(if_match.as_ref(), None)?;
+    let modifiers = policy::ActionModifiers {
+        version: name.version.is_some(),
+        bypass_governance,
+        ..policy::ActionModifiers::default()
+    };
     let caller = caller.for_version(object.version_id.as_deref());
-    let caller = caller.to_do(&policy::actions("DeleteObject", extras), bucket, &object.key).await?;
+    let caller = caller.authorize(&policy::actions("DeleteObject", modifiers), bucket, &object.key).await?;
     delete(&caller, name, condition, bypass_governance).await
 }

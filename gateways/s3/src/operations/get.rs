@@ -1,4 +1,4 @@
-//! Reading an object, and looking at one.
+//! The `GetObject` and `HeadObject` operations.
 
 use bytes::Bytes;
 use client::objects::{Found, ObjectLock, ObjectReader, ObjectVersion};
@@ -14,32 +14,32 @@ use super::complete::checksum_type;
 use super::lookup::{RequestedObject, requested_object};
 use super::storage_class::ClassNames;
 use super::{lifecycle, lock};
-use crate::auth::access::Caller;
-use crate::protocol::condition::{Verdict, Wanted};
+use crate::auth::access::S3Caller;
+use crate::protocol::condition::{PreconditionResult, ReadPreconditions};
 use crate::protocol::dto::{http_date, timestamp};
 use crate::protocol::failure::{self, not_implemented};
 use crate::protocol::lock::{hold_name, mode_name, retain_until};
-use crate::protocol::parts::{Kept as _, PartList};
+use crate::protocol::parts::{PartList, StoredMetadata as _};
 use crate::protocol::properties::{Checksum, Properties, set_checksum};
 use crate::protocol::version;
 
-/// What S3 says of an object that was stored without a type.
-const NO_TYPE: &str = "binary/octet-stream";
+/// The content type that S3 reports for an object stored without one.
+const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
-/// A part of an object, as asked for.
-struct Part {
+/// The bytes of an object that a range or a part number selects.
+struct SelectedRange {
     start: u64,
     end: u64,
     content_range: Option<String>,
-    /// Of the parts that the object was made of, if one was asked for.
+    /// The number of parts of the object, if the request has a part number.
     count: Option<i32>,
     checksum: Option<Checksum>,
 }
 
-/// The two answers have the same fields and no type in common.
+/// Builds the output of either operation. The two types have the same fields but no common trait.
 macro_rules! output {
-    ($output:ident, $input:ident, $found:ident, $part:ident, $described:ident, $version:ident) => {{
-        let Described { properties, metadata, checksum, kind } = $described;
+    ($output:ident, $input:ident, $found:ident, $part:ident, $stored:ident, $version:ident) => {{
+        let StoredHeaders { properties, metadata, checksum, kind } = $stored;
         let mut output = $output {
             accept_ranges: Some("bytes".to_owned()),
             cache_control: $input.response_cache_control.clone().or(properties.cache_control),
@@ -52,7 +52,7 @@ macro_rules! output {
                 .response_content_type
                 .clone()
                 .or(properties.content_type)
-                .or_else(|| Some(NO_TYPE.to_owned())),
+                .or_else(|| Some(DEFAULT_CONTENT_TYPE.to_owned())),
             parts_count: $part.count,
             tag_count: super::tags::count(&$found),
             e_tag: Some(ETag::Strong($found.etag)),
@@ -80,7 +80,7 @@ macro_rules! output {
     }};
 }
 
-/// Who has signed nothing gets the headers that the object was stored with.
+/// Rejects `response-*` header overrides in anonymous requests.
 macro_rules! check_overrides {
     ($caller:ident, $input:ident) => {
         let overrides = $input.response_cache_control.is_some()
@@ -96,7 +96,7 @@ macro_rules! check_overrides {
     };
 }
 
-pub(crate) async fn get(caller: &Caller, input: &GetObjectInput, headers: &HeaderMap) -> S3Result<GetObjectOutput> {
+pub(crate) async fn get(caller: &S3Caller, input: &GetObjectInput, headers: &HeaderMap) -> S3Result<GetObjectOutput> {
     check_overrides!(caller, input);
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
@@ -104,62 +104,66 @@ pub(crate) async fn get(caller: &Caller, input: &GetObjectInput, headers: &Heade
     let name = requested_object!(input)?;
     let (reader, version, class) = name.open(caller, input.part_number.is_some()).await?;
     let found = reader.found().clone();
-    let wanted = Wanted {
+    let preconditions = ReadPreconditions {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
         if_modified_since: input.if_modified_since.as_ref(),
         if_unmodified_since: input.if_unmodified_since.as_ref(),
     };
-    check_condition(&wanted, &found)?;
-    let range = input.range.as_ref().filter(|_| is_still_wanted(headers, &found));
-    let part = part(&found, range, input.part_number)?;
+    check_condition(&preconditions, &found)?;
+    let range = input.range.as_ref().filter(|_| if_range_matches(headers, &found));
+    let part = select_range(&found, range, input.part_number)?;
     let version = VersionHeaders::of(caller, name, &found, version).await;
-    let described = Described::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
+    let stored = StoredHeaders::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
     let body = Some(body(reader, part.start, part.end));
     let storage_class = ClassNames::load(caller).await?.header(class);
-    Ok(GetObjectOutput { body, storage_class, ..output!(GetObjectOutput, input, found, part, described, version) })
+    Ok(GetObjectOutput { body, storage_class, ..output!(GetObjectOutput, input, found, part, stored, version) })
 }
 
-pub(crate) async fn head(caller: &Caller, input: &HeadObjectInput, headers: &HeaderMap) -> S3Result<HeadObjectOutput> {
+pub(crate) async fn head(
+    caller: &S3Caller,
+    input: &HeadObjectInput,
+    headers: &HeaderMap,
+) -> S3Result<HeadObjectOutput> {
     check_overrides!(caller, input);
     if input.sse_customer_algorithm.is_some() || input.sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
     let name = requested_object!(input)?;
     let (found, version, class) = name.head_with_class(caller, input.part_number.is_some()).await?;
-    let wanted = Wanted {
+    let preconditions = ReadPreconditions {
         if_match: input.if_match.as_ref(),
         if_none_match: input.if_none_match.as_ref(),
         if_modified_since: input.if_modified_since.as_ref(),
         if_unmodified_since: input.if_unmodified_since.as_ref(),
     };
-    check_condition(&wanted, &found)?;
-    let range = input.range.as_ref().filter(|_| is_still_wanted(headers, &found));
-    let part = part(&found, range, input.part_number)?;
+    check_condition(&preconditions, &found)?;
+    let range = input.range.as_ref().filter(|_| if_range_matches(headers, &found));
+    let part = select_range(&found, range, input.part_number)?;
     let version = VersionHeaders::of(caller, name, &found, version).await;
-    let described = Described::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
+    let stored = StoredHeaders::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
     let storage_class = ClassNames::load(caller).await?.header(class);
-    Ok(HeadObjectOutput { storage_class, ..output!(HeadObjectOutput, input, found, part, described, version) })
+    Ok(HeadObjectOutput { storage_class, ..output!(HeadObjectOutput, input, found, part, stored, version) })
 }
 
-/// What was kept with an object.
-struct Described {
+/// The response headers that derive from the stored properties of an object.
+struct StoredHeaders {
     properties: Properties,
     metadata: Option<Metadata>,
     checksum: Option<Checksum>,
-    /// That of the object, also for one of its parts.
+    /// The checksum type of the whole object, even if one part is requested.
     kind: Option<ChecksumType>,
 }
 
-impl Described {
-    fn of(found: &Found, part: &Part, mode: Option<&str>) -> Self {
+impl StoredHeaders {
+    fn of(found: &Found, part: &SelectedRange, mode: Option<&str>) -> Self {
         let mut properties = Properties::decode(&found.properties);
-        // It says nothing of what another interface has written since.
-        let whole = properties.checksum.take().filter(|_| found.as_given);
-        let kind = whole.as_ref().map(checksum_type);
-        // That of the whole is not that of a part.
-        let whole = whole.filter(|_| part.content_range.is_none());
-        let checksum = part.checksum.clone().or(whole).filter(|_| mode == Some("ENABLED"));
+        // The checksum is stale if the content was modified through another interface.
+        let object_checksum = properties.checksum.take().filter(|_| found.as_given);
+        let kind = object_checksum.as_ref().map(checksum_type);
+        // The checksum of the whole object does not apply to a range.
+        let object_checksum = object_checksum.filter(|_| part.content_range.is_none());
+        let checksum = part.checksum.clone().or(object_checksum).filter(|_| mode == Some("ENABLED"));
         let metadata = std::mem::take(&mut properties.metadata);
         let metadata = (!metadata.is_empty()).then(|| metadata.into_iter().collect());
         Self { properties, metadata, checksum, kind }
@@ -174,7 +178,7 @@ struct VersionHeaders {
 }
 
 impl VersionHeaders {
-    async fn of(caller: &Caller, name: RequestedObject<'_>, found: &Found, version: Option<ObjectVersion>) -> Self {
+    async fn of(caller: &S3Caller, name: RequestedObject<'_>, found: &Found, version: Option<ObjectVersion>) -> Self {
         let expiration = match version {
             Some(version) if !version.is_latest => None,
             Some(_) | None => {
@@ -185,12 +189,12 @@ impl VersionHeaders {
     }
 }
 
-pub(crate) fn check_condition(wanted: &Wanted<'_>, found: &Found) -> S3Result<()> {
+pub(crate) fn check_condition(preconditions: &ReadPreconditions<'_>, found: &Found) -> S3Result<()> {
     let modified = i64::try_from(found.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
-    match wanted.judge(&found.etag, modified) {
-        Verdict::Holds => Ok(()),
-        Verdict::Failed => Err(S3Error::new(S3ErrorCode::PreconditionFailed)),
-        Verdict::NotModified => {
+    match preconditions.evaluate(&found.etag, modified) {
+        PreconditionResult::Holds => Ok(()),
+        PreconditionResult::Failed => Err(S3Error::new(S3ErrorCode::PreconditionFailed)),
+        PreconditionResult::NotModified => {
             let mut error = S3Error::new(S3ErrorCode::NotModified);
             let mut headers = HeaderMap::new();
             if let Ok(etag) = ETag::Strong(found.etag.clone()).to_http_header() {
@@ -207,31 +211,31 @@ pub(crate) fn check_condition(wanted: &Wanted<'_>, found: &Found) -> S3Result<()
     }
 }
 
-/// Whether the object is the one that the range is of, where `If-Range` names one by its etag or its date: else all of it
-/// is wanted. Half of one object is never continued with half of another.
-fn is_still_wanted(headers: &HeaderMap, found: &Found) -> bool {
-    let Some(named) = headers.get(http::header::IF_RANGE) else { return true };
+/// Returns whether `If-Range` is absent or matches the object's etag or date. Otherwise the whole object is sent, so
+/// that a resumed download never mixes two objects.
+fn if_range_matches(headers: &HeaderMap, found: &Found) -> bool {
+    let Some(validator) = headers.get(http::header::IF_RANGE) else { return true };
     let is_etag =
-        ETag::parse_http_header(named.as_bytes()).is_ok_and(|etag| etag.as_strong() == Some(found.etag.as_str()));
+        ETag::parse_http_header(validator.as_bytes()).is_ok_and(|etag| etag.as_strong() == Some(found.etag.as_str()));
     let modified = http_date(&timestamp(found.attributes.mtime)).ok();
-    is_etag || modified.is_some_and(|modified| modified.as_bytes() == named.as_bytes())
+    is_etag || modified.is_some_and(|modified| modified.as_bytes() == validator.as_bytes())
 }
 
-fn part(found: &Found, range: Option<&Range>, number: Option<i32>) -> S3Result<Part> {
+fn select_range(found: &Found, range: Option<&Range>, number: Option<i32>) -> S3Result<SelectedRange> {
     let length = found.attributes.length.get();
     match (range, number) {
         (Some(_), Some(_)) => Err(S3Error::with_message(
             S3ErrorCode::InvalidRequest,
             "a range and a part number cannot both be specified",
         )),
-        (None, None) => Ok(Part { start: 0, end: length, content_range: None, count: None, checksum: None }),
-        (None, Some(number)) => numbered(found, number),
+        (None, None) => Ok(SelectedRange { start: 0, end: length, content_range: None, count: None, checksum: None }),
+        (None, Some(number)) => part_range(found, number),
         (Some(range), None) => {
-            // The library takes the last bytes of nothing for a range, and there are none.
+            // `s3s` accepts a suffix range on an empty object, which S3 does not.
             let range =
                 range.check(length).ok().filter(|range| !range.is_empty()).ok_or_else(|| out_of_range(length))?;
             let content_range = Some(format!("bytes {}-{}/{length}", range.start, range.end - 1));
-            Ok(Part { start: range.start, end: range.end, content_range, count: None, checksum: None })
+            Ok(SelectedRange { start: range.start, end: range.end, content_range, count: None, checksum: None })
         }
     }
 }
@@ -246,11 +250,11 @@ fn out_of_range(length: u64) -> S3Error {
     error
 }
 
-/// One of the parts that the object was made of.
-fn numbered(found: &Found, number: i32) -> S3Result<Part> {
+/// Returns the range of one part of a multipart object.
+fn part_range(found: &Found, number: i32) -> S3Result<SelectedRange> {
     let length = found.attributes.length.get();
     let number = usize::from(super::upload::number(number)?);
-    let list = PartList::of_bytes(&found.part_list)?;
+    let list = PartList::from_bytes(&found.part_list)?;
     let (start, end) = match list.range(number) {
         Some(range) => range,
         // An object that was stored in one piece is its own first part.
@@ -262,10 +266,11 @@ fn numbered(found: &Found, number: i32) -> S3Result<Part> {
     };
     let content_range = (end > start).then(|| format!("bytes {start}-{}/{length}", end - 1));
     let count = i32::try_from(list.lengths.len()).ok().filter(|count| *count > 0);
-    Ok(Part { start, end, content_range, count, checksum: list.checksum(number) })
+    Ok(SelectedRange { start, end, content_range, count, checksum: list.checksum(number) })
 }
 
-/// The bytes of a part, each verified. An error ends the connection: a reader never takes a short body for a whole one.
+/// Streams a range with checksum verification. An error closes the connection, so that a client cannot mistake a
+/// truncated body for a complete one.
 fn body(mut reader: ObjectReader, start: u64, end: u64) -> StreamingBlob {
     if start == end {
         return StreamingBlob::from_bytes(Bytes::new());
@@ -292,27 +297,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_of_nothing_is_not_satisfiable() {
+    fn range_of_empty_object_is_not_satisfiable() {
         for range in ["bytes=0-", "bytes=0-0", "bytes=-1", "bytes=-0"] {
             let range = Range::parse(range).expect("legal");
-            let refused = part(&found(0), Some(&range), None).err().expect("there is no byte");
-            assert_eq!(*refused.code(), S3ErrorCode::InvalidRange, "{range:?}");
-            assert_eq!(refused.headers().expect("told")["content-range"], "bytes */0");
+            let error = select_range(&found(0), Some(&range), None).err().expect("there is no byte");
+            assert_eq!(*error.code(), S3ErrorCode::InvalidRange, "{range:?}");
+            assert_eq!(error.headers().expect("told")["content-range"], "bytes */0");
         }
-        let last = part(&found(10), Some(&Range::parse("bytes=-3").expect("legal")), None).expect("there");
+        let last = select_range(&found(10), Some(&Range::parse("bytes=-3").expect("legal")), None).expect("there");
         assert_eq!((last.start, last.end, last.content_range.as_deref()), (7, 10, Some("bytes 7-9/10")));
     }
 
     #[test]
-    fn a_range_of_another_object_is_not_wanted() {
+    fn if_range_requires_matching_etag_or_date() {
         let object = found(10);
-        let wanted = |named: &str| {
-            let headers = [(http::header::IF_RANGE, named.parse().expect("legal"))].into_iter().collect();
-            is_still_wanted(&headers, &object)
+        let matches = |validator: &str| {
+            let headers = [(http::header::IF_RANGE, validator.parse().expect("legal"))].into_iter().collect();
+            if_range_matches(&headers, &object)
         };
-        assert!(is_still_wanted(&HeaderMap::new(), &object));
-        assert!(wanted("\"e\"") && wanted("Thu, 01 Jan 1970 00:00:07 GMT"));
-        assert!(!wanted("\"f\"") && !wanted("W/\"e\"") && !wanted("Thu, 01 Jan 1970 00:00:06 GMT") && !wanted("x"));
+        assert!(if_range_matches(&HeaderMap::new(), &object));
+        assert!(matches("\"e\"") && matches("Thu, 01 Jan 1970 00:00:07 GMT"));
+        assert!(!matches("\"f\"") && !matches("W/\"e\"") && !matches("Thu, 01 Jan 1970 00:00:06 GMT") && !matches("x"));
     }
 
     fn found(length: u64) -> Found {

@@ -7,15 +7,15 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use super::settings::own;
+use super::settings::require_owner;
 use super::storage_class;
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::dto::{http_date, timestamp};
 use crate::protocol::lifecycle::{document, parse};
 use crate::protocol::{failure, key};
 
-pub(crate) async fn get(caller: &Caller, name: &str) -> S3Result<GetBucketLifecycleConfigurationOutput> {
-    let bucket = own(caller, caller.buckets(), name).await?;
+pub(crate) async fn get(caller: &S3Caller, name: &str) -> S3Result<GetBucketLifecycleConfigurationOutput> {
+    let bucket = require_owner(caller, caller.buckets(), name).await?;
     if bucket.lifecycle.is_empty() {
         return Err(S3Error::new(S3ErrorCode::NoSuchLifecycleConfiguration));
     }
@@ -24,7 +24,7 @@ pub(crate) async fn get(caller: &Caller, name: &str) -> S3Result<GetBucketLifecy
 }
 
 pub(crate) async fn put(
-    caller: &Caller,
+    caller: &S3Caller,
     input: &PutBucketLifecycleConfigurationInput,
 ) -> S3Result<PutBucketLifecycleConfigurationOutput> {
     let rules = parse(input.lifecycle_configuration.as_ref().map_or(&[], |document| &document.rules))?;
@@ -34,23 +34,23 @@ pub(crate) async fn put(
     set(caller, &input.bucket, &rules).await.map(|()| PutBucketLifecycleConfigurationOutput::default())
 }
 
-pub(crate) async fn delete(caller: &Caller, name: &str) -> S3Result<()> {
+pub(crate) async fn delete(caller: &S3Caller, name: &str) -> S3Result<()> {
     // Without rules it also succeeds at a cluster level that has none.
-    if own(caller, caller.buckets(), name).await?.lifecycle.is_empty() {
+    if require_owner(caller, caller.buckets(), name).await?.lifecycle.is_empty() {
         return Ok(());
     }
     set(caller, name, &[]).await
 }
 
-async fn set(caller: &Caller, bucket: &str, rules: &[LifecycleRule]) -> S3Result<()> {
+async fn set(caller: &S3Caller, bucket: &str, rules: &[LifecycleRule]) -> S3Result<()> {
     let result = caller.objects.set_lifecycle(bucket, rules).await;
-    caller.buckets().forget(bucket);
+    caller.buckets().invalidate(bucket);
     result.map_err(failure::of)
 }
 
 /// Returns the value of `x-amz-expiration` for a current object with the given stored tags, if a rule expires it.
 pub(super) async fn expiration(
-    caller: &Caller,
+    caller: &S3Caller,
     (bucket, key): (&str, &str),
     attributes: &Attributes,
     tags: &[u8],

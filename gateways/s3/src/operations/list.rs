@@ -1,4 +1,4 @@
-//! Listings, in the order of keys as the namenode gives it.
+//! The `ListObjects` and `ListObjectsV2` operations. Keys are returned in the namenode's order.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
@@ -11,30 +11,30 @@ use s3s::dto::{
 };
 
 use super::storage_class::ClassNames;
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid};
 
-/// What a listing asks for, whichever version of it.
+/// The parameters common to both versions of the operation.
 struct ListRequest<'a> {
     bucket: &'a str,
     prefix: Option<&'a str>,
     delimiter: Option<&'a str>,
     after: Vec<u8>,
     max: u32,
-    encoding: Encoding,
+    encoding: KeyEncoding,
 }
 
-/// How keys are written in the answer.
+/// The encoding of keys in the response.
 #[derive(Clone, Copy)]
-pub(super) enum Encoding {
+pub(super) enum KeyEncoding {
     Plain,
     Url,
 }
 
-impl Encoding {
-    pub(super) fn of(asked: Option<&EncodingType>) -> S3Result<Self> {
-        match asked.map(EncodingType::as_str) {
+impl KeyEncoding {
+    pub(super) fn of(requested: Option<&EncodingType>) -> S3Result<Self> {
+        match requested.map(EncodingType::as_str) {
             None => Ok(Self::Plain),
             Some("url") => Ok(Self::Url),
             Some(other) => Err(invalid(format!("unknown encoding type {other:?}; use url"))),
@@ -53,7 +53,7 @@ impl Encoding {
     }
 }
 
-/// As S3 does it: letters, digits and a few signs stay, a slash too.
+/// URL-encodes a key like S3, which leaves slashes and asterisks unchanged.
 fn encode(key: &[u8]) -> String {
     let mut encoded = String::with_capacity(key.len());
     for byte in key {
@@ -68,32 +68,32 @@ fn encode(key: &[u8]) -> String {
     encoded
 }
 
-pub(super) fn max(asked: Option<i32>) -> S3Result<u32> {
-    match asked {
+pub(super) fn max(requested: Option<i32>) -> S3Result<u32> {
+    match requested {
         None => Ok(MAX_KEYS),
-        Some(asked) => match u32::try_from(asked) {
-            Ok(asked) => Ok(asked.min(MAX_KEYS)),
+        Some(requested) => match u32::try_from(requested) {
+            Ok(requested) => Ok(requested.min(MAX_KEYS)),
             Err(_) => Err(invalid("max-keys must not be negative")),
         },
     }
 }
 
-async fn ask(caller: &Caller, asked: &ListRequest<'_>) -> S3Result<ClassifiedKeyPage> {
+async fn fetch_page(caller: &S3Caller, request: &ListRequest<'_>) -> S3Result<ClassifiedKeyPage> {
     let list = ListKeys {
-        prefix: asked.prefix.unwrap_or_default().into(),
-        delimiter: asked.delimiter.unwrap_or_default().into(),
-        after: asked.after.clone(),
-        max: asked.max,
+        prefix: request.prefix.unwrap_or_default().into(),
+        delimiter: request.delimiter.unwrap_or_default().into(),
+        after: request.after.clone(),
+        max: request.max,
     };
-    if asked.max == 0 {
-        // Asks for nothing, but the bucket must be there.
-        caller.objects.bucket(asked.bucket).await.map_err(failure::of)?;
+    if request.max == 0 {
+        // An empty listing must still fail if the bucket does not exist.
+        caller.objects.bucket(request.bucket).await.map_err(failure::of)?;
         return Ok(ClassifiedKeyPage::default());
     }
-    caller.objects.list_with_classes(asked.bucket, list).await.map_err(failure::of)
+    caller.objects.list_with_classes(request.bucket, list).await.map_err(failure::of)
 }
 
-pub(crate) async fn v2(caller: &Caller, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
+pub(crate) async fn v2(caller: &S3Caller, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
     let ListObjectsV2Input {
         bucket,
         prefix,
@@ -109,8 +109,8 @@ pub(crate) async fn v2(caller: &Caller, input: ListObjectsV2Input) -> S3Result<L
         Some(token) => from_token(token)?,
         None => start_after.clone().unwrap_or_default().into_bytes(),
     };
-    let encoding = Encoding::of(encoding_type.as_ref())?;
-    let asked = ListRequest {
+    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
+    let request = ListRequest {
         bucket: &bucket,
         prefix: prefix.as_deref(),
         delimiter: delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()),
@@ -118,16 +118,16 @@ pub(crate) async fn v2(caller: &Caller, input: ListObjectsV2Input) -> S3Result<L
         max: max(max_keys)?,
         encoding,
     };
-    let page = ask(caller, &asked).await?;
+    let page = fetch_page(caller, &request).await?;
     let with_owner = fetch_owner == Some(true);
     let next = page.items.last().filter(|_| page.more).map(|(last, _)| to_token(last.name()));
     let count = page.items.len();
-    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, asked.encoding, with_owner);
+    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, request.encoding, with_owner);
     Ok(ListObjectsV2Output {
-        name: Some(asked.bucket.to_owned()),
-        prefix: Some(encoding.text(asked.prefix).unwrap_or_default()),
-        delimiter: encoding.text(asked.delimiter),
-        max_keys: i32::try_from(asked.max).ok(),
+        name: Some(request.bucket.to_owned()),
+        prefix: Some(encoding.text(request.prefix).unwrap_or_default()),
+        delimiter: encoding.text(request.delimiter),
+        max_keys: i32::try_from(request.max).ok(),
         key_count: i32::try_from(count).ok(),
         is_truncated: Some(next.is_some()),
         continuation_token,
@@ -140,10 +140,10 @@ pub(crate) async fn v2(caller: &Caller, input: ListObjectsV2Input) -> S3Result<L
     })
 }
 
-pub(crate) async fn v1(caller: &Caller, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
+pub(crate) async fn v1(caller: &S3Caller, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
     let ListObjectsInput { bucket, prefix, delimiter, marker, max_keys, encoding_type, .. } = input;
-    let encoding = Encoding::of(encoding_type.as_ref())?;
-    let asked = ListRequest {
+    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
+    let request = ListRequest {
         bucket: &bucket,
         prefix: prefix.as_deref(),
         delimiter: delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()),
@@ -151,18 +151,18 @@ pub(crate) async fn v1(caller: &Caller, input: ListObjectsInput) -> S3Result<Lis
         max: max(max_keys)?,
         encoding,
     };
-    let page = ask(caller, &asked).await?;
+    let page = fetch_page(caller, &request).await?;
     let more = page.more;
-    // Without a delimiter the last key is the next marker, and S3 does not say it.
+    // Without a delimiter, S3 omits the next marker and clients use the last key.
     let next =
-        page.items.last().filter(|_| more && asked.delimiter.is_some()).map(|(last, _)| encoding.key(last.name()));
-    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, asked.encoding, true);
+        page.items.last().filter(|_| more && request.delimiter.is_some()).map(|(last, _)| encoding.key(last.name()));
+    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, request.encoding, true);
     Ok(ListObjectsOutput {
-        name: Some(asked.bucket.to_owned()),
-        prefix: Some(encoding.text(asked.prefix).unwrap_or_default()),
-        delimiter: encoding.text(asked.delimiter),
+        name: Some(request.bucket.to_owned()),
+        prefix: Some(encoding.text(request.prefix).unwrap_or_default()),
+        delimiter: encoding.text(request.delimiter),
         marker: Some(encoding.text(marker.as_deref()).unwrap_or_default()),
-        max_keys: i32::try_from(asked.max).ok(),
+        max_keys: i32::try_from(request.max).ok(),
         is_truncated: Some(more),
         next_marker: next,
         encoding_type,
@@ -175,7 +175,7 @@ pub(crate) async fn v1(caller: &Caller, input: ListObjectsInput) -> S3Result<Lis
 fn split(
     page: ClassifiedKeyPage,
     classes: &ClassNames,
-    encoding: Encoding,
+    encoding: KeyEncoding,
     with_owner: bool,
 ) -> (Vec<Object>, Vec<CommonPrefix>) {
     let mut contents = Vec::new();
@@ -201,15 +201,15 @@ fn size(attributes: &Attributes) -> i64 {
     i64::try_from(attributes.length.get()).expect("no file is longer than 2^50 bytes")
 }
 
-/// A token is where to go on, in letters that survive a URL.
+/// Encodes the last listed key as a URL-safe continuation token.
 pub(super) fn to_token(after: &[u8]) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(after)
 }
 
 pub(super) fn from_token(token: &str) -> S3Result<Vec<u8>> {
-    let wrong = || invalid("the continuation token is not valid");
-    let after = BASE64_URL_SAFE_NO_PAD.decode(token).map_err(|_| wrong())?;
-    if after.is_empty() { Err(wrong()) } else { Ok(after) }
+    let invalid_token = || invalid("the continuation token is not valid");
+    let after = BASE64_URL_SAFE_NO_PAD.decode(token).map_err(|_| invalid_token())?;
+    if after.is_empty() { Err(invalid_token()) } else { Ok(after) }
 }
 
 #[cfg(test)]
@@ -217,7 +217,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn keys_survive_tokens_and_are_encoded_as_urls_are() {
+    fn tokens_round_trip_and_keys_are_url_encoded() {
         let key = b"a b/\xff+%".to_vec();
         assert_eq!(from_token(&to_token(&key)).expect("ours"), key);
         assert!(from_token("!").is_err() && from_token("").is_err());

@@ -10,10 +10,10 @@ use s3s::dto::{
 use s3s::xml::{SerResult, Serialize, SerializeContent as _, Serializer};
 use types::{ByteSize, Timestamp, VersionId};
 
-use super::list::{self, Encoding};
+use super::list::{self, KeyEncoding};
 use super::storage_class::ClassNames;
 use super::versioning;
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid};
 use crate::protocol::version;
@@ -22,17 +22,17 @@ use crate::protocol::version;
 pub(crate) struct VersionListing {
     summary: ListObjectVersionsOutput,
     entries: Vec<ListedItem>,
-    encoding: Encoding,
+    encoding: KeyEncoding,
     classes: ClassNames,
 }
 
 struct ListedItem {
     key: Vec<u8>,
     /// `None` for a common prefix.
-    version: Option<ListedVersion>,
+    version: Option<VersionListItem>,
 }
 
-struct ListedVersion {
+struct VersionListItem {
     id: VersionId,
     is_latest: bool,
     modified: Timestamp,
@@ -42,9 +42,9 @@ struct ListedVersion {
     storage_class: Option<String>,
 }
 
-pub(crate) async fn list(caller: &Caller, input: ListObjectVersionsInput) -> S3Result<VersionListing> {
+pub(crate) async fn list(caller: &S3Caller, input: ListObjectVersionsInput) -> S3Result<VersionListing> {
     let ListObjectVersionsInput { bucket, prefix, delimiter, key_marker, version_id_marker, encoding_type, .. } = input;
-    let encoding = Encoding::of(encoding_type.as_ref())?;
+    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
     let max = list::max(input.max_keys)?;
     let [prefix, delimiter, after] = [prefix, delimiter, key_marker].map(|text| text.unwrap_or_default().into_bytes());
     let after_version = version::parse(version_id_marker.as_deref())?;
@@ -78,7 +78,7 @@ pub(crate) async fn list(caller: &Caller, input: ListObjectVersionsInput) -> S3R
 }
 
 async fn versions(
-    caller: &Caller,
+    caller: &S3Caller,
     bucket: &str,
     query: ListKeys,
     after: Option<VersionId>,
@@ -86,7 +86,7 @@ async fn versions(
     let page = caller.objects.list_versions(bucket, query, after).await?;
     let items = page.items.into_iter().map(|item| ListedItem {
         key: item.key,
-        version: item.version.map(|version| ListedVersion {
+        version: item.version.map(|version| VersionListItem {
             id: version.id,
             is_latest: version.is_latest,
             modified: version.modified,
@@ -99,7 +99,7 @@ async fn versions(
 }
 
 /// Lists objects as null versions, which also works with namenodes that predate versioning.
-async fn objects(caller: &Caller, bucket: &str, query: ListKeys) -> Result<(Vec<ListedItem>, bool), client::Error> {
+async fn objects(caller: &S3Caller, bucket: &str, query: ListKeys) -> Result<(Vec<ListedItem>, bool), client::Error> {
     let page = caller.objects.list_with_classes(bucket, query).await?;
     let items = page.items.into_iter().map(|(item, storage_class)| match item {
         KeyItem::Prefix(key) => ListedItem { key, version: None },
@@ -109,7 +109,7 @@ async fn objects(caller: &Caller, bucket: &str, query: ListKeys) -> Result<(Vec<
             let content = Some((attributes.length, etag));
             ListedItem {
                 key,
-                version: Some(ListedVersion {
+                version: Some(VersionListItem {
                     id: VersionId::NULL,
                     is_latest: true,
                     modified,
@@ -138,7 +138,7 @@ impl Serialize for VersionListing {
     }
 }
 
-impl ListedVersion {
+impl VersionListItem {
     fn write<W: Write>(&self, key: String, classes: &ClassNames, out: &mut Serializer<W>) -> SerResult {
         let key = Some(key);
         let version_id = Some(version::format(self.id));

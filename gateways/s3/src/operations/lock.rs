@@ -14,11 +14,11 @@ use types::Code;
 
 use super::lookup::{RequestedObject, requested_object};
 use super::{defaults, versioning};
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::failure::{self, invalid, malformed, not_implemented};
 use crate::protocol::lock;
 
-pub(crate) async fn get_configuration(caller: &Caller, bucket: &str) -> S3Result<GetObjectLockConfigurationOutput> {
+pub(crate) async fn get_configuration(caller: &S3Caller, bucket: &str) -> S3Result<GetObjectLockConfigurationOutput> {
     let Some(Versioning::Locking { default }) = versioning::state(caller, bucket).await? else {
         return Err(defaults::absent(caller, bucket, S3ErrorCode::ObjectLockConfigurationNotFoundError).await);
     };
@@ -26,7 +26,7 @@ pub(crate) async fn get_configuration(caller: &Caller, bucket: &str) -> S3Result
 }
 
 pub(crate) async fn put_configuration(
-    caller: &Caller,
+    caller: &S3Caller,
     input: &PutObjectLockConfigurationInput,
 ) -> S3Result<PutObjectLockConfigurationOutput> {
     let document = input.object_lock_configuration.as_ref().ok_or_else(missing_body)?;
@@ -36,17 +36,17 @@ pub(crate) async fn put_configuration(
 }
 
 /// Enables versioning and object lock on a new bucket.
-pub(super) async fn enable(caller: &Caller, bucket: &str) -> S3Result<()> {
+pub(super) async fn enable(caller: &S3Caller, bucket: &str) -> S3Result<()> {
     versioning::set(caller, bucket, Versioning::Enabled).await?;
     versioning::set(caller, bucket, Versioning::Locking { default: None }).await
 }
 
-pub(super) async fn is_enabled(caller: &Caller, bucket: &str) -> S3Result<bool> {
+pub(super) async fn is_enabled(caller: &S3Caller, bucket: &str) -> S3Result<bool> {
     Ok(matches!(versioning::state(caller, bucket).await?, Some(Versioning::Locking { .. })))
 }
 
 pub(crate) async fn get_retention(
-    caller: &Caller,
+    caller: &S3Caller,
     input: &GetObjectRetentionInput,
 ) -> S3Result<GetObjectRetentionOutput> {
     let retention = read(caller, requested_object!(input)?).await?.retention.ok_or_else(not_set)?;
@@ -56,7 +56,7 @@ pub(crate) async fn get_retention(
 }
 
 pub(crate) async fn put_retention(
-    caller: &Caller,
+    caller: &S3Caller,
     input: &PutObjectRetentionInput,
 ) -> S3Result<PutObjectRetentionOutput> {
     let name = requested_object!(input)?;
@@ -70,7 +70,7 @@ pub(crate) async fn put_retention(
 }
 
 pub(crate) async fn get_legal_hold(
-    caller: &Caller,
+    caller: &S3Caller,
     input: &GetObjectLegalHoldInput,
 ) -> S3Result<GetObjectLegalHoldOutput> {
     let is_on = read(caller, requested_object!(input)?).await?.legal_hold.ok_or_else(not_set)?;
@@ -79,7 +79,7 @@ pub(crate) async fn get_legal_hold(
 }
 
 pub(crate) async fn put_legal_hold(
-    caller: &Caller,
+    caller: &S3Caller,
     input: &PutObjectLegalHoldInput,
 ) -> S3Result<PutObjectLegalHoldOutput> {
     let name = requested_object!(input)?;
@@ -94,7 +94,7 @@ pub(crate) async fn put_legal_hold(
 }
 
 /// Refuses the lock of a new object before its content is received. The namenode checks it again when it stores the object.
-pub(super) async fn check_new(caller: &Caller, bucket: &str, key: &str, requested: ObjectLock) -> S3Result<()> {
+pub(super) async fn check_new(caller: &S3Caller, bucket: &str, key: &str, requested: ObjectLock) -> S3Result<()> {
     if requested == ObjectLock::default() {
         return Ok(());
     }
@@ -107,7 +107,11 @@ pub(super) async fn check_new(caller: &Caller, bucket: &str, key: &str, requeste
 }
 
 /// Returns the parts of a version's lock that the caller may see in the headers of `GetObject` and `HeadObject`.
-pub(super) async fn visible(caller: &Caller, name: RequestedObject<'_>, version: Option<ObjectVersion>) -> ObjectLock {
+pub(super) async fn visible(
+    caller: &S3Caller,
+    name: RequestedObject<'_>,
+    version: Option<ObjectVersion>,
+) -> ObjectLock {
     let mut lock = version.map(|version| version.lock).unwrap_or_default();
     if lock.retention.is_some() && !caller.may_also("GetObjectRetention", name.bucket, name.key).await {
         lock.retention = None;
@@ -118,13 +122,13 @@ pub(super) async fn visible(caller: &Caller, name: RequestedObject<'_>, version:
     lock
 }
 
-async fn read(caller: &Caller, name: RequestedObject<'_>) -> S3Result<ObjectLock> {
+async fn read(caller: &S3Caller, name: RequestedObject<'_>) -> S3Result<ObjectLock> {
     check_enabled(caller, name.bucket).await?;
-    let (_, version) = name.head(caller, false).await.map_err(|error| caller.absence(error))?;
+    let (_, version) = name.head(caller, false).await.map_err(|error| caller.hide_missing_key(error))?;
     Ok(version.map(|version| version.lock).unwrap_or_default())
 }
 
-async fn check_lockable(caller: &Caller, bucket: &str, key: &str) -> S3Result<()> {
+async fn check_lockable(caller: &S3Caller, bucket: &str, key: &str) -> S3Result<()> {
     check_enabled(caller, bucket).await?;
     if key.ends_with('/') {
         return Err(not_implemented("object lock on a key that ends with a slash"));
@@ -132,16 +136,16 @@ async fn check_lockable(caller: &Caller, bucket: &str, key: &str) -> S3Result<()
     Ok(())
 }
 
-async fn check_enabled(caller: &Caller, bucket: &str) -> S3Result<()> {
+async fn check_enabled(caller: &S3Caller, bucket: &str) -> S3Result<()> {
     if is_enabled(caller, bucket).await? {
         return Ok(());
     }
     Err(S3Error::with_message(S3ErrorCode::InvalidRequest, "Bucket is missing Object Lock Configuration"))
 }
 
-async fn change_error(caller: &Caller, name: RequestedObject<'_>, error: client::Error) -> S3Error {
+async fn change_error(caller: &S3Caller, name: RequestedObject<'_>, error: client::Error) -> S3Error {
     match error.code() {
-        Code::NotFound => caller.absence(name.not_found(caller).await),
+        Code::NotFound => caller.hide_missing_key(name.not_found(caller).await),
         Code::NoAttribute => S3Error::with_message(S3ErrorCode::MethodNotAllowed, "a delete marker cannot be locked"),
         _ => failure::of_locked(error),
     }

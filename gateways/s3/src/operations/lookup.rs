@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderName};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, VersionId};
 
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::dto::{http_date, timestamp};
 use crate::protocol::{failure, key, version};
 
@@ -36,27 +36,27 @@ impl<'a> RequestedObject<'a> {
         Ok(Self { bucket, key, version: version::parse(version)? })
     }
 
-    pub(crate) async fn head(self, caller: &Caller, with_parts: bool) -> S3Result<(Found, Option<ObjectVersion>)> {
+    pub(crate) async fn head(self, caller: &S3Caller, with_parts: bool) -> S3Result<(Found, Option<ObjectVersion>)> {
         self.head_with_class(caller, with_parts).await.map(|(found, version, _)| (found, version))
     }
 
-    pub(crate) async fn head_with_class(self, caller: &Caller, with_parts: bool) -> S3Result<FoundVersion<Found>> {
+    pub(crate) async fn head_with_class(self, caller: &S3Caller, with_parts: bool) -> S3Result<FoundVersion<Found>> {
         let found = caller.objects.head_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
         let (found, version, class) = self.expect_object(caller, found).await?;
-        caller.check_found(&found)?;
+        caller.check_not_replaced(&found)?;
         Ok((found, version, class))
     }
 
-    pub(crate) async fn open(self, caller: &Caller, with_parts: bool) -> S3Result<FoundVersion<ObjectReader>> {
+    pub(crate) async fn open(self, caller: &S3Caller, with_parts: bool) -> S3Result<FoundVersion<ObjectReader>> {
         let opened = caller.objects.open_version(self.bucket, self.key.as_bytes(), self.version, with_parts).await;
         let (reader, version, class) = self.expect_object(caller, opened).await?;
-        caller.check_found(reader.found())?;
+        caller.check_not_replaced(reader.found())?;
         Ok((reader, version, class))
     }
 
     async fn expect_object<T>(
         self,
-        caller: &Caller,
+        caller: &S3Caller,
         found: Result<Versioned<Option<T>>, client::Error>,
     ) -> S3Result<FoundVersion<T>> {
         match found {
@@ -68,7 +68,7 @@ impl<'a> RequestedObject<'a> {
     }
 
     /// Returns `NoSuchVersion` or `NoSuchKey`. Without versioning, the null version is the object itself.
-    pub(crate) async fn not_found(self, caller: &Caller) -> S3Error {
+    pub(crate) async fn not_found(self, caller: &S3Caller) -> S3Error {
         let names_version = match self.version {
             Some(VersionId::NULL) => caller.buckets().find(self.bucket).await.is_ok_and(|bucket| bucket.is_versioned),
             other => other.is_some(),

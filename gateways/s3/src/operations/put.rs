@@ -1,4 +1,4 @@
-//! Storing an object.
+//! The `PutObject` operation.
 
 use bytes::Bytes;
 use client::objects::{ObjectWriter, PartWriter, PutOptions, Stored, TAGS};
@@ -12,19 +12,19 @@ use s3s::{BodySizeLimitExceeded, S3Error, S3ErrorCode, S3Request, S3Result, StdE
 
 use super::unsupported::{acl_of, properties_of, unsupported};
 use super::{lifecycle, lock, storage_class};
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::condition;
-use crate::protocol::digest::{Digested, Digester, Wanted};
-use crate::protocol::expected::Expected;
+use crate::protocol::digest::{BodyDigests, DigestSelection, Digester};
+use crate::protocol::expected::ExpectedDigests;
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::lock::lock_of;
 use crate::protocol::properties::{Checksum, Properties, set_checksum};
-use crate::protocol::tagging::{self, given_tags};
+use crate::protocol::tagging::{self, parse_request_tags};
 use crate::protocol::{key, version};
 
-/// Of the user's metadata, as S3 has it.
-const MAX_METADATA: usize = 2 << 10;
-/// Of a body without the framing of its chunks.
+/// The maximum size of user-defined metadata in bytes, as in S3.
+const MAX_METADATA_SIZE: usize = 2 << 10;
+/// The header with the length of a body without its chunk framing.
 const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
 
 /// Returns the headers that the S3 library omits from the response to a form.
@@ -34,7 +34,7 @@ pub(crate) fn form_headers(output: &PutObjectOutput) -> HeaderMap {
 }
 
 pub(crate) async fn object(
-    caller: &Caller,
+    caller: &S3Caller,
     request: S3Request<PutObjectInput>,
     md5_etags: bool,
 ) -> S3Result<PutObjectOutput> {
@@ -44,50 +44,55 @@ pub(crate) async fn object(
     let caller = &storage_class::storing_in(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
-    let readers = caller.readers(&input.bucket, acl_of!(input)).await?;
-    let condition = condition::of_change(input.if_match.as_ref(), input.if_none_match.as_ref())?;
-    let expected = Expected::of(&input, &headers)?;
+    let readers = caller.check_acl(&input.bucket, acl_of!(input)).await?;
+    let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
+    let expected = ExpectedDigests::of(&input, &headers)?;
     let mut properties = properties_of!(input);
     check_metadata(&properties)?;
     let attributes = tags(input.tagging.as_deref())?;
-    let length = length_said(input.content_length, &headers)?;
+    let length = declared_length(input.content_length, &headers)?;
     let body = input.body.take().unwrap_or_else(|| StreamingBlob::from_bytes(Bytes::new()));
     let tags = stored_tags(&attributes);
-    let (stored, version, digested) = if input.key.ends_with('/') {
-        let digested = digest_empty(body, expected.wanted(false)).await?;
-        expected.check(&digested, trailing_headers.as_ref())?;
+    let (stored, version, computed) = if input.key.ends_with('/') {
+        let computed = digest_empty(body, expected.selection(false)).await?;
+        expected.check(&computed, trailing_headers.as_ref())?;
         let options = PutOptions { etag: None, properties: properties.encode(), attributes, condition };
         let put = caller.objects.put(&input.bucket, input.key.as_bytes(), Bytes::new(), options).await;
-        (put.map_err(failure::of)?, None, digested)
+        (put.map_err(failure::of)?, None, computed)
     } else {
         let writer = caller.objects.writer(&input.bucket, input.key.as_bytes(), length).await.map_err(failure::of)?;
-        let (writer, digested) = receive(writer, body, length, expected.wanted(md5_etags)).await?;
-        expected.check(&digested, trailing_headers.as_ref())?;
-        properties.checksum = Some(digested.checksum.clone());
-        let etag = Some(etag(&digested, writer.position())?);
+        let (writer, computed) = receive(writer, body, length, expected.selection(md5_etags)).await?;
+        expected.check(&computed, trailing_headers.as_ref())?;
+        properties.checksum = Some(computed.checksum.clone());
+        let etag = Some(etag(&computed, writer.position())?);
         let options = PutOptions { etag, properties: properties.encode(), attributes, condition };
         let written = writer.finish_version(options, lock).await.map_err(failure::of)?;
-        (written.value, written.version, digested)
+        (written.value, written.version, computed)
     };
-    caller.let_read(readers, stored.attributes.inode).await?;
+    caller.set_new_acl(readers, stored.attributes.inode).await?;
     let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags).await;
-    Ok(PutObjectOutput { version_id: version::header(version), expiration, ..answer(&stored, &digested.checksum) })
+    Ok(PutObjectOutput {
+        version_id: version::header(version),
+        expiration,
+        ..build_output(&stored, &computed.checksum)
+    })
 }
 
-/// The etag of what was put: the MD5 of its content, or else something that nothing else has. It has a dash, so that no client
-/// takes it for an MD5.
-fn etag(digested: &Digested, length: u64) -> S3Result<String> {
-    if let Some(md5) = digested.md5 {
+/// Returns the etag of a new object: its MD5 if that was computed, and otherwise a random value. The latter contains a
+/// dash, so that clients do not treat it as an MD5.
+fn etag(computed: &BodyDigests, length: u64) -> S3Result<String> {
+    if let Some(md5) = computed.md5 {
         return Ok(hex::encode(md5));
     }
-    let mut drawn = [0; 8];
-    getrandom::fill(&mut drawn)
+    let mut random = [0; 8];
+    getrandom::fill(&mut random)
         .map_err(|error| S3Error::with_message(S3ErrorCode::InternalError, error.to_string()))?;
-    Ok(format!("{}-{length:x}", hex::encode(drawn)))
+    Ok(format!("{}-{length:x}", hex::encode(random)))
 }
 
-/// The length of a body as the request says it, which it must; none only for the file of a form, which ends with the form.
-pub(super) fn length_said(content_length: Option<i64>, headers: &HeaderMap) -> S3Result<Option<u64>> {
+/// Returns the declared length of the body, or `None` for a form upload, whose file ends with the form. Fails with
+/// `MissingContentLength` if there is no length header.
+pub(super) fn declared_length(content_length: Option<i64>, headers: &HeaderMap) -> S3Result<Option<u64>> {
     let decoded = headers.get(DECODED_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
     match content_length.and_then(|length| u64::try_from(length).ok()).or(decoded) {
         Some(length) => Ok(Some(length)),
@@ -96,20 +101,20 @@ pub(super) fn length_said(content_length: Option<i64>, headers: &HeaderMap) -> S
     }
 }
 
-fn answer(stored: &Stored, checksum: &Checksum) -> PutObjectOutput {
+fn build_output(stored: &Stored, checksum: &Checksum) -> PutObjectOutput {
     let mut output = PutObjectOutput { e_tag: Some(ETag::Strong(stored.etag.clone())), ..Default::default() };
     output.checksum_type = Some(ChecksumType::from_static(ChecksumType::FULL_OBJECT));
     set_checksum!(output, checksum.clone());
     output
 }
 
-/// Where a body goes.
-pub(crate) trait Sink: Send {
+/// The destination of a request body: an object or a part.
+pub(crate) trait BodySink: Send {
     fn write(&mut self, data: Bytes) -> impl Future<Output = Result<(), client::Error>> + Send;
     fn position(&self) -> u64;
 }
 
-impl Sink for ObjectWriter {
+impl BodySink for ObjectWriter {
     async fn write(&mut self, data: Bytes) -> Result<(), client::Error> {
         Self::write(self, data).await
     }
@@ -119,7 +124,7 @@ impl Sink for ObjectWriter {
     }
 }
 
-impl Sink for PartWriter {
+impl BodySink for PartWriter {
     async fn write(&mut self, data: Bytes) -> Result<(), client::Error> {
         Self::write(self, data).await
     }
@@ -129,37 +134,38 @@ impl Sink for PartWriter {
     }
 }
 
-/// Takes the body in, through the digests, into the file. What is half-sent leaves nothing (invariant 2).
-pub(crate) async fn receive<S: Sink>(
+/// Streams the body into `writer` and computes its digests. Nothing is visible until the caller finishes the writer
+/// (invariant 2).
+pub(crate) async fn receive<S: BodySink>(
     mut writer: S,
     mut body: StreamingBlob,
     length: Option<u64>,
-    wanted: Wanted,
-) -> S3Result<(S, Digested)> {
-    let mut digester = Digester::new(wanted);
+    selection: DigestSelection,
+) -> S3Result<(S, BodyDigests)> {
+    let mut digester = Digester::new(selection);
     while let Some(chunk) = body.next().await {
-        let chunk = chunk.map_err(broken_body)?;
+        let chunk = chunk.map_err(body_error)?;
         digester.update(chunk.clone()).await.map_err(S3Error::internal_error)?;
         writer.write(chunk).await.map_err(failure::of)?;
     }
     if length.is_some_and(|length| length != writer.position()) {
         return Err(S3Error::new(S3ErrorCode::IncompleteBody));
     }
-    let digested = digester.finish().await.map_err(S3Error::internal_error)?;
-    Ok((writer, digested))
+    let computed = digester.finish().await.map_err(S3Error::internal_error)?;
+    Ok((writer, computed))
 }
 
-/// The object of a directory has no content.
-async fn digest_empty(mut body: StreamingBlob, wanted: Wanted) -> S3Result<Digested> {
+/// Returns the digests of the body of a directory object. Fails unless the body is empty.
+async fn digest_empty(mut body: StreamingBlob, selection: DigestSelection) -> S3Result<BodyDigests> {
     while let Some(chunk) = body.next().await {
-        if !chunk.map_err(broken_body)?.is_empty() {
+        if !chunk.map_err(body_error)?.is_empty() {
             return Err(invalid("a key that ends with a slash is a directory and cannot have content"));
         }
     }
-    Digester::new(wanted).finish().await.map_err(S3Error::internal_error)
+    Digester::new(selection).finish().await.map_err(S3Error::internal_error)
 }
 
-fn broken_body(error: StdError) -> S3Error {
+fn body_error(error: StdError) -> S3Error {
     if error.downcast_ref::<BodySizeLimitExceeded>().is_some() {
         return S3Error::new(S3ErrorCode::EntityTooLarge);
     }
@@ -176,12 +182,12 @@ fn broken_body(error: StdError) -> S3Error {
 
 fn refuse_unsupported(input: &PutObjectInput) -> S3Result<()> {
     unsupported!(input).refuse()?;
-    let other_sums = input.checksum_sha512.is_some()
+    let has_unsupported_checksum = input.checksum_sha512.is_some()
         || input.checksum_md5.is_some()
         || input.checksum_xxhash3.is_some()
         || input.checksum_xxhash64.is_some()
         || input.checksum_xxhash128.is_some();
-    if other_sums {
+    if has_unsupported_checksum {
         return Err(not_implemented("this checksum algorithm"));
     }
     if input.write_offset_bytes.is_some() {
@@ -191,16 +197,16 @@ fn refuse_unsupported(input: &PutObjectInput) -> S3Result<()> {
 }
 
 pub(crate) fn check_metadata(properties: &Properties) -> S3Result<()> {
-    if properties.metadata_size() > MAX_METADATA {
+    if properties.metadata_size() > MAX_METADATA_SIZE {
         return Err(S3Error::new(S3ErrorCode::MetadataTooLarge));
     }
     Ok(())
 }
 
-/// Tags as an attribute; none for no tags.
+/// Validates the tags of a request and returns them as an extended attribute. The list is empty if there are no tags.
 pub(crate) fn tags(header: Option<&str>) -> S3Result<Vec<(Vec<u8>, Vec<u8>)>> {
-    let tags = given_tags(header)?;
-    tagging::check(&tags, tagging::Limits::OBJECT)?;
+    let tags = parse_request_tags(header)?;
+    tagging::check(&tags, tagging::TagLimits::OBJECT)?;
     Ok(if tags.is_empty() { Vec::new() } else { vec![(TAGS.to_vec(), tagging::query(&tags))] })
 }
 
@@ -215,36 +221,36 @@ mod tests {
     use crate::protocol::properties::Algorithm;
 
     #[tokio::test]
-    async fn without_an_md5_no_two_objects_have_one_etag() {
-        let wanted = Wanted { algorithm: Algorithm::Crc32, md5: false };
-        let digested = Digester::new(wanted).finish().await.expect("here");
-        let one = etag(&digested, 255).expect("drawn");
-        let other = etag(&digested, 255).expect("drawn");
-        assert!(one.len() == 19 && one.ends_with("-ff") && one != other, "{one} {other}");
-        let digested = Digester::new(Wanted { md5: true, ..wanted }).finish().await.expect("here");
-        assert_eq!(etag(&digested, 0).expect("computed"), "d41d8cd98f00b204e9800998ecf8427e");
+    async fn etags_are_unique_without_md5() {
+        let selection = DigestSelection { algorithm: Algorithm::Crc32, md5: false };
+        let computed = Digester::new(selection).finish().await.expect("here");
+        let first = etag(&computed, 255).expect("drawn");
+        let second = etag(&computed, 255).expect("drawn");
+        assert!(first.len() == 19 && first.ends_with("-ff") && first != second, "{first} {second}");
+        let computed = Digester::new(DigestSelection { md5: true, ..selection }).finish().await.expect("here");
+        assert_eq!(etag(&computed, 0).expect("computed"), "d41d8cd98f00b204e9800998ecf8427e");
     }
 
     #[test]
-    fn a_length_is_said_or_the_body_is_refused() {
-        let with = |name: &'static str| {
+    fn body_length_must_be_declared() {
+        let with_header = |name: &'static str| {
             let headers: HeaderMap =
                 [(name.parse().expect("legal"), "7".parse().expect("legal"))].into_iter().collect();
-            move |length| length_said(length, &headers).map_err(|error| error.code().clone())
+            move |length| declared_length(length, &headers).map_err(|error| error.code().clone())
         };
-        assert_eq!(with("content-length")(Some(7)), Ok(Some(7)));
-        assert_eq!(with(DECODED_LENGTH)(None), Ok(Some(7)));
-        assert_eq!(with("content-length")(None), Ok(None), "a form");
-        assert_eq!(with("x-other")(None), Err(S3ErrorCode::MissingContentLength));
+        assert_eq!(with_header("content-length")(Some(7)), Ok(Some(7)));
+        assert_eq!(with_header(DECODED_LENGTH)(None), Ok(Some(7)));
+        assert_eq!(with_header("content-length")(None), Ok(None), "a form");
+        assert_eq!(with_header("x-other")(None), Err(S3ErrorCode::MissingContentLength));
     }
 
     #[test]
-    fn tags_come_as_a_query_or_as_a_document() {
+    fn tags_are_accepted_as_query_or_xml() {
         let document = "<Tagging><TagSet><Tag><Key>a b</Key><Value>1</Value></Tag></TagSet></Tagging>";
-        let kept = vec![(TAGS.to_vec(), b"a%20b=1".to_vec())];
+        let stored = vec![(TAGS.to_vec(), b"a%20b=1".to_vec())];
         assert_eq!(
             [tags(Some("a%20b=1")), tags(Some(document))].map(|tags| tags.ok()),
-            [Some(kept.clone()), Some(kept)]
+            [Some(stored.clone()), Some(stored)]
         );
         assert_eq!(tags(Some("<Tagging>")).expect_err("refused").code(), &S3ErrorCode::MalformedXML);
         assert_eq!(tags(None).ok(), Some(Vec::new()));

@@ -1,22 +1,22 @@
-//! Giving an object another key: one step of the metadata, as for a file.
+//! The `RenameObject` operation. Like the rename of a file, it is one atomic metadata change.
 
 use client::objects::RenameConditions;
 use s3s::S3Result;
 use s3s::dto::{ETagCondition, RenameObjectInput};
 
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::condition;
 use crate::protocol::failure::{self, invalid, not_implemented};
 use crate::protocol::key::{self, rename_source};
 
-pub(crate) async fn rename(caller: &Caller, input: &RenameObjectInput) -> S3Result<()> {
+pub(crate) async fn rename(caller: &S3Caller, input: &RenameObjectInput) -> S3Result<()> {
     key::check(&input.key)?;
     let from = rename_source(&input.bucket, &input.rename_source)?;
-    let dates = input.source_if_modified_since.is_some()
+    let has_date_condition = input.source_if_modified_since.is_some()
         || input.source_if_unmodified_since.is_some()
         || input.destination_if_modified_since.is_some()
         || input.destination_if_unmodified_since.is_some();
-    if dates || input.source_if_none_match.is_some() {
+    if has_date_condition || input.source_if_none_match.is_some() {
         return Err(not_implemented("a rename with a date condition or a source If-None-Match condition"));
     }
     let condition = |text: &String| {
@@ -25,9 +25,9 @@ pub(crate) async fn rename(caller: &Caller, input: &RenameObjectInput) -> S3Resu
     };
     let source_if_match = input.source_if_match.as_ref().map(condition).transpose()?;
     let conditions = RenameConditions {
-        from: condition::of_change(source_if_match.as_ref(), None)?,
-        to: condition::of_change(input.destination_if_match.as_ref(), input.destination_if_none_match.as_ref())?,
+        from: condition::for_write(source_if_match.as_ref(), None)?,
+        to: condition::for_write(input.destination_if_match.as_ref(), input.destination_if_none_match.as_ref())?,
     };
     let renamed = caller.objects.rename(&input.bucket, from.as_bytes(), input.key.as_bytes(), conditions).await;
-    renamed.map_err(|error| caller.absence(failure::of(error)))
+    renamed.map_err(|error| caller.hide_missing_key(failure::of(error)))
 }

@@ -1,4 +1,4 @@
-//! What is kept with buckets: policy, public access block, CORS rules.
+//! The stored settings of a bucket: its policy, public access block and CORS rules.
 
 use std::cell::RefCell;
 
@@ -10,16 +10,20 @@ use s3s::dto::{
 };
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
-use crate::auth::access::Caller;
-use crate::auth::buckets::{Bucket, BucketPolicy, Buckets};
-use crate::auth::policy::{Policy, Record};
+use crate::auth::access::S3Caller;
+use crate::auth::buckets::{BucketPolicy, Buckets, CachedBucket};
+use crate::auth::policy::{Policy, PolicyRecord};
 use crate::auth::public_access::PublicAccessBlock;
-use crate::auth::users::Users;
-use crate::protocol::cors::Rules;
+use crate::auth::users::ResolvedUsers;
+use crate::protocol::cors::CorsRules;
 use crate::protocol::failure;
 
-/// The bucket as it is now, for its owner.
-pub(super) async fn own(caller: &Caller, buckets: &Buckets, name: &str) -> S3Result<std::sync::Arc<Bucket>> {
+/// Looks up a bucket, bypassing the cache. Fails with `AccessDenied` unless the caller is its owner or the superuser.
+pub(super) async fn require_owner(
+    caller: &S3Caller,
+    buckets: &Buckets,
+    name: &str,
+) -> S3Result<std::sync::Arc<CachedBucket>> {
     let bucket = buckets.look_up(name).await?;
     if [0, bucket.owner.uid].contains(&caller.user.uid) {
         Ok(bucket)
@@ -28,51 +32,51 @@ pub(super) async fn own(caller: &Caller, buckets: &Buckets, name: &str) -> S3Res
     }
 }
 
-async fn keep(
-    caller: &Caller,
+async fn store_setting(
+    caller: &S3Caller,
     buckets: &Buckets,
     name: &str,
     setting: BucketSetting,
     value: Option<Vec<u8>>,
 ) -> S3Result<()> {
-    let done = caller.objects.set_bucket_setting(name, setting, value).await;
-    // Also when it is not known whether it was done.
-    buckets.forget(name);
-    done.map_err(failure::of)
+    let result = caller.objects.set_bucket_setting(name, setting, value).await;
+    // Invalidate even after an error, because the change may have been applied.
+    buckets.invalidate(name);
+    result.map_err(failure::of)
 }
 
-pub(crate) async fn put_policy(caller: &Caller, buckets: &Buckets, input: PutBucketPolicyInput) -> S3Result<()> {
-    let bucket = own(caller, buckets, &input.bucket).await?;
-    let (record, policy) = understand(&input.policy, &input.bucket, buckets.superuser()).await?;
+pub(crate) async fn put_policy(caller: &S3Caller, buckets: &Buckets, input: PutBucketPolicyInput) -> S3Result<()> {
+    let bucket = require_owner(caller, buckets, &input.bucket).await?;
+    let (record, policy) = parse_policy(&input.policy, &input.bucket, buckets.superuser()).await?;
     if bucket.block.is_some_and(|block| block.block_public_policy) && policy.is_public() {
         let message = "the policy is public, which the public access block of the bucket does not allow";
         return Err(S3Error::with_message(S3ErrorCode::AccessDenied, message));
     }
-    keep(caller, buckets, &input.bucket, BucketSetting::Policy, Some(record.encode())).await
+    store_setting(caller, buckets, &input.bucket, BucketSetting::Policy, Some(record.encode())).await
 }
 
-/// Reads a policy, and looks up whom it names.
-async fn understand(text: &str, bucket: &str, client: &Client) -> S3Result<(Record, Policy)> {
-    let mut users = Users::default();
+/// Parses a policy and resolves its user names. The parser is synchronous, so it is run again after each lookup.
+async fn parse_policy(text: &str, bucket: &str, client: &Client) -> S3Result<(PolicyRecord, Policy)> {
+    let mut users = ResolvedUsers::default();
     loop {
         let unknown = RefCell::new(None);
-        let made = Record::make(text.to_owned(), bucket, |name| {
+        let parsed = PolicyRecord::create(text.to_owned(), bucket, |name| {
             let uid = users.get(name);
             if uid.is_none() {
                 *unknown.borrow_mut() = Some(name.to_owned());
             }
             uid
         });
-        match (made, unknown.into_inner()) {
-            (Ok(made), _) => return Ok(made),
+        match (parsed, unknown.into_inner()) {
+            (Ok(parsed), _) => return Ok(parsed),
             (Err(_), Some(name)) if users.look_up(client, &name).await? => {}
             (Err(error), _) => return Err(S3Error::with_message(S3ErrorCode::MalformedPolicy, error.to_string())),
         }
     }
 }
 
-pub(crate) async fn get_policy(caller: &Caller, buckets: &Buckets, name: &str) -> S3Result<GetBucketPolicyOutput> {
-    match &own(caller, buckets, name).await?.policy {
+pub(crate) async fn get_policy(caller: &S3Caller, buckets: &Buckets, name: &str) -> S3Result<GetBucketPolicyOutput> {
+    match &require_owner(caller, buckets, name).await?.policy {
         BucketPolicy::Absent => Err(S3Error::new(S3ErrorCode::NoSuchBucketPolicy)),
         BucketPolicy::Known { record, .. } => Ok(GetBucketPolicyOutput { policy: Some(record.text.clone()) }),
         BucketPolicy::Unreadable => Err(unreadable()),
@@ -80,11 +84,11 @@ pub(crate) async fn get_policy(caller: &Caller, buckets: &Buckets, name: &str) -
 }
 
 pub(crate) async fn policy_status(
-    caller: &Caller,
+    caller: &S3Caller,
     buckets: &Buckets,
     name: &str,
 ) -> S3Result<GetBucketPolicyStatusOutput> {
-    let is_public = match &own(caller, buckets, name).await?.policy {
+    let is_public = match &require_owner(caller, buckets, name).await?.policy {
         BucketPolicy::Absent => return Err(S3Error::new(S3ErrorCode::NoSuchBucketPolicy)),
         BucketPolicy::Known { policy, .. } => policy.is_public(),
         BucketPolicy::Unreadable => return Err(unreadable()),
@@ -96,15 +100,19 @@ fn unreadable() -> S3Error {
     S3Error::with_message(S3ErrorCode::InternalError, "the bucket policy cannot be parsed; replace or delete it")
 }
 
-pub(crate) async fn put_block(caller: &Caller, buckets: &Buckets, input: &PutPublicAccessBlockInput) -> S3Result<()> {
-    own(caller, buckets, &input.bucket).await?;
-    let block = PublicAccessBlock::read(&input.public_access_block_configuration);
-    keep(caller, buckets, &input.bucket, BucketSetting::PublicAccessBlock, Some(block.encode())).await
+pub(crate) async fn put_block(caller: &S3Caller, buckets: &Buckets, input: &PutPublicAccessBlockInput) -> S3Result<()> {
+    require_owner(caller, buckets, &input.bucket).await?;
+    let block = PublicAccessBlock::from_dto(&input.public_access_block_configuration);
+    store_setting(caller, buckets, &input.bucket, BucketSetting::PublicAccessBlock, Some(block.encode())).await
 }
 
-pub(crate) async fn get_block(caller: &Caller, buckets: &Buckets, name: &str) -> S3Result<GetPublicAccessBlockOutput> {
-    match own(caller, buckets, name).await?.block {
-        Some(block) => Ok(GetPublicAccessBlockOutput { public_access_block_configuration: Some(block.show()) }),
+pub(crate) async fn get_block(
+    caller: &S3Caller,
+    buckets: &Buckets,
+    name: &str,
+) -> S3Result<GetPublicAccessBlockOutput> {
+    match require_owner(caller, buckets, name).await?.block {
+        Some(block) => Ok(GetPublicAccessBlockOutput { public_access_block_configuration: Some(block.to_dto()) }),
         None => {
             let message = "The public access block configuration was not found";
             Err(failure::custom("NoSuchPublicAccessBlockConfiguration", http::StatusCode::NOT_FOUND, message))
@@ -112,20 +120,20 @@ pub(crate) async fn get_block(caller: &Caller, buckets: &Buckets, name: &str) ->
     }
 }
 
-pub(crate) async fn put_cors(caller: &Caller, buckets: &Buckets, input: PutBucketCorsInput) -> S3Result<()> {
-    own(caller, buckets, &input.bucket).await?;
-    let rules = Rules::read(input.cors_configuration)?.encode()?;
-    keep(caller, buckets, &input.bucket, BucketSetting::Cors, Some(rules)).await
+pub(crate) async fn put_cors(caller: &S3Caller, buckets: &Buckets, input: PutBucketCorsInput) -> S3Result<()> {
+    require_owner(caller, buckets, &input.bucket).await?;
+    let rules = CorsRules::from_dto(input.cors_configuration)?.encode()?;
+    store_setting(caller, buckets, &input.bucket, BucketSetting::Cors, Some(rules)).await
 }
 
-pub(crate) async fn get_cors(caller: &Caller, buckets: &Buckets, name: &str) -> S3Result<GetBucketCorsOutput> {
-    match &own(caller, buckets, name).await?.cors {
-        Some(rules) => Ok(GetBucketCorsOutput { cors_rules: Some(rules.show()) }),
+pub(crate) async fn get_cors(caller: &S3Caller, buckets: &Buckets, name: &str) -> S3Result<GetBucketCorsOutput> {
+    match &require_owner(caller, buckets, name).await?.cors {
+        Some(rules) => Ok(GetBucketCorsOutput { cors_rules: Some(rules.to_dto()) }),
         None => Err(S3Error::new(S3ErrorCode::NoSuchCORSConfiguration)),
     }
 }
 
-pub(crate) async fn remove(caller: &Caller, buckets: &Buckets, name: &str, setting: BucketSetting) -> S3Result<()> {
-    own(caller, buckets, name).await?;
-    keep(caller, buckets, name, setting, None).await
+pub(crate) async fn remove(caller: &S3Caller, buckets: &Buckets, name: &str, setting: BucketSetting) -> S3Result<()> {
+    require_owner(caller, buckets, name).await?;
+    store_setting(caller, buckets, name, setting, None).await
 }

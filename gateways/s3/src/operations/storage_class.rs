@@ -6,21 +6,21 @@ use client::ClassCatalog;
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::failure;
 
 /// The class that every cluster accepts, and that S3 omits from the headers of an object.
 const STANDARD: &str = "STANDARD";
 
 /// Returns the name of a class in upper case, or `InvalidStorageClass`.
-pub(super) async fn resolve(caller: &Caller, name: &str) -> S3Result<String> {
+pub(super) async fn resolve(caller: &S3Caller, name: &str) -> S3Result<String> {
     let catalog = caller.buckets().classes().including(name).await.map_err(failure::of)?;
     let unknown = || invalid(format!("The storage class you specified is not valid; use one of {}.", catalog.names()));
     catalog.find(name).map(|class| class.name.clone()).ok_or_else(unknown)
 }
 
 /// Returns a caller whose new objects, copies and uploads get the class of a request, if it names one.
-pub(super) async fn storing_in(caller: &Caller, name: Option<&str>) -> S3Result<Caller> {
+pub(super) async fn storing_in(caller: &S3Caller, name: Option<&str>) -> S3Result<S3Caller> {
     let mut caller = caller.clone();
     let Some(name) = name else { return Ok(caller) };
     let name = resolve(&caller, name).await?;
@@ -42,7 +42,7 @@ fn invalid(message: String) -> S3Error {
 pub(super) struct ClassNames(Arc<ClassCatalog>);
 
 impl ClassNames {
-    pub(super) async fn load(caller: &Caller) -> S3Result<Self> {
+    pub(super) async fn load(caller: &S3Caller) -> S3Result<Self> {
         caller.buckets().classes().recent().await.map(Self).map_err(failure::of)
     }
 

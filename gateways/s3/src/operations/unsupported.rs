@@ -1,10 +1,10 @@
-//! What may be asked for where an object is stored, and is not there (invariant 5); and what is kept of the rest.
+//! Extracts the options common to all requests that store an object, and rejects the unsupported ones (invariant 5).
 
 use s3s::S3Result;
 
 use crate::protocol::failure::not_implemented;
 
-/// What the request asks for besides storing an object.
+/// The unsupported features that a request uses.
 pub(crate) struct UnsupportedOptions {
     pub(crate) encrypted: bool,
     pub(crate) redirected: bool,
@@ -12,16 +12,18 @@ pub(crate) struct UnsupportedOptions {
 
 impl UnsupportedOptions {
     pub(crate) fn refuse(&self) -> S3Result<()> {
-        for (asked, what) in [(self.encrypted, "server-side encryption"), (self.redirected, "website redirection")] {
-            if asked {
-                return Err(not_implemented(what));
+        for (is_requested, feature) in
+            [(self.encrypted, "server-side encryption"), (self.redirected, "website redirection")]
+        {
+            if is_requested {
+                return Err(not_implemented(feature));
             }
         }
         Ok(())
     }
 }
 
-/// The inputs have these fields, and no type in common.
+/// Extracts the [`UnsupportedOptions`] of an input. The input types have the same fields but no common trait.
 macro_rules! unsupported {
     ($input:expr) => {
         $crate::operations::unsupported::UnsupportedOptions {
@@ -35,10 +37,10 @@ macro_rules! unsupported {
 }
 pub(crate) use unsupported;
 
-/// The access control list that a request on an object brings.
+/// Extracts the ACL headers of a request that stores an object.
 macro_rules! acl_of {
     ($input:expr) => {
-        $crate::auth::acl::Wanted {
+        $crate::auth::acl::RequestedAcl {
             canned: $input.acl.as_ref().map(|acl| acl.as_str()),
             granted: $input.grant_full_control.is_some()
                 || $input.grant_read.is_some()
@@ -49,7 +51,7 @@ macro_rules! acl_of {
 }
 pub(crate) use acl_of;
 
-/// What a request says of the object, to be kept with it.
+/// Extracts the properties that are stored with the object.
 macro_rules! properties_of {
     ($input:expr) => {
         $crate::protocol::properties::Properties {
@@ -69,10 +71,10 @@ macro_rules! properties_of {
 }
 pub(crate) use properties_of;
 
-/// The access control list that a request names by headers, where it is about nothing else.
+/// Extracts the ACL headers of a request that creates a bucket or sets an ACL. These include `x-amz-grant-write`.
 macro_rules! granted {
     ($input:expr) => {
-        $crate::auth::acl::Wanted {
+        $crate::auth::acl::RequestedAcl {
             canned: $input.acl.as_ref().map(|acl| acl.as_str()),
             granted: $input.grant_full_control.is_some()
                 || $input.grant_read.is_some()

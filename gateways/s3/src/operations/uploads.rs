@@ -1,4 +1,4 @@
-//! Which uploads are under way, and which parts they have.
+//! The `ListMultipartUploads` and `ListParts` operations.
 
 use client::objects::{ListUploads, MAX_KEYS, Upload, UploadId, UploadItem};
 use s3s::S3Result;
@@ -7,22 +7,24 @@ use s3s::dto::{
     ListMultipartUploadsOutput, ListPartsInput, ListPartsOutput, MultipartUpload, Part,
 };
 
-use super::list::Encoding;
+use super::list::KeyEncoding;
 use super::storage_class::ClassNames;
 use super::upload;
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid};
-use crate::protocol::parts::{Begun, Kept as _, PartNotes};
+use crate::protocol::parts::{PartMetadata, StoredMetadata as _, UploadMetadata};
 use crate::protocol::properties::set_checksum;
 
-/// No part has a higher number.
-const MAX_NUMBER: u16 = u16::MAX - 1;
+/// The value to which `part-number-marker` is clamped. No part has a higher number.
+const MAX_PART_MARKER: u16 = u16::MAX - 1;
 
-/// How many are asked for.
-fn max(asked: Option<i32>, what: &str) -> S3Result<u32> {
-    let wrong = || invalid(format!("{what} must not be negative"));
-    asked.map_or(Ok(MAX_KEYS), |asked| u32::try_from(asked).map(|asked| asked.min(MAX_KEYS)).map_err(|_| wrong()))
+/// Returns the requested page size, limited to [`MAX_KEYS`]. `parameter` is its name in the error message.
+fn max(requested: Option<i32>, parameter: &str) -> S3Result<u32> {
+    let negative = || invalid(format!("{parameter} must not be negative"));
+    requested.map_or(Ok(MAX_KEYS), |requested| {
+        u32::try_from(requested).map(|requested| requested.min(MAX_KEYS)).map_err(|_| negative())
+    })
 }
 
 fn initiator(uid: u32) -> Initiator {
@@ -30,14 +32,14 @@ fn initiator(uid: u32) -> Initiator {
     Initiator { id: owner.id, display_name: owner.display_name }
 }
 
-pub(crate) async fn parts(caller: &Caller, input: ListPartsInput) -> S3Result<ListPartsOutput> {
+pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<ListPartsOutput> {
     let upload = upload::name(&input.bucket, &input.key, &input.upload_id)?;
     let max = max(input.max_parts, "max-parts")?;
     let marker = input.part_number_marker.unwrap_or(0);
-    let after = u16::try_from(marker.min(i32::from(MAX_NUMBER)))
+    let after = u16::try_from(marker.min(i32::from(MAX_PART_MARKER)))
         .map_err(|_| invalid("part-number-marker must not be negative"))?;
     let page = caller.objects.parts(&upload, after, max).await.map_err(failure::of)?;
-    let begun = Begun::of_bytes(&page.upload.properties)?;
+    let metadata = UploadMetadata::from_bytes(&page.upload.properties)?;
     let truncated = page.more && max > 0;
     let next = page.parts.last().filter(|_| truncated).map(|last| i32::from(last.number));
     let parts: S3Result<Vec<Part>> = page.parts.into_iter().map(part).collect();
@@ -53,9 +55,9 @@ pub(crate) async fn parts(caller: &Caller, input: ListPartsInput) -> S3Result<Li
         parts: Some(parts?),
         initiator: Some(initiator(uid)),
         owner: Some(owner(uid)),
-        storage_class: Some(ClassNames::load(caller).await?.of(begun.storage_class)),
-        checksum_algorithm: begun.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
-        checksum_type: begun.kind.map(|kind| ChecksumType::from_static(kind.name())),
+        storage_class: Some(ClassNames::load(caller).await?.of(metadata.storage_class)),
+        checksum_algorithm: metadata.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
+        checksum_type: metadata.kind.map(|kind| ChecksumType::from_static(kind.name())),
         ..Default::default()
     })
 }
@@ -68,13 +70,16 @@ fn part(part: client::objects::Part) -> S3Result<Part> {
         size: i64::try_from(part.length).ok(),
         ..Default::default()
     };
-    if let Some(checksum) = PartNotes::of_bytes(&part.properties)?.checksum {
+    if let Some(checksum) = PartMetadata::from_bytes(&part.properties)?.checksum {
         set_checksum!(listed, checksum);
     }
     Ok(listed)
 }
 
-pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -> S3Result<ListMultipartUploadsOutput> {
+pub(crate) async fn uploads(
+    caller: &S3Caller,
+    input: ListMultipartUploadsInput,
+) -> S3Result<ListMultipartUploadsOutput> {
     let ListMultipartUploadsInput {
         bucket,
         prefix,
@@ -85,10 +90,10 @@ pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -
         encoding_type,
         ..
     } = input;
-    let encoding = Encoding::of(encoding_type.as_ref())?;
+    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
     let max = max(max_uploads, "max-uploads")?;
     let after = key_marker.clone().unwrap_or_default();
-    // Without a key it means nothing.
+    // The upload id marker is ignored without a key marker.
     let marker = upload_id_marker.as_deref().filter(|marker| !marker.is_empty() && !after.is_empty());
     let after_id: Option<UploadId> =
         marker.map(|id| id.parse().map_err(|_| invalid("upload-id-marker is not a valid upload id"))).transpose()?;
@@ -105,11 +110,11 @@ pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -
         UploadItem::Prefix(prefix) => (encoding.key(prefix), String::new()),
     });
     let classes = ClassNames::load(caller).await?;
-    let mut found = Vec::new();
+    let mut entries = Vec::new();
     let mut prefixes = Vec::new();
     for item in page.items {
         match item {
-            UploadItem::Upload(upload) => found.push(listed(upload, encoding, &classes)?),
+            UploadItem::Upload(upload) => entries.push(upload_dto(upload, encoding, &classes)?),
             UploadItem::Prefix(prefix) => prefixes.push(CommonPrefix { prefix: Some(encoding.key(&prefix)) }),
         }
     }
@@ -125,22 +130,22 @@ pub(crate) async fn uploads(caller: &Caller, input: ListMultipartUploadsInput) -
         max_uploads: i32::try_from(max).ok(),
         is_truncated: Some(page.more),
         encoding_type,
-        uploads: Some(found),
+        uploads: Some(entries),
         common_prefixes: Some(prefixes),
         ..Default::default()
     })
 }
 
-fn listed(upload: Upload, encoding: Encoding, classes: &ClassNames) -> S3Result<MultipartUpload> {
-    let begun = Begun::of_bytes(&upload.properties)?;
+fn upload_dto(upload: Upload, encoding: KeyEncoding, classes: &ClassNames) -> S3Result<MultipartUpload> {
+    let metadata = UploadMetadata::from_bytes(&upload.properties)?;
     Ok(MultipartUpload {
         key: Some(encoding.key(&upload.key)),
         upload_id: Some(upload.id.to_string()),
         initiated: Some(timestamp(upload.initiated)),
         initiator: Some(initiator(upload.uid)),
         owner: Some(owner(upload.uid)),
-        storage_class: Some(classes.of(begun.storage_class)),
-        checksum_algorithm: begun.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
-        checksum_type: begun.kind.map(|kind| ChecksumType::from_static(kind.name())),
+        storage_class: Some(classes.of(metadata.storage_class)),
+        checksum_algorithm: metadata.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
+        checksum_type: metadata.kind.map(|kind| ChecksumType::from_static(kind.name())),
     })
 }

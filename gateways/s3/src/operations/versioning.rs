@@ -7,10 +7,10 @@ use s3s::dto::{
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::Code;
 
-use crate::auth::access::Caller;
+use crate::auth::access::S3Caller;
 use crate::protocol::failure::{self, malformed, not_implemented};
 
-pub(crate) async fn get(caller: &Caller, bucket: &str) -> S3Result<GetBucketVersioningOutput> {
+pub(crate) async fn get(caller: &S3Caller, bucket: &str) -> S3Result<GetBucketVersioningOutput> {
     let status = state(caller, bucket).await?.map(|versioning| match versioning {
         Versioning::Enabled | Versioning::Locking { .. } => BucketVersioningStatus::ENABLED,
         Versioning::Suspended => BucketVersioningStatus::SUSPENDED,
@@ -18,7 +18,7 @@ pub(crate) async fn get(caller: &Caller, bucket: &str) -> S3Result<GetBucketVers
     Ok(GetBucketVersioningOutput { status: status.map(BucketVersioningStatus::from_static), mfa_delete: None })
 }
 
-pub(crate) async fn put(caller: &Caller, input: &PutBucketVersioningInput) -> S3Result<PutBucketVersioningOutput> {
+pub(crate) async fn put(caller: &S3Caller, input: &PutBucketVersioningInput) -> S3Result<PutBucketVersioningOutput> {
     let document = &input.versioning_configuration;
     if input.mfa.is_some() || document.mfa_delete.as_ref().is_some_and(|mfa| mfa.as_str() != MFADelete::DISABLED) {
         return Err(not_implemented("MFA delete"));
@@ -33,18 +33,18 @@ pub(crate) async fn put(caller: &Caller, input: &PutBucketVersioningInput) -> S3
 }
 
 /// Returns the current state, bypassing the gateway's cache of buckets.
-pub(super) async fn state(caller: &Caller, bucket: &str) -> S3Result<Option<Versioning>> {
+pub(super) async fn state(caller: &S3Caller, bucket: &str) -> S3Result<Option<Versioning>> {
     Ok(caller.objects.bucket_details(bucket).await.map_err(failure::of)?.versioning)
 }
 
 /// Returns whether versioning was ever configured. That cannot be undone, so only a cached "no" needs a second look.
-pub(super) async fn is_configured(caller: &Caller, bucket: &str) -> S3Result<bool> {
+pub(super) async fn is_configured(caller: &S3Caller, bucket: &str) -> S3Result<bool> {
     Ok(caller.buckets().find(bucket).await?.is_versioned || state(caller, bucket).await?.is_some())
 }
 
-pub(super) async fn set(caller: &Caller, bucket: &str, versioning: Versioning) -> S3Result<()> {
+pub(super) async fn set(caller: &S3Caller, bucket: &str, versioning: Versioning) -> S3Result<()> {
     let result = caller.objects.set_versioning(bucket, versioning).await;
-    caller.buckets().forget(bucket);
+    caller.buckets().invalidate(bucket);
     result.map_err(|error| match error.code() {
         Code::PreconditionFailed => S3Error::with_message(S3ErrorCode::InvalidBucketState, error.to_string()),
         _ => failure::of(error),

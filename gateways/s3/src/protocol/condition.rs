@@ -1,6 +1,6 @@
-//! Conditional requests: which answer a reader gets, and what a writer's change depends on.
+//! The preconditions of reads and writes.
 //!
-//! The order of the tests is that of RFC 9110, 13.2.2: a match of etags decides before dates do.
+//! They are evaluated in the order of RFC 9110, section 13.2.2: etags take precedence over dates.
 
 use client::objects::Condition;
 use s3s::dto::{ETagCondition, Timestamp};
@@ -8,9 +8,9 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 
 use crate::protocol::failure::not_implemented;
 
-/// What a reader asks of the object.
+/// The conditional headers of a read.
 #[derive(Debug, Default)]
-pub(crate) struct Wanted<'a> {
+pub(crate) struct ReadPreconditions<'a> {
     pub(crate) if_match: Option<&'a ETagCondition>,
     pub(crate) if_none_match: Option<&'a ETagCondition>,
     pub(crate) if_modified_since: Option<&'a Timestamp>,
@@ -18,27 +18,27 @@ pub(crate) struct Wanted<'a> {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum PreconditionResult {
     Holds,
-    /// 304
+    /// The response is `304 Not Modified`.
     NotModified,
-    /// 412
+    /// The response is `412 Precondition Failed`.
     Failed,
 }
 
-impl Wanted<'_> {
-    /// What follows for an object with this etag, last modified at this second.
-    pub(crate) fn judge(&self, etag: &str, modified: i64) -> Verdict {
-        let names = |condition: &ETagCondition| condition.as_etag().is_none_or(|named| named.value() == etag);
+impl ReadPreconditions<'_> {
+    /// Evaluates the preconditions for an object. `modified` is in seconds since the Unix epoch.
+    pub(crate) fn evaluate(&self, etag: &str, modified: i64) -> PreconditionResult {
+        let matches = |condition: &ETagCondition| condition.as_etag().is_none_or(|expected| expected.value() == etag);
         match (self.if_match, self.if_unmodified_since) {
-            (Some(condition), _) if !names(condition) => return Verdict::Failed,
-            (None, Some(since)) if modified > seconds(since) => return Verdict::Failed,
+            (Some(condition), _) if !matches(condition) => return PreconditionResult::Failed,
+            (None, Some(since)) if modified > seconds(since) => return PreconditionResult::Failed,
             (Some(_) | None, _) => {}
         }
         match (self.if_none_match, self.if_modified_since) {
-            (Some(condition), _) if names(condition) => Verdict::NotModified,
-            (None, Some(since)) if modified <= seconds(since) => Verdict::NotModified,
-            (Some(_) | None, _) => Verdict::Holds,
+            (Some(condition), _) if matches(condition) => PreconditionResult::NotModified,
+            (None, Some(since)) if modified <= seconds(since) => PreconditionResult::NotModified,
+            (Some(_) | None, _) => PreconditionResult::Holds,
         }
     }
 }
@@ -47,8 +47,8 @@ fn seconds(at: &Timestamp) -> i64 {
     time::OffsetDateTime::from(at.clone()).unix_timestamp()
 }
 
-/// The condition of a change, as the namenode decides it (invariant 3).
-pub(crate) fn of_change(
+/// Converts the conditional headers of a write to a condition that the namenode evaluates (invariant 3).
+pub(crate) fn for_write(
     if_match: Option<&ETagCondition>,
     if_none_match: Option<&ETagCondition>,
 ) -> S3Result<Option<Condition>> {
@@ -81,7 +81,7 @@ mod tests {
 
     /// The etag is `a`, the object was modified at second 100.
     #[test]
-    fn etags_decide_before_dates() {
+    fn etags_take_precedence_over_dates() {
         let a = tag("\"a\"");
         let b = tag("\"b\"");
         let any = tag("*");
@@ -93,39 +93,39 @@ mod tests {
             Option<&'a ETagCondition>,
             Option<&'a Timestamp>,
             Option<&'a Timestamp>,
-            Verdict,
+            PreconditionResult,
         );
         let cases: [Case<'_>; 14] = [
-            (None, None, None, None, Verdict::Holds),
-            (Some(&a), None, None, None, Verdict::Holds),
-            (Some(&any), None, None, None, Verdict::Holds),
-            (Some(&b), None, None, None, Verdict::Failed),
-            (None, Some(&a), None, None, Verdict::NotModified),
-            (None, Some(&any), None, None, Verdict::NotModified),
-            (None, Some(&b), None, None, Verdict::Holds),
-            (None, None, Some(&before), None, Verdict::Holds),
-            (None, None, Some(&same), None, Verdict::NotModified),
-            (None, None, None, Some(&before), Verdict::Failed),
-            (None, None, None, Some(&same), Verdict::Holds),
-            (Some(&a), None, None, Some(&before), Verdict::Holds),
-            (None, Some(&b), Some(&after), None, Verdict::Holds),
-            (Some(&b), Some(&a), None, None, Verdict::Failed),
+            (None, None, None, None, PreconditionResult::Holds),
+            (Some(&a), None, None, None, PreconditionResult::Holds),
+            (Some(&any), None, None, None, PreconditionResult::Holds),
+            (Some(&b), None, None, None, PreconditionResult::Failed),
+            (None, Some(&a), None, None, PreconditionResult::NotModified),
+            (None, Some(&any), None, None, PreconditionResult::NotModified),
+            (None, Some(&b), None, None, PreconditionResult::Holds),
+            (None, None, Some(&before), None, PreconditionResult::Holds),
+            (None, None, Some(&same), None, PreconditionResult::NotModified),
+            (None, None, None, Some(&before), PreconditionResult::Failed),
+            (None, None, None, Some(&same), PreconditionResult::Holds),
+            (Some(&a), None, None, Some(&before), PreconditionResult::Holds),
+            (None, Some(&b), Some(&after), None, PreconditionResult::Holds),
+            (Some(&b), Some(&a), None, None, PreconditionResult::Failed),
         ];
-        for (if_match, if_none_match, if_modified_since, if_unmodified_since, verdict) in cases {
-            let wanted = Wanted { if_match, if_none_match, if_modified_since, if_unmodified_since };
-            assert_eq!(wanted.judge("a", 100), verdict, "{wanted:?}");
+        for (if_match, if_none_match, if_modified_since, if_unmodified_since, expected) in cases {
+            let preconditions = ReadPreconditions { if_match, if_none_match, if_modified_since, if_unmodified_since };
+            assert_eq!(preconditions.evaluate("a", 100), expected, "{preconditions:?}");
         }
     }
 
     #[test]
-    fn a_change_depends_on_what_can_be_decided_with_it() {
+    fn write_headers_map_to_namenode_conditions() {
         let a = tag("\"a\"");
         let any = tag("*");
-        assert_eq!(of_change(None, None).expect("none"), None);
-        assert_eq!(of_change(Some(&any), None).expect("legal"), Some(Condition::Exists));
-        assert_eq!(of_change(Some(&a), None).expect("legal"), Some(Condition::Matches(vec!["a".to_owned()])));
-        assert_eq!(of_change(None, Some(&any)).expect("legal"), Some(Condition::Absent));
-        assert_eq!(*of_change(None, Some(&a)).expect_err("refused").code(), S3ErrorCode::NotImplemented);
-        assert_eq!(*of_change(Some(&a), Some(&any)).expect_err("refused").code(), S3ErrorCode::InvalidRequest);
+        assert_eq!(for_write(None, None).expect("none"), None);
+        assert_eq!(for_write(Some(&any), None).expect("legal"), Some(Condition::Exists));
+        assert_eq!(for_write(Some(&a), None).expect("legal"), Some(Condition::Matches(vec!["a".to_owned()])));
+        assert_eq!(for_write(None, Some(&any)).expect("legal"), Some(Condition::Absent));
+        assert_eq!(*for_write(None, Some(&a)).expect_err("refused").code(), S3ErrorCode::NotImplemented);
+        assert_eq!(*for_write(Some(&a), Some(&any)).expect_err("refused").code(), S3ErrorCode::InvalidRequest);
     }
 }

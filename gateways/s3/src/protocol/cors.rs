@@ -1,4 +1,4 @@
-//! Which pages of other origins a browser lets at a bucket: its rules, and what they say of a request. Pure.
+//! The CORS rules of a bucket: validation, stored form and matching. This module has no IO.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
@@ -10,60 +10,60 @@ use s3s::dto::{CORSConfiguration, CORSRule};
 use s3s::{S3Error, S3ErrorCode, S3Result};
 
 const VERSION: u8 = 1;
-/// The limits of S3.
+/// The maximum number of rules. This and the following limits are those of S3.
 const MAX_RULES: usize = 100;
-const MAX_ID: usize = 255;
-const MAX_ENCODED: usize = 64 << 10;
+const MAX_ID_LEN: usize = 255;
+const MAX_ENCODED_SIZE: usize = 64 << 10;
 const METHODS: [&str; 5] = ["GET", "PUT", "POST", "DELETE", "HEAD"];
-/// On what an answer depends, for caches.
-const VARIES: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
+/// The `Vary` header of a CORS response.
+const VARY_VALUE: &str = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
 
-/// The rules of a bucket. The first that fits a request answers it.
+/// The CORS rules of a bucket. The first matching rule applies.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Rules(Vec<Rule>);
+pub(crate) struct CorsRules(Vec<CorsRule>);
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-struct Rule {
+struct CorsRule {
     #[n(0)]
     id: Option<String>,
-    /// Exact, or with one `*`.
+    /// The allowed origins, each with at most one `*`.
     #[n(1)]
     origins: Vec<String>,
     #[n(2)]
     methods: Vec<String>,
-    /// Exact, or with one `*`, of any case.
+    /// The allowed request headers, each with at most one `*`. Case is ignored.
     #[n(3)]
     headers: Vec<String>,
     #[n(4)]
     expose: Vec<String>,
-    /// Seconds.
+    /// The time in seconds for which a browser may cache the preflight response.
     #[n(5)]
     max_age: Option<u32>,
 }
 
-impl Rules {
-    pub(crate) fn read(configuration: CORSConfiguration) -> S3Result<Self> {
+impl CorsRules {
+    pub(crate) fn from_dto(configuration: CORSConfiguration) -> S3Result<Self> {
         let rules = configuration.cors_rules;
         if rules.is_empty() || rules.len() > MAX_RULES {
             return Err(S3Error::new(S3ErrorCode::MalformedXML));
         }
-        rules.into_iter().map(Rule::read).collect::<S3Result<_>>().map(Self)
+        rules.into_iter().map(CorsRule::from_dto).collect::<S3Result<_>>().map(Self)
     }
 
-    pub(crate) fn show(&self) -> Vec<CORSRule> {
-        self.0.iter().map(Rule::show).collect()
+    pub(crate) fn to_dto(&self) -> Vec<CORSRule> {
+        self.0.iter().map(CorsRule::to_dto).collect()
     }
 
     pub(crate) fn encode(&self) -> S3Result<Vec<u8>> {
         let mut bytes = vec![VERSION];
         minicbor::encode(&self.0, &mut bytes).expect("writing to memory does not fail");
-        if bytes.len() > MAX_ENCODED {
+        if bytes.len() > MAX_ENCODED_SIZE {
             return Err(invalid("the rules are longer than 64 KiB".to_owned()));
         }
         Ok(bytes)
     }
 
-    /// None if they do not read, or are of a later version.
+    /// Decodes stored rules. Returns `None` if they are corrupt or have a newer version.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         match bytes.split_first() {
             Some((&VERSION, body)) => minicbor::decode(body).ok().map(Self),
@@ -71,28 +71,31 @@ impl Rules {
         }
     }
 
-    /// What the answer to a request from a page of `origin` carries; none if no rule fits. `headers` are those that a
-    /// browser asks for in advance, and none for the request itself.
-    pub(crate) fn answer(&self, origin: &str, method: &str, headers: &[String]) -> Option<HeaderMap> {
-        self.0.iter().find_map(|rule| rule.answer(origin, method, headers))
+    /// Returns the CORS headers of a response, or `None` if no rule matches. `headers` are those listed in a preflight
+    /// request, and empty for other requests.
+    pub(crate) fn response_headers(&self, origin: &str, method: &str, headers: &[String]) -> Option<HeaderMap> {
+        self.0.iter().find_map(|rule| rule.response_headers(origin, method, headers))
     }
 }
 
-impl Rule {
-    fn read(rule: CORSRule) -> S3Result<Self> {
+impl CorsRule {
+    fn from_dto(rule: CORSRule) -> S3Result<Self> {
         let CORSRule { allowed_headers, allowed_methods, allowed_origins, expose_headers, id, max_age_seconds } = rule;
         let headers = allowed_headers.unwrap_or_default();
         let expose = expose_headers.unwrap_or_default();
-        if allowed_methods.is_empty() || allowed_origins.is_empty() || id.as_ref().is_some_and(|id| id.len() > MAX_ID) {
+        if allowed_methods.is_empty()
+            || allowed_origins.is_empty()
+            || id.as_ref().is_some_and(|id| id.len() > MAX_ID_LEN)
+        {
             return Err(S3Error::new(S3ErrorCode::MalformedXML));
         }
         if let Some(method) = allowed_methods.iter().find(|method| !METHODS.contains(&method.as_str())) {
             let message = format!("Found unsupported HTTP method in CORS config. Unsupported method is {method}");
             return Err(invalid(message));
         }
-        for (what, patterns) in [("AllowedOrigin", &allowed_origins), ("AllowedHeader", &headers)] {
+        for (element, patterns) in [("AllowedOrigin", &allowed_origins), ("AllowedHeader", &headers)] {
             if let Some(pattern) = patterns.iter().find(|pattern| pattern.matches('*').count() > 1) {
-                return Err(invalid(format!("{what} \"{pattern}\" can not have more than one wildcard.")));
+                return Err(invalid(format!("{element} \"{pattern}\" can not have more than one wildcard.")));
             }
         }
         if let Some(header) = expose.iter().find(|header| header.parse::<HeaderName>().is_err() || header.contains('*'))
@@ -104,35 +107,37 @@ impl Rule {
         Ok(Self { id, origins: allowed_origins, methods: allowed_methods, headers, expose, max_age })
     }
 
-    fn show(&self) -> CORSRule {
-        let some = |list: &Vec<String>| (!list.is_empty()).then(|| list.clone());
+    fn to_dto(&self) -> CORSRule {
+        let non_empty = |list: &Vec<String>| (!list.is_empty()).then(|| list.clone());
         CORSRule {
-            allowed_headers: some(&self.headers),
+            allowed_headers: non_empty(&self.headers),
             allowed_methods: self.methods.clone(),
             allowed_origins: self.origins.clone(),
-            expose_headers: some(&self.expose),
+            expose_headers: non_empty(&self.expose),
             id: self.id.clone(),
             max_age_seconds: self.max_age.and_then(|age| i32::try_from(age).ok()),
         }
     }
 
-    fn answer(&self, origin: &str, method: &str, headers: &[String]) -> Option<HeaderMap> {
-        let allowed = self.origins.iter().find(|allowed| fits(allowed, origin))?;
+    fn response_headers(&self, origin: &str, method: &str, headers: &[String]) -> Option<HeaderMap> {
+        let allowed = self.origins.iter().find(|allowed| matches_wildcard(allowed, origin))?;
         let allows = |header: &String| {
-            self.headers.iter().any(|allowed| fits(&allowed.to_ascii_lowercase(), &header.to_ascii_lowercase()))
+            self.headers
+                .iter()
+                .any(|allowed| matches_wildcard(&allowed.to_ascii_lowercase(), &header.to_ascii_lowercase()))
         };
         if !self.methods.iter().any(|allowed| allowed == method) || !headers.iter().all(allows) {
             return None;
         }
-        let anybody = allowed == "*";
-        let mut answer = HeaderMap::new();
+        let allows_any_origin = allowed == "*";
+        let mut response = HeaderMap::new();
         let mut set = |name: HeaderName, value: &str| {
-            // What a header cannot say, such as an origin with a line break, is not said.
+            // Omit invalid header values, such as an origin with a line break.
             if let Ok(value) = HeaderValue::from_str(value) {
-                answer.insert(name, value);
+                response.insert(name, value);
             }
         };
-        set(ACCESS_CONTROL_ALLOW_ORIGIN, if anybody { "*" } else { origin });
+        set(ACCESS_CONTROL_ALLOW_ORIGIN, if allows_any_origin { "*" } else { origin });
         set(ACCESS_CONTROL_ALLOW_METHODS, &self.methods.join(", "));
         if !headers.is_empty() {
             set(ACCESS_CONTROL_ALLOW_HEADERS, &headers.join(", ").to_ascii_lowercase());
@@ -143,16 +148,16 @@ impl Rule {
         if let Some(age) = self.max_age {
             set(ACCESS_CONTROL_MAX_AGE, &age.to_string());
         }
-        if !anybody {
+        if !allows_any_origin {
             set(ACCESS_CONTROL_ALLOW_CREDENTIALS, "true");
         }
-        set(VARY, VARIES);
-        Some(answer)
+        set(VARY, VARY_VALUE);
+        Some(response)
     }
 }
 
-/// Whether `text` is what `pattern` says, which has at most one `*`.
-fn fits(pattern: &str, text: &str) -> bool {
+/// Returns whether `text` matches `pattern`, which has at most one `*`.
+fn matches_wildcard(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
         Some((head, tail)) => text.len() >= head.len() + tail.len() && text.starts_with(head) && text.ends_with(tail),
@@ -182,16 +187,16 @@ mod tests {
         }
     }
 
-    fn rules(rules: Vec<CORSRule>) -> S3Result<Rules> {
-        Rules::read(CORSConfiguration { cors_rules: rules })
+    fn rules(rules: Vec<CORSRule>) -> S3Result<CorsRules> {
+        CorsRules::from_dto(CORSConfiguration { cors_rules: rules })
     }
 
-    fn said(answer: &HeaderMap, name: &str) -> Option<String> {
-        answer.get(name).map(|value| value.to_str().expect("ours").to_owned())
+    fn header_value(response: &HeaderMap, name: &str) -> Option<String> {
+        response.get(name).map(|value| value.to_str().expect("ours").to_owned())
     }
 
     #[test]
-    fn the_first_rule_that_fits_in_origin_method_and_headers_answers() {
+    fn first_matching_rule_applies() {
         let put = CORSRule {
             expose_headers: Some(list(&["ETag", "x-amz-request-id"])),
             max_age_seconds: Some(600),
@@ -210,34 +215,34 @@ mod tests {
             ("https://other.org", "GET", &["x-amz-date"], None),
             ("https://other.org", "get", &[], None),
         ] {
-            let answer = rules.answer(origin, method, &list(headers));
-            let found = answer.as_ref().and_then(|answer| said(answer, "access-control-allow-origin"));
+            let response = rules.response_headers(origin, method, &list(headers));
+            let found = response.as_ref().and_then(|response| header_value(response, "access-control-allow-origin"));
             assert_eq!(found.as_deref(), allowed, "{origin} {method} {headers:?}");
         }
-        let answer = rules.answer("https://a.example.com", "PUT", &list(&["X-Amz-Date"])).expect("it fits");
+        let response = rules.response_headers("https://a.example.com", "PUT", &list(&["X-Amz-Date"])).expect("it fits");
         for (name, value) in [
             ("access-control-allow-methods", Some("PUT, GET")),
             ("access-control-allow-headers", Some("x-amz-date")),
             ("access-control-expose-headers", Some("ETag, x-amz-request-id")),
             ("access-control-max-age", Some("600")),
             ("access-control-allow-credentials", Some("true")),
-            ("vary", Some(VARIES)),
+            ("vary", Some(VARY_VALUE)),
         ] {
-            assert_eq!(said(&answer, name).as_deref(), value, "{name}");
+            assert_eq!(header_value(&response, name).as_deref(), value, "{name}");
         }
-        let open = rules.answer("https://other.org", "GET", &[]).expect("it fits");
-        assert_eq!(said(&open, "access-control-allow-credentials"), None, "not for everybody");
+        let open = rules.response_headers("https://other.org", "GET", &[]).expect("it fits");
+        assert_eq!(header_value(&open, "access-control-allow-credentials"), None, "not for everybody");
     }
 
     #[test]
-    fn a_star_does_not_let_its_two_sides_overlap() {
-        assert!(fits("http://a*a", "http://aa") && !fits("http://a*a", "http://a"));
-        assert!(fits("*", "") && fits("x*", "x") && !fits("x", "xy"));
+    fn wildcard_prefix_and_suffix_cannot_overlap() {
+        assert!(matches_wildcard("http://a*a", "http://aa") && !matches_wildcard("http://a*a", "http://a"));
+        assert!(matches_wildcard("*", "") && matches_wildcard("x*", "x") && !matches_wildcard("x", "xy"));
     }
 
     #[test]
-    fn rules_that_cannot_be_meant_are_refused_and_others_keep_their_bytes() {
-        let refused = [
+    fn invalid_rules_are_rejected_and_encoding_is_stable() {
+        let rejected = [
             vec![],
             vec![rule(&[], &["GET"], &[])],
             vec![rule(&["*"], &[], &[])],
@@ -250,15 +255,19 @@ mod tests {
             vec![CORSRule { id: Some("i".repeat(256)), ..rule(&["*"], &["GET"], &[]) }],
             vec![rule(&["*"], &["GET"], &[]); 101],
         ];
-        for refused in refused {
-            assert!(rules(refused.clone()).is_err(), "{refused:?}");
+        for rejected in rejected {
+            assert!(rules(rejected.clone()).is_err(), "{rejected:?}");
         }
         let long = rules(vec![rule(&[&"o".repeat(70_000)], &["GET"], &[])]).expect("short in number");
         assert!(long.encode().is_err());
-        let kept = rules(vec![CORSRule { id: Some("i".to_owned()), ..rule(&["*"], &["GET"], &["h"]) }]).expect("legal");
-        let bytes = kept.encode().expect("short");
+        let valid =
+            rules(vec![CORSRule { id: Some("i".to_owned()), ..rule(&["*"], &["GET"], &["h"]) }]).expect("legal");
+        let bytes = valid.encode().expect("short");
         assert_eq!(hex::encode(&bytes), "018185616981612a816347455481616880");
-        assert_eq!(Rules::decode(&bytes), Some(kept));
-        assert_eq!([Rules::decode(b""), Rules::decode(b"\x02\x80"), Rules::decode(b"\x01rubbish")], [None, None, None]);
+        assert_eq!(CorsRules::decode(&bytes), Some(valid));
+        assert_eq!(
+            [CorsRules::decode(b""), CorsRules::decode(b"\x02\x80"), CorsRules::decode(b"\x01rubbish")],
+            [None, None, None]
+        );
     }
 }

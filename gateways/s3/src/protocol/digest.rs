@@ -1,5 +1,6 @@
-//! The digests of a body on its way in: MD5 for the etag where that is wanted, and the checksum that came with it or the one that objects
-//! without one get. MD5 and SHA of a long body are computed on a thread of their own, beside the sending.
+//! The digests of a request body: an optional MD5 for the etag, and the declared or default checksum.
+//!
+//! MD5 and SHA of a large body are computed on a separate thread, in parallel with the write to the cluster.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -13,25 +14,26 @@ use tokio::task::JoinHandle;
 
 use crate::protocol::properties::{Algorithm, Checksum};
 
-/// Up to this length a body is digested where it is received.
-const SHORT: usize = 128 << 10;
+/// The body size in bytes above which slow digests move to a thread.
+const THREAD_THRESHOLD: usize = 128 << 10;
 /// The thread receives this many bytes at a time, because each hand-off costs two context switches.
 const BATCH_BYTES: usize = 512 << 10;
 /// Bounds a batch of tiny chunks, each of which may keep a larger buffer alive.
 const BATCH_CHUNKS: usize = 64;
-/// Batches that wait for the thread.
-const WAITING: usize = 1;
-/// Bodies that have a thread. With more at once the cores are busy anyway, and further threads and queues only take memory.
-static THREADS: Semaphore = Semaphore::const_new(16);
+/// The maximum number of batches queued for the thread.
+const QUEUE_CAPACITY: usize = 1;
+/// Limits the number of digest threads. Beyond this the cores are busy anyway, and more threads and queues only use
+/// memory.
+static THREAD_PERMITS: Semaphore = Semaphore::const_new(16);
 
-/// One running checksum.
-enum Sum {
+/// The state of an incremental checksum.
+enum ChecksumState {
     Crc(Crc),
     Sha1(Sha1),
     Sha256(Sha256),
 }
 
-impl Sum {
+impl ChecksumState {
     fn new(algorithm: Algorithm) -> Self {
         match algorithm {
             Algorithm::Crc32 => Self::Crc(Crc::new(CrcAlgorithm::Crc32IsoHdlc)),
@@ -62,26 +64,26 @@ impl Sum {
     }
 }
 
-/// The checksum of bytes that are all here.
-pub(crate) fn of(algorithm: Algorithm, bytes: &[u8]) -> Vec<u8> {
-    let mut sum = Sum::new(algorithm);
+/// Computes the checksum of `bytes`.
+pub(crate) fn compute(algorithm: Algorithm, bytes: &[u8]) -> Vec<u8> {
+    let mut sum = ChecksumState::new(algorithm);
     sum.update(bytes);
     sum.finish(algorithm)
 }
 
-/// A checksum as it is written in headers.
+/// Encodes a checksum in base64, as in headers.
 pub(crate) fn text(sum: &[u8]) -> String {
     BASE64_STANDARD.encode(sum)
 }
 
-/// The bytes of a checksum, if it is one of its algorithm.
+/// Decodes a checksum. Returns `None` if it is not base64 or has the wrong length for its algorithm.
 pub(crate) fn raw(checksum: &Checksum) -> Option<Vec<u8>> {
     BASE64_STANDARD.decode(&checksum.value).ok().filter(|raw| raw.len() == checksum.algorithm.size())
 }
 
-/// The checksum of pieces that follow each other, from the checksums and lengths of the pieces. None if the algorithm
-/// needs the bytes for that.
-pub(crate) fn joined(algorithm: Algorithm, pieces: &[(Vec<u8>, u64)]) -> Option<Vec<u8>> {
+/// Combines the CRCs and lengths of consecutive pieces into the CRC of the whole. Returns `None` for SHA, which cannot
+/// be combined, or if there are no pieces.
+pub(crate) fn combine(algorithm: Algorithm, pieces: &[(Vec<u8>, u64)]) -> Option<Vec<u8>> {
     let crc = match algorithm {
         Algorithm::Crc32 => CrcAlgorithm::Crc32IsoHdlc,
         Algorithm::Crc32c => CrcAlgorithm::Crc32Iscsi,
@@ -97,40 +99,40 @@ pub(crate) fn joined(algorithm: Algorithm, pieces: &[(Vec<u8>, u64)]) -> Option<
     Some(bytes[bytes.len() - algorithm.size()..].to_vec())
 }
 
-/// What is to be computed of a body. The MD5 costs more than everything else that is done with the bytes.
+/// The digests to compute for a body. MD5 is optional because it costs more than all other processing of the data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Wanted {
+pub(crate) struct DigestSelection {
     pub(crate) algorithm: Algorithm,
     pub(crate) md5: bool,
 }
 
-pub(crate) struct Digests {
+pub(crate) struct DigestState {
     md5: Option<Md5>,
     algorithm: Algorithm,
-    sum: Sum,
+    sum: ChecksumState,
 }
 
-/// What the bytes came to.
+/// The computed digests of a body.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Digested {
-    /// Where it was wanted.
+pub(crate) struct BodyDigests {
+    /// The MD5, if it was selected.
     pub(crate) md5: Option<[u8; 16]>,
     pub(crate) checksum: Checksum,
 }
 
-impl Digested {
-    /// The MD5 in hexadecimal digits.
+impl BodyDigests {
+    /// Returns the MD5 in hexadecimal.
     ///
     /// # Panics
-    /// If it was not wanted.
-    pub(crate) fn md5_digits(&self) -> String {
+    /// Panics if the MD5 was not selected.
+    pub(crate) fn md5_hex(&self) -> String {
         hex::encode(self.md5.expect("it was asked for where it is used"))
     }
 }
 
-impl Digests {
-    pub(crate) fn new(Wanted { algorithm, md5 }: Wanted) -> Self {
-        Self { md5: md5.then(Md5::new), algorithm, sum: Sum::new(algorithm) }
+impl DigestState {
+    pub(crate) fn new(DigestSelection { algorithm, md5 }: DigestSelection) -> Self {
+        Self { md5: md5.then(Md5::new), algorithm, sum: ChecksumState::new(algorithm) }
     }
 
     pub(crate) fn update(&mut self, bytes: &[u8]) {
@@ -140,9 +142,9 @@ impl Digests {
         self.sum.update(bytes);
     }
 
-    pub(crate) fn finish(self) -> Digested {
+    pub(crate) fn finish(self) -> BodyDigests {
         let value = BASE64_STANDARD.encode(self.sum.finish(self.algorithm));
-        Digested {
+        BodyDigests {
             md5: self.md5.map(|md5| md5.finalize().into()),
             checksum: Checksum { algorithm: self.algorithm, value },
         }
@@ -153,14 +155,14 @@ impl Digests {
 pub(crate) struct Digester {
     length: usize,
     /// The digests that are computed in place. While there is a thread, that is at most a CRC.
-    digests: Box<Digests>,
+    digests: Box<DigestState>,
     thread: Option<DigestThread>,
 }
 
 /// The digests that are slow enough for a thread.
 struct SlowDigests {
     md5: Option<Md5>,
-    sha: Option<Sum>,
+    sha: Option<ChecksumState>,
 }
 
 struct DigestThread {
@@ -169,26 +171,26 @@ struct DigestThread {
     digests: JoinHandle<SlowDigests>,
 }
 
-/// The thread that digests has ended too early.
+/// The digest thread exited unexpectedly.
 #[derive(Debug, thiserror::Error)]
 #[error("the digest of a body was lost")]
-pub(crate) struct Lost;
+pub(crate) struct DigestThreadError;
 
 impl Digester {
-    pub(crate) fn new(wanted: Wanted) -> Self {
-        Self { length: 0, digests: Box::new(Digests::new(wanted)), thread: None }
+    pub(crate) fn new(selection: DigestSelection) -> Self {
+        Self { length: 0, digests: Box::new(DigestState::new(selection)), thread: None }
     }
 
-    pub(crate) async fn update(&mut self, bytes: Bytes) -> Result<(), Lost> {
+    pub(crate) async fn update(&mut self, bytes: Bytes) -> Result<(), DigestThreadError> {
         self.length += bytes.len();
-        let has_sha = !matches!(self.digests.sum, Sum::Crc(_));
+        let has_sha = !matches!(self.digests.sum, ChecksumState::Crc(_));
         if self.thread.is_none()
-            && self.length > SHORT
+            && self.length > THREAD_THRESHOLD
             && (has_sha || self.digests.md5.is_some())
-            && let Ok(permit) = THREADS.try_acquire()
+            && let Ok(permit) = THREAD_PERMITS.try_acquire()
         {
-            let Digests { md5, algorithm, sum } = &mut *self.digests;
-            let sha = has_sha.then(|| std::mem::replace(sum, Sum::new(*algorithm)));
+            let DigestState { md5, algorithm, sum } = &mut *self.digests;
+            let sha = has_sha.then(|| std::mem::replace(sum, ChecksumState::new(*algorithm)));
             self.thread = Some(DigestThread::start(SlowDigests { md5: md5.take(), sha }, permit));
         }
         if self.thread.is_none() || !has_sha {
@@ -200,7 +202,7 @@ impl Digester {
         }
     }
 
-    pub(crate) async fn finish(mut self) -> Result<Digested, Lost> {
+    pub(crate) async fn finish(mut self) -> Result<BodyDigests, DigestThreadError> {
         if let Some(thread) = self.thread {
             let SlowDigests { md5, sha } = thread.finish().await?;
             self.digests.md5 = md5;
@@ -214,7 +216,7 @@ impl Digester {
 
 impl DigestThread {
     fn start(mut digests: SlowDigests, permit: SemaphorePermit<'static>) -> Self {
-        let (batches, mut receiver) = mpsc::channel::<Vec<Bytes>>(WAITING);
+        let (batches, mut receiver) = mpsc::channel::<Vec<Bytes>>(QUEUE_CAPACITY);
         let digests = tokio::task::spawn_blocking(move || {
             for bytes in std::iter::from_fn(|| receiver.blocking_recv()).flatten() {
                 if let Some(md5) = &mut digests.md5 {
@@ -230,18 +232,18 @@ impl DigestThread {
         Self { batch: Vec::new(), batches, digests }
     }
 
-    async fn push(&mut self, bytes: Bytes) -> Result<(), Lost> {
+    async fn push(&mut self, bytes: Bytes) -> Result<(), DigestThreadError> {
         self.batch.push(bytes);
         if self.batch.len() < BATCH_CHUNKS && self.batch.iter().map(Bytes::len).sum::<usize>() < BATCH_BYTES {
             return Ok(());
         }
-        self.batches.send(std::mem::take(&mut self.batch)).await.map_err(|_| Lost)
+        self.batches.send(std::mem::take(&mut self.batch)).await.map_err(|_| DigestThreadError)
     }
 
-    async fn finish(self) -> Result<SlowDigests, Lost> {
-        self.batches.send(self.batch).await.map_err(|_| Lost)?;
+    async fn finish(self) -> Result<SlowDigests, DigestThreadError> {
+        self.batches.send(self.batch).await.map_err(|_| DigestThreadError)?;
         drop(self.batches);
-        self.digests.await.map_err(|_| Lost)
+        self.digests.await.map_err(|_| DigestThreadError)
     }
 }
 
@@ -249,9 +251,9 @@ impl DigestThread {
 mod tests {
     use super::*;
 
-    /// Values of the catalogue of parametrised CRC algorithms and of the standards, for the nine digits.
+    /// The expected values are the published check values for `123456789`.
     #[tokio::test]
-    async fn checksums_are_those_of_their_standards() {
+    async fn checksums_match_published_check_values() {
         for (algorithm, value) in [
             (Algorithm::Crc32, "cbf43926"),
             (Algorithm::Crc32c, "e3069283"),
@@ -259,34 +261,34 @@ mod tests {
             (Algorithm::Sha1, "f7c3bc1d808e04732adf679965ccc34ca7ae3441"),
             (Algorithm::Sha256, "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225"),
         ] {
-            let mut digester = Digester::new(Wanted { algorithm, md5: true });
+            let mut digester = Digester::new(DigestSelection { algorithm, md5: true });
             digester.update(Bytes::from_static(b"1234")).await.expect("here");
             digester.update(Bytes::from_static(b"56789")).await.expect("here");
-            let digested = digester.finish().await.expect("here");
-            assert_eq!(digested.md5.map(hex::encode).as_deref(), Some("25f9e794323b453885f5181f1b624d0b"));
-            let raw = BASE64_STANDARD.decode(digested.checksum.value).expect("base 64");
+            let computed = digester.finish().await.expect("here");
+            assert_eq!(computed.md5.map(hex::encode).as_deref(), Some("25f9e794323b453885f5181f1b624d0b"));
+            let raw = BASE64_STANDARD.decode(computed.checksum.value).expect("base 64");
             assert_eq!(hex::encode(raw), value, "{algorithm:?}");
         }
     }
 
     #[tokio::test]
-    async fn long_body_has_a_thread_only_for_slow_digests() {
+    async fn large_body_uses_thread_only_for_slow_digests() {
         for (algorithm, md5, has_thread) in [
             (Algorithm::Sha256, true, true),
             (Algorithm::Sha1, false, true),
             (Algorithm::Crc32, true, true),
             (Algorithm::Crc64Nvme, false, false),
         ] {
-            let wanted = Wanted { algorithm, md5 };
-            let mut here = Digests::new(wanted);
-            let mut digester = Digester::new(wanted);
+            let selection = DigestSelection { algorithm, md5 };
+            let mut reference = DigestState::new(selection);
+            let mut digester = Digester::new(selection);
             for number in 0..100 {
                 let chunk = Bytes::from(vec![number; if number < 20 { 100_000 } else { 3 }]);
-                here.update(&chunk);
+                reference.update(&chunk);
                 digester.update(chunk).await.expect("alive");
             }
-            assert_eq!(digester.thread.is_some(), has_thread, "{wanted:?}");
-            assert_eq!(digester.finish().await.expect("alive"), here.finish(), "{wanted:?}");
+            assert_eq!(digester.thread.is_some(), has_thread, "{selection:?}");
+            assert_eq!(digester.finish().await.expect("alive"), reference.finish(), "{selection:?}");
         }
     }
 }

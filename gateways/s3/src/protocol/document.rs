@@ -1,5 +1,5 @@
-//! The documents that requests bring, such as lists of keys or policies: held against the digests that came with them.
-//! The S3 library reads them, and looks at no digest but the signed one.
+//! Verifies request documents, such as key lists and policies, against their declared digests. `s3s` parses the
+//! documents, but checks only the signed payload hash.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -12,11 +12,12 @@ use hyper::body::{Body, Frame, SizeHint};
 use nonpoison::Mutex;
 use s3s::{S3Error, S3Result, StdError};
 
-use crate::protocol::digest::Digests;
-use crate::protocol::expected::{Expected, HEADERS};
+use crate::protocol::digest::DigestState;
+use crate::protocol::expected::{ExpectedDigests, HEADERS};
 
-/// The sub-resources that are put as documents. The digests that complete an upload are of the object, not of the document.
-const DOCUMENTS: [&str; 18] = [
+/// The subresources whose request body is a document. Completing an upload is excluded, because its checksums describe
+/// the object.
+const DOCUMENT_SUBRESOURCES: [&str; 18] = [
     "accelerate",
     "acl",
     "cors",
@@ -37,61 +38,66 @@ const DOCUMENTS: [&str; 18] = [
     "versioning",
 ];
 const MD5: &str = "content-md5";
-/// The most bytes of a document.
+/// The maximum size of a document in bytes.
 pub(crate) const MAX_LENGTH: usize = 2 << 20;
 
-/// Whether anything came with a document that it can be held against.
+/// Returns whether the request has a `Content-MD5` or a checksum header.
 pub(crate) fn has_digest(headers: &HeaderMap) -> bool {
     headers.contains_key(MD5) || HEADERS.iter().any(|(_, name)| headers.contains_key(*name))
 }
 
-/// What the body of a request is held against, if it is a document with a digest.
-pub(crate) fn expected(method: &Method, query: Option<&str>, headers: &HeaderMap) -> S3Result<Option<Expected>> {
-    let is_document = matches!(*method, Method::PUT | Method::POST) && has_parameter(query, &DOCUMENTS);
+/// Returns the declared digests of a request, or `None` unless its body is an unchunked document with a digest.
+pub(crate) fn expected(method: &Method, query: Option<&str>, headers: &HeaderMap) -> S3Result<Option<ExpectedDigests>> {
+    let is_document = matches!(*method, Method::PUT | Method::POST) && has_parameter(query, &DOCUMENT_SUBRESOURCES);
     let framed = headers.get("x-amz-content-sha256").is_some_and(|value| value.as_bytes().starts_with(b"STREAMING-"));
-    if is_document && !framed && has_digest(headers) { Expected::of_headers(headers).map(Some) } else { Ok(None) }
+    if is_document && !framed && has_digest(headers) {
+        ExpectedDigests::from_headers(headers).map(Some)
+    } else {
+        Ok(None)
+    }
 }
 
 /// Returns whether a request declares a document that is longer than [`MAX_LENGTH`].
 pub(crate) fn is_too_long(method: &Method, query: Option<&str>, headers: &HeaderMap) -> bool {
     let length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse::<usize>().ok());
     length.is_some_and(|length| length > MAX_LENGTH)
-        && (has_parameter(query, &DOCUMENTS) || *method == Method::POST && has_parameter(query, &["uploadId"]))
+        && (has_parameter(query, &DOCUMENT_SUBRESOURCES)
+            || *method == Method::POST && has_parameter(query, &["uploadId"]))
 }
 
 fn has_parameter(query: Option<&str>, names: &[&str]) -> bool {
     query.unwrap_or_default().split('&').any(|pair| names.contains(&pair.split('=').next().unwrap_or_default()))
 }
 
-/// Where it is said that a document is not what was meant.
+/// Passes a digest mismatch from a [`VerifiedBody`] to the server, bypassing `s3s`.
 #[derive(Clone, Default)]
-pub(crate) struct Verdict(Arc<Mutex<Option<S3Error>>>);
+pub(crate) struct DigestErrorSlot(Arc<Mutex<Option<S3Error>>>);
 
-impl Verdict {
+impl DigestErrorSlot {
     pub(crate) fn take(&self) -> Option<S3Error> {
         self.0.lock().take()
     }
 }
 
-/// A document on its way to the library, which ends with an error if it is not what was meant.
-pub(crate) struct Document<B> {
+/// A request body that ends with an error if it does not match its declared digests.
+pub(crate) struct VerifiedBody<B> {
     body: B,
-    digests: Option<(Expected, Digests)>,
-    verdict: Verdict,
+    digests: Option<(ExpectedDigests, DigestState)>,
+    error_slot: DigestErrorSlot,
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("the document does not match its digest")]
-struct Mismatch;
+struct DigestMismatch;
 
-impl<B> Document<B> {
-    pub(crate) fn new(body: B, expected: Expected, verdict: Verdict) -> Self {
-        let digests = Digests::new(expected.wanted(false));
-        Self { body, digests: Some((expected, digests)), verdict }
+impl<B> VerifiedBody<B> {
+    pub(crate) fn new(body: B, expected: ExpectedDigests, error_slot: DigestErrorSlot) -> Self {
+        let digests = DigestState::new(expected.selection(false));
+        Self { body, digests: Some((expected, digests)), error_slot }
     }
 }
 
-impl<B> Body for Document<B>
+impl<B> Body for VerifiedBody<B>
 where
     B: Body<Data = Bytes> + Unpin,
     StdError: From<B::Error>,
@@ -116,8 +122,8 @@ where
                 match expected.check(&digests.finish(), None) {
                     Ok(()) => Poll::Ready(None),
                     Err(error) => {
-                        *this.verdict.0.lock() = Some(error);
-                        Poll::Ready(Some(Err(Mismatch.into())))
+                        *this.error_slot.0.lock() = Some(error);
+                        Poll::Ready(Some(Err(DigestMismatch.into())))
                     }
                 }
             }
@@ -126,7 +132,7 @@ where
         }
     }
 
-    /// Not before the digest was compared.
+    /// Returns `false` until the digests have been compared.
     fn is_end_stream(&self) -> bool {
         self.digests.is_none() && self.body.is_end_stream()
     }
@@ -149,34 +155,34 @@ mod tests {
             .map(|(name, value)| ((*name).parse().expect("legal"), value.parse().expect("legal")))
             .collect();
         let expected = expected(&Method::POST, Some("delete="), &headers).expect("legal").expect("there is a digest");
-        let verdict = Verdict::default();
-        let document = Document::new(Full::new(Bytes::from_static(b"<Delete/>")), expected, verdict.clone());
+        let error_slot = DigestErrorSlot::default();
+        let document = VerifiedBody::new(Full::new(Bytes::from_static(b"<Delete/>")), expected, error_slot.clone());
         let read = document.collect().await.is_ok();
-        (read, verdict.take().map(|error| error.code().clone()))
+        (read, error_slot.take().map(|error| error.code().clone()))
     }
 
     #[tokio::test]
-    async fn a_document_that_is_not_what_was_meant_does_not_come_to_its_end() {
+    async fn digest_mismatch_fails_the_body() {
         let algorithm = crate::protocol::properties::Algorithm::Crc32;
-        let mut digests = Digests::new(crate::protocol::digest::Wanted { algorithm, md5: true });
+        let mut digests = DigestState::new(crate::protocol::digest::DigestSelection { algorithm, md5: true });
         digests.update(b"<Delete/>");
-        let digested = digests.finish();
-        let md5 = crate::protocol::digest::text(&digested.md5.expect("wanted"));
-        assert_eq!(read(&[(MD5, &md5), ("x-amz-checksum-crc32", &digested.checksum.value)]).await, (true, None));
+        let computed = digests.finish();
+        let md5 = crate::protocol::digest::text(&computed.md5.expect("wanted"));
+        assert_eq!(read(&[(MD5, &md5), ("x-amz-checksum-crc32", &computed.checksum.value)]).await, (true, None));
         for wrong in [&[(MD5, "AAAAAAAAAAAAAAAAAAAAAA==")][..], &[(MD5, &md5), ("x-amz-checksum-crc32", "AAAAAA==")]] {
             assert_eq!(read(wrong).await, (false, Some(S3ErrorCode::BadDigest)), "{wrong:?}");
         }
     }
 
     #[test]
-    fn only_documents_are_held_against_what_came_with_them() {
+    fn only_documents_are_verified() {
         let headers: HeaderMap = [(MD5.parse().expect("legal"), "x".parse().expect("legal"))].into_iter().collect();
-        let judged = |method, query| expected(&method, query, &headers).map(|expected| expected.is_some());
-        let code = |judged: S3Result<bool>| judged.map_err(|error| error.code().clone());
-        assert_eq!(code(judged(Method::PUT, Some("partNumber=1&uploadId=a"))), Ok(false));
-        assert_eq!(code(judged(Method::PUT, None)), Ok(false));
-        assert_eq!(code(judged(Method::GET, Some("policy"))), Ok(false));
-        assert_eq!(code(judged(Method::PUT, Some("policy"))), Err(S3ErrorCode::InvalidDigest));
+        let is_verified = |method, query| expected(&method, query, &headers).map(|expected| expected.is_some());
+        let code = |result: S3Result<bool>| result.map_err(|error| error.code().clone());
+        assert_eq!(code(is_verified(Method::PUT, Some("partNumber=1&uploadId=a"))), Ok(false));
+        assert_eq!(code(is_verified(Method::PUT, None)), Ok(false));
+        assert_eq!(code(is_verified(Method::GET, Some("policy"))), Ok(false));
+        assert_eq!(code(is_verified(Method::PUT, Some("policy"))), Err(S3ErrorCode::InvalidDigest));
         assert!(expected(&Method::PUT, Some("policy"), &HeaderMap::new()).expect("legal").is_none());
     }
 }

@@ -6,24 +6,24 @@ use http::{HeaderMap, StatusCode};
 use s3s::dto::PutObjectInput;
 use s3s::{S3Error, S3ErrorCode, S3Result, TrailingHeaders};
 
-use crate::protocol::digest::{Digested, Wanted};
+use crate::protocol::digest::{BodyDigests, DigestSelection};
 use crate::protocol::failure::{self, not_implemented};
-use crate::protocol::properties::{Algorithm, given_checksums};
+use crate::protocol::properties::{Algorithm, declared_checksums};
 
 /// The checksums that a request declares for its body.
 #[derive(Debug)]
-pub(crate) struct Expected {
+pub(crate) struct ExpectedDigests {
     pub(crate) algorithm: Algorithm,
     md5: Option<Vec<u8>>,
-    /// In a header.
+    /// The checksum, if it is declared in a header.
     value: Option<String>,
-    /// Or promised behind the body.
+    /// Whether the checksum follows the body in a trailer.
     in_trailer: bool,
 }
 
 pub(crate) const MD5: &str = "content-md5";
 
-/// The headers of checksums.
+/// The header of each checksum algorithm.
 pub(crate) const HEADERS: [(Algorithm, &str); 5] = [
     (Algorithm::Crc32, "x-amz-checksum-crc32"),
     (Algorithm::Crc32c, "x-amz-checksum-crc32c"),
@@ -36,35 +36,35 @@ pub(crate) fn header_of(algorithm: Algorithm) -> &'static str {
     HEADERS.iter().find(|(other, _)| *other == algorithm).map(|(_, name)| *name).expect("each has one")
 }
 
-impl Expected {
+impl ExpectedDigests {
     pub(crate) fn of(input: &PutObjectInput, headers: &HeaderMap) -> S3Result<Self> {
-        Self::read(input.content_md5.as_deref(), given_checksums!(input), headers)
+        Self::parse(input.content_md5.as_deref(), declared_checksums!(input), headers)
     }
 
-    /// As for a request that is not read by the S3 library.
-    pub(crate) fn of_headers(headers: &HeaderMap) -> S3Result<Self> {
+    /// Parses the digests from raw headers, for requests whose digests `s3s` does not extract.
+    pub(crate) fn from_headers(headers: &HeaderMap) -> S3Result<Self> {
         let text = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
-        let given = HEADERS.map(|(algorithm, name)| (algorithm, text(name)));
-        let given = given.each_ref().map(|(algorithm, value)| (*algorithm, value));
-        Self::read(text(MD5).as_deref(), given, headers)
+        let declared = HEADERS.map(|(algorithm, name)| (algorithm, text(name)));
+        let declared = declared.each_ref().map(|(algorithm, value)| (*algorithm, value));
+        Self::parse(text(MD5).as_deref(), declared, headers)
     }
 
-    /// What is to be computed for the comparison, and besides it the MD5 if that is wanted.
-    pub(crate) fn wanted(&self, md5: bool) -> Wanted {
-        Wanted { algorithm: self.algorithm, md5: md5 || self.md5.is_some() }
+    /// Returns the digests needed for verification, plus the MD5 if `md5` is set.
+    pub(crate) fn selection(&self, md5: bool) -> DigestSelection {
+        DigestSelection { algorithm: self.algorithm, md5: md5 || self.md5.is_some() }
     }
 
-    /// Whether there is a checksum to compare with, besides the MD5.
-    pub(crate) fn is_given(&self) -> bool {
+    /// Returns whether the request declares a checksum other than the MD5.
+    pub(crate) fn has_checksum(&self) -> bool {
         self.value.is_some() || self.in_trailer
     }
 
-    pub(crate) fn read(
+    pub(crate) fn parse(
         md5: Option<&str>,
-        given: [(Algorithm, &Option<String>); 5],
+        declared: [(Algorithm, &Option<String>); 5],
         headers: &HeaderMap,
     ) -> S3Result<Self> {
-        // The library passes over a header without a value.
+        // `s3s` ignores an empty header.
         let md5 = md5.or_else(|| headers.get(MD5).filter(|value| value.is_empty()).map(|_| ""));
         let md5 = md5.map(|text| match BASE64_STANDARD.decode(text) {
             Ok(bytes) if bytes.len() == 16 => Ok(bytes),
@@ -72,7 +72,7 @@ impl Expected {
         });
         let md5 = md5.transpose()?;
         let mut found =
-            given.into_iter().filter_map(|(algorithm, value)| value.clone().map(|value| (algorithm, value)));
+            declared.into_iter().filter_map(|(algorithm, value)| value.clone().map(|value| (algorithm, value)));
         let first = found.next();
         if found.next().is_some() {
             return Err(S3Error::with_message(
@@ -84,15 +84,15 @@ impl Expected {
         Ok(match (first, trailer) {
             (Some((algorithm, value)), _) => Self { algorithm, md5, value: Some(value), in_trailer: false },
             (None, Some(algorithm)) => Self { algorithm, md5, value: None, in_trailer: true },
-            // As S3 itself, which computes this one where none is brought.
+            // Like S3, compute CRC64NVME by default.
             (None, None) => Self { algorithm: Algorithm::Crc64Nvme, md5, value: None, in_trailer: false },
         })
     }
 
-    /// The checksum that is promised behind the body.
+    /// Returns the algorithm of the checksum that `x-amz-trailer` announces, if any.
     fn trailer(headers: &HeaderMap) -> S3Result<Option<Algorithm>> {
-        let named = headers.get_all("x-amz-trailer").iter().filter_map(|value| value.to_str().ok());
-        for name in named.flat_map(|value| value.split(',')).map(str::trim) {
+        let values = headers.get_all("x-amz-trailer").iter().filter_map(|value| value.to_str().ok());
+        for name in values.flat_map(|value| value.split(',')).map(str::trim) {
             if let Some((algorithm, _)) = HEADERS.iter().find(|(_, header)| name.eq_ignore_ascii_case(header)) {
                 return Ok(Some(*algorithm));
             }
@@ -103,12 +103,12 @@ impl Expected {
         Ok(None)
     }
 
-    /// Refuses bytes that are not those that were meant (invariant 4).
-    pub(crate) fn check(&self, digested: &Digested, trailers: Option<&TrailingHeaders>) -> S3Result<()> {
-        if self.md5.as_ref().is_some_and(|md5| digested.md5.is_none_or(|found| md5.as_slice() != found)) {
+    /// Fails with `BadDigest` if the computed digests differ from the declared ones (invariant 4).
+    pub(crate) fn check(&self, computed: &BodyDigests, trailers: Option<&TrailingHeaders>) -> S3Result<()> {
+        if self.md5.as_ref().is_some_and(|md5| computed.md5.is_none_or(|found| md5.as_slice() != found)) {
             return Err(S3Error::new(S3ErrorCode::BadDigest));
         }
-        let promised = if self.in_trailer {
+        let declared = if self.in_trailer {
             let name = header_of(self.algorithm);
             let found = trailers.and_then(|trailers| {
                 trailers.read(|headers| headers.get(name).and_then(|value| value.to_str().ok().map(str::to_owned)))
@@ -119,8 +119,8 @@ impl Expected {
         } else {
             self.value.clone()
         };
-        match promised {
-            Some(value) if value != digested.checksum.value => {
+        match declared {
+            Some(value) if value != computed.checksum.value => {
                 let name = header_of(self.algorithm);
                 Err(S3Error::with_message(S3ErrorCode::BadDigest, format!("the body does not match its {name}")))
             }
@@ -137,32 +137,43 @@ mod tests {
     use crate::protocol::digest::Digester;
 
     #[tokio::test]
-    async fn a_body_that_is_not_what_was_meant_is_refused() {
+    async fn body_with_wrong_digest_is_rejected() {
         let none = || None;
-        let given =
-            |value: Option<String>| Expected { algorithm: Algorithm::Crc32, md5: None, value, in_trailer: false };
-        let mut digester = Digester::new(Wanted { algorithm: Algorithm::Crc32, md5: true });
+        let with_checksum = |value: Option<String>| ExpectedDigests {
+            algorithm: Algorithm::Crc32,
+            md5: None,
+            value,
+            in_trailer: false,
+        };
+        let mut digester = Digester::new(DigestSelection { algorithm: Algorithm::Crc32, md5: true });
         digester.update(Bytes::from_static(b"123456789")).await.expect("here");
-        let digested = digester.finish().await.expect("here");
+        let computed = digester.finish().await.expect("here");
         let right = BASE64_STANDARD.encode([0xcb, 0xf4, 0x39, 0x26]);
-        assert!(given(Some(right)).check(&digested, None).is_ok());
-        let wrong = given(Some("AAAAAA==".to_owned())).check(&digested, None);
+        assert!(with_checksum(Some(right)).check(&computed, None).is_ok());
+        let wrong = with_checksum(Some("AAAAAA==".to_owned())).check(&computed, None);
         assert_eq!(*wrong.expect_err("refused").code(), S3ErrorCode::BadDigest);
-        let promised = Expected { in_trailer: true, ..given(none()) };
-        assert_eq!(promised.check(&digested, None).expect_err("refused").code().as_str(), "MalformedTrailerError");
-        let md5 = Expected { md5: Some(vec![0; 16]), ..given(none()) };
-        assert_eq!(*md5.check(&digested, None).expect_err("refused").code(), S3ErrorCode::BadDigest);
+        let in_trailer = ExpectedDigests { in_trailer: true, ..with_checksum(none()) };
+        assert_eq!(in_trailer.check(&computed, None).expect_err("refused").code().as_str(), "MalformedTrailerError");
+        let md5 = ExpectedDigests { md5: Some(vec![0; 16]), ..with_checksum(none()) };
+        assert_eq!(*md5.check(&computed, None).expect_err("refused").code(), S3ErrorCode::BadDigest);
         let headers = HeaderMap::new();
-        let nothing = None;
-        let none = [(Algorithm::Crc32, &nothing); 5];
-        assert_eq!(*Expected::read(Some("x"), none, &headers).expect_err("refused").code(), S3ErrorCode::InvalidDigest);
+        let absent = None;
+        let none = [(Algorithm::Crc32, &absent); 5];
+        assert_eq!(
+            *ExpectedDigests::parse(Some("x"), none, &headers).expect_err("refused").code(),
+            S3ErrorCode::InvalidDigest
+        );
         let empty = [(http::header::HeaderName::from_static(MD5), "".parse().expect("legal"))].into_iter().collect();
-        assert_eq!(*Expected::read(None, none, &empty).expect_err("refused").code(), S3ErrorCode::InvalidDigest);
+        assert_eq!(
+            *ExpectedDigests::parse(None, none, &empty).expect_err("refused").code(),
+            S3ErrorCode::InvalidDigest
+        );
     }
 
     #[test]
     fn declared_md5_is_computed_even_if_md5_is_disabled() {
-        let given = Expected { algorithm: Algorithm::Crc32, md5: Some(vec![0; 16]), value: None, in_trailer: false };
-        assert!(given.wanted(false).md5);
+        let declared =
+            ExpectedDigests { algorithm: Algorithm::Crc32, md5: Some(vec![0; 16]), value: None, in_trailer: false };
+        assert!(declared.selection(false).md5);
     }
 }

@@ -1,4 +1,4 @@
-//! What an error of the store is to an S3 client.
+//! Conversion of cluster errors to S3 errors and responses.
 
 use client::Error;
 use http::{Response, StatusCode};
@@ -7,11 +7,12 @@ use types::Code;
 
 use crate::protocol::xml;
 
-/// Something in the way of a key that is to be written: S3 has no codes for it.
+/// The error code for a key that collides with a directory. S3 has no equivalent.
 const IS_DIRECTORY: &str = "ExistingObjectIsDirectory";
+/// The error code for a key whose parent is a file. S3 has no equivalent.
 const PARENT_IS_FILE: &str = "ObjectParentIsFile";
 
-/// The error of an operation on an object or a bucket.
+/// Converts the error of an operation on an object or a bucket.
 pub(crate) fn of(error: Error) -> S3Error {
     let code = match error.code() {
         _ if error.is_safe_mode() => S3ErrorCode::ServiceUnavailable,
@@ -47,8 +48,8 @@ pub(crate) fn of(error: Error) -> S3Error {
             S3ErrorCode::InternalError
         }
     };
-    let mut answer = match code {
-        // Amazon's own texts, which say nothing of what lies behind the key.
+    let mut s3_error = match code {
+        // Use the standard S3 messages, which do not reveal the path behind the key.
         S3ErrorCode::NoSuchKey
         | S3ErrorCode::NoSuchBucket
         | S3ErrorCode::NoSuchUpload
@@ -57,19 +58,19 @@ pub(crate) fn of(error: Error) -> S3Error {
         | S3ErrorCode::KeyTooLongError
         | S3ErrorCode::BucketNotEmpty
         | S3ErrorCode::EntityTooLarge => S3Error::new(code),
-        _ => S3Error::with_message(code, readable(&error.to_string())),
+        _ => S3Error::with_message(code, xml_safe(&error.to_string())),
     };
     if error.code() == Code::QuotaExceeded {
-        answer.set_status_code(StatusCode::FORBIDDEN);
+        s3_error.set_status_code(StatusCode::FORBIDDEN);
     }
-    answer
+    s3_error
 }
 
 /// Converts the error of an operation that object lock may refuse, and keeps the reason of the refusal.
 pub(crate) fn of_locked(error: Error) -> S3Error {
     match error.code() {
         Code::NotPermitted if !error.is_safe_mode() && !error.is_read_only() => {
-            S3Error::with_message(S3ErrorCode::AccessDenied, readable(&error.to_string()))
+            S3Error::with_message(S3ErrorCode::AccessDenied, xml_safe(&error.to_string()))
         }
         _ => of(error),
     }
@@ -84,40 +85,40 @@ pub(crate) fn read_only() -> S3Error {
 }
 
 fn conflict(code: &'static str, error: &Error) -> S3Error {
-    let mut answer = S3Error::with_message(S3ErrorCode::Custom(code.into()), readable(&error.to_string()));
-    answer.set_status_code(StatusCode::CONFLICT);
-    answer
+    let mut s3_error = S3Error::with_message(S3ErrorCode::Custom(code.into()), xml_safe(&error.to_string()));
+    s3_error.set_status_code(StatusCode::CONFLICT);
+    s3_error
 }
 
-/// A text that may hold a key, without what an error's document cannot hold.
-fn readable(text: &str) -> String {
+/// Escapes a message if it contains characters that are invalid in XML, as a key may.
+fn xml_safe(text: &str) -> String {
     if xml::is_plain(text) { text.to_owned() } else { text.escape_debug().to_string() }
 }
 
-/// Says in the document of an error where it comes from, which the S3 library leaves out.
-pub(crate) fn with_origin(mut response: Response<Body>, resource: &str, request_id: &str) -> Response<Body> {
+/// Adds the `Resource` and `RequestId` elements, which `s3s` omits, to an error response.
+pub(crate) fn add_request_context(mut response: Response<Body>, resource: &str, request_id: &str) -> Response<Body> {
     if !response.status().is_client_error() && !response.status().is_server_error() {
         return response;
     }
     let document = response.body().bytes().and_then(|bytes| String::from_utf8(bytes.into()).ok());
-    let Some(told) = document.as_deref().and_then(|document| document.strip_suffix("</Error>")) else {
+    let Some(prefix) = document.as_deref().and_then(|document| document.strip_suffix("</Error>")) else {
         return response;
     };
     let resource = resource.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
-    let whole = format!("{told}<Resource>{resource}</Resource><RequestId>{request_id}</RequestId></Error>");
+    let extended = format!("{prefix}<Resource>{resource}</Resource><RequestId>{request_id}</RequestId></Error>");
     response.headers_mut().remove(http::header::CONTENT_LENGTH);
-    *response.body_mut() = Body::from(whole);
+    *response.body_mut() = Body::from(extended);
     response
 }
 
-/// A code that the library has no name for.
+/// Returns an error with a code that `s3s` does not define.
 pub(crate) fn custom(code: &'static str, status: StatusCode, message: &'static str) -> S3Error {
-    let mut answer = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
-    answer.set_status_code(status);
-    answer
+    let mut s3_error = S3Error::with_message(S3ErrorCode::Custom(code.into()), message);
+    s3_error.set_status_code(status);
+    s3_error
 }
 
-/// A request that cannot be understood.
+/// Returns an `InvalidArgument` error.
 pub(crate) fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidArgument, message)
 }
@@ -127,12 +128,12 @@ pub(crate) fn malformed(message: &'static str) -> S3Error {
     S3Error::with_message(S3ErrorCode::MalformedXML, message)
 }
 
-/// Something that is not there yet, rather than ignored (invariant 5).
-pub(crate) fn not_implemented(what: &'static str) -> S3Error {
-    S3Error::with_message(S3ErrorCode::NotImplemented, format!("{what} is not supported"))
+/// Returns the `NotImplemented` error for an unsupported feature (invariant 5).
+pub(crate) fn not_implemented(feature: &'static str) -> S3Error {
+    S3Error::with_message(S3ErrorCode::NotImplemented, format!("{feature} is not supported"))
 }
 
-/// An error that is answered outside of the S3 library.
+/// Serializes an error that occurred outside `s3s` as a response.
 pub(crate) fn respond(error: S3Error) -> Response<Body> {
     error.to_http_response().unwrap_or_else(|error| {
         tracing::error!(%error, "cannot serialize an error response");

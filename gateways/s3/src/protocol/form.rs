@@ -1,5 +1,5 @@
-//! What the S3 library leaves out of a form: the fields with the tags and with the access control list. The fields before the
-//! file are looked at, and go on as they came.
+//! Form uploads: extracts the fields that `s3s` ignores, such as tags and the ACL. The fields before the file are
+//! buffered, parsed, and then passed on unchanged.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -15,17 +15,17 @@ use s3s_multipart::{Boundary, Multipart, parse_content_disposition};
 
 use crate::protocol::event_hold;
 
-/// Of what comes before the file. S3 takes 20 KB of fields.
-const MAX_BEGINNING: usize = 64 << 10;
-/// The beginning is searched for the file each time so many bytes have come.
-const LOOK_EVERY: usize = 1 << 10;
+/// The maximum number of bytes before the file. S3 allows 20 KB of fields.
+const MAX_PREFIX_SIZE: usize = 64 << 10;
+/// The number of new bytes after which the buffer is searched for the file again.
+const SCAN_INTERVAL: usize = 1 << 10;
 
-/// The fields that are needed beside those that the library reads.
+/// The form fields that `s3s` does not expose.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct FormFields {
-    /// A document.
+    /// The tags, as an XML document.
     pub(crate) tags: Option<String>,
-    /// The name of a canned list.
+    /// The name of a canned ACL.
     pub(crate) acl: Option<String>,
     /// The time of a signature of version 4.
     pub(crate) date: Option<String>,
@@ -37,65 +37,66 @@ pub(crate) struct FormFields {
     has_access_key: bool,
 }
 
-/// What separates the parts of a form, if the request is one.
+/// Returns the multipart boundary, or `None` if the request is not a form upload.
 pub(crate) fn boundary(method: &Method, headers: &HeaderMap) -> Option<String> {
-    let kind: Mime = headers.get(CONTENT_TYPE)?.to_str().ok()?.parse().ok()?;
-    let is_form = *method == Method::POST && kind.type_() == mime::MULTIPART && kind.subtype() == mime::FORM_DATA;
-    kind.get_param(mime::BOUNDARY).filter(|_| is_form).map(|boundary| boundary.as_str().to_owned())
+    let content_type: Mime = headers.get(CONTENT_TYPE)?.to_str().ok()?.parse().ok()?;
+    let is_form =
+        *method == Method::POST && content_type.type_() == mime::MULTIPART && content_type.subtype() == mime::FORM_DATA;
+    content_type.get_param(mime::BOUNDARY).filter(|_| is_form).map(|boundary| boundary.as_str().to_owned())
 }
 
-/// A body whose beginning was looked at.
-pub(crate) struct Begun<B: Body> {
-    beginning: Option<Bytes>,
-    /// Why no more of it came.
-    failed: Option<B::Error>,
+/// A body that replays its buffered prefix before the unread rest.
+pub(crate) struct PeekedBody<B: Body> {
+    prefix: Option<Bytes>,
+    /// The error that interrupted buffering, which is returned after the prefix.
+    read_error: Option<B::Error>,
     rest: B,
 }
 
-/// Reads a form up to its file.
-pub(crate) async fn begin<B>(boundary: &str, mut body: B) -> S3Result<(FormFields, Begun<B>)>
+/// Reads a form up to its file. Returns the fields, and a body that yields the complete form.
+pub(crate) async fn peek_fields<B>(boundary: &str, mut body: B) -> S3Result<(FormFields, PeekedBody<B>)>
 where
     B: Body<Data = Bytes> + Unpin,
 {
-    let mut failed = None;
+    let mut read_error = None;
     let line = format!("--{boundary}");
-    let mut read = BytesMut::new();
-    let mut looked_at = 0;
+    let mut buffer = BytesMut::new();
+    let mut scanned = 0;
     while let Some(frame) = body.frame().await {
         let frame = match frame {
             Ok(frame) => frame,
             Err(error) => {
-                failed = Some(error);
+                read_error = Some(error);
                 break;
             }
         };
-        read.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
-        if read.len() <= MAX_BEGINNING && read.len() - looked_at < LOOK_EVERY {
+        buffer.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+        if buffer.len() <= MAX_PREFIX_SIZE && buffer.len() - scanned < SCAN_INTERVAL {
             continue;
         }
-        looked_at = read.len();
-        if has_file(&read, line.as_bytes()) {
+        scanned = buffer.len();
+        if has_file(&buffer, line.as_bytes()) {
             break;
         }
-        if read.len() > MAX_BEGINNING {
+        if buffer.len() > MAX_PREFIX_SIZE {
             return Err(S3Error::new(S3ErrorCode::MaxPostPreDataLengthExceededError));
         }
     }
-    let beginning = Some(read.freeze()).filter(|read| !read.is_empty());
-    let fields = read_fields(boundary, beginning.clone().unwrap_or_default()).await;
-    if failed.is_none() && fields.has_access_key && !fields.has_signature && !fields.has_old_signature {
+    let prefix = Some(buffer.freeze()).filter(|buffer| !buffer.is_empty());
+    let fields = read_fields(boundary, prefix.clone().unwrap_or_default()).await;
+    if read_error.is_none() && fields.has_access_key && !fields.has_signature && !fields.has_old_signature {
         return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, "the form has an access key but no signature"));
     }
-    Ok((fields, Begun { beginning, failed, rest: body }))
+    Ok((fields, PeekedBody { prefix, read_error, rest: body }))
 }
 
-/// Reads the fields as the library does, which holds them against the policy of the form: what one of the two takes for a field is
-/// one for the other.
-async fn read_fields(boundary: &str, beginning: Bytes) -> FormFields {
+/// Parses the fields with the same parser as `s3s`, which checks them against the POST policy. A different parser could
+/// accept a field that escaped that check.
+async fn read_fields(boundary: &str, prefix: Bytes) -> FormFields {
     let mut fields = FormFields::default();
     let Ok(boundary) = Boundary::new(boundary.as_bytes()) else { return fields };
-    let body = futures::stream::iter([Ok::<_, s3s_multipart::Error>(beginning)]);
-    let mut form = Multipart::new(body, &boundary, MAX_BEGINNING);
+    let body = futures::stream::iter([Ok::<_, s3s_multipart::Error>(prefix)]);
+    let mut form = Multipart::new(body, &boundary, MAX_PREFIX_SIZE);
     while let Ok(Some(mut part)) = form.next_part().await {
         let mut name = None;
         while let Ok(Some(header)) = part.next_header().await {
@@ -130,9 +131,9 @@ async fn read_fields(boundary: &str, beginning: Bytes) -> FormFields {
     fields
 }
 
-/// A form that its own policy does not allow is denied. The library takes that for a policy that does not read.
+/// Reports a form that violates its POST policy as `AccessDenied`. `s3s` reports it as an invalid policy.
 pub(crate) fn correct_refusal(response: &mut Response<s3s::Body>) {
-    const UNREAD: &str = "<Code>InvalidPolicyDocument</Code><Message>";
+    const INVALID_POLICY: &str = "<Code>InvalidPolicyDocument</Code><Message>";
     const DENIED: &str = "<Code>AccessDenied</Code><Message>Invalid according to Policy: ";
     const MESSAGES: [(&str, &str); 2] =
         [("Policy condition", "Policy Condition"), ("Bucket in form field", "Bucket in form field")];
@@ -140,28 +141,31 @@ pub(crate) fn correct_refusal(response: &mut Response<s3s::Body>) {
         return;
     }
     let document = response.body().bytes().and_then(|bytes| String::from_utf8(bytes.into()).ok()).unwrap_or_default();
-    let mut messages = MESSAGES.iter().map(|(wrong, right)| (format!("{UNREAD}{wrong}"), format!("{DENIED}{right}")));
-    if let Some((wrong, right)) = messages.find(|(wrong, _)| document.contains(wrong)) {
+    let mut messages = MESSAGES
+        .iter()
+        .map(|(original, replacement)| (format!("{INVALID_POLICY}{original}"), format!("{DENIED}{replacement}")));
+    if let Some((original, replacement)) = messages.find(|(original, _)| document.contains(original)) {
         *response.status_mut() = StatusCode::FORBIDDEN;
         response.headers_mut().remove(CONTENT_LENGTH);
-        *response.body_mut() = s3s::Body::from(document.replacen(&wrong, &right, 1));
+        *response.body_mut() = s3s::Body::from(document.replacen(&original, &replacement, 1));
     }
 }
 
-/// Whether the file has begun: no more fields count. Only how much is read at first depends on it.
-fn has_file(read: &[u8], line: &[u8]) -> bool {
-    let mut left = position(read, line).map(|at| &read[at + line.len()..]);
-    while let Some(part) = left {
+/// Returns whether the file field has started, after which fields are ignored. This determines only how much is
+/// buffered.
+fn has_file(buffer: &[u8], line: &[u8]) -> bool {
+    let mut remaining = position(buffer, line).map(|at| &buffer[at + line.len()..]);
+    while let Some(part) = remaining {
         let Some(head) = position(part, b"\r\n\r\n") else { return false };
         if name(&String::from_utf8_lossy(&part[..head])).as_deref() == Some("file") {
             return true;
         }
-        left = position(part, line).map(|end| &part[end + line.len()..]);
+        remaining = position(part, line).map(|end| &part[end + line.len()..]);
     }
     false
 }
 
-/// Of a field, as its headers say it.
+/// Returns the lowercase name of a field from its headers.
 fn name(headers: &str) -> Option<String> {
     let headers = headers.to_ascii_lowercase();
     let disposition = headers.lines().find_map(|line| line.strip_prefix("content-disposition:"))?;
@@ -169,11 +173,11 @@ fn name(headers: &str) -> Option<String> {
     Some(name.trim_matches('"').to_owned())
 }
 
-fn position(among: &[u8], wanted: &[u8]) -> Option<usize> {
-    among.windows(wanted.len()).position(|window| window == wanted)
+fn position(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+    haystack.windows(needle.len()).position(|window| window == needle)
 }
 
-impl<B: Body<Data = Bytes, Error: Unpin> + Unpin> Body for Begun<B> {
+impl<B: Body<Data = Bytes, Error: Unpin> + Unpin> Body for PeekedBody<B> {
     type Data = Bytes;
     type Error = B::Error;
 
@@ -181,26 +185,26 @@ impl<B: Body<Data = Bytes, Error: Unpin> + Unpin> Body for Begun<B> {
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        if let Some(beginning) = self.beginning.take() {
-            return Poll::Ready(Some(Ok(Frame::data(beginning))));
+        if let Some(prefix) = self.prefix.take() {
+            return Poll::Ready(Some(Ok(Frame::data(prefix))));
         }
-        match self.failed.take() {
+        match self.read_error.take() {
             Some(error) => Poll::Ready(Some(Err(error))),
             None => Pin::new(&mut self.rest).poll_frame(context),
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        self.beginning.is_none() && self.failed.is_none() && self.rest.is_end_stream()
+        self.prefix.is_none() && self.read_error.is_none() && self.rest.is_end_stream()
     }
 
     fn size_hint(&self) -> SizeHint {
-        let beginning = self.beginning.as_ref().map_or(0, |beginning| beginning.len() as u64);
+        let prefix = self.prefix.as_ref().map_or(0, |prefix| prefix.len() as u64);
         let rest = self.rest.size_hint();
         let mut hint = SizeHint::new();
-        hint.set_lower(rest.lower() + beginning);
+        hint.set_lower(rest.lower() + prefix);
         if let Some(upper) = rest.upper() {
-            hint.set_upper(upper + beginning);
+            hint.set_upper(upper + prefix);
         }
         hint
     }
@@ -219,37 +223,37 @@ mod tests {
         format!("--line\r\nContent-Disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
     }
 
-    /// The fields of a form that comes in pieces, and whether it went on as it came.
-    async fn fields(form: &str, pieces: usize) -> S3Result<FormFields> {
-        let frames: Vec<_> = form.as_bytes().chunks(pieces).map(Bytes::copy_from_slice).collect();
+    /// Parses a form that arrives in chunks, and asserts that its body is passed on unchanged.
+    async fn fields(form: &str, chunk_size: usize) -> S3Result<FormFields> {
+        let frames: Vec<_> = form.as_bytes().chunks(chunk_size).map(Bytes::copy_from_slice).collect();
         let frames = frames.into_iter().map(|data| Ok::<_, Infallible>(Frame::data(data)));
-        let (fields, body) = begin("line", StreamBody::new(stream::iter(frames))).await?;
+        let (fields, body) = peek_fields("line", StreamBody::new(stream::iter(frames))).await?;
         assert_eq!(body.collect().await.expect("never fails").to_bytes(), form.as_bytes());
         Ok(fields)
     }
 
     #[tokio::test]
-    async fn fields_are_found_before_the_file_and_nothing_is_lost() {
+    async fn fields_before_file_are_parsed_and_body_is_unchanged() {
         let file = "--line\r\nContent-Disposition: form-data; name=\"file\"; filename=\"tagging\"\r\n\r\ncontent\r\n";
         let key = field("key", "name=\"tagging\"");
         let tagging = field("Tagging", "<T>\r\n</T>");
         let none = FormFields::default();
-        for pieces in [1, 7, 4096] {
+        for chunk_size in [1, 7, 4096] {
             let form = format!("{key}{tagging}{}{file}--line--\r\n", field("acl", "private"));
             let expected =
                 FormFields { tags: Some("<T>\r\n</T>".to_owned()), acl: Some("private".to_owned()), ..none.clone() };
-            assert_eq!(fields(&form, pieces).await.expect("short"), expected);
+            assert_eq!(fields(&form, chunk_size).await.expect("short"), expected);
             for without in [format!("{key}{file}{tagging}--line--\r\n"), "rubbish".to_owned(), String::new()] {
-                assert_eq!(fields(&without, pieces).await.expect("short"), none, "{without}");
+                assert_eq!(fields(&without, chunk_size).await.expect("short"), none, "{without}");
             }
         }
-        let long = fields(&field("key", &"k".repeat(MAX_BEGINNING)), 4096).await.expect_err("refused");
+        let long = fields(&field("key", &"k".repeat(MAX_PREFIX_SIZE)), 4096).await.expect_err("refused");
         assert_eq!(*long.code(), S3ErrorCode::MaxPostPreDataLengthExceededError);
     }
 
     /// The policy of a form exempts fields such as `x-ignore-a`.
     #[tokio::test]
-    async fn what_is_in_the_value_of_a_field_is_no_field() {
+    async fn field_cannot_be_smuggled_in_a_value() {
         let hidden = "x--line\r\nContent-Disposition: form-data; name=\"acl\"\r\n\r\npublic-read";
         let file = "--line\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\ncontent\r\n--line--\r\n";
         let form = format!("{}{file}", field("x-ignore-a", hidden));
@@ -257,12 +261,12 @@ mod tests {
     }
 
     #[test]
-    fn a_form_is_known_by_its_type() {
-        let of = |method, kind: &'static str| {
-            boundary(&method, &HeaderMap::from_iter([(CONTENT_TYPE, http::HeaderValue::from_static(kind))]))
+    fn form_is_recognized_by_method_and_content_type() {
+        let boundary_of = |method, content_type: &'static str| {
+            boundary(&method, &HeaderMap::from_iter([(CONTENT_TYPE, http::HeaderValue::from_static(content_type))]))
         };
         let form = "multipart/form-data; charset=utf-8; boundary=\"a b\"";
-        assert_eq!(of(Method::POST, form).as_deref(), Some("a b"));
-        assert_eq!([of(Method::PUT, form), of(Method::POST, "text/plain; boundary=x")], [None, None]);
+        assert_eq!(boundary_of(Method::POST, form).as_deref(), Some("a b"));
+        assert_eq!([boundary_of(Method::PUT, form), boundary_of(Method::POST, "text/plain; boundary=x")], [None, None]);
     }
 }

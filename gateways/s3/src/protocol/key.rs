@@ -1,17 +1,17 @@
-//! The rules of keys, checked before anything is read or sent.
+//! Validation of object keys, which precedes any IO.
 
 use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::MAX_NAME;
 
 use crate::protocol::failure::invalid;
 
-/// Of a key in bytes.
-const MAX_KEY: usize = 1024;
+/// The maximum length of a key in bytes.
+const MAX_KEY_LEN: usize = 1024;
 pub(crate) const SNAPSHOT_PREFIX: &str = ".snapshot/";
 
-/// Refuses a key that cannot have a file below its bucket; nothing is rewritten.
+/// Rejects a key that cannot be mapped to a file in its bucket. Keys are never normalized.
 pub(crate) fn check(key: &str) -> S3Result<()> {
-    if key.len() > MAX_KEY {
+    if key.len() > MAX_KEY_LEN {
         return Err(S3Error::new(S3ErrorCode::KeyTooLongError));
     }
     if key.is_empty() {
@@ -37,7 +37,7 @@ pub(crate) fn in_snapshot(key: &str) -> Option<&str> {
     key.strip_prefix(SNAPSHOT_PREFIX)?.split_once('/').map(|(_, key)| key)
 }
 
-/// The key that is renamed. It may come with its bucket in front, which is then that of the request.
+/// Parses `x-amz-rename-source` into a key. The header may start with `/BUCKET/` for the bucket of the request.
 pub(crate) fn rename_source(bucket: &str, header: &str) -> S3Result<String> {
     let decoded = urlencoding::decode(header).map_err(|_| invalid("x-amz-rename-source is not URL-encoded"))?;
     let key = match decoded.strip_prefix('/') {
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn the_source_is_a_key_with_or_without_its_bucket() {
+    fn rename_source_may_include_bucket() {
         for (header, key) in [
             ("a/b", "a/b"),
             ("/b/a%20b", "a b"),

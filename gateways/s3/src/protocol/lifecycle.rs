@@ -90,7 +90,7 @@ fn parse_filter(filter: &LifecycleRuleFilter, rule: &mut LifecycleRule) -> S3Res
     if tags.iter().map(|tag| &tag.key).collect::<BTreeSet<_>>().len() < tags.len() {
         return Err(invalid_request("a filter cannot have the same tag key twice"));
     }
-    tagging::check(tags, tagging::Limits::OBJECT)?;
+    tagging::check(tags, tagging::TagLimits::OBJECT)?;
     let size = |size: i64| u64::try_from(size).map_err(|_| invalid("an object size must not be negative"));
     rule.prefix = prefix.clone().unwrap_or_default();
     rule.tags =

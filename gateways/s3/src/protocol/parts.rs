@@ -1,5 +1,6 @@
-//! What the gateway keeps with a multipart upload, with each of its parts, and with the object that they become. The
-//! namenodes do not look into it: a byte of version, then CBOR by field number.
+//! The metadata that the gateway stores with a multipart upload, its parts and the completed object.
+//!
+//! It is opaque to the namenodes. The format is a version byte followed by CBOR with numbered fields.
 
 use client::objects::ObjectLock;
 use minicbor::{Decode, Encode};
@@ -10,38 +11,38 @@ use crate::protocol::properties::{Algorithm, Checksum, Properties};
 
 const VERSION: u8 = 1;
 
-/// What was said when an upload was begun.
+/// The options of the request that created an upload.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
-pub(crate) struct Begun {
+pub(crate) struct UploadMetadata {
     #[n(0)]
     pub(crate) properties: Properties,
-    /// As a query string.
+    /// The tags, as a query string.
     #[n(1)]
     pub(crate) tags: Option<String>,
     #[n(2)]
     pub(crate) algorithm: Option<Algorithm>,
-    /// Absent where no algorithm was named.
+    /// The checksum type, or `None` if the request specified no algorithm.
     #[n(3)]
     pub(crate) kind: Option<ChecksumKind>,
-    /// The canned access control list that the object is to get.
+    /// The canned ACL of the completed object.
     #[n(4)]
     pub(crate) acl: Option<String>,
-    /// The retention and legal hold that the object is to get.
+    /// The retention and legal hold of the completed object.
     #[n(5)]
     pub(crate) lock: Option<ObjectLock>,
-    /// The storage class that the request has named, in upper case.
+    /// The requested storage class, in uppercase.
     #[n(6)]
     pub(crate) storage_class: Option<String>,
 }
 
-/// What the checksum of an object in parts is made of.
+/// The checksum type of a multipart object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
 pub(crate) enum ChecksumKind {
-    /// The checksums of the parts.
+    /// A checksum over the checksums of the parts.
     #[n(0)]
     Composite,
-    /// The bytes, as if it had come in one piece.
+    /// A checksum over the content, as for a single upload.
     #[n(1)]
     FullObject,
 }
@@ -54,16 +55,17 @@ impl ChecksumKind {
         }
     }
 
-    /// What an algorithm is used for where nothing is said, as for S3 itself.
-    pub(crate) const fn usual(algorithm: Algorithm) -> Self {
+    /// Returns the type that S3 uses for an algorithm by default.
+    pub(crate) const fn default_for(algorithm: Algorithm) -> Self {
         match algorithm {
             Algorithm::Crc64Nvme => Self::FullObject,
             Algorithm::Crc32 | Algorithm::Crc32c | Algorithm::Sha1 | Algorithm::Sha256 => Self::Composite,
         }
     }
 
-    /// Only sums that can be put together without the bytes are of whole objects, and of those one is of nothing else.
-    pub(crate) const fn fits(self, algorithm: Algorithm) -> bool {
+    /// Returns whether this type can be used with an algorithm. Only CRCs can be combined into a full-object checksum,
+    /// and CRC64NVME allows no other type.
+    pub(crate) const fn supports(self, algorithm: Algorithm) -> bool {
         match (self, algorithm) {
             (Self::Composite, Algorithm::Crc64Nvme) | (Self::FullObject, Algorithm::Sha1 | Algorithm::Sha256) => false,
             (Self::Composite | Self::FullObject, _) => true,
@@ -71,72 +73,77 @@ impl ChecksumKind {
     }
 }
 
-/// What is kept with a part.
+/// The stored metadata of a part.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
-pub(crate) struct PartNotes {
-    /// Of a part that was copied from elsewhere it may not be known.
+pub(crate) struct PartMetadata {
+    /// The checksum, which may be unknown for a copied part.
     #[n(0)]
     pub(crate) checksum: Option<Checksum>,
 }
 
-/// The parts that an object was made of, in their order.
+/// The parts of a completed multipart object, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
 pub(crate) struct PartList {
     #[n(0)]
     pub(crate) lengths: Vec<u64>,
     #[n(1)]
     pub(crate) algorithm: Option<Algorithm>,
-    /// Of each part, one behind the other; empty if they are not known.
+    /// The concatenated checksums of the parts, or empty if they are unknown.
     #[n(2)]
     #[cbor(with = "minicbor::bytes")]
     pub(crate) sums: Vec<u8>,
 }
 
 impl PartList {
-    /// Where a part begins and ends; they count from 1.
+    /// Returns the start and end offsets of a part, or `None` if it does not exist. Parts are numbered from 1.
     pub(crate) fn range(&self, number: usize) -> Option<(u64, u64)> {
-        let at = number.checked_sub(1)?;
-        let length = *self.lengths.get(at)?;
-        let start = self.lengths[..at].iter().try_fold(0_u64, |sum, length| sum.checked_add(*length))?;
+        let index = number.checked_sub(1)?;
+        let length = *self.lengths.get(index)?;
+        let start = self.lengths[..index].iter().try_fold(0_u64, |sum, length| sum.checked_add(*length))?;
         Some((start, start.checked_add(length)?))
     }
 
     pub(crate) fn checksum(&self, number: usize) -> Option<Checksum> {
-        let at = number.checked_sub(1)?;
+        let index = number.checked_sub(1)?;
         let algorithm = self.algorithm?;
-        let sum = self.sums.chunks_exact(algorithm.size()).nth(at)?;
+        let sum = self.sums.chunks_exact(algorithm.size()).nth(index)?;
         Some(Checksum { algorithm, value: digest::text(sum) })
     }
 }
 
-/// Kept with an upload, a part or an object in this form.
-pub(crate) trait Kept: Encode<()> + for<'b> Decode<'b, ()> + Default {
+/// The versioned encoding of the metadata of uploads, parts and objects.
+pub(crate) trait StoredMetadata: Encode<()> + for<'b> Decode<'b, ()> + Default {
     fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = vec![VERSION];
         minicbor::encode(self, &mut bytes).expect("writing to memory does not fail");
         bytes
     }
 
-    /// Nothing stands for the default; what does not read is damage, and an error.
-    fn of_bytes(bytes: &[u8]) -> S3Result<Self> {
-        let wrong = |reason: String| {
+    /// Decodes stored metadata. Empty input yields the default, and corrupt input an `InternalError`.
+    fn from_bytes(bytes: &[u8]) -> S3Result<Self> {
+        let corrupt = |reason: String| {
             tracing::error!(reason, "cannot parse the stored metadata of an upload");
             S3Error::new(S3ErrorCode::InternalError)
         };
         match bytes.split_first() {
             None => Ok(Self::default()),
-            Some((&VERSION, body)) => minicbor::decode(body).map_err(|error| wrong(error.to_string())),
-            Some((version, _)) => Err(wrong(format!("unsupported version {version}"))),
+            Some((&VERSION, body)) => minicbor::decode(body).map_err(|error| corrupt(error.to_string())),
+            Some((version, _)) => Err(corrupt(format!("unsupported version {version}"))),
         }
     }
 }
 
-impl Kept for Begun {}
-impl Kept for PartNotes {}
-impl Kept for PartList {}
+impl StoredMetadata for UploadMetadata {}
+impl StoredMetadata for PartMetadata {}
+impl StoredMetadata for PartList {}
 
-/// The checksum of an object in parts, from those of the parts with their lengths; none if they do not go together.
-pub(crate) fn whole(kind: ChecksumKind, algorithm: Algorithm, parts: &[(Checksum, u64)]) -> Option<Checksum> {
+/// Combines the checksums and lengths of the parts into the checksum of the object. Returns `None` if one is invalid or
+/// has another algorithm, or if the algorithm cannot be combined.
+pub(crate) fn multipart_checksum(
+    kind: ChecksumKind,
+    algorithm: Algorithm,
+    parts: &[(Checksum, u64)],
+) -> Option<Checksum> {
     let mut sums = Vec::with_capacity(parts.len());
     for (checksum, length) in parts {
         if checksum.algorithm != algorithm {
@@ -145,10 +152,10 @@ pub(crate) fn whole(kind: ChecksumKind, algorithm: Algorithm, parts: &[(Checksum
         sums.push((raw(checksum)?, *length));
     }
     let value = match kind {
-        ChecksumKind::FullObject => digest::text(&digest::joined(algorithm, &sums)?),
+        ChecksumKind::FullObject => digest::text(&digest::combine(algorithm, &sums)?),
         ChecksumKind::Composite => {
             let all: Vec<u8> = sums.iter().flat_map(|(sum, _)| sum.iter().copied()).collect();
-            format!("{}-{}", digest::text(&digest::of(algorithm, &all)), sums.len())
+            format!("{}-{}", digest::text(&digest::compute(algorithm, &all)), sums.len())
         }
     };
     Some(Checksum { algorithm, value })
@@ -159,8 +166,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_keeps_its_bytes() {
-        let begun = Begun {
+    fn encoding_is_stable() {
+        let upload = UploadMetadata {
             lock: None,
             properties: Properties { content_type: Some("t".to_owned()), ..Properties::default() },
             tags: Some("a=b".to_owned()),
@@ -169,20 +176,20 @@ mod tests {
             acl: None,
             storage_class: None,
         };
-        assert_eq!(hex::encode(begun.to_bytes()), "0184876174f6f6f6f6f6a063613d620101");
-        assert_eq!(Begun::of_bytes(&begun.to_bytes()).expect("legal"), begun);
+        assert_eq!(hex::encode(upload.to_bytes()), "0184876174f6f6f6f6f6a063613d620101");
+        assert_eq!(UploadMetadata::from_bytes(&upload.to_bytes()).expect("legal"), upload);
         let checksum = Some(Checksum { algorithm: Algorithm::Crc32, value: "AAAAAA==".to_owned() });
-        let notes = PartNotes { checksum };
-        assert_eq!(hex::encode(notes.to_bytes()), "01818200684141414141413d3d");
+        let part = PartMetadata { checksum };
+        assert_eq!(hex::encode(part.to_bytes()), "01818200684141414141413d3d");
         let list = PartList { lengths: vec![5, 1 << 20], algorithm: Some(Algorithm::Crc32), sums: vec![7; 8] };
         assert_eq!(hex::encode(list.to_bytes()), "018382051a0010000000480707070707070707");
-        assert_eq!(PartList::of_bytes(&list.to_bytes()).expect("legal"), list);
-        assert_eq!(PartList::of_bytes(&[]).expect("legal"), PartList::default());
-        assert!(PartList::of_bytes(&[9]).is_err() && PartList::of_bytes(b"\x01rubbish").is_err());
+        assert_eq!(PartList::from_bytes(&list.to_bytes()).expect("legal"), list);
+        assert_eq!(PartList::from_bytes(&[]).expect("legal"), PartList::default());
+        assert!(PartList::from_bytes(&[9]).is_err() && PartList::from_bytes(b"\x01rubbish").is_err());
     }
 
     #[test]
-    fn parts_lie_one_behind_the_other() {
+    fn part_ranges_are_consecutive() {
         let list = PartList { lengths: vec![5, 7, 0], algorithm: Some(Algorithm::Crc32), sums: vec![0; 12] };
         assert_eq!(
             [0, 1, 2, 3, 4].map(|number| list.range(number)),
@@ -194,24 +201,29 @@ mod tests {
         assert_eq!([damaged.range(1), damaged.range(2)], [Some((0, u64::MAX)), None]);
     }
 
-    /// The oracle: the bytes in one piece.
+    /// The reference is the checksum of the concatenated content.
     #[test]
-    fn the_sum_of_a_whole_object_is_that_of_its_bytes() {
+    fn combined_checksum_matches_whole_content() {
         let pieces: [&[u8]; 4] = [b"1234", b"", b"5678", b"9"];
         for algorithm in [Algorithm::Crc32, Algorithm::Crc32c, Algorithm::Crc64Nvme] {
-            let sum = |bytes: &[u8]| Checksum { algorithm, value: digest::text(&digest::of(algorithm, bytes)) };
+            let sum = |bytes: &[u8]| Checksum { algorithm, value: digest::text(&digest::compute(algorithm, bytes)) };
             let parts: Vec<_> = pieces.iter().map(|piece| (sum(piece), piece.len() as u64)).collect();
-            assert_eq!(whole(ChecksumKind::FullObject, algorithm, &parts), Some(sum(b"123456789")), "{algorithm:?}");
+            assert_eq!(
+                multipart_checksum(ChecksumKind::FullObject, algorithm, &parts),
+                Some(sum(b"123456789")),
+                "{algorithm:?}"
+            );
         }
         let sha = |bytes: &[u8]| Checksum {
             algorithm: Algorithm::Sha256,
-            value: digest::text(&digest::of(Algorithm::Sha256, bytes)),
+            value: digest::text(&digest::compute(Algorithm::Sha256, bytes)),
         };
         let parts = [(sha(b"a"), 1), (sha(b"b"), 1)];
-        assert_eq!(whole(ChecksumKind::FullObject, Algorithm::Sha256, &parts), None);
-        let both = [digest::of(Algorithm::Sha256, b"a"), digest::of(Algorithm::Sha256, b"b")].concat();
-        let composite = whole(ChecksumKind::Composite, Algorithm::Sha256, &parts).expect("they go together");
+        assert_eq!(multipart_checksum(ChecksumKind::FullObject, Algorithm::Sha256, &parts), None);
+        let both = [digest::compute(Algorithm::Sha256, b"a"), digest::compute(Algorithm::Sha256, b"b")].concat();
+        let composite =
+            multipart_checksum(ChecksumKind::Composite, Algorithm::Sha256, &parts).expect("they go together");
         assert_eq!(composite.value, format!("{}-2", sha(&both).value));
-        assert_eq!(whole(ChecksumKind::Composite, Algorithm::Crc32, &parts), None, "of another algorithm");
+        assert_eq!(multipart_checksum(ChecksumKind::Composite, Algorithm::Crc32, &parts), None, "of another algorithm");
     }
 }

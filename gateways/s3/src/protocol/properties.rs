@@ -1,4 +1,4 @@
-//! What is kept with an object, between the requests of S3 and the form that all interfaces share.
+//! Conversion between S3 requests and the stored object properties that all interfaces share.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,8 @@ use s3s::dto::Metadata;
 
 pub(crate) use client::objects::{Algorithm, Checksum, Properties};
 
-/// Inputs and outputs have a field for each algorithm, and no type in common.
+/// Sets the field of an output for the algorithm of a checksum. The output types have the same fields but no common
+/// trait.
 macro_rules! set_checksum {
     ($output:expr, $checksum:expr) => {{
         let client::objects::Checksum { algorithm, value } = $checksum;
@@ -22,8 +23,8 @@ macro_rules! set_checksum {
 }
 pub(crate) use set_checksum;
 
-/// What was given of each algorithm.
-macro_rules! given_checksums {
+/// Lists the checksum fields of an input with their algorithms.
+macro_rules! declared_checksums {
     ($input:expr) => {
         [
             (client::objects::Algorithm::Crc32, &$input.checksum_crc32),
@@ -34,15 +35,16 @@ macro_rules! given_checksums {
         ]
     };
 }
-pub(crate) use given_checksums;
+pub(crate) use declared_checksums;
 
 pub(crate) fn metadata(metadata: Option<&Metadata>) -> BTreeMap<String, String> {
     metadata.into_iter().flatten().map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// `aws-chunked` says how the request is framed and nothing of the object. The rest is kept as it was given.
+/// Removes `aws-chunked`, which describes the request and not the object, from a `Content-Encoding`. Returns `None` if
+/// nothing remains.
 pub(crate) fn without_framing(encoding: &str) -> Option<String> {
-    let others: Vec<&str> = encoding.split(',').filter(|one| !matches!(one.trim(), "" | "aws-chunked")).collect();
+    let others: Vec<&str> = encoding.split(',').filter(|coding| !matches!(coding.trim(), "" | "aws-chunked")).collect();
     (!others.is_empty()).then(|| others.join(",").trim().to_owned())
 }
 
@@ -51,7 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn framing_is_no_encoding_of_the_object() {
+    fn aws_chunked_is_removed_from_content_encoding() {
         assert_eq!(without_framing("aws-chunked"), None);
         assert_eq!(without_framing("gzip,aws-chunked"), Some("gzip".to_owned()));
         assert_eq!(without_framing("gzip, br"), Some("gzip, br".to_owned()));

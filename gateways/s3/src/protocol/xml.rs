@@ -1,5 +1,7 @@
-//! The documents of answers. The S3 library refuses to write characters that XML has no way to hold, which any key may have, and
-//! does so after the operation was done. Amazon writes them as references, and so does this.
+//! XML responses that may contain keys.
+//!
+//! A key can contain characters that are invalid in XML. `s3s` refuses to serialize them, after the operation has
+//! already run. Like S3, this module writes them as character references.
 
 use bytes::Bytes;
 use http::Response;
@@ -9,61 +11,61 @@ use s3s::{Body, S3Error, S3Response, S3Result};
 
 const SCAN_CHUNK: usize = 128;
 
-/// A document that takes the place of the one that the library writes.
+/// A serialized document that replaces the body that `s3s` writes.
 #[derive(Debug, Clone)]
-struct Written(Bytes);
+struct ReplacementBody(Bytes);
 
-/// An answer with `output` for its document, and with the headers of `bare`.
-pub(crate) fn answer<T>(output: &impl Serialize, bare: T) -> S3Result<S3Response<T>> {
+/// Returns a response with the body of `output` and the headers of `bare`.
+pub(crate) fn build_response<T>(output: &impl Serialize, bare: T) -> S3Result<S3Response<T>> {
     let mut document = Vec::with_capacity(1024);
     let mut serializer = Serializer::new(&mut document);
     serializer.decl().and_then(|()| output.serialize(&mut serializer)).map_err(S3Error::internal_error)?;
     let mut response = S3Response::new(bare);
-    response.extensions.insert(Written(escape(document).into()));
+    response.extensions.insert(ReplacementBody(escape(document).into()));
     Ok(response)
 }
 
-/// Puts the document of [`answer`] into the response that the library has made.
+/// Replaces the body of a response with the document from [`build_response`], if it has one.
 pub(crate) fn replace(response: &mut Response<Body>) {
-    if let Some(Written(document)) = response.extensions_mut().remove() {
+    if let Some(ReplacementBody(document)) = response.extensions_mut().remove() {
         response.headers_mut().remove(CONTENT_LENGTH);
         *response.body_mut() = Body::from(document);
     }
 }
 
-/// Whether a text can stand in a document of the library.
+/// Returns whether all characters of `text` are valid in XML.
 pub(crate) fn is_plain(text: &str) -> bool {
-    next_odd(text.as_bytes()).is_none()
+    find_invalid_char(text.as_bytes()).is_none()
 }
 
-/// Writes references for what is no character of XML. Markup has none of it.
+/// Replaces characters that are invalid in XML with references. Markup never contains them.
 fn escape(document: Vec<u8>) -> Vec<u8> {
-    let mut left = document.as_slice();
+    let mut remaining = document.as_slice();
     let mut escaped = Vec::new();
-    while let Some((at, length, reference)) = next_odd(left) {
-        escaped.extend_from_slice(&left[..at]);
+    while let Some((offset, length, reference)) = find_invalid_char(remaining) {
+        escaped.extend_from_slice(&remaining[..offset]);
         escaped.extend_from_slice(format!("&#x{reference:x};").as_bytes());
-        left = &left[at + length..];
+        remaining = &remaining[offset + length..];
     }
     if escaped.is_empty() {
         return document;
     }
-    escaped.extend_from_slice(left);
+    escaped.extend_from_slice(remaining);
     escaped
 }
 
-/// Where the next such character is, how many bytes it has, and its number.
-fn next_odd(text: &[u8]) -> Option<(usize, usize, u32)> {
-    let odd = |(at, byte): (usize, &u8)| match (byte, text.get(at + 1..at + 3)) {
+/// Returns the offset, byte length and code point of the first character that is invalid in XML.
+fn find_invalid_char(text: &[u8]) -> Option<(usize, usize, u32)> {
+    let invalid_char = |(offset, byte): (usize, &u8)| match (byte, text.get(offset + 1..offset + 3)) {
         (b'\t' | b'\n' | b'\r', _) => None,
-        (0..b' ', _) => Some((at, 1, u32::from(*byte))),
-        (0xef, Some([0xbf, last @ (0xbe | 0xbf)])) => Some((at, 3, 0xff40 + u32::from(*last))),
+        (0..b' ', _) => Some((offset, 1, u32::from(*byte))),
+        (0xef, Some([0xbf, last @ (0xbe | 0xbf)])) => Some((offset, 3, 0xff40 + u32::from(*last))),
         (_, _) => None,
     };
     // A test of a whole chunk, without an early exit, compiles to vector instructions.
     let is_suspect = |chunk: &[u8]| chunk.iter().fold(false, |found, &byte| found | (byte < b' ') | (byte == 0xef));
     let suspects = (0..).step_by(SCAN_CHUNK).zip(text.chunks(SCAN_CHUNK)).filter(|(_, chunk)| is_suspect(chunk));
-    suspects.flat_map(|(start, chunk)| (start..).zip(chunk)).find_map(odd)
+    suspects.flat_map(|(start, chunk)| (start..).zip(chunk)).find_map(invalid_char)
 }
 
 #[cfg(test)]
@@ -73,11 +75,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_may_have_any_character() {
+    fn key_may_contain_any_character() {
         let object = Object { key: Some("a\u{1}\r\n\t<\u{fffe}\u{ffff}\u{fffd}é".to_owned()), ..Object::default() };
         let output = ListObjectsV2Output { contents: Some(vec![object]), ..ListObjectsV2Output::default() };
-        let mut response = answer(&output, ListObjectsV2Output::default()).expect("nothing is refused");
-        let Written(document) = response.extensions.remove().expect("written");
+        let mut response = build_response(&output, ListObjectsV2Output::default()).expect("nothing is refused");
+        let ReplacementBody(document) = response.extensions.remove().expect("written");
         let document = str::from_utf8(&document).expect("text");
         assert!(document.starts_with("<?xml") && document.contains("<ListBucketResult"), "{document}");
         let key = "<Key>a&#x1;&#13;\n\t&lt;&#xfffe;&#xffff;\u{fffd}é</Key>";
@@ -85,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn a_character_is_escaped_at_every_position() {
+    fn character_is_escaped_at_every_position() {
         for length in 0..3 * SCAN_CHUNK {
             let plain = "x".repeat(length);
             let escaped = escape(format!("{plain}\u{ffff}{plain}\n\u{1}").into_bytes());
@@ -94,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_stay_as_they_are() {
+    fn valid_text_is_unchanged() {
         for plain in ["", "a b", "é\u{fffd}\u{10ffff}", "\t\r\n"] {
             assert!(is_plain(plain) && escape(plain.as_bytes().to_vec()) == plain.as_bytes(), "{plain:?}");
         }

@@ -1,7 +1,7 @@
-//! The names that policies have for what is done.
+//! The actions of the policy language, and those that each operation requires.
 
-/// What a policy may name. Some are of operations that are not served, which a policy may well speak of.
-const KNOWN: &[&str] = &[
+/// The actions that a policy may name, including some whose operations the gateway does not implement.
+const KNOWN_ACTIONS: &[&str] = &[
     "AbortMultipartUpload",
     "BypassGovernanceRetention",
     "CreateBucket",
@@ -77,9 +77,9 @@ const KNOWN: &[&str] = &[
     "RestoreObject",
 ];
 
-/// Whether a policy may name this, which has no wildcard, behind `s3:`. Case does not matter.
+/// Returns whether `name`, without wildcards or the `s3:` prefix, is a known action. Case does not matter.
 pub(super) fn is_known(name: &str) -> bool {
-    KNOWN.iter().any(|known| known.eq_ignore_ascii_case(name))
+    KNOWN_ACTIONS.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
 /// Returns whether a known action applies to objects rather than to their bucket. Case does not matter.
@@ -89,40 +89,40 @@ pub(super) fn is_on_objects(name: &str) -> bool {
     name.contains("object") && !name.contains("bucket") || others.contains(&name.as_str())
 }
 
-/// How a request is made, as far as it takes further rights.
+/// The properties of a request that require different or additional actions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Extras {
-    /// It names a version.
+pub(crate) struct ActionModifiers {
+    /// The request specifies a version.
     pub(crate) version: bool,
-    /// It brings tags along.
+    /// The request sets tags.
     pub(crate) tags: bool,
-    /// It brings an access control list along.
+    /// The request sets an ACL.
     pub(crate) acl: bool,
-    /// It sets a retention on the new object.
+    /// The request sets a retention on the new object.
     pub(crate) retention: bool,
-    /// It sets a legal hold on the new object.
+    /// The request sets a legal hold on the new object.
     pub(crate) legal_hold: bool,
-    /// It requests to bypass a retention in governance mode.
+    /// The request bypasses a retention in governance mode.
     pub(crate) bypass_governance: bool,
 }
 
-/// The rights that an operation takes, all of them. Operations that are named like their action come last.
-pub(crate) fn actions(operation: &str, extras: Extras) -> Vec<String> {
-    let mut named: Vec<&str> = match operation {
+/// Returns all actions that an operation requires. By default, this is the action with the operation's name.
+pub(crate) fn actions(operation: &str, modifiers: ActionModifiers) -> Vec<String> {
+    let mut required: Vec<&str> = match operation {
         "HeadBucket" | "ListObjects" | "ListObjectsV2" => vec!["ListBucket"],
         "ListObjectVersions" => vec!["ListBucketVersions"],
         "ListMultipartUploads" => vec!["ListBucketMultipartUploads"],
         "ListParts" => vec!["ListMultipartUploadParts"],
-        "GetObject" | "HeadObject" if extras.version => vec!["GetObjectVersion"],
+        "GetObject" | "HeadObject" if modifiers.version => vec!["GetObjectVersion"],
         "GetObject" | "HeadObject" | "SelectObjectContent" => vec!["GetObject"],
-        "GetObjectAttributes" if extras.version => vec!["GetObjectVersion", "GetObjectVersionAttributes"],
+        "GetObjectAttributes" if modifiers.version => vec!["GetObjectVersion", "GetObjectVersionAttributes"],
         "GetObjectAttributes" => vec!["GetObject", "GetObjectAttributes"],
-        "GetObjectAcl" if extras.version => vec!["GetObjectVersionAcl"],
-        "PutObjectAcl" if extras.version => vec!["PutObjectVersionAcl"],
-        "GetObjectTagging" if extras.version => vec!["GetObjectVersionTagging"],
-        "PutObjectTagging" if extras.version => vec!["PutObjectVersionTagging"],
-        "DeleteObjectTagging" if extras.version => vec!["DeleteObjectVersionTagging"],
-        "DeleteObject" if extras.version => vec!["DeleteObjectVersion"],
+        "GetObjectAcl" if modifiers.version => vec!["GetObjectVersionAcl"],
+        "PutObjectAcl" if modifiers.version => vec!["PutObjectVersionAcl"],
+        "GetObjectTagging" if modifiers.version => vec!["GetObjectVersionTagging"],
+        "PutObjectTagging" if modifiers.version => vec!["PutObjectVersionTagging"],
+        "DeleteObjectTagging" if modifiers.version => vec!["DeleteObjectVersionTagging"],
+        "DeleteObject" if modifiers.version => vec!["DeleteObjectVersion"],
         "PutObject"
         | "CopyObject"
         | "CreateMultipartUpload"
@@ -149,22 +149,22 @@ pub(crate) fn actions(operation: &str, extras: Extras) -> Vec<String> {
         "PutBucketNotificationConfiguration" => vec!["PutBucketNotification"],
         other => vec![other],
     };
-    if extras.tags && named.contains(&"PutObject") {
-        named.push("PutObjectTagging");
+    if modifiers.tags && required.contains(&"PutObject") {
+        required.push("PutObjectTagging");
     }
-    if extras.acl && named.contains(&"PutObject") {
-        named.push("PutObjectAcl");
+    if modifiers.acl && required.contains(&"PutObject") {
+        required.push("PutObjectAcl");
     }
-    if extras.retention && named.contains(&"PutObject") {
-        named.push("PutObjectRetention");
+    if modifiers.retention && required.contains(&"PutObject") {
+        required.push("PutObjectRetention");
     }
-    if extras.legal_hold && named.contains(&"PutObject") {
-        named.push("PutObjectLegalHold");
+    if modifiers.legal_hold && required.contains(&"PutObject") {
+        required.push("PutObjectLegalHold");
     }
-    if extras.bypass_governance && matches!(named[..], ["DeleteObjectVersion" | "PutObjectRetention"]) {
-        named.push("BypassGovernanceRetention");
+    if modifiers.bypass_governance && matches!(required[..], ["DeleteObjectVersion" | "PutObjectRetention"]) {
+        required.push("BypassGovernanceRetention");
     }
-    named.into_iter().map(|name| format!("s3:{name}")).collect()
+    required.into_iter().map(|name| format!("s3:{name}")).collect()
 }
 
 #[cfg(test)]
@@ -172,18 +172,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_operation_takes_the_rights_that_s3_names() {
-        let none = Extras::default();
-        for (operation, extras, expected) in [
+    fn operations_require_same_actions_as_s3() {
+        let none = ActionModifiers::default();
+        for (operation, modifiers, expected) in [
             ("ListObjectsV2", none, &["s3:ListBucket"][..]),
             ("HeadObject", none, &["s3:GetObject"]),
-            ("GetObject", Extras { version: true, ..none }, &["s3:GetObjectVersion"]),
-            ("PutObject", Extras { tags: true, ..none }, &["s3:PutObject", "s3:PutObjectTagging"]),
+            ("GetObject", ActionModifiers { version: true, ..none }, &["s3:GetObjectVersion"]),
+            ("PutObject", ActionModifiers { tags: true, ..none }, &["s3:PutObject", "s3:PutObjectTagging"]),
             ("CompleteMultipartUpload", none, &["s3:PutObject"]),
             ("DeleteBucketCors", none, &["s3:PutBucketCORS"]),
             ("GetBucketLocation", none, &["s3:GetBucketLocation"]),
         ] {
-            assert_eq!(actions(operation, extras), expected, "{operation}");
+            assert_eq!(actions(operation, modifiers), expected, "{operation}");
         }
         assert!(is_known("getobject") && !is_known("GetObjct"));
     }

@@ -1,18 +1,18 @@
-//! The conditions of a statement: all must hold, and for each any of its values.
+//! The conditions of a statement. All conditions must hold, and each holds if any of its values matches.
 
 use std::net::IpAddr;
 
 use ipnet::IpNet;
 use serde::Deserialize;
 
-use super::Requester;
-use super::facts::{Facts, Key, Kind, Value};
-use super::pattern::{Pattern, Syntax};
+use super::PolicyRequester;
+use super::facts::{ConditionKey, ConditionKeyType, ConditionValue, RequestFacts};
+use super::pattern::{PatternSyntax, WildcardPattern};
 use crate::auth::policy::facts::number;
-use crate::auth::policy::malformed::Malformed;
+use crate::auth::policy::malformed::PolicyError;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Compare {
+enum ComparisonOperator {
     Equal,
     Less,
     LessOrEqual,
@@ -20,117 +20,129 @@ enum Compare {
     GreaterOrEqual,
 }
 
-impl Compare {
-    fn holds(self, value: f64, wanted: f64) -> bool {
+impl ComparisonOperator {
+    fn holds(self, value: f64, operand: f64) -> bool {
         match self {
-            Self::Equal => value == wanted,
-            Self::Less => value < wanted,
-            Self::LessOrEqual => value <= wanted,
-            Self::Greater => value > wanted,
-            Self::GreaterOrEqual => value >= wanted,
+            Self::Equal => value == operand,
+            Self::Less => value < operand,
+            Self::LessOrEqual => value <= operand,
+            Self::Greater => value > operand,
+            Self::GreaterOrEqual => value >= operand,
         }
     }
 }
 
-/// What the value must be: one of these.
+/// The comparison of a condition, with the values of which one must match.
 #[derive(Debug, Clone, PartialEq)]
-enum Wanted {
-    /// Without wildcards.
-    Text(Vec<Pattern>),
+enum ValueMatcher {
+    /// Exact strings, without wildcards.
+    Text(Vec<WildcardPattern>),
     CaselessText(Vec<String>),
-    Like(Vec<Pattern>),
-    Arn(Vec<Pattern>),
-    Number(Compare, Vec<f64>),
-    /// In seconds since 1970.
-    Date(Compare, Vec<f64>),
+    Like(Vec<WildcardPattern>),
+    Arn(Vec<WildcardPattern>),
+    Number(ComparisonOperator, Vec<f64>),
+    /// Times in seconds since the Unix epoch.
+    Date(ComparisonOperator, Vec<f64>),
     Flag(Vec<bool>),
     Network(Vec<IpNet>),
     Missing(bool),
 }
 
-/// Which of several values must fit.
+/// The set operator of a condition, for keys with multiple values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Quantifier {
-    /// There is one value at most.
+    /// The key has at most one value.
     Single,
     Any,
-    /// Holds where there is none.
+    /// Every value must match. Also holds if the key has no value.
     All,
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Condition {
-    key: Key,
-    wanted: Wanted,
-    /// The value must be none of them, or may be missing.
+pub(super) struct PolicyCondition {
+    key: ConditionKey,
+    matcher: ValueMatcher,
+    /// Whether the operator is negated: the value must not match, and may be missing.
     negated: bool,
-    /// It holds where there is no value.
+    /// Whether the condition holds if the key has no value.
     if_exists: bool,
     quantifier: Quantifier,
 }
 
-impl Condition {
-    pub(super) fn parse(operator: &str, key: &str, values: &[Scalar], with_variables: bool) -> Result<Self, Malformed> {
+impl PolicyCondition {
+    pub(super) fn parse(
+        operator: &str,
+        key: &str,
+        values: &[Scalar],
+        with_variables: bool,
+    ) -> Result<Self, PolicyError> {
         let name = key;
-        let key = Key::parse(name).ok_or_else(|| Malformed::ConditionKey(name.to_ascii_lowercase()))?;
+        let key = ConditionKey::parse(name).ok_or_else(|| PolicyError::ConditionKey(name.to_ascii_lowercase()))?;
         if values.is_empty() {
-            return Err(Malformed::NoValue(name.to_owned()));
+            return Err(PolicyError::NoValue(name.to_owned()));
         }
-        let refused = || Malformed::Condition(operator.to_owned(), name.to_owned());
-        let (quantifier, plain) = match operator.split_once(':') {
+        let unsupported = || PolicyError::Condition(operator.to_owned(), name.to_owned());
+        let (quantifier, base_operator) = match operator.split_once(':') {
             None => (Quantifier::Single, operator),
-            Some(("ForAnyValue", plain)) => (Quantifier::Any, plain),
-            Some(("ForAllValues", plain)) => (Quantifier::All, plain),
-            Some(_) => return Err(refused()),
+            Some(("ForAnyValue", base_operator)) => (Quantifier::Any, base_operator),
+            Some(("ForAllValues", base_operator)) => (Quantifier::All, base_operator),
+            Some(_) => return Err(unsupported()),
         };
-        let (plain, if_exists) = match plain.strip_suffix("IfExists") {
-            Some(plain) => (plain, true),
-            None => (plain, false),
+        let (base_operator, if_exists) = match base_operator.strip_suffix("IfExists") {
+            Some(base_operator) => (base_operator, true),
+            None => (base_operator, false),
         };
-        let (wanted, negated) = wanted(plain, values, with_variables).ok_or_else(refused)?;
-        let fits = match (&wanted, key.kind()) {
-            (Wanted::Missing(_), _) => !if_exists && quantifier == Quantifier::Single,
-            // Of several values, it must be said how many count.
-            (_, Kind::Texts) if quantifier == Quantifier::Single => false,
-            (Wanted::Text(_) | Wanted::CaselessText(_) | Wanted::Like(_), Kind::Text | Kind::Texts | Kind::Arn) => true,
-            (Wanted::Arn(_), Kind::Arn) => true,
-            (Wanted::Number(..), Kind::Number) => true,
-            (Wanted::Date(..), Kind::Date) => true,
-            (Wanted::Flag(_), Kind::Flag) => true,
-            (Wanted::Network(_), Kind::Address) => true,
+        let (matcher, negated) = parse_matcher(base_operator, values, with_variables).ok_or_else(unsupported)?;
+        let is_compatible = match (&matcher, key.kind()) {
+            (ValueMatcher::Missing(_), _) => !if_exists && quantifier == Quantifier::Single,
+            // A key with multiple values requires a set operator.
+            (_, ConditionKeyType::Texts) if quantifier == Quantifier::Single => false,
+            (
+                ValueMatcher::Text(_) | ValueMatcher::CaselessText(_) | ValueMatcher::Like(_),
+                ConditionKeyType::Text | ConditionKeyType::Texts | ConditionKeyType::Arn,
+            ) => true,
+            (ValueMatcher::Arn(_), ConditionKeyType::Arn) => true,
+            (ValueMatcher::Number(..), ConditionKeyType::Number) => true,
+            (ValueMatcher::Date(..), ConditionKeyType::Date) => true,
+            (ValueMatcher::Flag(_), ConditionKeyType::Flag) => true,
+            (ValueMatcher::Network(_), ConditionKeyType::Address) => true,
             (_, _) => false,
         };
-        if fits { Ok(Self { key, wanted, negated, if_exists, quantifier }) } else { Err(refused()) }
+        if is_compatible { Ok(Self { key, matcher, negated, if_exists, quantifier }) } else { Err(unsupported()) }
     }
 
-    /// `unresolved` is what a negated comparison with a variable that has no value comes to.
-    pub(super) fn holds(&self, requester: Requester, facts: &Facts, unresolved: bool) -> bool {
+    /// Returns whether the condition holds for a request. `unresolved` is the result of a negated comparison with a
+    /// variable that has no value.
+    pub(super) fn holds(&self, requester: PolicyRequester, facts: &RequestFacts, unresolved: bool) -> bool {
         let values = facts.values(&self.key, requester);
-        if let Wanted::Missing(missing) = self.wanted {
+        if let ValueMatcher::Missing(missing) = self.matcher {
             return values.is_empty() == missing;
         }
-        let fits = |value: &Value| match self.wanted.has(value, &|key: &Key| facts.text(key, requester)) {
-            Some(has) => has != self.negated,
+        let satisfies = |value: &ConditionValue| match self
+            .matcher
+            .matches(value, &|key: &ConditionKey| facts.text(key, requester))
+        {
+            Some(is_match) => is_match != self.negated,
             None => self.negated && unresolved,
         };
         match self.quantifier {
-            Quantifier::All => values.iter().all(fits),
-            Quantifier::Any => values.iter().any(fits) || (values.is_empty() && self.if_exists),
+            Quantifier::All => values.iter().all(satisfies),
+            Quantifier::Any => values.iter().any(satisfies) || (values.is_empty() && self.if_exists),
             Quantifier::Single => match values.first() {
                 None => self.negated || self.if_exists,
-                Some(value) => fits(value),
+                Some(value) => satisfies(value),
             },
         }
     }
 
-    /// Whether it looks at the tags that an object has.
+    /// Returns whether the condition depends on the existing tags of the object.
     pub(super) fn needs_tags(&self) -> bool {
-        matches!(self.key, Key::ExistingTag(_))
+        matches!(self.key, ConditionKey::ExistingTag(_))
     }
 
-    /// Whether only few callers can fulfil it: from known addresses, or of known names.
+    /// Returns whether the condition restricts access to specific networks or users.
     pub(super) fn is_narrow(&self) -> bool {
-        /// Broader ranges are as good as everywhere, as S3 has it.
+        /// The shortest prefix that is not public, as in S3.
         const NARROW_V4: u8 = 8;
         const NARROW_V6: u8 = 32;
         let is_narrow = |network: &IpNet| match network {
@@ -138,104 +150,106 @@ impl Condition {
             IpNet::V6(network) => network.prefix_len() >= NARROW_V6,
         };
         let is_fixed = !self.negated && !self.if_exists && self.quantifier != Quantifier::All;
-        match &self.wanted {
-            Wanted::Network(networks) => is_fixed && networks.iter().all(is_narrow),
-            // One with a variable fits everybody.
-            Wanted::Text(texts) => {
-                let are_plain = texts.iter().all(|text| !text.head().1);
-                is_fixed && are_plain && matches!(self.key, Key::PrincipalArn | Key::UserId | Key::UserName)
+        match &self.matcher {
+            ValueMatcher::Network(networks) => is_fixed && networks.iter().all(is_narrow),
+            // A value with a variable can match any user.
+            ValueMatcher::Text(texts) => {
+                let are_plain = texts.iter().all(|text| !text.literal_prefix().1);
+                is_fixed
+                    && are_plain
+                    && matches!(self.key, ConditionKey::PrincipalArn | ConditionKey::UserId | ConditionKey::UserName)
             }
             _ => false,
         }
     }
 }
 
-impl Wanted {
-    /// None if that depends on a variable without a value.
-    fn has(&self, value: &Value, variable: &dyn Fn(&Key) -> Option<String>) -> Option<bool> {
+impl ValueMatcher {
+    /// Returns whether `value` matches, or `None` if that depends on a variable without a value.
+    fn matches(&self, value: &ConditionValue, variable: &dyn Fn(&ConditionKey) -> Option<String>) -> Option<bool> {
         Some(match (self, value) {
-            (Self::Text(patterns) | Self::Like(patterns) | Self::Arn(patterns), Value::Text(value)) => {
-                return Pattern::any_matches(patterns, value, variable);
+            (Self::Text(patterns) | Self::Like(patterns) | Self::Arn(patterns), ConditionValue::Text(value)) => {
+                return WildcardPattern::any_matches(patterns, value, variable);
             }
-            (Self::CaselessText(texts), Value::Text(value)) => {
+            (Self::CaselessText(texts), ConditionValue::Text(value)) => {
                 texts.iter().any(|text| text.to_lowercase() == value.to_lowercase())
             }
-            (Self::Number(compare, wanted) | Self::Date(compare, wanted), Value::Number(value)) => {
-                wanted.iter().any(|wanted| compare.holds(*value, *wanted))
+            (Self::Number(compare, operand) | Self::Date(compare, operand), ConditionValue::Number(value)) => {
+                operand.iter().any(|operand| compare.holds(*value, *operand))
             }
-            (Self::Flag(flags), Value::Flag(value)) => flags.contains(value),
-            (Self::Network(networks), Value::Address(address)) => {
+            (Self::Flag(flags), ConditionValue::Flag(value)) => flags.contains(value),
+            (Self::Network(networks), ConditionValue::Address(address)) => {
                 let address = address.to_canonical();
                 networks.iter().any(|network| network.contains(&address))
             }
-            // A number that is none, say.
+            // The value has the wrong type for this comparison.
             (_, _) => false,
         })
     }
 }
 
-/// What an operator with these values wants, and whether it wants the opposite. None if there is no such operator, or a
-/// value is not of its kind.
-fn wanted(operator: &str, values: &[Scalar], variables: bool) -> Option<(Wanted, bool)> {
+/// Returns the matcher for an operator and whether it is negated, or `None` if the operator is unknown or a value has
+/// the wrong type.
+fn parse_matcher(operator: &str, values: &[Scalar], variables: bool) -> Option<(ValueMatcher, bool)> {
     let texts = || values.iter().map(Scalar::text).collect::<Vec<_>>();
     let read = |wildcards| {
-        let pattern = |text: &String| Pattern::read(text, Syntax { wildcards, variables });
+        let pattern = |text: &String| WildcardPattern::read(text, PatternSyntax { wildcards, variables });
         texts().iter().map(pattern).collect::<Option<Vec<_>>>()
     };
     let patterns = || read(true);
     let caseless = || Some(texts()).filter(|texts| !variables || texts.iter().all(|text| !text.contains("${")));
     let number = |compare| {
         let numbers = texts().iter().map(|text| number(text)).collect::<Option<Vec<f64>>>();
-        numbers.map(|numbers| Wanted::Number(compare, numbers))
+        numbers.map(|numbers| ValueMatcher::Number(compare, numbers))
     };
     let date = |compare| {
         let dates = texts().iter().map(|text| date(text)).collect::<Option<Vec<f64>>>();
-        dates.map(|dates| Wanted::Date(compare, dates))
+        dates.map(|dates| ValueMatcher::Date(compare, dates))
     };
     let flags = || texts().iter().map(|text| flag(text)).collect::<Option<Vec<bool>>>();
-    let networks = || texts().iter().map(|text| network(text)).collect::<Option<Vec<_>>>().map(Wanted::Network);
-    let (wanted, negated) = match operator {
-        "StringEquals" => (read(false).map(Wanted::Text), false),
-        "StringNotEquals" => (read(false).map(Wanted::Text), true),
-        "StringEqualsIgnoreCase" => (caseless().map(Wanted::CaselessText), false),
-        "StringNotEqualsIgnoreCase" => (caseless().map(Wanted::CaselessText), true),
-        "StringLike" => (patterns().map(Wanted::Like), false),
-        "StringNotLike" => (patterns().map(Wanted::Like), true),
+    let networks = || texts().iter().map(|text| network(text)).collect::<Option<Vec<_>>>().map(ValueMatcher::Network);
+    let (matcher, negated) = match operator {
+        "StringEquals" => (read(false).map(ValueMatcher::Text), false),
+        "StringNotEquals" => (read(false).map(ValueMatcher::Text), true),
+        "StringEqualsIgnoreCase" => (caseless().map(ValueMatcher::CaselessText), false),
+        "StringNotEqualsIgnoreCase" => (caseless().map(ValueMatcher::CaselessText), true),
+        "StringLike" => (patterns().map(ValueMatcher::Like), false),
+        "StringNotLike" => (patterns().map(ValueMatcher::Like), true),
         // Both take wildcards, as Amazon has it.
-        "ArnEquals" | "ArnLike" => (patterns().map(Wanted::Arn), false),
-        "ArnNotEquals" | "ArnNotLike" => (patterns().map(Wanted::Arn), true),
-        "NumericEquals" => (number(Compare::Equal), false),
-        "NumericNotEquals" => (number(Compare::Equal), true),
-        "NumericLessThan" => (number(Compare::Less), false),
-        "NumericLessThanEquals" => (number(Compare::LessOrEqual), false),
-        "NumericGreaterThan" => (number(Compare::Greater), false),
-        "NumericGreaterThanEquals" => (number(Compare::GreaterOrEqual), false),
-        "DateEquals" => (date(Compare::Equal), false),
-        "DateNotEquals" => (date(Compare::Equal), true),
-        "DateLessThan" => (date(Compare::Less), false),
-        "DateLessThanEquals" => (date(Compare::LessOrEqual), false),
-        "DateGreaterThan" => (date(Compare::Greater), false),
-        "DateGreaterThanEquals" => (date(Compare::GreaterOrEqual), false),
-        "Bool" => (flags().map(Wanted::Flag), false),
+        "ArnEquals" | "ArnLike" => (patterns().map(ValueMatcher::Arn), false),
+        "ArnNotEquals" | "ArnNotLike" => (patterns().map(ValueMatcher::Arn), true),
+        "NumericEquals" => (number(ComparisonOperator::Equal), false),
+        "NumericNotEquals" => (number(ComparisonOperator::Equal), true),
+        "NumericLessThan" => (number(ComparisonOperator::Less), false),
+        "NumericLessThanEquals" => (number(ComparisonOperator::LessOrEqual), false),
+        "NumericGreaterThan" => (number(ComparisonOperator::Greater), false),
+        "NumericGreaterThanEquals" => (number(ComparisonOperator::GreaterOrEqual), false),
+        "DateEquals" => (date(ComparisonOperator::Equal), false),
+        "DateNotEquals" => (date(ComparisonOperator::Equal), true),
+        "DateLessThan" => (date(ComparisonOperator::Less), false),
+        "DateLessThanEquals" => (date(ComparisonOperator::LessOrEqual), false),
+        "DateGreaterThan" => (date(ComparisonOperator::Greater), false),
+        "DateGreaterThanEquals" => (date(ComparisonOperator::GreaterOrEqual), false),
+        "Bool" => (flags().map(ValueMatcher::Flag), false),
         "IpAddress" => (networks(), false),
         "NotIpAddress" => (networks(), true),
         "Null" => match flags()?.as_slice() {
-            [missing] => (Some(Wanted::Missing(*missing)), false),
+            [missing] => (Some(ValueMatcher::Missing(*missing)), false),
             _ => (None, false),
         },
         _ => (None, false),
     };
-    wanted.map(|wanted| (wanted, negated))
+    matcher.map(|matcher| (matcher, negated))
 }
 
-/// A date of ISO 8601, or the seconds since 1970.
+/// Parses an ISO 8601 date or a Unix time into seconds since the Unix epoch.
 fn date(text: &str) -> Option<f64> {
     if let Some(seconds) = number(text) {
         return Some(seconds);
     }
-    let whole = if text.contains('T') { text.to_owned() } else { format!("{text}T00:00:00Z") };
-    let at = s3s::dto::Timestamp::parse(s3s::dto::TimestampFormat::DateTime, &whole).ok()?;
-    Some(time::OffsetDateTime::from(at).unix_timestamp() as f64)
+    let date_time = if text.contains('T') { text.to_owned() } else { format!("{text}T00:00:00Z") };
+    let timestamp = s3s::dto::Timestamp::parse(s3s::dto::TimestampFormat::DateTime, &date_time).ok()?;
+    Some(time::OffsetDateTime::from(timestamp).unix_timestamp() as f64)
 }
 
 fn flag(text: &str) -> Option<bool> {
@@ -250,7 +264,7 @@ fn network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 
-/// A value of a condition: JSON's own kinds stand for their texts.
+/// A condition value in JSON. Booleans and numbers are equivalent to their string forms.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(untagged)]
 pub(crate) enum Scalar {

@@ -1,45 +1,45 @@
-//! What conditions can ask about, by the names that Amazon has for it.
+//! The condition keys of the policy language, and their values for a request.
 
 use std::net::IpAddr;
 
-use super::Requester;
+use super::PolicyRequester;
 
-/// What is known of a request.
+/// The properties of a request that conditions can test.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub(crate) struct Facts {
+pub(crate) struct RequestFacts {
     pub(crate) source: Option<IpAddr>,
-    /// The version of TLS, such as `1.3`; none for plain HTTP.
+    /// The TLS version, such as `1.3`, or `None` for plain HTTP.
     pub(crate) tls: Option<f64>,
-    /// Of the query and decoded, in any order.
+    /// The decoded query parameters, in any order.
     pub(crate) query: Vec<(String, String)>,
-    /// By lower-case names.
+    /// The headers, with lowercase names.
     pub(crate) headers: Vec<(String, String)>,
-    /// The name of the user who signed, if it has one.
+    /// The signer's user name, if any.
     pub(crate) user: Option<String>,
     pub(crate) signature: Option<Signature>,
     /// Whether a write creates an object, or only prepares one. `None` for other operations.
     pub(crate) creates_object: Option<bool>,
-    /// In seconds since 1970.
+    /// The current time in seconds since the Unix epoch.
     pub(crate) now: f64,
-    /// The tags that the object is to get.
+    /// The tags that the request sets.
     pub(crate) new_tags: Vec<(String, String)>,
-    /// The tags that the object has.
+    /// The existing tags of the object.
     pub(crate) tags: Vec<(String, String)>,
 }
 
-/// How a request is signed.
+/// The properties of a request's signature.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Signature {
-    /// `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
-    pub(crate) place: &'static str,
-    /// `AWS4-HMAC-SHA256` or `AWS`.
+    /// The authentication type: `REST-HEADER`, `REST-QUERY-STRING` or `POST`.
+    pub(crate) auth_type: &'static str,
+    /// The signature version: `AWS4-HMAC-SHA256` or `AWS`.
     pub(crate) version: &'static str,
-    /// In milliseconds; a URL of version 2 does not say when it was signed.
+    /// The age in milliseconds. `None` for version 2, which does not include the signing time.
     pub(crate) age: Option<f64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Key {
+pub(super) enum ConditionKey {
     SourceIp,
     SecureTransport,
     TlsVersion,
@@ -55,17 +55,17 @@ pub(super) enum Key {
     SignatureVersion,
     SignatureAge,
     ObjectCreationOperation,
-    /// By the lower-case name of the tag.
+    /// An existing tag of the object, by its lowercase name.
     ExistingTag(String),
     NewTag(String),
     NewTagKeys,
 }
 
-/// What a value is, and so which operators there are for it.
+/// The type of a condition key, which determines the valid operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ConditionKeyType {
     Text,
-    /// There may be several.
+    /// A list of strings.
     Texts,
     Arn,
     Number,
@@ -75,14 +75,14 @@ pub(super) enum Kind {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Value {
+pub(super) enum ConditionValue {
     Text(String),
     Number(f64),
     Flag(bool),
     Address(IpAddr),
 }
 
-/// Headers with a key of their own behind `s3:`.
+/// The headers that are available as condition keys with the prefix `s3:`.
 const HEADERS: [&str; 18] = [
     "if-match",
     "if-none-match",
@@ -104,8 +104,8 @@ const HEADERS: [&str; 18] = [
     "x-amz-website-redirect-location",
 ];
 
-impl Key {
-    /// Case does not matter.
+impl ConditionKey {
+    /// Parses the name of a condition key, ignoring case. Returns `None` if the key is not supported.
     pub(super) fn parse(name: &str) -> Option<Self> {
         let name = name.to_ascii_lowercase();
         match name.split_once('/') {
@@ -138,14 +138,14 @@ impl Key {
         })
     }
 
-    pub(super) fn kind(&self) -> Kind {
+    pub(super) fn kind(&self) -> ConditionKeyType {
         match self {
-            Self::SourceIp => Kind::Address,
-            Self::SecureTransport | Self::ObjectCreationOperation => Kind::Flag,
-            Self::TlsVersion | Self::MaxKeys | Self::SignatureAge => Kind::Number,
-            Self::CurrentTime | Self::EpochTime => Kind::Date,
-            Self::PrincipalArn => Kind::Arn,
-            Self::NewTagKeys => Kind::Texts,
+            Self::SourceIp => ConditionKeyType::Address,
+            Self::SecureTransport | Self::ObjectCreationOperation => ConditionKeyType::Flag,
+            Self::TlsVersion | Self::MaxKeys | Self::SignatureAge => ConditionKeyType::Number,
+            Self::CurrentTime | Self::EpochTime => ConditionKeyType::Date,
+            Self::PrincipalArn => ConditionKeyType::Arn,
+            Self::NewTagKeys => ConditionKeyType::Texts,
             Self::Query(_)
             | Self::Header(_)
             | Self::UserName
@@ -153,57 +153,64 @@ impl Key {
             | Self::AuthType
             | Self::SignatureVersion
             | Self::ExistingTag(_)
-            | Self::NewTag(_) => Kind::Text,
+            | Self::NewTag(_) => ConditionKeyType::Text,
         }
     }
 }
 
-impl Facts {
-    /// The text of a key that has one value.
-    pub(super) fn text(&self, key: &Key, requester: Requester) -> Option<String> {
+impl RequestFacts {
+    /// Returns the value of a single-valued key, or `None` if it is missing or not a string.
+    pub(super) fn text(&self, key: &ConditionKey, requester: PolicyRequester) -> Option<String> {
         match self.values(key, requester).pop() {
-            Some(Value::Text(text)) => Some(text),
+            Some(ConditionValue::Text(text)) => Some(text),
             Some(_) | None => None,
         }
     }
 
-    pub(super) fn values(&self, key: &Key, requester: Requester) -> Vec<Value> {
-        let text = |of: &[(String, String)], wanted: &str| {
-            of.iter().find(|(name, _)| name == wanted).map(|(_, value)| Value::Text(value.clone()))
+    pub(super) fn values(&self, key: &ConditionKey, requester: PolicyRequester) -> Vec<ConditionValue> {
+        let text = |pairs: &[(String, String)], target: &str| {
+            pairs.iter().find(|(name, _)| name == target).map(|(_, value)| ConditionValue::Text(value.clone()))
         };
-        let tag = |of: &[(String, String)], wanted: &str| {
-            of.iter().find(|(name, _)| name.to_lowercase() == wanted).map(|(_, value)| Value::Text(value.clone()))
+        let tag = |pairs: &[(String, String)], target: &str| {
+            pairs
+                .iter()
+                .find(|(name, _)| name.to_lowercase() == target)
+                .map(|(_, value)| ConditionValue::Text(value.clone()))
         };
         let uid = match requester {
-            Requester::Anonymous => None,
-            Requester::User(uid) => Some(uid),
+            PolicyRequester::Anonymous => None,
+            PolicyRequester::User(uid) => Some(uid),
         };
         let name = || uid.map(|uid| self.user.clone().unwrap_or_else(|| uid.to_string()));
         let signature = self.signature.as_ref();
         let value = match key {
-            Key::SourceIp => self.source.map(Value::Address),
-            Key::SecureTransport => Some(Value::Flag(self.tls.is_some())),
-            Key::TlsVersion => self.tls.map(Value::Number),
-            Key::Query(name) => text(&self.query, name),
-            Key::MaxKeys => {
-                let asked = self.query.iter().find(|(name, _)| name == "max-keys");
-                // What is no number is less, equal or greater than none.
-                asked.map(|(_, value)| Value::Number(number(value).unwrap_or(f64::NAN)))
+            ConditionKey::SourceIp => self.source.map(ConditionValue::Address),
+            ConditionKey::SecureTransport => Some(ConditionValue::Flag(self.tls.is_some())),
+            ConditionKey::TlsVersion => self.tls.map(ConditionValue::Number),
+            ConditionKey::Query(name) => text(&self.query, name),
+            ConditionKey::MaxKeys => {
+                let parameter = self.query.iter().find(|(name, _)| name == "max-keys");
+                // An invalid number becomes NaN, for which every comparison is false.
+                parameter.map(|(_, value)| ConditionValue::Number(number(value).unwrap_or(f64::NAN)))
             }
-            Key::Header(name) => text(&self.headers, name),
-            Key::UserName => name().map(Value::Text),
-            Key::UserId => uid.map(|uid| Value::Text(uid.to_string())),
-            Key::PrincipalArn => {
-                uid.zip(name()).map(|(uid, name)| Value::Text(format!("arn:aws:iam::{uid}:user/{name}")))
+            ConditionKey::Header(name) => text(&self.headers, name),
+            ConditionKey::UserName => name().map(ConditionValue::Text),
+            ConditionKey::UserId => uid.map(|uid| ConditionValue::Text(uid.to_string())),
+            ConditionKey::PrincipalArn => {
+                uid.zip(name()).map(|(uid, name)| ConditionValue::Text(format!("arn:aws:iam::{uid}:user/{name}")))
             }
-            Key::CurrentTime | Key::EpochTime => Some(Value::Number(self.now)),
-            Key::AuthType => signature.map(|signature| Value::Text(signature.place.to_owned())),
-            Key::SignatureVersion => signature.map(|signature| Value::Text(signature.version.to_owned())),
-            Key::SignatureAge => signature.and_then(|signature| signature.age).map(Value::Number),
-            Key::ObjectCreationOperation => self.creates_object.map(Value::Flag),
-            Key::ExistingTag(name) => tag(&self.tags, name),
-            Key::NewTag(name) => tag(&self.new_tags, name),
-            Key::NewTagKeys => return self.new_tags.iter().map(|(name, _)| Value::Text(name.clone())).collect(),
+            ConditionKey::CurrentTime | ConditionKey::EpochTime => Some(ConditionValue::Number(self.now)),
+            ConditionKey::AuthType => signature.map(|signature| ConditionValue::Text(signature.auth_type.to_owned())),
+            ConditionKey::SignatureVersion => {
+                signature.map(|signature| ConditionValue::Text(signature.version.to_owned()))
+            }
+            ConditionKey::SignatureAge => signature.and_then(|signature| signature.age).map(ConditionValue::Number),
+            ConditionKey::ObjectCreationOperation => self.creates_object.map(ConditionValue::Flag),
+            ConditionKey::ExistingTag(name) => tag(&self.tags, name),
+            ConditionKey::NewTag(name) => tag(&self.new_tags, name),
+            ConditionKey::NewTagKeys => {
+                return self.new_tags.iter().map(|(name, _)| ConditionValue::Text(name.clone())).collect();
+            }
         };
         value.into_iter().collect()
     }

@@ -1,15 +1,15 @@
 //! The reasons for which a policy is refused.
 
-/// Of a policy's text, as for S3.
-pub(crate) const MAX_POLICY: usize = 20 << 10;
+/// The maximum size of a policy in bytes, as in S3.
+pub(crate) const MAX_POLICY_SIZE: usize = 20 << 10;
 
-/// Everything that a bucket of a name is.
+/// The syntax of a resource ARN, for error messages.
 pub(crate) const ARN: &str = "arn:<partition>:s3:::<bucket>[/<key>]";
 
-/// Why a text is no policy.
+/// The reason why a policy is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Malformed {
-    #[error("the policy is longer than {MAX_POLICY} bytes")]
+pub(crate) enum PolicyError {
+    #[error("the policy is longer than {MAX_POLICY_SIZE} bytes")]
     TooLong,
     #[error("the policy cannot be parsed: {0}")]
     Json(String),

@@ -1,132 +1,141 @@
-//! Texts to compare with: `*` stands for any characters or none, `?` for one, and a variable for a value of the request.
+//! Wildcard patterns: `*` matches any sequence of characters, `?` one character, and a variable a value of the request.
 
 use std::borrow::Cow;
 
-use super::facts::{Key, Kind};
+use super::facts::{ConditionKey, ConditionKeyType};
 
-/// The longest name of a resource has some 1100 bytes.
-const MAX_PATTERN: usize = 2048;
-
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Pattern(Vec<Token>);
+/// The maximum length of a pattern in bytes. The longest resource name has about 1100.
+const MAX_PATTERN_LEN: usize = 2048;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Token {
-    Letter(char),
+pub(crate) struct WildcardPattern(Vec<PatternToken>);
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum PatternToken {
+    Literal(char),
     One,
     Any,
-    Variable(Key),
+    Variable(ConditionKey),
 }
 
-/// What has a meaning in a text besides its letters.
+/// The special syntax that is enabled in a pattern.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Syntax {
+pub(super) struct PatternSyntax {
     pub(super) wildcards: bool,
-    /// `${aws:username}`
+    /// Whether variables such as `${aws:username}` are expanded.
     pub(super) variables: bool,
 }
 
-impl Syntax {
-    fn token(self, letter: char) -> Token {
-        match letter {
-            '*' if self.wildcards => Token::Any,
-            '?' if self.wildcards => Token::One,
-            letter => Token::Letter(letter),
+impl PatternSyntax {
+    fn token(self, character: char) -> PatternToken {
+        match character {
+            '*' if self.wildcards => PatternToken::Any,
+            '?' if self.wildcards => PatternToken::One,
+            character => PatternToken::Literal(character),
         }
     }
 }
 
-impl Pattern {
-    /// None if it is too long to be meant, or has a variable that is not known.
-    pub(super) fn read(text: &str, syntax: Syntax) -> Option<Self> {
-        if text.len() > MAX_PATTERN {
+impl WildcardPattern {
+    /// Parses a pattern. Returns `None` if it is too long or has an unknown variable.
+    pub(super) fn read(text: &str, syntax: PatternSyntax) -> Option<Self> {
+        if text.len() > MAX_PATTERN_LEN {
             return None;
         }
         let mut tokens = Vec::new();
-        let mut left = text;
-        while let Some((before, variable)) = left.split_once("${").filter(|_| syntax.variables) {
+        let mut remaining = text;
+        while let Some((before, variable)) = remaining.split_once("${").filter(|_| syntax.variables) {
             let (name, rest) = variable.split_once('}')?;
-            tokens.extend(before.chars().map(|letter| syntax.token(letter)));
+            tokens.extend(before.chars().map(|character| syntax.token(character)));
             tokens.push(match name {
-                "*" | "?" | "$" => Token::Letter(name.chars().next()?),
-                name => Token::Variable(Key::parse(name).filter(|key| matches!(key.kind(), Kind::Text | Kind::Arn))?),
+                "*" | "?" | "$" => PatternToken::Literal(name.chars().next()?),
+                name => PatternToken::Variable(
+                    ConditionKey::parse(name)
+                        .filter(|key| matches!(key.kind(), ConditionKeyType::Text | ConditionKeyType::Arn))?,
+                ),
             });
-            left = rest;
+            remaining = rest;
         }
-        tokens.extend(left.chars().map(|letter| syntax.token(letter)));
+        tokens.extend(remaining.chars().map(|character| syntax.token(character)));
         Some(Self(tokens))
     }
 
-    /// With wildcards, and of any case.
+    /// Parses a pattern with wildcards after converting it to lowercase.
     pub(super) fn caseless(text: &str) -> Option<Self> {
-        Self::read(&text.to_ascii_lowercase(), Syntax { wildcards: true, variables: false })
+        Self::read(&text.to_ascii_lowercase(), PatternSyntax { wildcards: true, variables: false })
     }
 
-    /// The pattern with the values of its variables; none if one has no value. What a value holds has no meaning of its own.
-    pub(super) fn resolve(&self, value: impl Fn(&Key) -> Option<String>) -> Option<Cow<'_, Self>> {
-        if !self.0.iter().any(|token| matches!(token, Token::Variable(_))) {
+    /// Replaces each variable with its value, taken literally. Returns `None` if a variable has no value.
+    pub(super) fn resolve(&self, value: impl Fn(&ConditionKey) -> Option<String>) -> Option<Cow<'_, Self>> {
+        if !self.0.iter().any(|token| matches!(token, PatternToken::Variable(_))) {
             return Some(Cow::Borrowed(self));
         }
         let mut tokens = Vec::with_capacity(self.0.len());
         for token in &self.0 {
             match token {
-                Token::Variable(key) => tokens.extend(value(key)?.chars().map(Token::Letter)),
-                Token::Letter(_) | Token::One | Token::Any => tokens.push(token.clone()),
+                PatternToken::Variable(key) => tokens.extend(value(key)?.chars().map(PatternToken::Literal)),
+                PatternToken::Literal(_) | PatternToken::One | PatternToken::Any => tokens.push(token.clone()),
             }
         }
         Some(Cow::Owned(Self(tokens)))
     }
 
-    /// Whether the whole of `text` fits. The last `*` takes one character more whenever what follows it does not fit, which
-    /// finds a fit if there is one: what an earlier `*` takes does not matter any more then.
+    /// Returns whether all of `text` matches.
+    ///
+    /// On a mismatch, the most recent `*` consumes one more character. Backtracking to an earlier `*` is never
+    /// necessary, because the later one can consume the same characters.
     pub(crate) fn matches(&self, text: &str) -> bool {
         let text: Vec<char> = text.chars().collect();
-        let mut at = 0;
-        let mut read = 0;
+        let mut token_index = 0;
+        let mut text_index = 0;
         let mut star: Option<(usize, usize)> = None;
-        while read < text.len() {
-            match self.0.get(at) {
-                Some(Token::Any) => {
-                    star = Some((at, read));
-                    at += 1;
+        while text_index < text.len() {
+            match self.0.get(token_index) {
+                Some(PatternToken::Any) => {
+                    star = Some((token_index, text_index));
+                    token_index += 1;
                 }
-                Some(token) if *token == Token::One || *token == Token::Letter(text[read]) => {
-                    at += 1;
-                    read += 1;
+                Some(token) if *token == PatternToken::One || *token == PatternToken::Literal(text[text_index]) => {
+                    token_index += 1;
+                    text_index += 1;
                 }
                 Some(_) | None => {
-                    let Some((star_at, taken)) = star else { return false };
-                    star = Some((star_at, taken + 1));
-                    at = star_at + 1;
-                    read = taken + 1;
+                    let Some((star_index, consumed)) = star else { return false };
+                    star = Some((star_index, consumed + 1));
+                    token_index = star_index + 1;
+                    text_index = consumed + 1;
                 }
             }
         }
-        self.0[at..].iter().all(|token| *token == Token::Any)
+        self.0[token_index..].iter().all(|token| *token == PatternToken::Any)
     }
 
-    /// Whether the text fits one of several; none if that depends on a variable without a value.
-    pub(super) fn any_matches(patterns: &[Self], text: &str, value: &dyn Fn(&Key) -> Option<String>) -> Option<bool> {
-        let mut known = true;
+    /// Returns whether any pattern matches `text`, or `None` if that depends on a variable without a value.
+    pub(super) fn any_matches(
+        patterns: &[Self],
+        text: &str,
+        value: &dyn Fn(&ConditionKey) -> Option<String>,
+    ) -> Option<bool> {
+        let mut all_resolved = true;
         for pattern in patterns {
             match pattern.resolve(value) {
                 Some(pattern) if pattern.matches(text) => return Some(true),
                 Some(_) => {}
-                None => known = false,
+                None => all_resolved = false,
             }
         }
-        known.then_some(false)
+        all_resolved.then_some(false)
     }
 
-    /// What is in front of the first wildcard or variable, and whether there is one.
-    pub(super) fn head(&self) -> (String, bool) {
-        let letter = |token: &Token| match token {
-            Token::Letter(letter) => Some(*letter),
-            Token::One | Token::Any | Token::Variable(_) => None,
+    /// Returns the literal prefix of the pattern, and whether a wildcard or a variable follows it.
+    pub(super) fn literal_prefix(&self) -> (String, bool) {
+        let character = |token: &PatternToken| match token {
+            PatternToken::Literal(character) => Some(*character),
+            PatternToken::One | PatternToken::Any | PatternToken::Variable(_) => None,
         };
-        let head: String = self.0.iter().map_while(letter).collect();
-        let is_whole = head.chars().count() == self.0.len();
-        (head, !is_whole)
+        let head: String = self.0.iter().map_while(character).collect();
+        let is_literal = head.chars().count() == self.0.len();
+        (head, !is_literal)
     }
 }
 
@@ -136,41 +145,41 @@ mod tests {
 
     use super::*;
 
-    const WILD: Syntax = Syntax { wildcards: true, variables: false };
+    const WILDCARDS: PatternSyntax = PatternSyntax { wildcards: true, variables: false };
 
-    /// Slow and obvious.
-    fn fits(pattern: &[char], text: &[char]) -> bool {
+    /// Matches by exhaustive recursion, as a reference for the tests.
+    fn reference_matches(pattern: &[char], text: &[char]) -> bool {
         match pattern.split_first() {
             None => text.is_empty(),
-            Some(('*', rest)) => (0..=text.len()).any(|taken| fits(rest, &text[taken..])),
-            Some((letter, rest)) => {
-                text.split_first().is_some_and(|(first, left)| (*letter == '?' || letter == first) && fits(rest, left))
-            }
+            Some(('*', rest)) => (0..=text.len()).any(|taken| reference_matches(rest, &text[taken..])),
+            Some((character, rest)) => text.split_first().is_some_and(|(first, remaining)| {
+                (*character == '?' || character == first) && reference_matches(rest, remaining)
+            }),
         }
     }
 
     proptest! {
         #[test]
-        fn a_pattern_fits_what_its_definition_says(pattern in "[ab*?é]{0,8}", text in "[abé]{0,10}") {
-            let fast = Pattern::read(&pattern, WILD).expect("short").matches(&text);
+        fn matching_agrees_with_reference(pattern in "[ab*?é]{0,8}", text in "[abé]{0,10}") {
+            let fast = WildcardPattern::read(&pattern, WILDCARDS).expect("short").matches(&text);
             let (pattern, text): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
-            prop_assert_eq!(fast, fits(&pattern, &text));
+            prop_assert_eq!(fast, reference_matches(&pattern, &text));
         }
     }
 
     #[test]
-    fn patterns_have_a_limit_and_a_head() {
-        let pattern = |text: &str| Pattern::read(text, WILD);
-        assert_eq!(pattern(&"*".repeat(MAX_PATTERN + 1)), None);
-        assert_eq!(pattern("b/a*c").expect("short").head(), ("b/a".to_owned(), true));
-        assert_eq!(pattern("b").expect("short").head(), ("b".to_owned(), false));
+    fn pattern_has_length_limit_and_literal_prefix() {
+        let pattern = |text: &str| WildcardPattern::read(text, WILDCARDS);
+        assert_eq!(pattern(&"*".repeat(MAX_PATTERN_LEN + 1)), None);
+        assert_eq!(pattern("b/a*c").expect("short").literal_prefix(), ("b/a".to_owned(), true));
+        assert_eq!(pattern("b").expect("short").literal_prefix(), ("b".to_owned(), false));
     }
 
     #[test]
-    fn a_variable_is_its_value_and_no_pattern() {
-        let read = |text: &str| Pattern::read(text, Syntax { wildcards: true, variables: true });
+    fn variable_values_match_literally() {
+        let read = |text: &str| WildcardPattern::read(text, PatternSyntax { wildcards: true, variables: true });
         let pattern = read("home/${aws:username}/*${$}${*}").expect("known");
-        assert_eq!(pattern.head(), ("home/".to_owned(), true));
+        assert_eq!(pattern.literal_prefix(), ("home/".to_owned(), true));
         let matches = |name: Option<&str>, text: &str| {
             pattern.resolve(|_| name.map(str::to_owned)).map(|resolved| resolved.matches(text))
         };
@@ -180,6 +189,9 @@ mod tests {
         for unknown in ["${aws:PrincipalOrgID}", "${aws:SourceIp}", "${aws:username", "${}"] {
             assert_eq!(read(unknown), None, "{unknown}");
         }
-        assert!(Pattern::read("${x}", WILD).expect("plain").matches("${x}"), "without variables it is a text");
+        assert!(
+            WildcardPattern::read("${x}", WILDCARDS).expect("plain").matches("${x}"),
+            "without variables it is a text"
+        );
     }
 }

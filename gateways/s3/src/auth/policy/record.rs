@@ -1,29 +1,29 @@
-//! A policy as it is kept with its bucket: the text as it came, and whom its names meant then (invariant 3).
+//! The stored form of a policy: its original text, and the uids of its user names when it was set (invariant 3).
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use minicbor::{Decode, Encode};
 
-use super::{Malformed, Policy};
+use super::{Policy, PolicyError};
 
 const VERSION: u8 = 1;
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub(crate) struct Record {
+pub(crate) struct PolicyRecord {
     #[n(0)]
     pub(crate) text: String,
     #[n(1)]
     users: BTreeMap<String, u32>,
 }
 
-impl Record {
-    /// Reads the policy of a bucket for the first time. `user` finds users by their names.
-    pub(crate) fn make(
+impl PolicyRecord {
+    /// Validates a new policy, and records the uids to which `user` resolves its user names.
+    pub(crate) fn create(
         text: String,
         bucket: &str,
         user: impl Fn(&str) -> Option<u32>,
-    ) -> Result<(Self, Policy), Malformed> {
+    ) -> Result<(Self, Policy), PolicyError> {
         let users = RefCell::new(BTreeMap::new());
         let policy = Policy::parse(&text, bucket, |name| {
             let uid = user(name)?;
@@ -34,7 +34,7 @@ impl Record {
         Ok((Self { text, users: users.into_inner() }, policy))
     }
 
-    pub(crate) fn policy(&self, bucket: &str) -> Result<Policy, Malformed> {
+    pub(crate) fn policy(&self, bucket: &str) -> Result<Policy, PolicyError> {
         Policy::parse(&self.text, bucket, |name| self.users.get(name).copied())
     }
 
@@ -44,7 +44,7 @@ impl Record {
         bytes
     }
 
-    /// None if it does not read, or is of a later version.
+    /// Decodes a stored record. Returns `None` if it is corrupt or has a newer version.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         match bytes.split_first() {
             Some((&VERSION, body)) => minicbor::decode(body).ok(),
@@ -56,7 +56,7 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::policy::{Decision, Facts, Requester};
+    use crate::auth::policy::{PolicyDecision, PolicyRequester, RequestFacts};
 
     #[test]
     fn new_denial_must_fit_a_resource() {
@@ -71,23 +71,27 @@ mod tests {
             let text = format!(
                 r#"{{"Statement":{{"Effect":"Deny","Principal":"*","Action":"s3:{action}","Resource":"arn:aws:s3:::b{resource}"}}}}"#
             );
-            assert_eq!(Record::make(text.clone(), "b", |_| None).is_ok(), is_accepted, "{text}");
-            assert!(Record { text, users: BTreeMap::new() }.policy("b").is_ok(), "a stored one stays valid");
+            assert_eq!(PolicyRecord::create(text.clone(), "b", |_| None).is_ok(), is_accepted, "{text}");
+            assert!(PolicyRecord { text, users: BTreeMap::new() }.policy("b").is_ok(), "a stored one stays valid");
         }
     }
 
     #[test]
-    fn a_name_means_whom_it_meant_when_the_policy_was_put() {
+    fn user_names_are_resolved_once() {
         let text = r#"{"Statement":{"Effect":"Deny","Principal":{"AWS":"arn:aws:iam:::user/ann"},"Action":"*","Resource":"*"}}"#;
-        let (record, _) = Record::make(text.to_owned(), "photos", |name| (name == "ann").then_some(7)).expect("legal");
+        let (record, _) =
+            PolicyRecord::create(text.to_owned(), "photos", |name| (name == "ann").then_some(7)).expect("legal");
         let bytes = record.encode();
         assert_eq!(hex::encode(&bytes[bytes.len() - 6..]), "a163616e6e07");
-        let back = Record::decode(&bytes).expect("its own bytes");
-        assert_eq!(back, record);
-        let policy = back.policy("photos").expect("nobody is looked up again");
+        let decoded = PolicyRecord::decode(&bytes).expect("its own bytes");
+        assert_eq!(decoded, record);
+        let policy = decoded.policy("photos").expect("nobody is looked up again");
         let actions = ["s3:GetObject".to_owned()];
-        let decision = policy.decide(Requester::User(7), &actions, "photos/a", &Facts::default());
-        assert_eq!(decision, Decision::Denied);
-        assert_eq!([Record::decode(b""), Record::decode(b"\x02"), Record::decode(b"\x01rubbish")], [None, None, None]);
+        let decision = policy.decide(PolicyRequester::User(7), &actions, "photos/a", &RequestFacts::default());
+        assert_eq!(decision, PolicyDecision::Denied);
+        assert_eq!(
+            [PolicyRecord::decode(b""), PolicyRecord::decode(b"\x02"), PolicyRecord::decode(b"\x01rubbish")],
+            [None, None, None]
+        );
     }
 }

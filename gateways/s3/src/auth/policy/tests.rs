@@ -1,41 +1,41 @@
 use proptest::prelude::*;
 
-use super::action::Extras;
+use super::action::ActionModifiers;
 use super::*;
 
 const BUCKET: &str = "photos";
-const ANN: Requester = Requester::User(1001);
-const BOB: Requester = Requester::User(1002);
+const ANN: PolicyRequester = PolicyRequester::User(1001);
+const BOB: PolicyRequester = PolicyRequester::User(1002);
 
-fn parse(text: &str) -> Result<Policy, Malformed> {
+fn parse(text: &str) -> Result<Policy, PolicyError> {
     Policy::parse(text, BUCKET, |name| (name == "ann").then_some(1001))
 }
 
-/// A policy of one statement, whose fields beside the usual ones are given.
-fn one(effect: &str, principal: &str, action: &str, resource: &str, condition: &str) -> String {
+/// Returns the JSON text of a policy with one statement.
+fn policy_text(effect: &str, principal: &str, action: &str, resource: &str, condition: &str) -> String {
     format!(
         r#"{{"Version": "2012-10-17", "Statement": [{{"Sid": "s", "Effect": "{effect}", "Principal": {principal},
         "Action": {action}, "Resource": {resource}, "Condition": {condition}}}]}}"#
     )
 }
 
-fn facts() -> Facts {
-    Facts { source: Some("192.0.2.7".parse().expect("an address")), tls: Some(1.3), ..Facts::default() }
+fn facts() -> RequestFacts {
+    RequestFacts { source: Some("192.0.2.7".parse().expect("an address")), tls: Some(1.3), ..RequestFacts::default() }
 }
 
-fn decide(policy: &str, requester: Requester, action: &str, resource: &str) -> Decision {
+fn decide(policy: &str, requester: PolicyRequester, action: &str, resource: &str) -> PolicyDecision {
     parse(policy).expect("understood").decide(requester, &[action.to_owned()], resource, &facts())
 }
 
 #[test]
-fn a_statement_is_about_its_principals_actions_and_resources() {
-    use Decision::{Allowed, Unsaid};
+fn statement_matches_principal_action_and_resource() {
+    use PolicyDecision::{Allowed, NoMatch};
     let all = r#""arn:aws:s3:::photos/*""#;
-    for (principal, action, resource, requester, asked, on, decision) in [
-        (r#""*""#, r#""s3:GetObject""#, all, Requester::Anonymous, "s3:GetObject", "photos/a/b", Allowed),
-        (r#"{"AWS": "*"}"#, r#""s3:*""#, all, Requester::Anonymous, "s3:PutObject", "photos/a", Allowed),
-        (r#""*""#, r#""s3:GetObject""#, all, ANN, "s3:PutObject", "photos/a", Unsaid),
-        (r#""*""#, r#""s3:GetObject""#, all, ANN, "s3:GetObject", "photos", Unsaid),
+    for (principal, action, resource, requester, requested, target, decision) in [
+        (r#""*""#, r#""s3:GetObject""#, all, PolicyRequester::Anonymous, "s3:GetObject", "photos/a/b", Allowed),
+        (r#"{"AWS": "*"}"#, r#""s3:*""#, all, PolicyRequester::Anonymous, "s3:PutObject", "photos/a", Allowed),
+        (r#""*""#, r#""s3:GetObject""#, all, ANN, "s3:PutObject", "photos/a", NoMatch),
+        (r#""*""#, r#""s3:GetObject""#, all, ANN, "s3:GetObject", "photos", NoMatch),
         (r#""*""#, r#""S3:getobj*""#, all, ANN, "s3:GetObjectTagging", "photos/a", Allowed),
         (r#""*""#, r#""*""#, r#""*""#, ANN, "s3:ListBucket", "photos", Allowed),
         (
@@ -54,7 +54,7 @@ fn a_statement_is_about_its_principals_actions_and_resources() {
             ANN,
             "s3:GetObject",
             "photos/a/12.jpg",
-            Unsaid,
+            NoMatch,
         ),
         (
             r#""*""#,
@@ -66,57 +66,61 @@ fn a_statement_is_about_its_principals_actions_and_resources() {
             Allowed,
         ),
         (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, ANN, "s3:GetObject", "photos/a", Allowed),
-        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", Unsaid),
-        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, Requester::Anonymous, "s3:GetObject", "photos/a", Unsaid),
+        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", NoMatch),
+        (r#"{"AWS": "1001"}"#, r#""s3:*""#, all, PolicyRequester::Anonymous, "s3:GetObject", "photos/a", NoMatch),
         (r#"{"AWS": ["arn:aws:iam:::user/ann"]}"#, r#""s3:*""#, all, ANN, "s3:GetObject", "photos/a", Allowed),
         (r#"{"AWS": "arn:aws:iam::1002:root"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", Allowed),
         (r#"{"AWS": "arn:aws:iam::1002:user/staff/1002"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", Allowed),
         (r#"{"CanonicalUser": "1002"}"#, r#""s3:*""#, all, BOB, "s3:GetObject", "photos/a", Allowed),
     ] {
-        let policy = one("Allow", principal, action, resource, "{}");
-        assert_eq!(decide(&policy, requester, asked, on), decision, "{policy} {requester:?} {asked} {on}");
+        let policy = policy_text("Allow", principal, action, resource, "{}");
+        assert_eq!(
+            decide(&policy, requester, requested, target),
+            decision,
+            "{policy} {requester:?} {requested} {target}"
+        );
     }
 }
 
 #[test]
-fn a_deny_goes_before_every_allow() {
+fn deny_overrides_allow() {
     let policy = r#"{"Statement": [
         {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"]},
         {"Effect": "Deny", "NotPrincipal": {"AWS": "1001"}, "NotAction": "s3:GetObject", "NotResource": "arn:aws:s3:::photos/open/*"}]}"#;
     for (requester, action, resource, decision) in [
-        (ANN, "s3:PutObject", "photos/a", Decision::Allowed),
-        (BOB, "s3:PutObject", "photos/a", Decision::Denied),
-        (Requester::Anonymous, "s3:PutObject", "photos/a", Decision::Denied),
-        (BOB, "s3:GetObject", "photos/a", Decision::Allowed),
-        (BOB, "s3:PutObject", "photos/open/a", Decision::Allowed),
+        (ANN, "s3:PutObject", "photos/a", PolicyDecision::Allowed),
+        (BOB, "s3:PutObject", "photos/a", PolicyDecision::Denied),
+        (PolicyRequester::Anonymous, "s3:PutObject", "photos/a", PolicyDecision::Denied),
+        (BOB, "s3:GetObject", "photos/a", PolicyDecision::Allowed),
+        (BOB, "s3:PutObject", "photos/open/a", PolicyDecision::Allowed),
     ] {
         assert_eq!(decide(policy, requester, action, resource), decision, "{requester:?} {action} {resource}");
     }
-    let both = actions("PutObject", Extras { tags: true, ..Extras::default() });
-    let allow =
-        parse(&one("Allow", r#""*""#, r#""s3:PutObject""#, r#""arn:aws:s3:::photos/*""#, "{}")).expect("understood");
-    assert_eq!(allow.decide(ANN, &both, "photos/a", &facts()), Decision::Unsaid, "all rights are needed");
+    let both = actions("PutObject", ActionModifiers { tags: true, ..ActionModifiers::default() });
+    let allow = parse(&policy_text("Allow", r#""*""#, r#""s3:PutObject""#, r#""arn:aws:s3:::photos/*""#, "{}"))
+        .expect("understood");
+    assert_eq!(allow.decide(ANN, &both, "photos/a", &facts()), PolicyDecision::NoMatch, "all rights are needed");
 }
 
 #[test]
-fn a_version_takes_a_right_of_its_own_and_no_way_round_a_deny() {
-    let read = actions("GetObject", Extras { version: true, ..Extras::default() });
+fn version_needs_own_grant_and_inherits_denial() {
+    let read = actions("GetObject", ActionModifiers { version: true, ..ActionModifiers::default() });
     for (effect, action, decision) in [
-        ("Allow", "s3:GetObjectVersion", Decision::Allowed),
-        ("Allow", "s3:GetObject", Decision::Unsaid),
-        ("Deny", "s3:GetObjectVersion", Decision::Denied),
-        ("Deny", "s3:GetObject", Decision::Denied),
-        ("Deny", "s3:GetObjectTagging", Decision::Unsaid),
+        ("Allow", "s3:GetObjectVersion", PolicyDecision::Allowed),
+        ("Allow", "s3:GetObject", PolicyDecision::NoMatch),
+        ("Deny", "s3:GetObjectVersion", PolicyDecision::Denied),
+        ("Deny", "s3:GetObject", PolicyDecision::Denied),
+        ("Deny", "s3:GetObjectTagging", PolicyDecision::NoMatch),
     ] {
-        let policy = one(effect, r#""*""#, &format!("{action:?}"), r#""arn:aws:s3:::photos/*""#, "{}");
-        let decided = parse(&policy).expect("understood").decide(ANN, &read, "photos/a", &facts());
-        assert_eq!(decided, decision, "{effect} {action}");
+        let policy = policy_text(effect, r#""*""#, &format!("{action:?}"), r#""arn:aws:s3:::photos/*""#, "{}");
+        let actual = parse(&policy).expect("understood").decide(ANN, &read, "photos/a", &facts());
+        assert_eq!(actual, decision, "{effect} {action}");
     }
 }
 
 #[test]
-fn conditions_hold_as_their_operators_say() {
-    let facts = Facts {
+fn condition_operators_evaluate_correctly() {
+    let facts = RequestFacts {
         creates_object: None,
         source: Some("::ffff:192.0.2.7".parse().expect("an address")),
         query: vec![("prefix".to_owned(), "home/ann/".to_owned()), ("max-keys".to_owned(), "10".to_owned())],
@@ -125,7 +129,7 @@ fn conditions_hold_as_their_operators_say() {
             ("x-amz-copy-source".to_owned(), "photos/public/a".to_owned()),
         ],
         user: Some("ann".to_owned()),
-        signature: Some(Signature { place: "REST-HEADER", version: "AWS4-HMAC-SHA256", age: Some(1500.0) }),
+        signature: Some(Signature { auth_type: "REST-HEADER", version: "AWS4-HMAC-SHA256", age: Some(1500.0) }),
         // 2026-01-01T00:00:00Z
         now: 1_767_225_600.0,
         new_tags: vec![("Team".to_owned(), "data".to_owned()), ("cost".to_owned(), "1".to_owned())],
@@ -180,37 +184,37 @@ fn conditions_hold_as_their_operators_say() {
         (r#"{"ForAnyValue:StringEquals": {"s3:RequestObjectTagKeys": "Team"}}"#, true),
         (r#"{"ForAnyValue:StringLike": {"s3:RequestObjectTagKeys": "x*"}}"#, false),
     ] {
-        let policy = parse(&one("Allow", r#""*""#, r#""s3:*""#, r#""arn:aws:s3:::photos""#, condition));
+        let policy = parse(&policy_text("Allow", r#""*""#, r#""s3:*""#, r#""arn:aws:s3:::photos""#, condition));
         let decision = policy.expect("understood").decide(ANN, &["s3:ListBucket".to_owned()], BUCKET, &facts);
-        assert_eq!(decision == Decision::Allowed, holds, "{condition}");
+        assert_eq!(decision == PolicyDecision::Allowed, holds, "{condition}");
     }
 }
 
-/// A home for each user, and an anonymous request that has no name.
+/// The policy gives each user a home prefix. An anonymous request has no user name to substitute.
 #[test]
-fn a_variable_without_a_value_denies_and_does_not_allow() {
-    use Decision::{Allowed, Denied, Unsaid};
+fn unresolved_variable_fails_closed() {
+    use PolicyDecision::{Allowed, Denied, NoMatch};
     let home = r#""arn:aws:s3:::photos/${aws:username}/*""#;
-    let ann = Facts { user: Some("ann".to_owned()), ..facts() };
+    let ann = RequestFacts { user: Some("ann".to_owned()), ..facts() };
     for (effect, field, requester, key, decision) in [
         ("Allow", "Resource", ANN, "photos/ann/a", Allowed),
-        ("Allow", "Resource", ANN, "photos/bob/a", Unsaid),
-        ("Allow", "Resource", Requester::Anonymous, "photos/ann/a", Unsaid),
-        ("Deny", "Resource", Requester::Anonymous, "photos/ann/a", Unsaid),
-        ("Deny", "NotResource", ANN, "photos/ann/a", Unsaid),
+        ("Allow", "Resource", ANN, "photos/bob/a", NoMatch),
+        ("Allow", "Resource", PolicyRequester::Anonymous, "photos/ann/a", NoMatch),
+        ("Deny", "Resource", PolicyRequester::Anonymous, "photos/ann/a", NoMatch),
+        ("Deny", "NotResource", ANN, "photos/ann/a", NoMatch),
         ("Deny", "NotResource", ANN, "photos/bob/a", Denied),
-        ("Deny", "NotResource", Requester::Anonymous, "photos/ann/a", Denied),
-        ("Allow", "NotResource", Requester::Anonymous, "photos/ann/a", Unsaid),
+        ("Deny", "NotResource", PolicyRequester::Anonymous, "photos/ann/a", Denied),
+        ("Allow", "NotResource", PolicyRequester::Anonymous, "photos/ann/a", NoMatch),
     ] {
-        let policy =
-            one(effect, r#""*""#, r#""s3:GetObject""#, home, "{}").replace("\"Resource\"", &format!("{field:?}"));
-        let decided = parse(&policy).expect("understood").decide(requester, &["s3:GetObject".to_owned()], key, &ann);
-        assert_eq!(decided, decision, "{effect} {field} {requester:?} {key}");
+        let policy = policy_text(effect, r#""*""#, r#""s3:GetObject""#, home, "{}")
+            .replace("\"Resource\"", &format!("{field:?}"));
+        let actual = parse(&policy).expect("understood").decide(requester, &["s3:GetObject".to_owned()], key, &ann);
+        assert_eq!(actual, decision, "{effect} {field} {requester:?} {key}");
     }
 }
 
 #[test]
-fn what_is_not_understood_is_refused_to_the_last_word() {
+fn unsupported_policy_elements_are_rejected() {
     let all = r#""*""#;
     let get = r#""s3:GetObject""#;
     let arn = r#""arn:aws:s3:::photos/*""#;
@@ -226,51 +230,61 @@ fn what_is_not_understood_is_refused_to_the_last_word() {
         r#"{"Statement": {"Effect": "Deny", "Effect": "Allow", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::photos"}}"#,
         r#"{"Statement": {"Effect": "Allow", "NotPrincipal": {"AWS": "1"}, "Action": "s3:*", "Resource": "arn:aws:s3:::photos"}}"#,
         r#"{"Statement": {"Effect": "Allow", "Principal": "*", "Action": "s3:*", "NotAction": "s3:*", "Resource": "arn:aws:s3:::photos"}}"#,
-        &one("Permit", all, get, arn, "{}"),
-        &one("Allow", r#"{"AWS": "nobody"}"#, get, arn, "{}"),
-        &one("Allow", r#"{"AWS": []}"#, get, arn, "{}"),
-        &one("Allow", r#"{"AWS": "arn:aws:iam:::user/nobody"}"#, get, arn, "{}"),
-        &one("Allow", r#"{"AWS": "arn:aws:iam::7:user/ann"}"#, get, arn, "{}"),
-        &one("Allow", r#"{"AWS": "arn:aws:sts::1001:assumed-role/x/y"}"#, get, arn, "{}"),
-        &one("Allow", r#"{"Service": "cloudtrail.amazonaws.com"}"#, get, arn, "{}"),
-        &one("Allow", r#""1001""#, get, arn, "{}"),
-        &one("Allow", all, r#""s3:GetObjct""#, arn, "{}"),
-        &one("Allow", all, r#""ec2:*""#, arn, "{}"),
-        &one("Allow", all, "[]", arn, "{}"),
-        &one("Allow", all, get, r#""arn:aws:s3:::other/*""#, "{}"),
-        &one("Allow", all, get, r#""arn:aws:s3:::photos2""#, "{}"),
-        &one("Allow", all, get, r#""arn:aws:s3:us-east-1::photos/*""#, "{}"),
-        &one("Allow", all, get, r#""photos/*""#, "{}"),
-        &one("Allow", all, get, r#""arn:aws:s3:::photos/${aws:PrincipalOrgID}/*""#, "{}"),
-        &one("Allow", all, get, arn, r#"{"StringLike": {"s3:prefix": "${x}"}}"#),
-        &one("Allow", all, get, arn, r#"{"StringEquals": {"aws:PrincipalOrgID": "o-1"}}"#),
-        &one("Allow", all, get, arn, r#"{"StringEquals": {"s3:ExistingObjectTag/": "x"}}"#),
-        &one("Allow", all, get, arn, r#"{"StringEquals": {"s3:RequestObjectTagKeys": "x"}}"#),
-        &one("Allow", all, get, arn, r#"{"ForSomeValues:StringEquals": {"s3:prefix": "x"}}"#),
-        &one("Allow", all, get, arn, r#"{"DateLessThan": {"aws:CurrentTime": "tomorrow"}}"#),
-        &one("Allow", all, get, arn, r#"{"NumericEquals": {"s3:max-keys": "NaN"}}"#),
-        &one("Allow", all, get, arn, r#"{"StringSame": {"s3:prefix": "x"}}"#),
-        &one("Allow", all, get, arn, r#"{"StringEquals": {"s3:prefix": []}}"#),
-        &one("Allow", all, get, arn, r#"{"StringEquals": {"s3:prefix": "a"}, "StringEquals": {"s3:prefix": "b"}}"#),
-        &one("Allow", all, get, arn, r#"{"StringEquals": {"aws:SourceIp": "192.0.2.7"}}"#),
-        &one("Allow", all, get, arn, r#"{"IpAddress": {"aws:SourceIp": "192.0.2.0/99"}}"#),
-        &one("Allow", all, get, arn, r#"{"IpAddress": {"s3:prefix": "192.0.2.7"}}"#),
-        &one("Allow", all, get, arn, r#"{"Bool": {"aws:SecureTransport": "perhaps"}}"#),
-        &one("Allow", all, get, arn, r#"{"NumericEquals": {"s3:max-keys": "ten"}}"#),
-        &one("Allow", all, get, arn, r#"{"NullIfExists": {"s3:max-keys": "true"}}"#),
+        &policy_text("Permit", all, get, arn, "{}"),
+        &policy_text("Allow", r#"{"AWS": "nobody"}"#, get, arn, "{}"),
+        &policy_text("Allow", r#"{"AWS": []}"#, get, arn, "{}"),
+        &policy_text("Allow", r#"{"AWS": "arn:aws:iam:::user/nobody"}"#, get, arn, "{}"),
+        &policy_text("Allow", r#"{"AWS": "arn:aws:iam::7:user/ann"}"#, get, arn, "{}"),
+        &policy_text("Allow", r#"{"AWS": "arn:aws:sts::1001:assumed-role/x/y"}"#, get, arn, "{}"),
+        &policy_text("Allow", r#"{"Service": "cloudtrail.amazonaws.com"}"#, get, arn, "{}"),
+        &policy_text("Allow", r#""1001""#, get, arn, "{}"),
+        &policy_text("Allow", all, r#""s3:GetObjct""#, arn, "{}"),
+        &policy_text("Allow", all, r#""ec2:*""#, arn, "{}"),
+        &policy_text("Allow", all, "[]", arn, "{}"),
+        &policy_text("Allow", all, get, r#""arn:aws:s3:::other/*""#, "{}"),
+        &policy_text("Allow", all, get, r#""arn:aws:s3:::photos2""#, "{}"),
+        &policy_text("Allow", all, get, r#""arn:aws:s3:us-east-1::photos/*""#, "{}"),
+        &policy_text("Allow", all, get, r#""photos/*""#, "{}"),
+        &policy_text("Allow", all, get, r#""arn:aws:s3:::photos/${aws:PrincipalOrgID}/*""#, "{}"),
+        &policy_text("Allow", all, get, arn, r#"{"StringLike": {"s3:prefix": "${x}"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"aws:PrincipalOrgID": "o-1"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"s3:ExistingObjectTag/": "x"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"s3:RequestObjectTagKeys": "x"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"ForSomeValues:StringEquals": {"s3:prefix": "x"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"DateLessThan": {"aws:CurrentTime": "tomorrow"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"NumericEquals": {"s3:max-keys": "NaN"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"StringSame": {"s3:prefix": "x"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"s3:prefix": []}}"#),
+        &policy_text(
+            "Allow",
+            all,
+            get,
+            arn,
+            r#"{"StringEquals": {"s3:prefix": "a"}, "StringEquals": {"s3:prefix": "b"}}"#,
+        ),
+        &policy_text("Allow", all, get, arn, r#"{"StringEquals": {"aws:SourceIp": "192.0.2.7"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"IpAddress": {"aws:SourceIp": "192.0.2.0/99"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"IpAddress": {"s3:prefix": "192.0.2.7"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"Bool": {"aws:SecureTransport": "perhaps"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"NumericEquals": {"s3:max-keys": "ten"}}"#),
+        &policy_text("Allow", all, get, arn, r#"{"NullIfExists": {"s3:max-keys": "true"}}"#),
         &"[".repeat(10_000),
         &" ".repeat(20_481),
     ];
     for text in refused {
         assert!(parse(text).is_err(), "{text}");
     }
-    parse(&one("Allow", all, get, arn, "{}")).expect("what the others were made of");
-    let old = one("Allow", all, get, r#""arn:aws:s3:::photos/${x}""#, "{}").replace("2012-10-17", "2008-10-17");
-    assert_eq!(decide(&old, ANN, "s3:GetObject", "photos/${x}"), Decision::Allowed, "no variables in the old version");
+    parse(&policy_text("Allow", all, get, arn, "{}")).expect("what the others were made of");
+    let old = policy_text("Allow", all, get, r#""arn:aws:s3:::photos/${x}""#, "{}").replace("2012-10-17", "2008-10-17");
+    assert_eq!(
+        decide(&old, ANN, "s3:GetObject", "photos/${x}"),
+        PolicyDecision::Allowed,
+        "no variables in the old version"
+    );
 }
 
 #[test]
-fn a_policy_is_public_unless_its_allows_name_users_or_few_addresses() {
+fn policy_is_public_unless_limited_to_users_or_networks() {
     let get = r#""s3:GetObject""#;
     let arn = r#""arn:aws:s3:::photos/*""#;
     for (effect, principal, condition, public) in [
@@ -284,24 +298,24 @@ fn a_policy_is_public_unless_its_allows_name_users_or_few_addresses() {
         ("Allow", r#""*""#, r#"{"NotIpAddress": {"aws:SourceIp": "192.0.2.0/24"}}"#, true),
         ("Allow", r#""*""#, r#"{"StringLike": {"aws:Referer": "https://example.com/*"}}"#, true),
     ] {
-        let policy = parse(&one(effect, principal, get, arn, condition)).expect("understood");
+        let policy = parse(&policy_text(effect, principal, get, arn, condition)).expect("understood");
         assert_eq!(policy.is_public(), public, "{effect} {principal} {condition}");
     }
 }
 
-/// A statement of a small world, as its text and as what it is about there.
-type Small = (bool, u32, &'static str, &'static str);
+/// A simplified statement: whether it allows, a uid (0 for everyone), an action and a resource.
+type ModelStatement = (bool, u32, &'static str, &'static str);
 
-fn statements() -> impl Strategy<Value = Vec<Small>> {
+fn statements() -> impl Strategy<Value = Vec<ModelStatement>> {
     let actions = prop_oneof![Just("s3:GetObject"), Just("s3:PutObject"), Just("s3:*"), Just("s3:Get*")];
     let resources = prop_oneof![Just("photos"), Just("photos/*"), Just("photos/a*"), Just("photos*")];
     proptest::collection::vec((any::<bool>(), 0_u32..3, actions, resources), 1..6)
 }
 
 proptest! {
-    /// Held against the definition, spelled out for this world.
+    /// Compares the evaluation with a direct implementation for simplified statements.
     #[test]
-    fn decisions_are_those_of_the_definition(
+    fn decisions_match_reference_model(
         statements in statements(), uid in 1_u32..3, action in 0_usize..2, resource in 0_usize..3,
     ) {
         let action = ["s3:GetObject", "s3:PutObject"][action];
@@ -312,29 +326,29 @@ proptest! {
             format!(r#"{{"Effect": "{effect}", "Principal": {principal}, "Action": "{action}", "Resource": "arn:aws:s3:::{resource}"}}"#)
         }).collect();
         let policy = parse(&format!(r#"{{"Statement": [{}]}}"#, text.join(","))).expect("understood");
-        let starts = |pattern: &str, text: &str| match pattern.strip_suffix('*') {
+        let matches = |pattern: &str, text: &str| match pattern.strip_suffix('*') {
             Some(head) => text.starts_with(head),
             None => pattern == text,
         };
-        let about = |wanted: bool| statements.iter().any(|(allow, who, actions, resources)| {
-            *allow == wanted && (*who == 0 || *who == uid) && starts(actions, action) && starts(resources, resource)
+        let has_match = |is_allow: bool| statements.iter().any(|(allow, principal, actions, resources)| {
+            *allow == is_allow && (*principal == 0 || *principal == uid) && matches(actions, action) && matches(resources, resource)
         });
-        let expected = match (about(false), about(true)) {
-            (true, _) => Decision::Denied,
-            (false, true) => Decision::Allowed,
-            (false, false) => Decision::Unsaid,
+        let expected = match (has_match(false), has_match(true)) {
+            (true, _) => PolicyDecision::Denied,
+            (false, true) => PolicyDecision::Allowed,
+            (false, false) => PolicyDecision::NoMatch,
         };
-        prop_assert_eq!(policy.decide(Requester::User(uid), &[action.to_owned()], resource, &facts()), expected);
+        prop_assert_eq!(policy.decide(PolicyRequester::User(uid), &[action.to_owned()], resource, &facts()), expected);
     }
 
     #[test]
-    fn rubbish_is_refused_and_never_a_panic(text in ".{0,200}", at in 0_usize..300, cut in "[\"{}:,*a-z0]{0,3}") {
+    fn malformed_policy_never_panics(text in ".{0,200}", at in 0_usize..300, insertion in "[\"{}:,*a-z0]{0,3}") {
         let _ = parse(&text);
-        let mut whole = one("Allow", r#""*""#, r#""s3:*""#, r#""arn:aws:s3:::photos/*""#, r#"{"Null": {"s3:prefix": "true"}}"#);
-        let at = at.min(whole.len());
-        if whole.is_char_boundary(at) {
-            whole.insert_str(at, &cut);
+        let mut mutated = policy_text("Allow", r#""*""#, r#""s3:*""#, r#""arn:aws:s3:::photos/*""#, r#"{"Null": {"s3:prefix": "true"}}"#);
+        let at = at.min(mutated.len());
+        if mutated.is_char_boundary(at) {
+            mutated.insert_str(at, &insertion);
         }
-        let _ = parse(&whole);
+        let _ = parse(&mutated);
     }
 }
