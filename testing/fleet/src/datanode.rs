@@ -19,7 +19,7 @@ use crate::table::{BLOCK_LENGTH, REPLICAS, ReplicaTable, storage_of, volume_of};
 const RESULT_PAUSE: Duration = Duration::from_millis(20);
 const MAX_RESULTS: usize = 4096;
 const MAX_DELTAS: usize = 512;
-/// Bytes per second.
+/// The simulated speeds, in bytes per second.
 const DISK_SPEED: f64 = 200e6;
 const LINK_SPEED: f64 = 1250e6;
 
@@ -49,7 +49,7 @@ pub(crate) struct SimulatedDatanode {
 /// The state that a datanode loses when it stops.
 #[derive(Default)]
 struct PendingWork {
-    /// By the time at which they finish.
+    /// The copies in progress, by the time at which they finish.
     copies: BTreeMap<(Instant, BlockId), Kind>,
     copying: BTreeSet<BlockId>,
     /// The times until which each volume, and under `None` the link, is occupied.
@@ -202,10 +202,10 @@ impl SimulatedDatanode {
         }
         table.nodes[self.index].id = self.id;
         table.activity.heartbeats.push(took);
-        for heard in reply.heard {
-            let volume = &mut table.volumes[volume_of(&heard.storage)];
-            volume.deltas.drain(..(heard.next - volume.first_delta) as usize);
-            volume.first_delta = heard.next;
+        for receipt in reply.heard {
+            let volume = &mut table.volumes[volume_of(&receipt.storage)];
+            volume.deltas.drain(..(receipt.next - volume.first_delta) as usize);
+            volume.first_delta = receipt.next;
         }
         self.work.digests = reply.want_digests.into_iter().map(|storage| orders::digests(table, storage)).collect();
         self.work.pages =

@@ -8,7 +8,7 @@ use fleet::{Fleet, FleetOptions, Measurements, Scenario};
 
 /// Runs scenarios with simulated datanodes against real namenodes
 #[derive(Parser)]
-struct Arguments {
+struct FleetArguments {
     #[command(flatten)]
     options: FleetOptions,
     /// The scenarios to run, in order; by default all
@@ -18,7 +18,7 @@ struct Arguments {
 
 #[tokio::main]
 async fn main() -> Result<()> {
-    let Arguments { options, scenarios } = Arguments::parse();
+    let FleetArguments { options, scenarios } = FleetArguments::parse();
     let mut fleet = Fleet::start(options).await?;
     let run = async {
         print("Fill", &fleet.fill().await?)?;

@@ -1,28 +1,28 @@
 //! Fuzzing targets for the parsers of bytes that come from a socket, a disk or a user.
 //!
-//! A target is a function that panics when a rule is broken: a parser never panics, and what it accepts is the same after it was
-//! written and read again. `cargo test -p fuzz` runs all of them on their seeds and on random changes of these; `make fuzz` searches
-//! with libFuzzer, which goes by the code that an input reaches.
+//! A target panics if its parser panics, or if an accepted value does not survive a round trip. `cargo test -p fuzz`
+//! runs all targets on their seeds and on random mutations of them. `make fuzz` runs a coverage-guided search with
+//! libFuzzer.
 
 mod targets;
 
 use targets::{client, config, consensus, namespace, tls, transfer, types};
 
-/// A parser, and what holds for it.
+/// A parser, together with the checks of its invariants.
 #[derive(Debug, Clone, Copy)]
-pub struct Target {
-    /// Also the name of its folder in `seeds/`.
+pub struct FuzzTarget {
+    /// The name of the target and of its directory in `seeds/`.
     pub name: &'static str,
     /// Returns whether the parser accepts the input.
     pub run: fn(&[u8]) -> bool,
 }
 
-const fn target(name: &'static str, run: fn(&[u8]) -> bool) -> Target {
-    Target { name, run }
+const fn target(name: &'static str, run: fn(&[u8]) -> bool) -> FuzzTarget {
+    FuzzTarget { name, run }
 }
 
-/// All targets, in the order of their names.
-pub const TARGETS: &[Target] = &[
+/// All targets, sorted by name.
+pub const TARGETS: &[FuzzTarget] = &[
     target("acl", types::acl),
     target("applied-state", consensus::applied_state),
     target("block-token", types::block_token),

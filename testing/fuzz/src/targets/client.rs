@@ -1,6 +1,6 @@
 use client::objects::Properties;
 
-/// What does not read counts as no properties, so that everything is accepted.
+/// Fuzzes stored object properties. Invalid input decodes to the default, which counts as rejected.
 pub(crate) fn object_properties(input: &[u8]) -> bool {
     let properties = Properties::decode(input);
     assert_eq!(Properties::decode(&properties.encode()), properties);

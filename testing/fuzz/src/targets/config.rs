@@ -2,8 +2,9 @@ use std::path::Path;
 
 use config_tree::{Node, Origin};
 
-/// Reads a section of a file, and each of its lines as a value from the command line. Namenodes are left out, because their crate
-/// needs the C++ of RocksDB; their settings have the same kinds of values.
+/// Parses the input as a configuration section, and each of its lines as a command-line override.
+///
+/// The namenode's settings are omitted because its crate links RocksDB. They have the same value types.
 pub(crate) fn configuration(input: &[u8]) -> bool {
     let Ok(text) = types::text::decode(input) else { return false };
     let path = Path::new("node.toml");

@@ -6,7 +6,7 @@ pub(crate) fn applied_state(input: &[u8]) -> bool {
     true
 }
 
-/// The input lacks the checksum, which no change of an input would keep right.
+/// Fuzzes a Raft snapshot manifest. The checksum is appended here, because any mutation would invalidate it.
 pub(crate) fn manifest(input: &[u8]) -> bool {
     let bytes = [input, &crc32fast::hash(input).to_be_bytes()].concat();
     let Ok(manifest) = Manifest::decode(&bytes) else { return false };

@@ -1,4 +1,5 @@
-//! The targets, by the crate whose parsers they run. Parsers that are private to a crate have theirs in its module `fuzzing`.
+//! The targets, grouped by the crate under test. Targets for private parsers are in the `fuzzing` module of their
+//! crate.
 
 pub(crate) mod client;
 pub(crate) mod config;

@@ -10,7 +10,7 @@ pub(crate) fn log_entry(input: &[u8]) -> bool {
     true
 }
 
-/// The input is the length of the key in one byte, the key, and the value.
+/// Fuzzes a row of the replicated state. The input is a one-byte key length, the key, and the value.
 pub(crate) fn state_row(input: &[u8]) -> bool {
     let Some((length, rest)) = input.split_first() else { return false };
     let Some((key, value)) = rest.split_at_checked(usize::from(*length)) else { return false };

@@ -2,18 +2,18 @@ use bytes::{Bytes, BytesMut};
 use transfer::frame::{self, Frame, HEADER, Header};
 use types::{BlockId, InodeId};
 
-/// Several frames as a connection brings them.
+/// Fuzzes a stream of frames, as read from a connection.
 pub(crate) fn frame(input: &[u8]) -> bool {
     let mut buffer = BytesMut::from(input);
     let mut accepted = false;
     while let Ok(Some(frame)) = frame::decode(&mut buffer) {
-        check(frame);
+        check_round_trip(frame);
         accepted = true;
     }
     accepted
 }
 
-/// The kind of a frame in one byte, and its body. It gets the checksums that belong to it.
+/// Fuzzes one frame with valid header checksums. The input is the kind byte followed by the body.
 pub(crate) fn frame_body(input: &[u8]) -> bool {
     let Some((kind, body)) = input.split_first() else { return false };
     let covered = match kind {
@@ -26,20 +26,20 @@ pub(crate) fn frame_body(input: &[u8]) -> bool {
     header[..4].copy_from_slice(&[b'A', b's', 2, *kind]);
     header[4..8].copy_from_slice(&u32::try_from(body.len()).expect("inputs are short").to_le_bytes());
     header[8..12].copy_from_slice(&crc32fast::hash(covered).to_le_bytes());
-    let own = crc32fast::hash(&header[..12]);
-    header[12..].copy_from_slice(&own.to_le_bytes());
+    let header_crc = crc32fast::hash(&header[..12]);
+    header[12..].copy_from_slice(&header_crc.to_le_bytes());
     let Ok(header) = Header::decode(&header) else { return false };
     let Ok(frame) = frame::decode_body(header, Bytes::copy_from_slice(body)) else { return false };
-    check(frame);
+    check_round_trip(frame);
     true
 }
 
-fn check(frame: Frame) {
+fn check_round_trip(frame: Frame) {
     let block = BlockId::new(InodeId::new(1), 0);
     let bytes = match &frame {
         Frame::Control(control) => control.to_frame(),
         Frame::Packet(packet) => {
-            // Whatever the data are, they are held against their checksums without a panic.
+            // Verification may fail, but must not panic.
             let _ = packet.verify(block);
             assert_eq!(packet.end(), packet.offset.get() + packet.data.len() as u64);
             [&packet.head()[..], &packet.words, &packet.data].concat().into()

@@ -8,38 +8,38 @@ use types::token::{Key, Keys, Right, Secret, Subject, Token};
 use types::{BlockId, ByteSize, ClusterId, GenStamp, InodeId, JobId, NodeId, Path, Timestamp, duration, text};
 
 pub(crate) fn acl(input: &[u8]) -> bool {
-    let Ok(Some(list)) = Acl::of_xattr(input) else { return false };
-    assert_eq!(Acl::of_xattr(&list.to_xattr()), Ok(Some(list.clone())));
-    assert_eq!(list.into_entries().build().map(|list| list.to_xattr().len()), Ok(input.len()));
+    let Ok(Some(acl)) = Acl::of_xattr(input) else { return false };
+    assert_eq!(Acl::of_xattr(&acl.to_xattr()), Ok(Some(acl.clone())));
+    assert_eq!(acl.into_entries().build().map(|acl| acl.to_xattr().len()), Ok(input.len()));
     true
 }
 
-/// No input is a good token but those that the key made.
+/// Checks that a token is accepted only if it was signed with the key.
 pub(crate) fn block_token(input: &[u8]) -> bool {
     let block = BlockId::new(InodeId::new(0x12_3456), 3);
     let subject = Subject { cluster: ClusterId::from_bytes([7; 16]), block, generation: GenStamp::new(5) };
     let token = Token::from_bytes(input);
     let key = Key::new(2, &Secret::from_bytes([2; 32]));
     let expires = Timestamp::from_nanos(1_700_000_000_000_000_000);
-    let good = key.sign(&subject, Right::Write, expires);
+    let valid = key.sign(&subject, Right::Write, expires);
     let keys: Keys = std::iter::once(key.clone()).collect();
     let accepted = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
-    assert_eq!(accepted, token == good);
+    assert_eq!(accepted, token == valid);
 
-    // Others may have a token for datanodes as well: what counts is the first code for this one.
+    // A token may have codes for several datanodes. Only the first code for this datanode is checked.
     let node = NodeId::new(3);
-    let own = Key::new(2, &key.secret_of(&[3; 32]));
-    let good = key.sign_for(&subject, Right::Write, expires, [(node, &own)]);
-    let keys = DatanodeKeys::own(node, std::iter::once(own).collect());
-    let accepted_by_one = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
-    let cut = token.only_for(|other| other == node);
-    // A malformed token is not cut, and is refused even if it starts with a good one.
+    let node_key = Key::new(2, &key.secret_of(&[3; 32]));
+    let valid = key.sign_for(&subject, Right::Write, expires, [(node, &node_key)]);
+    let keys = DatanodeKeys::own(node, std::iter::once(node_key).collect());
+    let accepted_by_node = keys.check(&token, &subject, &[Right::Write], Timestamp::EPOCH).is_ok();
+    let filtered = token.only_for(|other| other == node);
+    // `only_for` leaves a malformed token unchanged. It is rejected even if it starts with a valid token.
     let is_well_formed = token.only_for(|_| false) != token;
-    assert_eq!(accepted_by_one, is_well_formed && cut.as_bytes().starts_with(good.as_bytes()));
-    accepted || accepted_by_one
+    assert_eq!(accepted_by_node, is_well_formed && filtered.as_bytes().starts_with(valid.as_bytes()));
+    accepted || accepted_by_node
 }
 
-/// The records of a journal encode to the bytes from which they were read.
+/// Checks that the records of a journal encode to the bytes from which they were read.
 pub(crate) fn journal(input: &[u8]) -> bool {
     let read = |position: u64| input[position as usize..].first_chunk().copied().ok_or(position);
     let records = journal::records(PREAMBLE.len() as u64, input.len() as u64, read).expect("it reads within the input");
@@ -53,22 +53,22 @@ pub(crate) fn journal(input: &[u8]) -> bool {
 }
 
 pub(crate) fn byte_size(input: &[u8]) -> bool {
-    reads_back::<ByteSize>(input)
+    round_trips::<ByteSize>(input)
 }
 
 pub(crate) fn duration(input: &[u8]) -> bool {
-    let Some(read) = str::from_utf8(input).ok().and_then(|text| duration::parse(text).ok()) else { return false };
-    assert_eq!(duration::parse(&humantime::format_duration(read).to_string()), Ok(read));
+    let Some(parsed) = str::from_utf8(input).ok().and_then(|text| duration::parse(text).ok()) else { return false };
+    assert_eq!(duration::parse(&humantime::format_duration(parsed).to_string()), Ok(parsed));
     true
 }
 
 pub(crate) fn id(input: &[u8]) -> bool {
     [
-        reads_back::<BlockId>(input),
-        reads_back::<ClusterId>(input),
-        reads_back::<InodeId>(input),
-        reads_back::<JobId>(input),
-        reads_back::<NodeId>(input),
+        round_trips::<BlockId>(input),
+        round_trips::<ClusterId>(input),
+        round_trips::<InodeId>(input),
+        round_trips::<JobId>(input),
+        round_trips::<NodeId>(input),
     ]
     .contains(&true)
 }
@@ -76,20 +76,20 @@ pub(crate) fn id(input: &[u8]) -> bool {
 pub(crate) fn path(input: &[u8]) -> bool {
     let Ok(path) = Path::parse(input) else { return false };
     let bytes = path.to_bytes();
-    // One that had no slash in front may be too long with it.
+    // A path without a leading slash may exceed the limit once the slash is added.
     assert!(bytes.len() > types::MAX_PATH || Path::parse(&bytes) == Ok(path));
     true
 }
 
 pub(crate) fn text_file(input: &[u8]) -> bool {
-    let Ok(read) = text::decode(input) else { return false };
+    let Ok(parsed) = text::decode(input) else { return false };
     // A second byte-order mark is a character of the text.
-    assert!(read.starts_with('\u{feff}') || text::decode(read.as_bytes()).as_ref() == Ok(&read));
+    assert!(parsed.starts_with('\u{feff}') || text::decode(parsed.as_bytes()).as_ref() == Ok(&parsed));
     true
 }
 
-/// Whether the input is a value of this type, which then reads back from how it is shown.
-fn reads_back<T: FromStr<Err: Debug + PartialEq> + Display + Debug + PartialEq>(input: &[u8]) -> bool {
+/// Returns whether the input parses as a `T`, and checks that the value round-trips through `Display`.
+fn round_trips<T: FromStr<Err: Debug + PartialEq> + Display + Debug + PartialEq>(input: &[u8]) -> bool {
     let Some(value) = str::from_utf8(input).ok().and_then(|text| text.parse::<T>().ok()) else { return false };
     assert_eq!(value.to_string().parse::<T>(), Ok(value));
     true
