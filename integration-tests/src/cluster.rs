@@ -1,4 +1,4 @@
-//! Processes of one cluster in one temporary directory.
+//! A test cluster: real processes, with their files in one temporary directory.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -24,12 +24,12 @@ use crate::wait::until;
 pub fn binary() -> &'static Path {
     static BINARY: OnceLock<PathBuf> = OnceLock::new();
     BINARY.get_or_init(|| {
-        if let Some(given) = std::env::var_os("ASHLAR") {
-            return given.into();
+        if let Some(path) = std::env::var_os("ASHLAR") {
+            return path.into();
         }
         let mut build = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join("../scripts/binary.sh"));
-        // Cargo sets these for a test, and would build what depends on them again.
-        for (name, _) in std::env::vars_os().filter(|(name, _)| is_of_package(name)) {
+        // Cargo sets these variables for tests. Passing them on would rebuild the crates that depend on them.
+        for (name, _) in std::env::vars_os().filter(|(name, _)| is_package_variable(name)) {
             build.env_remove(name);
         }
         let output = build.stderr(Stdio::inherit()).output().expect("the script can be started");
@@ -38,30 +38,31 @@ pub fn binary() -> &'static Path {
     })
 }
 
-fn is_of_package(variable: &OsStr) -> bool {
+fn is_package_variable(variable: &OsStr) -> bool {
     variable == "CARGO_MANIFEST_DIR" || variable.as_encoded_bytes().starts_with(b"CARGO_PKG_")
 }
 
-/// What a cluster is made of. The settings are short, so that tests see repair within seconds.
+/// The topology and configuration of a test cluster.
 #[derive(Debug, Clone)]
 pub struct Options {
     pub namenodes: usize,
     pub datanodes: usize,
-    /// Each node on a host of its own: a directory and a loopback address that no other has.
+    /// Whether each node has its own host, which is a separate directory and address.
     pub hosts: bool,
-    /// The network that these hosts are on, with one more of the name `client`, where all other programs run.
+    /// The network of these hosts. It has an additional host named `client`, on which all other programs run.
     pub network: Option<Arc<Network>>,
-    /// What `init` is told beside.
+    /// Additional arguments of `ashlar init`.
     pub init: Vec<&'static str>,
-    /// Environment of every process: overrides of the configuration.
+    /// The environment variables of every process, which override its configuration.
     pub environment: Vec<(&'static str, String)>,
-    /// What processes are told beside, by their names: `--set` and a value.
+    /// Pairs of a process name and a value for its `--set` option.
     pub settings: Vec<(&'static str, String)>,
-    /// Processes whose directory is on a disk of its own, and its size in MiB.
+    /// The processes whose directory is on a dedicated disk, with its size in MiB.
     pub disks: Vec<(&'static str, u64)>,
-    /// What makes the cluster and runs its nodes, until [`Cluster::install`] says otherwise; [`binary`] if absent.
+    /// The binary that initializes the cluster and runs its nodes, unless [`Cluster::install`] overrides it. Defaults
+    /// to [`binary`].
     pub program: Option<PathBuf>,
-    /// Commands and clients act as uid 0, even if an ordinary user runs the test. The owner of a cluster may do that.
+    /// Whether commands and clients act as uid 0 even if an ordinary user runs the test, as the owner of a cluster may.
     pub superuser: bool,
 }
 
@@ -88,19 +89,19 @@ impl Options {
         self
     }
 
-    /// One process has another value than the others: `section.key=value`.
+    /// Overrides a setting for one process, given as `section.key=value`.
     pub fn set(mut self, process: &'static str, setting: impl Into<String>) -> Self {
         self.settings.push((process, setting.into()));
         self
     }
 
-    /// The directory of a process is on a disk of its own; see [`crate::no_disks_here`].
+    /// Puts the directory of a process on a dedicated disk; see [`crate::no_disks_here`].
     pub fn on_disk(mut self, process: &'static str, mib: u64) -> Self {
         self.disks.push((process, mib));
         self
     }
 
-    /// A dead datanode is noticed, and its replicas are made anew, within seconds.
+    /// Shortens the timeouts, so that a dead datanode is detected and its replicas are repaired within seconds.
     pub fn fast_repair(self) -> Self {
         self.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "2s")
             .with("ASHLAR_NAMENODE__DEAD_AFTER", "3s")
@@ -111,13 +112,13 @@ impl Options {
     }
 }
 
-/// A running cluster. Every process dies with it (invariant 2).
+/// A running cluster. Dropping it kills all its processes (invariant 2).
 #[derive(Debug)]
 pub struct Cluster {
     directory: tempfile::TempDir,
     options: Options,
     processes: BTreeMap<String, Child>,
-    /// The program of each process that has one of its own.
+    /// The binary of each process that does not run the default one.
     programs: BTreeMap<String, PathBuf>,
     disks: BTreeMap<String, LoopDisk>,
     /// Keeps other tests off the ports of the nodes, before they start and while they are down.
@@ -125,7 +126,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster whose files are in [`Self::root`] once `prepare` has put them there. Nothing runs yet.
+    /// Creates a stopped cluster from the files that `prepare` writes to [`Self::root`].
     pub fn prepared(options: Options, prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
         let keep = std::env::var_os("ASHLAR_KEEP_CLUSTERS").is_some();
         let directory = tempfile::Builder::new().prefix("ashlar-test-").disable_cleanup(keep).tempdir()?;
@@ -137,7 +138,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Formats, starts everything, and waits until it is healthy.
+    /// Initializes a cluster, starts all nodes, and waits until it is healthy.
     pub async fn start(options: Options) -> Result<Self> {
         let mut cluster = Self::prepared(options, |_| Ok(()))?;
         let namenodes = cluster.options.namenodes;
@@ -146,12 +147,12 @@ impl Cluster {
         init.extend(cluster.options.init.iter().map(|argument| (*argument).to_owned()));
         if cluster.options.hosts {
             let network = cluster.options.network.as_ref();
-            let at = |flag: &str, name: String, loopback: usize| {
+            let address_flag = |flag: &str, name: String, loopback: usize| {
                 let address = network.map(|network| network.address(&name).to_string());
                 [flag.to_owned(), address.unwrap_or_else(|| host_address(loopback))]
             };
-            init.extend((1..=namenodes).flat_map(|node| at("--namenode-at", format!("nn{node}"), 10 + node)));
-            init.extend((1..=datanodes).flat_map(|node| at("--datanode-at", format!("dn{node}"), 20 + node)));
+            init.extend((1..=namenodes).flat_map(|node| address_flag("--namenode-at", format!("nn{node}"), 10 + node)));
+            init.extend((1..=datanodes).flat_map(|node| address_flag("--datanode-at", format!("dn{node}"), 20 + node)));
         } else {
             let count = |flag: &str, count: usize| [flag.to_owned(), count.to_string()];
             init.extend(count("--namenodes", namenodes).into_iter().chain(count("--datanodes", datanodes)));
@@ -160,19 +161,19 @@ impl Cluster {
             init.extend(["--ports".to_owned(), cluster.ports[0].address.port().to_string()]);
         }
         let init: Vec<&str> = init.iter().map(String::as_str).collect();
-        let made = cluster.command_of(cluster.program("")).args(&init).output()?;
-        ensure!(made.status.success(), "init failed: {}", String::from_utf8_lossy(&made.stderr));
+        let output = cluster.command_of(cluster.program("")).args(&init).output()?;
+        ensure!(output.status.success(), "init failed: {}", String::from_utf8_lossy(&output.stderr));
         for (name, mib) in cluster.options.disks.clone() {
-            cluster.disks.insert(name.to_owned(), LoopDisk::under(&cluster.root().join(name), mib)?);
+            cluster.disks.insert(name.to_owned(), LoopDisk::create_at(&cluster.root().join(name), mib)?);
         }
         for name in cluster.names() {
             cluster.spawn(&name)?;
         }
         cluster.until_healthy().await?;
-        // Health is about datanodes that the namenodes have heard of.
+        // The health check covers only datanodes that have already registered.
         until("every datanode is known", async || Ok(cluster.known_datanodes()? == datanodes)).await?;
         if cluster.options.superuser {
-            // It belongs to the user who runs the test, whose uid the test may give to another user.
+            // The root belongs to the user who runs the test, whose uid the test may assign to another user.
             cluster.ashlar(&["fs", "chown", "0:0", "/"])?;
         }
         Ok(cluster)
@@ -183,18 +184,18 @@ impl Cluster {
         Ok(report["datanodes"].as_array().context("a report lists the datanodes")?.len())
     }
 
-    /// Where the cluster lives: configuration, volumes, logs.
+    /// Returns the directory with the cluster's configuration and data.
     pub fn root(&self) -> PathBuf {
         self.directory.path().join("cluster")
     }
 
-    /// All names: `nn1`.., `dn1`..
+    /// Returns the names of all nodes: `nn1`, `nn2`, ..., then `dn1`, `dn2`, ...
     pub fn names(&self) -> Vec<String> {
-        let namenodes = (1..=self.options.namenodes).map(|at| format!("nn{at}"));
-        namenodes.chain((1..=self.options.datanodes).map(|at| format!("dn{at}"))).collect()
+        let namenodes = (1..=self.options.namenodes).map(|number| format!("nn{number}"));
+        namenodes.chain((1..=self.options.datanodes).map(|number| format!("dn{number}"))).collect()
     }
 
-    /// The program that a process runs from its next start on.
+    /// Sets the binary that a process runs from its next start.
     pub fn install(&mut self, name: &str, program: &Path) {
         self.programs.insert(name.to_owned(), program.to_owned());
     }
@@ -209,7 +210,7 @@ impl Cluster {
         self.spawn_with(name, &program, &[])
     }
 
-    /// As [`spawn`](Self::spawn), another program, or with variables of its own.
+    /// Starts a process like [`spawn`](Self::spawn), with a given binary and additional environment variables.
     pub fn spawn_with(&mut self, name: &str, program: &Path, environment: &[(&str, String)]) -> Result<()> {
         let config = self.config(name);
         let role = match &name[..2] {
@@ -223,14 +224,20 @@ impl Cluster {
             .command_on(name, program)
             .envs(environment.iter().map(|(name, value)| (*name, value)))
             .args([role, "-c", path_text(&config)])
-            .args(self.options.settings.iter().filter(|(of, _)| *of == name).flat_map(|(_, set)| ["--set", set]))
+            .args(
+                self.options
+                    .settings
+                    .iter()
+                    .filter(|(process, _)| *process == name)
+                    .flat_map(|(_, set)| ["--set", set]),
+            )
             .stdout(Stdio::piped())
             .stderr(log)
             .spawn()
             .with_context(|| format!("starting {name}"))?;
         let stdout = child.stdout.take().expect("stdout is piped");
         self.processes.insert(name.to_owned(), child);
-        // A process that cannot start closes its output: the wait ends either way.
+        // A process that fails to start closes its output, so this wait always ends.
         let ready = BufReader::new(stdout).lines().map_while(Result::ok).any(|line| line.contains("is ready"));
         ensure!(ready, "{name} did not become ready:\n{}", self.log_of(name));
         Ok(())
@@ -252,18 +259,18 @@ impl Cluster {
         self.ashlar(&["datanode", "-c", path_text(&self.config(name)), "format", path_text(volume)])?;
         self.set_volumes(name, &[&self.root().join(name), volume]).await?;
         let is_reported =
-            async || Ok(self.client().await?.admin().volumes().await?.iter().any(|known| known.path == volume));
+            async || Ok(self.client().await?.admin().volumes().await?.iter().any(|reported| reported.path == volume));
         until("the new volume is reported", is_reported).await
     }
 
-    /// The configuration file of a process: on a host of its own, beside its data.
+    /// Returns the configuration file of a process. A node with its own host has it in its directory.
     pub fn config(&self, name: &str) -> PathBuf {
         let file = format!("node-{name}.toml");
-        let own = self.root().join(name).join(&file);
-        if own.exists() { own } else { self.root().join(file) }
+        let on_host = self.root().join(name).join(&file);
+        if on_host.exists() { on_host } else { self.root().join(file) }
     }
 
-    /// Where a process serves metrics and the web page.
+    /// Returns the address at which a process serves metrics and the web page.
     pub fn web_address(&self, name: &str) -> Result<SocketAddr> {
         let text = fs::read_to_string(self.config(name))?;
         let (_, section) = text.split_once("[http]").context("the file has a section")?;
@@ -271,12 +278,12 @@ impl Cluster {
         Ok(line.trim_matches('"').parse()?)
     }
 
-    /// The disk of a process that was given one.
+    /// Returns the dedicated disk of a process. Fails if it has none.
     pub fn disk(&self, name: &str) -> Result<&LoopDisk> {
         self.disks.get(name).with_context(|| format!("{name} has no disk of its own"))
     }
 
-    /// kill -9.
+    /// Kills a process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self, name: &str) -> Result<()> {
         let mut child = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
         child.kill()?;
@@ -284,12 +291,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// SIGSTOP: the process is there and does nothing, as on a machine that hangs.
+    /// Suspends a process with SIGSTOP, which simulates a hung machine.
     pub fn pause(&self, name: &str) -> Result<()> {
         self.signal(name, Signal::STOP)
     }
 
-    /// SIGCONT: it goes on as if nothing had been.
+    /// Resumes a suspended process with SIGCONT.
     pub fn resume(&self, name: &str) -> Result<()> {
         self.signal(name, Signal::CONT)
     }
@@ -300,7 +307,7 @@ impl Cluster {
         Ok(kill_process(pid, signal)?)
     }
 
-    /// The RPC address of a namenode.
+    /// Returns the RPC address of a namenode.
     pub fn address(&self, name: &str) -> Result<String> {
         let status: Value = serde_json::from_slice(&self.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         let node = name.strip_prefix("nn").and_then(|node| node.parse::<u64>().ok());
@@ -310,7 +317,7 @@ impl Cluster {
         Ok(address.with_context(|| format!("{name} is not a member"))?.to_owned())
     }
 
-    /// kill -9 of every process, before any of them is waited for.
+    /// Kills all processes at once: each gets SIGKILL before any is waited for.
     pub fn kill_all(&mut self) -> Result<()> {
         for child in self.processes.values_mut() {
             child.kill()?;
@@ -330,40 +337,40 @@ impl Cluster {
         nodes.iter().try_for_each(|name| self.disk(name)?.remount().and_then(|()| self.spawn(name)))
     }
 
-    /// The id of a running process.
+    /// Returns the pid of a running process.
     pub fn pid(&self, name: &str) -> Result<u32> {
         Ok(self.processes.get(name).with_context(|| format!("{name} does not run"))?.id())
     }
 
-    /// Waits until a process has ended by itself, without success.
+    /// Waits until a process exits by itself. Fails if its exit status is success.
     pub async fn gone(&mut self, name: &str) -> Result<()> {
         let mut child = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
-        let ended = until(&format!("{name} ends"), async || Ok(child.try_wait()?.is_some())).await;
-        if ended.is_err() {
+        let exited = until(&format!("{name} ends"), async || Ok(child.try_wait()?.is_some())).await;
+        if exited.is_err() {
             child.kill()?;
         }
         let status = child.wait()?;
-        ended?;
+        exited?;
         ensure!(!status.success(), "{name} ended with {status}");
         Ok(())
     }
 
-    /// SIGTERM; the process must end by itself, with success.
+    /// Stops a process with SIGTERM. Fails unless it exits successfully before the deadline.
     pub async fn stop(&mut self, name: &str) -> Result<()> {
         let mut child = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
         let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process has an id")?;
         kill_process(pid, Signal::TERM)?;
-        let ended = until(&format!("{name} stops"), async || Ok(child.try_wait()?.is_some())).await;
-        if ended.is_err() {
+        let exited = until(&format!("{name} stops"), async || Ok(child.try_wait()?.is_some())).await;
+        if exited.is_err() {
             child.kill()?;
         }
         let status = child.wait()?;
-        ended?;
+        exited?;
         ensure!(status.success(), "{name} stopped with {status}:\n{}", self.log_of(name));
         Ok(())
     }
 
-    /// The name of the leader, as a majority of the namenodes see it.
+    /// Waits until there is a leader, and returns its name.
     pub async fn leader(&self) -> Result<String> {
         crate::until_some("there is a leader", async || {
             let status = self.ashlar_raw(&["admin", "status", "--json"]);
@@ -377,32 +384,33 @@ impl Cluster {
     pub async fn lead(&self, name: &str) -> Result<()> {
         let node = name.trim_start_matches("nn");
         until(&format!("{name} leads"), async || {
-            // Refused while it has not caught up.
+            // The transfer is rejected until the target has caught up.
             self.ashlar_raw(&["admin", "raft", "transfer", node]);
             Ok(self.leader().await? == name)
         })
         .await
     }
 
-    /// Waits until `admin status` says healthy.
+    /// Waits until `admin status` reports a healthy cluster.
     pub async fn until_healthy(&self) -> Result<()> {
         until("the cluster is healthy", async || Ok(self.ashlar_raw(&["admin", "status"]).status.success()))
             .await
             .with_context(|| String::from_utf8_lossy(&self.ashlar_raw(&["admin", "status"]).stdout).into_owned())
     }
 
-    /// Whether the last scan found every block with all its replicas.
+    /// Returns whether the last scan found all blocks fully replicated.
     pub fn is_redundant(&self) -> Result<bool> {
-        Ok(self.wanting()? == Some(0))
+        Ok(self.defect_count()? == Some(0))
     }
 
-    /// Whether the last scan found blocks without all their replicas.
+    /// Returns whether the last scan found missing or corrupt replicas.
     pub fn is_short(&self) -> Result<bool> {
-        Ok(self.wanting()?.is_some_and(|count| count > 0))
+        Ok(self.defect_count()?.is_some_and(|count| count > 0))
     }
 
-    /// How many blocks and replicas the last scan found not as they should be; a new leader has not scanned yet.
-    fn wanting(&self) -> Result<Option<u64>> {
+    /// Returns the number of under-replicated blocks, missing blocks and corrupt replicas in the last scan, or `None`
+    /// if the leader has not scanned yet.
+    fn defect_count(&self) -> Result<Option<u64>> {
         let json: Value = serde_json::from_slice(&self.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         if json["redundancy"].is_null() {
             return Ok(None);
@@ -411,27 +419,28 @@ impl Cluster {
         Ok(Some(count("under_replicated")? + count("missing")? + count("corrupt_replicas")?))
     }
 
-    /// Whether every block has all its copies now, as `admin fsck` finds it, on datanodes that are not dead.
+    /// Returns whether `admin fsck` currently finds all replicas of every block on live datanodes.
     pub fn is_whole(&self) -> bool {
         self.ashlar_raw(&["admin", "fsck"]).status.success()
     }
 
-    /// Runs the command line against this cluster; whatever comes out.
+    /// Runs `ashlar` against this cluster, and returns its output regardless of the exit status.
     pub fn ashlar_raw(&self, arguments: &[&str]) -> Output {
         self.command().args(arguments).output().expect("the binary can be started")
     }
 
-    /// Runs the command line against this cluster; its output when it succeeds, an error with what it said otherwise.
+    /// Runs `ashlar` against this cluster and returns its stdout. Fails with its error output if it fails.
     pub fn ashlar(&self, arguments: &[&str]) -> Result<String> {
         let output = self.ashlar_raw(arguments);
         if !output.status.success() {
-            let said = String::from_utf8_lossy(if output.stderr.is_empty() { &output.stdout } else { &output.stderr });
-            bail!("ashlar {} ended with {}: {said}", arguments.join(" "), output.status);
+            let message =
+                String::from_utf8_lossy(if output.stderr.is_empty() { &output.stdout } else { &output.stderr });
+            bail!("ashlar {} ended with {}: {message}", arguments.join(" "), output.status);
         }
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// Runs a line in a shell where `ashlar` is the program under test; its output when it succeeds.
+    /// Runs a shell command in which `ashlar` is the binary under test. Returns its stdout, or an error if it fails.
     pub fn shell(&self, line: &str) -> Result<String> {
         let directory = binary().parent().context("the program is in a directory")?.display().to_string();
         let path = format!("{directory}:{}", std::env::var("PATH").unwrap_or_default());
@@ -440,12 +449,12 @@ impl Cluster {
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    /// A command that runs the binary with the configuration of this cluster.
+    /// Returns a command that runs the binary with the configuration of this cluster.
     pub fn command(&self) -> Command {
         self.command_of(binary())
     }
 
-    /// As [`command`](Self::command), with another program.
+    /// Returns a command like [`command`](Self::command) for another program.
     pub fn command_of(&self, program: &Path) -> Command {
         self.command_on("client", program)
     }
@@ -463,7 +472,7 @@ impl Cluster {
         command
     }
 
-    /// A client of this cluster, as the configuration for clients says.
+    /// Connects a new client to this cluster.
     pub async fn client(&self) -> Result<Client> {
         let config = self.client_config()?;
         if !self.options.init.contains(&"--keys") {
@@ -473,9 +482,9 @@ impl Cluster {
         Ok(Client::connect_with(config, &settings.credentials.context("the file has keys")?).await?)
     }
 
-    /// Of a client of this cluster, to be changed.
+    /// Returns a client configuration for this cluster, which a test can adjust.
     pub fn client_config(&self) -> Result<Config> {
-        // Whether it is well or not: a client is wanted then too.
+        // Ignore the exit status, because tests also need clients of an unhealthy cluster.
         let json: Value = serde_json::from_slice(&self.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         let members = json["members"].as_array().context("status lists the members")?;
         let namenodes = members.iter().filter_map(|member| member["address"].as_str()).map(str::to_owned).collect();
@@ -484,43 +493,44 @@ impl Cluster {
         Ok(Config { namenodes, user, ..Config::default() })
     }
 
-    /// All complete replicas of one datanode: files, and [records](crate::containers).
+    /// Returns the paths of all finalized replicas of a datanode, both files and [records](crate::containers).
     pub fn replicas(&self, name: &str) -> Result<Vec<PathBuf>> {
-        let mut found = Vec::new();
-        let mut left = vec![self.root().join(name)];
-        while let Some(directory) = left.pop() {
+        let mut replicas = Vec::new();
+        let mut pending = vec![self.root().join(name)];
+        while let Some(directory) = pending.pop() {
             for entry in fs::read_dir(&directory)? {
                 let path = entry?.path();
                 if path.is_dir() {
-                    left.push(path);
+                    pending.push(path);
                 } else if path.to_string_lossy().contains("/final/") {
-                    found.push(path);
+                    replicas.push(path);
                 } else if directory.ends_with("containers") {
-                    found.extend(crate::containers::records(&path)?);
+                    replicas.extend(crate::containers::records(&path)?);
                 }
             }
         }
-        found.sort();
-        Ok(found)
+        replicas.sort();
+        Ok(replicas)
     }
 
-    /// Stops everything in order, and fails on any ERROR in a log that does not contain one of `expected` (invariant 4).
+    /// Stops all processes gracefully, and fails on any ERROR in a log that does not contain one of `expected`
+    /// (invariant 4).
     pub async fn finish(mut self, expected: &[&str]) -> Result<()> {
         for name in self.processes.keys().cloned().collect::<Vec<_>>().into_iter().rev() {
             self.stop(&name).await?;
         }
-        let bad = |line: &&str| line.contains("\"level\":\"ERROR\"") || line.contains("panicked at");
+        let is_error = |line: &&str| line.contains("\"level\":\"ERROR\"") || line.contains("panicked at");
         for entry in fs::read_dir(self.directory.path())? {
             let path = entry?.path();
             if path.extension().is_none_or(|extension| extension != "log") {
                 continue;
             }
-            for line in fs::read_to_string(&path)?.lines().filter(bad) {
+            for line in fs::read_to_string(&path)?.lines().filter(is_error) {
                 let name = path.file_stem().unwrap_or_default().display();
                 ensure!(expected.iter().any(|text| line.contains(text)), "{name} logged: {line}");
             }
         }
-        // Before the directory that they are mounted in goes.
+        // Unmount the disks before their parent directory is removed.
         self.disks.clear();
         Ok(())
     }
@@ -529,7 +539,7 @@ impl Cluster {
         self.directory.path().join(format!("{name}.log"))
     }
 
-    /// What a process has logged so far.
+    /// Returns the log of a process so far.
     pub fn log_of(&self, name: &str) -> String {
         fs::read_to_string(self.log(name)).unwrap_or_default()
     }
@@ -548,7 +558,7 @@ impl Drop for Cluster {
     }
 }
 
-/// A loopback address for a host, in a network that no other test process has.
+/// Returns a loopback address for a host, in a subnet derived from the pid so that parallel tests do not collide.
 pub fn host_address(host: usize) -> String {
     let process = std::process::id();
     format!("127.{}.{}.{host}", 64 + process % 128, process / 128 % 256)

@@ -42,7 +42,7 @@ pub fn locate(replica: &Path) -> (&Path, Option<u64>) {
     in_container().unwrap_or((replica, None))
 }
 
-/// Removes a replica behind the back of its datanode.
+/// Removes a replica without notifying its datanode.
 pub fn remove(replica: &Path) -> io::Result<()> {
     match locate(replica) {
         (container, Some(offset)) => File::options().write(true).open(container)?.write_all_at(&[0; PAGE], offset),

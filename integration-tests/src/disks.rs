@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cluster::Cluster;
 
-/// Unmounted at the end.
+/// Small tmpfs file systems for datanodes, which are unmounted on drop.
 #[derive(Debug)]
 pub struct SmallDisks {
     directory: tempfile::TempDir,

@@ -1,4 +1,4 @@
-//! Requests over HTTP, one connection for each.
+//! A minimal HTTP client that opens one connection per request.
 
 use std::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-/// What came back.
+/// A complete HTTP response.
 #[derive(Debug, Clone)]
 pub struct Answer {
     pub status: u16,
@@ -15,12 +15,12 @@ pub struct Answer {
 }
 
 impl Answer {
-    /// The value of a header, named in lower case.
+    /// Returns the value of a header. `name` must be lowercase.
     pub fn header(&self, name: &str) -> Option<&str> {
-        self.headers.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
+        self.headers.iter().find(|(header, _)| header == name).map(|(_, value)| value.as_str())
     }
 
-    /// All headers, with names in lower case.
+    /// Returns all headers, with lowercase names.
     pub fn headers(&self) -> impl Iterator<Item = (&str, &str)> {
         self.headers.iter().map(|(name, value)| (name.as_str(), value.as_str()))
     }
@@ -34,7 +34,7 @@ pub async fn get(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> R
     send(address, "GET", path, headers, &[]).await
 }
 
-/// The answer has no body.
+/// Sends a `HEAD` request, whose response has no body.
 pub async fn head(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<Answer> {
     send(address, "HEAD", path, headers, &[]).await
 }
@@ -70,17 +70,17 @@ pub async fn send(
     let mut stream = TcpStream::connect(address).await.with_context(|| address.to_string())?;
     stream.write_all(head.as_bytes()).await?;
     stream.write_all(body).await?;
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).await?;
-    parse(&answer).with_context(|| format!("{method} {path} of {address}: {}", String::from_utf8_lossy(&answer)))
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await?;
+    parse(&response).with_context(|| format!("{method} {path} of {address}: {}", String::from_utf8_lossy(&response)))
 }
 
-fn parse(answer: &[u8]) -> Option<Answer> {
-    let end = answer.windows(4).position(|window| window == b"\r\n\r\n")?;
-    let head = std::str::from_utf8(&answer[..end]).ok()?;
+fn parse(response: &[u8]) -> Option<Answer> {
+    let end = response.windows(4).position(|window| window == b"\r\n\r\n")?;
+    let head = std::str::from_utf8(&response[..end]).ok()?;
     let mut lines = head.split("\r\n");
     let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
     let headers = lines.filter_map(|line| line.split_once(": "));
     let headers = headers.map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned())).collect();
-    Some(Answer { status, headers, body: answer[end + 4..].to_vec() })
+    Some(Answer { status, headers, body: response[end + 4..].to_vec() })
 }

@@ -1,9 +1,10 @@
-//! A cluster of real processes for tests: started, killed and restarted one by one.
+//! The harness of the integration tests: clusters of real processes that can be started, killed and restarted
+//! individually.
 //!
 //! Invariants, on which the tests rely:
-//! 1. The binary under test is the one that `ASHLAR` names, or else is built from the sources as they are.
+//! 1. The binary under test is the one named by `ASHLAR`, or else is built from the current sources.
 //! 2. No process outlives its [`Cluster`], however the test ends.
-//! 3. Every wait has a deadline, and says what it waited for when the deadline passes.
+//! 3. Every wait has a deadline, and a timeout reports the condition that was awaited.
 //! 4. A test that calls [`Cluster::finish`] fails on any ERROR in the logs that it did not expect.
 
 mod clock;

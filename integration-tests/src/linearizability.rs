@@ -1,14 +1,15 @@
-//! Whether what clients saw could have come from one register per key, on which every operation took effect at a single
-//! moment between its call and its answer.
+//! A linearizability checker. It treats each key as a register, on which every operation must appear to take effect
+//! atomically between its call and its return.
 //!
 //! Invariants, cited by tests:
-//! 1. A history is accepted exactly if such moments exist: one operation follows another if it was called after the other
-//!    was answered. At equal times they overlap.
-//! 2. An operation whose outcome is unknown may take effect at any moment after its call, or never. One that failed has
-//!    none, and says nothing.
-//! 3. Memory is bounded by what overlaps, not by the length of the history; past the bound the answer is that there is none.
-//! 4. A refusal shows the shortest run of operations, up to the first answer that cannot be, which has no order from
-//!    whatever the key held before.
+//! 1. A history is accepted if and only if it is linearizable. An operation follows another if it was called after the
+//!    other returned. Operations with equal timestamps overlap.
+//! 2. An operation with an unknown outcome may take effect at any time after its call, or never. A failed operation has
+//!    no effect and is ignored.
+//! 3. Memory is bounded by the number of overlapping operations, not by the length of the history. Beyond the limit,
+//!    the check is inconclusive.
+//! 4. A violation reports the shortest sequence of operations that ends with the first impossible result and is not
+//!    linearizable from any earlier value of the key.
 
 mod register;
 mod search;
@@ -19,31 +20,31 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use search::Stop;
+use search::SearchFailure;
 
-/// What is written. Each is written by one operation only, if a history is to show much.
+/// A value written to a register. A history is most informative if each write has a unique value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Value(pub u64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// Refused if something is there.
+    /// Writes a value. Refused if the key exists.
     Create(Value),
     Put(Value),
-    /// Refused unless `expected` is there.
+    /// Compares and swaps. Refused unless the key holds `expected`.
     Replace {
         expected: Value,
         with: Value,
     },
     Read,
-    /// Refused if nothing is there.
+    /// Deletes the key. Refused if it does not exist.
     Delete,
-    /// Done if nothing is there, too.
+    /// Deletes the key. Succeeds even if it does not exist.
     Remove,
 }
 
 impl Action {
-    /// What it leaves there if it takes effect.
+    /// Returns the value that the action writes, or `None` for reads and deletions.
     pub fn written(self) -> Option<Value> {
         match self {
             Self::Create(value) | Self::Put(value) | Self::Replace { with: value, .. } => Some(value),
@@ -54,13 +55,13 @@ impl Action {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Outcome {
-    /// It took effect.
+    /// The operation took effect.
     Done,
-    /// Of reads.
+    /// A read returned this value, or `None` for a missing key.
     Found(Option<Value>),
-    /// It looked, and the key was not as it must be.
+    /// The precondition of the operation did not hold.
     Refused,
-    /// It had no effect and will have none, whatever the key held.
+    /// The operation failed regardless of the key's value, and will never take effect.
     Failed,
     Unknown,
 }
@@ -71,13 +72,13 @@ pub struct Operation {
     pub client: usize,
     pub action: Action,
     pub outcome: Outcome,
-    /// On one clock that never goes back.
+    /// The time of the call, on a monotonic clock common to all clients.
     pub called: Duration,
-    /// Of no meaning if the outcome is unknown.
+    /// The time of the return. Ignored if the outcome is unknown.
     pub answered: Duration,
 }
 
-/// Why a history is not accepted.
+/// The reason why a history is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("no order of these operations on {key} explains their outcomes:{}", lines(.window))]
@@ -88,7 +89,7 @@ pub enum Refusal {
     TooManyOrders { key: String, answered: Duration, limit: usize },
 }
 
-/// Accepts a history, in any order, or says why not (invariant 1).
+/// Checks that a history is linearizable (invariant 1). The operations may be in any order.
 pub fn check(history: Vec<Operation>) -> Result<(), Refusal> {
     let mut keys: BTreeMap<String, Vec<Operation>> = BTreeMap::new();
     for operation in history {
@@ -99,10 +100,12 @@ pub fn check(history: Vec<Operation>) -> Result<(), Refusal> {
         operations.sort_by_key(|operation| operation.called);
         match search::run(&operations, [None]) {
             Ok(()) => {}
-            Err(Stop::NoOrder { at }) => return Err(Refusal::NoOrder { key, window: search::window(operations, at) }),
-            Err(Stop::TooMany { at }) => {
-                let answered = operations[at].answered;
-                return Err(Refusal::TooManyOrders { key, answered, limit: search::LIMIT });
+            Err(SearchFailure::NoOrder { index }) => {
+                return Err(Refusal::NoOrder { key, window: search::window(operations, index) });
+            }
+            Err(SearchFailure::TooMany { index }) => {
+                let answered = operations[index].answered;
+                return Err(Refusal::TooManyOrders { key, answered, limit: search::MAX_ORDERS });
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Disks that a test can fill, make read-only, take away or cut off from power: ext4 on a loop device.
+//! Disks with injectable faults: ext4 on a loop device, which a test can fill, make read-only, detach or cut off from
+//! power.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,10 +11,10 @@ use rustix::mount::{UnmountFlags, unmount};
 
 /// `EXT4_IOC_SHUTDOWN` of linux/fs/ext4/ext4.h.
 const SHUTDOWN: rustix::ioctl::Opcode = opcode::read::<u32>(b'X', 125);
-/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: neither data nor the journal that is in memory gets to the disk any more.
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`: shuts down without flushing cached data or the journal.
 const NO_LOG_FLUSH: u32 = 2;
 
-/// Why no disks can be made here, if so. Said loudly by every test that skips.
+/// Returns the reason why loop disks are unavailable on this machine, or `None` if they work.
 pub fn no_disks_here() -> Option<&'static str> {
     if !rustix::process::geteuid().is_root() {
         return Some("only root can mount a disk");
@@ -21,11 +22,11 @@ pub fn no_disks_here() -> Option<&'static str> {
     if !Path::new("/dev/loop-control").exists() {
         return Some("there are no loop devices");
     }
-    let made = Command::new("mkfs.ext4").arg("-V").output();
-    if made.is_err() { Some("there is no mkfs.ext4") } else { None }
+    let probe = Command::new("mkfs.ext4").arg("-V").output();
+    if probe.is_err() { Some("there is no mkfs.ext4") } else { None }
 }
 
-/// A mounted disk. It goes with this value.
+/// A mounted loop disk, which is unmounted and deleted on drop.
 #[derive(Debug)]
 pub struct LoopDisk {
     image: PathBuf,
@@ -33,22 +34,23 @@ pub struct LoopDisk {
 }
 
 impl LoopDisk {
-    /// Makes a disk, and mounts it on a directory whose content moves onto it. It may be full of it.
-    pub(crate) fn under(point: &Path, mib: u64) -> Result<Self> {
+    /// Creates a disk of `mib` MiB, mounts it on `point`, and moves the content of that directory onto it. The content
+    /// may fill it.
+    pub(crate) fn create_at(point: &Path, mib: u64) -> Result<Self> {
         let image = point.with_extension("disk");
-        let aside = point.with_extension("aside");
+        let saved = point.with_extension("aside");
         File::create(&image)?.set_len(mib << 20)?;
-        // No space that only root may use, and everything in place from the start.
+        // Reserve no blocks for root, and disable lazy initialization.
         run(Command::new("mkfs.ext4")
             .args(["-q", "-m", "0", "-E", "lazy_itable_init=0,lazy_journal_init=0"])
             .arg(&image))?;
-        fs::rename(point, &aside)?;
+        fs::rename(point, &saved)?;
         fs::create_dir(point)?;
         let disk = Self { image, point: point.to_owned() };
         disk.mount()?;
         fs::remove_dir(point.join("lost+found"))?;
-        run(Command::new("cp").arg("-a").arg(aside.join(".")).arg(point))?;
-        fs::remove_dir_all(&aside)?;
+        run(Command::new("cp").arg("-a").arg(saved.join(".")).arg(point))?;
+        fs::remove_dir_all(&saved)?;
         // Not sync(2), which would wait for the file systems of all other tests.
         rustix::fs::syncfs(File::open(point)?)?;
         Ok(disk)
@@ -58,10 +60,11 @@ impl LoopDisk {
         run(Command::new("mount").args(["-o", "loop"]).arg(&self.image).arg(&self.point))
     }
 
-    /// From now on nothing reaches the disk, as if the power was gone. What was synced is there after [`Self::remount`].
+    /// Simulates a power cut: no further write reaches the disk. Synced data is available again after
+    /// [`Self::remount`].
     pub fn cut_power(&self) -> Result<()> {
         let root = File::open(&self.point)?;
-        // SAFETY: this is the number of the call, and it takes a pointer to a u32.
+        // SAFETY: `SHUTDOWN` is a valid ioctl whose argument is a pointer to a u32.
         Ok(unsafe { ioctl(root, Setter::<SHUTDOWN, u32>::new(NO_LOG_FLUSH)) }?)
     }
 
@@ -78,31 +81,31 @@ impl LoopDisk {
         self.mount()
     }
 
-    /// Nobody may have a file open for writing.
+    /// Remounts the disk read-only. Fails while a file is open for writing.
     pub fn make_read_only(&self) -> Result<()> {
         run(Command::new("mount").args(["-o", "remount,ro"]).arg(&self.point))
     }
 
-    /// The directory is empty from now on. Files that are open stay.
+    /// Detaches the disk, leaving an empty mount point. Open files remain usable.
     pub fn take_away(&self) -> Result<()> {
         Ok(unmount(&self.point, UnmountFlags::DETACH)?)
     }
 
-    /// Mounts what was taken away.
+    /// Mounts a detached disk again.
     pub fn put_back(&self) -> Result<()> {
         self.mount()
     }
 
-    /// Takes all space but so much.
+    /// Fills the disk until only `spare` bytes are free.
     pub fn fill(&self, spare: u64) -> Result<()> {
-        // What filled it before does not count.
+        // Truncate an earlier filler before measuring the free space.
         let filler = File::create(self.point.join("filler"))?;
-        let found = rustix::fs::statvfs(&self.point)?;
-        let length = (found.f_bavail * found.f_frsize).saturating_sub(spare);
+        let stats = rustix::fs::statvfs(&self.point)?;
+        let length = (stats.f_bavail * stats.f_frsize).saturating_sub(spare);
         Ok(rustix::fs::fallocate(&filler, rustix::fs::FallocateFlags::empty(), 0, length)?)
     }
 
-    /// Gives it back.
+    /// Frees the space taken by [`Self::fill`].
     pub fn empty(&self) -> Result<()> {
         Ok(fs::remove_file(self.point.join("filler"))?)
     }
@@ -110,7 +113,7 @@ impl LoopDisk {
 
 impl Drop for LoopDisk {
     fn drop(&mut self) {
-        // It may be gone already.
+        // The disk may already be detached.
         let _ = unmount(&self.point, UnmountFlags::DETACH);
         let _ = fs::remove_file(&self.image);
     }
@@ -131,7 +134,7 @@ fn remount_succeeds_while_a_file_is_open() -> Result<()> {
     let point = directory.path().join("disk");
     fs::create_dir(&point)?;
     fs::write(point.join("synced"), "text")?;
-    let disk = LoopDisk::under(&point, 16)?;
+    let disk = LoopDisk::create_at(&point, 16)?;
     let _open = File::open(point.join("synced"))?;
     disk.cut_power()?;
     ensure!(fs::write(point.join("synced"), "lost").is_err(), "the disk has no power");

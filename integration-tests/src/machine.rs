@@ -1,4 +1,5 @@
-//! A machine of its own, for commands with fixed ports and paths, such as those of the documentation.
+//! An isolated machine made of Linux namespaces, for commands with fixed ports and paths such as those in the
+//! documentation.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -13,9 +14,11 @@ use tempfile::TempDir;
 use crate::cluster::binary;
 use crate::wait::DEADLINE;
 
-/// Prints the process id that the machine has outside, and waits for the end. `$1` becomes `/tmp`, `$2` the command `ashlar`, and
-/// the sources `$3` appear at `$4`. Both may be below `/tmp` or `/mnt`, so these are covered last.
-const BOOT: &str = r#"
+/// The init script of the machine. It prints its pid on the host and runs until its stdin closes.
+///
+/// `$1` becomes `/tmp`, `$2` becomes the command `ashlar`, and the sources `$3` are mounted at `$4`. The binary and the
+/// sources may be below `/tmp` or `/mnt`, so these are mounted over last.
+const INIT_SCRIPT: &str = r#"
 read -r outside rest </proc/self/stat
 mount -t proc proc /proc && ip link set lo up || exit
 for directory in /etc /usr/sbin; do
@@ -35,24 +38,24 @@ read -r end
 "#;
 /// The directory of the sources on the machine.
 const SOURCES: &str = "/usr/src";
-/// Precedes the exit code of each command.
-const END: &str = "--- ended with ";
+/// The marker that precedes the exit code of each command.
+const EXIT_MARKER: &str = "--- ended with ";
 
-/// Why no machine can be made here, if so.
+/// Returns the reason why namespaces are unavailable on this host, or `None` if they work.
 pub fn no_machine_here() -> Option<&'static str> {
     if !rustix::process::geteuid().is_root() {
         return Some("only root can make namespaces");
     }
-    let made = Command::new("unshare").args(["--mount", "--net", "--pid", "--fork", "true"]).output();
-    if made.is_ok_and(|made| made.status.success()) { None } else { Some("no namespaces can be made") }
+    let probe = Command::new("unshare").args(["--mount", "--net", "--pid", "--fork", "true"]).output();
+    if probe.is_ok_and(|probe| probe.status.success()) { None } else { Some("no namespaces can be made") }
 }
 
-/// Processes with their own loopback network, `/tmp`, `/mnt`, `/etc` and `/usr/sbin`. All of it ends with this value. `ashlar` is
-/// the program under test, and there is a user bob (1001).
+/// A group of processes with a private loopback network, `/tmp`, `/mnt`, `/etc` and `/usr/sbin`, which is destroyed on
+/// drop. `ashlar` is the binary under test, and a user bob (1001) exists.
 #[derive(Debug)]
 pub struct Machine {
     boot: Child,
-    /// Of its first process.
+    /// The host pid of the machine's init process.
     pid: String,
     _tmp: TempDir,
 }
@@ -62,7 +65,7 @@ impl Machine {
         let tmp = tempfile::Builder::new().prefix("ashlar-machine-").tempdir()?;
         fs::set_permissions(tmp.path(), std::os::unix::fs::PermissionsExt::from_mode(0o1777))?;
         let mut command = Command::new("unshare");
-        command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", BOOT, "sh"]);
+        command.args(["--mount", "--net", "--pid", "--fork", "--kill-child", "sh", "-c", INIT_SCRIPT, "sh"]);
         let sources = Path::new(env!("CARGO_MANIFEST_DIR")).parent().context("the crate is in the workspace")?;
         let mut boot = command
             .args([tmp.path(), binary(), sources, Path::new(SOURCES)])
@@ -76,12 +79,12 @@ impl Machine {
         Ok(machine)
     }
 
-    /// A shell of root, in the directory of the sources.
+    /// Opens a root shell in the source directory.
     pub fn terminal(&self) -> Result<Terminal> {
         self.terminal_of(0)
     }
 
-    /// A shell of the user bob, in `/`.
+    /// Opens a shell of the user bob in `/`.
     pub fn terminal_of_bob(&self) -> Result<Terminal> {
         self.terminal_of(1001)
     }
@@ -111,7 +114,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        // The first process of the machine reads the end of its input, and takes all others with it.
+        // Closing its stdin ends the init process, and the kernel then kills all others.
         drop(self.boot.stdin.take());
         let _ = self.boot.wait();
     }
@@ -126,56 +129,56 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// What a command prints, which must succeed.
+    /// Runs a command and returns its output. Fails if the command does.
     pub fn run(&mut self, command: &str) -> Result<String> {
         let (code, output) = self.try_run(command)?;
         ensure!(code == 0, "{command}: ended with {code}: {output}");
         Ok(output)
     }
 
-    /// The exit code of a command and what it prints.
+    /// Runs a command, and returns its exit code and output.
     pub fn try_run(&mut self, command: &str) -> Result<(i32, String)> {
         self.enter(command)?;
-        self.end().with_context(|| command.to_owned())
+        self.wait_for_exit().with_context(|| command.to_owned())
     }
 
-    /// Starts a command that goes on, and waits for a line that begins like this.
+    /// Starts a long-running command, and waits for an output line that starts with `ready`.
     pub fn start(&mut self, command: &str, ready: &str) -> Result<()> {
         self.enter(command)?;
         let mut output = String::new();
         loop {
-            let line = self.line().with_context(|| format!("{command}: {output}"))?;
+            let line = self.next_line().with_context(|| format!("{command}: {output}"))?;
             if line.starts_with(ready) {
                 return Ok(());
             }
-            ensure!(!line.starts_with(END), "{command}: {output}{line}");
+            ensure!(!line.starts_with(EXIT_MARKER), "{command}: {output}{line}");
             output += &format!("{line}\n");
         }
     }
 
-    /// Ctrl-C for the command that was started, which must end with success.
+    /// Sends SIGINT to the running command, which must then exit successfully.
     pub fn interrupt(&mut self) -> Result<()> {
         let mut process = self.shell.id().to_string();
         while let Some(child) = first_child(&process)? {
             process = child;
         }
         kill_process(Pid::from_raw(process.parse()?).context("a process has an id")?, Signal::INT)?;
-        let (code, output) = self.end()?;
+        let (code, output) = self.wait_for_exit()?;
         ensure!(code == 0, "after Ctrl-C it ended with {code}: {output}");
         Ok(())
     }
 
     fn enter(&mut self, command: &str) -> Result<()> {
-        // What reads its input must not read the next command.
-        Ok(write!(self.input, "{{ {command}\n}} </dev/null\nprintf '\\n{END}%s\\n' $?\n")?)
+        // Redirect stdin, so that the command cannot consume the following ones.
+        Ok(write!(self.input, "{{ {command}\n}} </dev/null\nprintf '\\n{EXIT_MARKER}%s\\n' $?\n")?)
     }
 
-    fn end(&mut self) -> Result<(i32, String)> {
+    fn wait_for_exit(&mut self) -> Result<(i32, String)> {
         let mut lines = Vec::new();
         loop {
-            let line = self.line().with_context(|| lines.join("\n"))?;
-            if let Some(code) = line.strip_prefix(END) {
-                // The line break before the end.
+            let line = self.next_line().with_context(|| lines.join("\n"))?;
+            if let Some(code) = line.strip_prefix(EXIT_MARKER) {
+                // Drop the line break that was printed before the marker.
                 if lines.last().is_some_and(String::is_empty) {
                     lines.pop();
                 }
@@ -186,7 +189,7 @@ impl Terminal {
         }
     }
 
-    fn line(&self) -> Result<String> {
+    fn next_line(&self) -> Result<String> {
         self.lines.recv_timeout(DEADLINE).context("the terminal printed nothing more")
     }
 }

@@ -1,4 +1,4 @@
-//! The commands and examples of the documentation, for tests that follow them word for word.
+//! Extracts commands and examples from the documentation, for tests that run them verbatim.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 pub struct Block {
     /// The nearest heading above it.
     pub heading: String,
-    /// What follows the fence, such as `sh`.
+    /// The info string of the fence, such as `sh`.
     pub language: String,
     pub lines: Vec<String>,
 }
@@ -18,14 +18,14 @@ pub struct Block {
 /// A command of a `console` block.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Exchange {
-    /// Whether it follows a `#`, and not a `$`.
+    /// Whether the prompt is `#` rather than `$`.
     pub is_root: bool,
     pub command: String,
     /// The output that the page shows.
     pub shown: String,
 }
 
-/// All blocks of a page, whose path starts at the directory of the sources.
+/// Returns all fenced blocks of a page. `page` is relative to the repository root.
 pub fn blocks(page: &str) -> Result<Vec<Block>> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
@@ -48,14 +48,14 @@ pub fn blocks(page: &str) -> Result<Vec<Block>> {
     Ok(found)
 }
 
-/// The commands in the `sh` blocks under a heading of a page in `docs/operations`, up to the next heading. `values` replaces the
-/// examples of the page: words in capitals, addresses, directories.
+/// Returns the commands in the `sh` blocks directly under a heading of a page in `docs/operations`. `values` replaces
+/// the page's placeholders, addresses and directories.
 pub fn commands(page: &str, heading: &str, values: &[(&str, &str)]) -> Result<Vec<String>> {
     let blocks = section(page, heading, "sh")?;
     Ok(blocks.iter().flat_map(|block| &block.lines).map(|line| fill(line, values)).collect())
 }
 
-/// The commands in the `console` blocks under such a heading.
+/// Returns the commands in the `console` blocks directly under a heading of a page in `docs/operations`.
 pub fn dialogue(page: &str, heading: &str) -> Result<Vec<Exchange>> {
     let blocks = section(page, heading, "console")?;
     Ok(blocks.iter().map(Block::exchanges).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
@@ -69,7 +69,7 @@ fn section(page: &str, heading: &str, language: &str) -> Result<Vec<Block>> {
 }
 
 impl Block {
-    /// The commands of a `console` block, each with its output.
+    /// Parses a `console` block into commands and their output.
     pub fn exchanges(&self) -> Result<Vec<Exchange>> {
         let mut found: Vec<Exchange> = Vec::new();
         for line in &self.lines {
@@ -85,7 +85,7 @@ impl Block {
     }
 }
 
-/// A command with these values in the place of the examples. A whole word goes before a part of one.
+/// Substitutes `values` in a command. A match of a whole word takes precedence over a partial one.
 pub fn fill(command: &str, values: &[(&str, &str)]) -> String {
     let word = |word: &str| match values.iter().find(|(example, _)| *example == word) {
         Some((_, value)) => (*value).to_owned(),
@@ -97,7 +97,8 @@ pub fn fill(command: &str, values: &[(&str, &str)]) -> String {
     command.split(' ').map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// `DIR` is no part of `NEWDIR`.
+/// Returns whether an example is an uppercase placeholder. These match only whole words, so `DIR` does not match
+/// `NEWDIR`.
 fn is_placeholder(example: &str) -> bool {
     example.chars().all(|letter| letter.is_ascii_uppercase())
 }
@@ -107,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn commands_are_those_of_the_section_with_their_values() -> Result<()> {
+    fn section_commands_are_extracted_and_substituted() -> Result<()> {
         let found = commands("runbook.md", "Lost namenode", &[("NEWDIR", "/new"), ("NODE", "2")])?;
         assert_eq!(found, ["ashlar init /new --join ADDRESS", "ashlar admin raft remove 2"]);
         assert!(commands("runbook.md", "Slow datanode", &[]).is_err(), "it has none");

@@ -1,4 +1,4 @@
-//! A mount of a test's cluster.
+//! FUSE mounts of a test cluster.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::cluster::{Cluster, binary};
 use crate::wait::until;
 
-/// Why no mount can be tested here, if so. Said loudly by every test that skips.
+/// Returns the reason why FUSE mounts are unavailable on this machine, or `None` if they work.
 pub fn no_mounts_here() -> Option<&'static str> {
     if !Path::new("/dev/fuse").exists() {
         return Some("there is no /dev/fuse");
@@ -19,7 +19,7 @@ pub fn no_mounts_here() -> Option<&'static str> {
     (!rustix::process::geteuid().is_root()).then_some("only root may mount without fusermount3")
 }
 
-/// A directory on which the cluster is mounted, by a daemon of its own. Both go with it.
+/// A mount of the cluster on a temporary directory. Dropping it kills the daemon and unmounts.
 #[derive(Debug)]
 pub struct Mounted {
     point: tempfile::TempDir,
@@ -27,12 +27,12 @@ pub struct Mounted {
 }
 
 impl Mounted {
-    /// Mounts the cluster; `arguments` are more of `ashlar mount`.
+    /// Mounts the cluster, with additional `arguments` for `ashlar mount`.
     pub fn start(cluster: &Cluster, arguments: &[&str]) -> Result<Self> {
         Self::start_with(cluster, binary(), arguments)
     }
 
-    /// As [`Self::start`], with another program.
+    /// Mounts the cluster like [`Self::start`], with another binary.
     pub fn start_with(cluster: &Cluster, program: &Path, arguments: &[&str]) -> Result<Self> {
         let point = tempfile::Builder::new().prefix("ashlar-mount-").tempdir()?;
         let daemon = spawn(cluster.command_of(program), point.path(), arguments)?;
@@ -43,19 +43,19 @@ impl Mounted {
         self.point.path()
     }
 
-    /// kill -9 of the daemon. The mount stays, and answers nothing.
+    /// Kills the daemon with SIGKILL, which leaves a disconnected mount.
     pub fn kill(&mut self) -> Result<()> {
         self.daemon.kill()?;
         self.daemon.wait()?;
         Ok(())
     }
 
-    /// SIGSTOP: what the kernel does not know by itself, nobody answers.
+    /// Suspends the daemon with SIGSTOP. Calls then block unless the kernel serves them from its cache.
     pub fn pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
     }
 
-    /// SIGCONT.
+    /// Resumes the daemon with SIGCONT.
     pub fn resume(&self) -> Result<()> {
         self.signal(Signal::CONT)
     }
@@ -65,7 +65,7 @@ impl Mounted {
         Ok(kill_process(pid, signal)?)
     }
 
-    /// The memory of the daemon, as it is now.
+    /// Returns the current resident memory of the daemon in bytes.
     pub fn resident_bytes(&self) -> Result<u64> {
         let status = std::fs::read_to_string(format!("/proc/{}/status", self.daemon.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("the daemon runs")?;
@@ -73,7 +73,7 @@ impl Mounted {
         Ok(kib << 10)
     }
 
-    /// A new daemon takes the place of one that was killed.
+    /// Starts a new daemon on the mount point of a killed one.
     pub fn restart(&mut self, cluster: &Cluster, arguments: &[&str]) -> Result<()> {
         self.daemon = spawn(cluster.command(), self.point.path(), arguments)?;
         Ok(())
@@ -85,14 +85,14 @@ impl Mounted {
         Ok(std::mem::replace(&mut self.daemon, spawn(cluster.command(), self.point.path(), &[])?))
     }
 
-    /// SIGTERM: the daemon writes what is left, unmounts and ends.
+    /// Sends SIGTERM, on which the daemon flushes and unmounts, and returns its exit status.
     pub async fn stop(&mut self) -> Result<ExitStatus> {
         self.signal(Signal::TERM)?;
         until("the mount ends", async || Ok(self.daemon.try_wait()?.is_some())).await?;
         Ok(self.daemon.wait()?)
     }
 
-    /// As [`Self::stop`], and with success.
+    /// Stops the daemon like [`Self::stop`], and fails unless it exits successfully.
     pub async fn finish(mut self) -> Result<()> {
         let status = self.stop().await?;
         ensure!(status.success(), "the mount ended with {status}");
@@ -114,7 +114,7 @@ fn spawn(mut command: Command, point: &Path, arguments: &[&str]) -> Result<Child
 
 impl Drop for Mounted {
     fn drop(&mut self) {
-        // Either may be gone already; what is left must not outlive the test.
+        // Errors are ignored, because the daemon or the mount may already be gone.
         let _ = self.daemon.kill();
         let _ = self.daemon.wait();
         let point: PathBuf = self.point.path().into();

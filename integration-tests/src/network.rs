@@ -1,4 +1,4 @@
-//! Hosts on a network of their own: a network namespace for each, and one for the switch between them. Nothing leads out.
+//! An isolated virtual network, with one network namespace per host and one for the switch.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -17,29 +17,29 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 /// `ETH_P_ALL` of linux/if_ether.h: frames of every protocol.
 const ALL_PROTOCOLS: u16 = 3;
-/// What the kernel keeps for a capture that is behind.
+/// The size of the kernel's receive buffer for a capture, in bytes.
 const CAPTURE_BUFFER: usize = 64 << 20;
-/// How long a capture that has ended goes on: frames that were sent before may still come.
-const LAST_FRAMES: Duration = Duration::from_secs(1);
+/// The time for which a stopped capture keeps reading frames that are still in flight.
+const CAPTURE_LINGER: Duration = Duration::from_secs(1);
 
-/// Why no hosts can be made here, if so.
+/// Returns the reason why network namespaces are unavailable on this machine, or `None` if they work.
 pub fn no_network_here() -> Option<&'static str> {
-    /// One attempt for all tests: a second one at the same time would fail, and its test be skipped.
+    /// The result of the only probe. A concurrent second probe would fail and skip its test.
     static REASON: OnceLock<Option<&str>> = OnceLock::new();
     *REASON.get_or_init(|| {
         if !rustix::process::geteuid().is_root() {
             return Some("only root can make network namespaces");
         }
         let name = format!("ashlar-{}-probe", std::process::id());
-        let made = ip(&["netns", "add", &name]).and_then(|()| ip(&["netns", "del", &name]));
-        if made.is_err() { Some("no network namespace can be made") } else { None }
+        let probe = ip(&["netns", "add", &name]).and_then(|()| ip(&["netns", "del", &name]));
+        if probe.is_err() { Some("no network namespace can be made") } else { None }
     })
 }
 
-/// Hosts that reach each other and nobody else. They go with this value.
+/// A set of hosts that can reach only each other. Their namespaces are deleted on drop.
 #[derive(Debug)]
 pub struct Network {
-    /// What the names of its namespaces begin with.
+    /// The name prefix of the namespaces.
     prefix: String,
     hosts: Vec<String>,
 }
@@ -66,17 +66,17 @@ impl Network {
         Ok(network)
     }
 
-    /// The address of a host.
+    /// Returns the IPv4 address of a host.
     pub fn address(&self, host: &str) -> Ipv4Addr {
-        let at = self.hosts.iter().position(|known| known == host).expect("it is a host of this network");
-        Ipv4Addr::new(10, 77, 0, u8::try_from(at + 1).expect("a few hosts"))
+        let index = self.hosts.iter().position(|name| name == host).expect("it is a host of this network");
+        Ipv4Addr::new(10, 77, 0, u8::try_from(index + 1).expect("a few hosts"))
     }
 
     pub fn ipv6(&self, host: &str) -> Ipv6Addr {
         Ipv6Addr::new(0xfd77, 0, 0, 0, 0, 0, 0, self.address(host).octets()[3].into())
     }
 
-    /// Gives every host this `/etc/hosts`, and no other source of names. Programs that run see a later change.
+    /// Installs `lines` as `/etc/hosts` and as the only name source on every host. Running programs see later changes.
     pub fn set_names(&self, lines: &str) -> Result<()> {
         for host in &self.hosts {
             fs::create_dir_all(self.etc(host))?;
@@ -86,12 +86,12 @@ impl Network {
         Ok(())
     }
 
-    /// Where `ip netns exec` finds files that replace those of `/etc`.
+    /// Returns the directory whose files `ip netns exec` mounts over those in `/etc`.
     fn etc(&self, host: &str) -> PathBuf {
         Path::new("/etc/netns").join(self.namespace(host))
     }
 
-    /// Has the firewall of a host drop incoming packets that match an expression of nftables.
+    /// Drops the incoming packets of a host that match an nftables expression.
     pub fn block(&self, host: &str, packets: &str) -> Result<()> {
         let table =
             format!("table inet fault {{ chain input {{ type filter hook input priority 0; {packets} drop; }}; }}");
@@ -102,14 +102,14 @@ impl Network {
         ip(&["netns", "exec", &self.namespace(host), "nft", "delete table inet fault"])
     }
 
-    /// A command that runs a program on a host.
+    /// Returns a command that runs a program on a host.
     pub fn command(&self, host: &str, program: &Path) -> Command {
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.namespace(host)]).arg(program);
         command
     }
 
-    /// Pulls the cable of a host.
+    /// Disconnects a host from the switch.
     pub fn unplug(&self, host: &str) -> Result<()> {
         ip(&["-n", &self.namespace("switch"), "link", "set", &port(host), "down"])
     }
@@ -118,10 +118,10 @@ impl Network {
         ip(&["-n", &self.namespace("switch"), "link", "set", &port(host), "up"])
     }
 
-    /// Keeps everything that goes over the switch from now on.
+    /// Starts capturing all frames that pass the switch.
     pub fn capture(&self) -> Result<Capture> {
         let namespace = File::open(Path::new("/run/netns").join(self.namespace("switch")))?;
-        // The namespace is that of a thread: this one ends with it.
+        // Entering a namespace affects the calling thread, so use a temporary one.
         let opened = std::thread::spawn(move || -> Result<OwnedFd> {
             use std::os::fd::AsFd as _;
             move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?;
@@ -132,25 +132,25 @@ impl Network {
             Ok(socket)
         });
         let socket = opened.join().expect("it does not panic")?;
-        let ended = Arc::new(AtomicBool::new(false));
-        let is_over = Arc::clone(&ended);
+        let stop = Arc::new(AtomicBool::new(false));
+        let should_stop = Arc::clone(&stop);
         let reader = std::thread::spawn(move || -> Result<Vec<u8>> {
             let mut frames = Vec::new();
             let mut frame = vec![0; 1 << 17];
-            // Nodes talk all the time: there may never be a pause.
-            let mut until = None;
+            // Nodes send traffic constantly, so the receive timeout alone may never end the capture.
+            let mut deadline = None;
             loop {
                 match recv(&socket, &mut frame[..], RecvFlags::empty()) {
                     Ok((length, _)) => {
                         frames.extend_from_slice(&frame[..length]);
-                        if is_over.load(Ordering::Relaxed)
-                            && *until.get_or_insert_with(|| Instant::now() + LAST_FRAMES) < Instant::now()
+                        if should_stop.load(Ordering::Relaxed)
+                            && *deadline.get_or_insert_with(|| Instant::now() + CAPTURE_LINGER) < Instant::now()
                         {
                             return Ok(frames);
                         }
                     }
                     Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                        if is_over.load(Ordering::Relaxed) {
+                        if should_stop.load(Ordering::Relaxed) {
                             return Ok(frames);
                         }
                     }
@@ -158,7 +158,7 @@ impl Network {
                 }
             }
         });
-        Ok(Capture { ended, reader })
+        Ok(Capture { stop, reader })
     }
 
     fn namespace(&self, host: &str) -> String {
@@ -169,29 +169,29 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         for host in self.hosts.iter().map(String::as_str).chain(["switch"]) {
-            // One that was not made yet is not there.
+            // The namespace may not exist if the setup failed.
             let _ = ip(&["netns", "del", &self.namespace(host)]);
             let _ = fs::remove_dir_all(self.etc(host));
         }
     }
 }
 
-/// Frames that went over a switch.
+/// A running capture of the frames on a switch.
 #[derive(Debug)]
 pub struct Capture {
-    ended: Arc<AtomicBool>,
+    stop: Arc<AtomicBool>,
     reader: JoinHandle<Result<Vec<u8>>>,
 }
 
 impl Capture {
-    /// Ends it: all frames, one behind the other.
+    /// Stops the capture and returns all frames, concatenated.
     pub fn end(self) -> Result<Vec<u8>> {
-        self.ended.store(true, Ordering::Relaxed);
+        self.stop.store(true, Ordering::Relaxed);
         self.reader.join().expect("it does not panic")
     }
 }
 
-/// The port of the switch that a host is at.
+/// Returns the name of the switch port of a host.
 fn port(host: &str) -> String {
     format!("to-{host}")
 }

@@ -1,8 +1,9 @@
-//! Tests that the machine has no means for.
+//! Skipping tests whose prerequisites the machine lacks.
 
 use std::io::Write as _;
 
-/// Says that a test does not run and why, if there is a reason, past whatever catches the output of tests.
+/// Returns whether any of `reasons` is set. If so, reports the skipped test directly to stderr, bypassing output
+/// capture.
 pub fn skipped(test: &str, reasons: &[Option<&str>]) -> bool {
     let Some(reason) = reasons.iter().flatten().next() else { return false };
     let mut stderr = std::io::stderr().lock();

@@ -1,4 +1,4 @@
-//! System calls of a running process fail, wait, or kill it: what a test cannot ask of a disk that works.
+//! Fault injection with strace: makes system calls of a running process fail, stall, or kill it.
 
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -8,24 +8,26 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use crate::wait::until;
 
-/// Why no calls can be tampered with here, if so.
+/// Returns the reason why strace is unavailable on this machine, or `None` if it is installed.
 pub fn no_strace_here() -> Option<&'static str> {
-    let said = Command::new("strace").arg("-V").output();
-    if said.is_err() { Some("there is no strace") } else { None }
+    let probe = Command::new("strace").arg("-V").output();
+    if probe.is_err() { Some("there is no strace") } else { None }
 }
 
-/// Tampers with calls of a process until it is dropped, or the process ends.
+/// Injects faults into the system calls of a process, until it is dropped or the process exits.
 #[derive(Debug)]
 pub struct Tampering {
     strace: Child,
 }
 
 impl Tampering {
-    /// `calls`: names, with commas. `how`, as in strace(1): `error=EIO`, `delay_enter=100ms`, `signal=KILL`, and `when=3+`. Only
-    /// for calls that name `path`, or a file descriptor of it, if one is given.
-    pub async fn with(pid: u32, calls: &str, how: &str, path: Option<PathBuf>) -> Result<Self> {
+    /// Attaches to a process and injects `fault` into the comma-separated `calls`.
+    ///
+    /// `fault` has the syntax of strace(1), such as `error=EIO`, `delay_enter=100ms` or `signal=KILL:when=3+`. With
+    /// `path`, only calls on that path or its file descriptors are affected.
+    pub async fn with(pid: u32, calls: &str, fault: &str, path: Option<PathBuf>) -> Result<Self> {
         let trace = format!("trace={calls}");
-        let inject = format!("inject={calls}:{how}");
+        let inject = format!("inject={calls}:{fault}");
         let mut command = Command::new("strace");
         command.args(["-f", "-q", "-o", "/dev/null", "-e", &trace, "-e", &inject, "-p", &pid.to_string()]);
         if let Some(path) = path {
@@ -42,10 +44,10 @@ impl Tampering {
     }
 }
 
-/// Whether every thread of a process is traced.
+/// Returns whether every thread of a process is traced.
 fn is_traced(pid: u32) -> Result<bool> {
     for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-        // A thread may end meanwhile.
+        // The thread may have exited.
         let Ok(status) = std::fs::read_to_string(thread?.path().join("status")) else { continue };
         if status.lines().any(|line| line == "TracerPid:\t0") {
             return Ok(false);
@@ -56,7 +58,7 @@ fn is_traced(pid: u32) -> Result<bool> {
 
 impl Drop for Tampering {
     fn drop(&mut self) {
-        // On SIGTERM it lets the process go; on SIGKILL it would leave it stopped.
+        // strace detaches on SIGTERM. SIGKILL would leave the traced process stopped.
         let pid = i32::try_from(self.strace.id()).ok().and_then(Pid::from_raw);
         if let (Ok(None), Some(pid)) = (self.strace.try_wait(), pid) {
             let _ = kill_process(pid, Signal::TERM);

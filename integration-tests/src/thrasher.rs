@@ -1,13 +1,14 @@
 //! The parts of the thrashers: the record of acknowledged data, the plan of faults, the setup of erasure coding, and the check of space.
 //!
 //! Invariants, cited by tests:
-//! 1. Whatever may be at a path is in the ledger before the operation that brings it is sent, and stays in it until the
-//!    answer says which of the alternatives it is. An operation without an answer leaves all of them, for good.
-//! 2. What may be seen of a file never ends before what was acknowledged, and never holds a byte that nobody sent.
-//! 3. A path whose state is not known is not worked on any more: what comes later could not be told from what came late.
+//! 1. A new state of a path is in the ledger before its operation is sent. The old and the new state both remain
+//!    possible until the reply decides between them, and permanently if there is no reply.
+//! 2. A visible file is never shorter than its acknowledged data, and never contains a byte that was not sent.
+//! 3. A path in an unknown state is not modified again, because a later write could not be distinguished from a delayed
+//!    one.
 //! 4. The same seed gives the same faults at the same times.
-//! 5. No fault is beyond what is promised: no more than two datanodes and one namenode are out at a time, and of a block with
-//!    three whole replicas one is damaged, once. Of a stripe, one block is damaged, once.
+//! 5. Faults stay within the guarantees: at most two datanodes and one namenode are down at a time. A block is damaged
+//!    at most once, in one of three complete replicas. A stripe is damaged at most once, in one block.
 
 mod coding;
 mod content;

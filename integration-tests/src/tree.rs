@@ -1,4 +1,4 @@
-//! Trees of local files, made and compared.
+//! Generating and comparing trees of local files.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -8,45 +8,45 @@ use anyhow::{Context, Result};
 
 use crate::Pattern;
 
-/// Relative path to content; directories map to nothing.
+/// The content of a tree by relative path. Directories map to `None`.
 pub type Snapshot = BTreeMap<PathBuf, Option<Vec<u8>>>;
 
-/// A tree that holds what real ones hold: empty files, names with blanks and umlauts, deep directories, sizes around the
-/// limits of inline files and of packets.
+/// A generator of realistic trees, with empty files, spaces and umlauts in names, deep directories, and sizes around
+/// the limits of inline files and packets.
 #[derive(Debug)]
 pub struct Tree;
 
 impl Tree {
-    /// Makes some `files` files below `root`.
+    /// Creates `files` files below `root`.
     pub fn make(root: &Path, files: usize) -> Result<()> {
         let sizes = [0, 1, 700, 4095, 4096, 4097, 16 << 10, (16 << 10) + 1, 100_000, (1 << 20) + 3];
         let directories = ["", "a", "a/b", "a/b/c/d/e", "with blank", "\u{e4}\u{f6}\u{fc}", ".hidden"];
-        for at in 0..files {
-            let directory = root.join(directories[at % directories.len()]);
+        for index in 0..files {
+            let directory = root.join(directories[index % directories.len()]);
             fs::create_dir_all(&directory)?;
-            let content = Pattern(at as u64).bytes(0, sizes[at % sizes.len()]);
-            fs::write(directory.join(format!("file {at}.dat")), content)?;
+            let content = Pattern(index as u64).bytes(0, sizes[index % sizes.len()]);
+            fs::write(directory.join(format!("file {index}.dat")), content)?;
         }
         fs::create_dir_all(root.join("empty/directory"))?;
         Ok(())
     }
 }
 
-/// Everything below `root`.
+/// Reads all files and directories below `root`.
 pub fn snapshot(root: &Path) -> Result<Snapshot> {
-    let mut found = Snapshot::new();
-    let mut left = vec![root.to_owned()];
-    while let Some(directory) = left.pop() {
+    let mut entries = Snapshot::new();
+    let mut pending = vec![root.to_owned()];
+    while let Some(directory) = pending.pop() {
         for entry in fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
             let path = entry?.path();
             let relative = path.strip_prefix(root).expect("below the root").to_owned();
             if path.is_dir() {
-                found.insert(relative, None);
-                left.push(path);
+                entries.insert(relative, None);
+                pending.push(path);
             } else {
-                found.insert(relative, Some(fs::read(&path)?));
+                entries.insert(relative, Some(fs::read(&path)?));
             }
         }
     }
-    Ok(found)
+    Ok(entries)
 }

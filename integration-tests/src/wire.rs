@@ -1,4 +1,4 @@
-//! A wire that TCP's checksums know nothing of: it stands between two sockets, and damages what goes through.
+//! A TCP proxy that corrupts data in a way that TCP checksums cannot detect.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -9,18 +9,18 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-const BUFFER: usize = 64 << 10;
+const BUFFER_SIZE: usize = 64 << 10;
 
-/// Which bytes are damaged.
+/// The direction of the traffic to corrupt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Direction {
-    /// What the one who connects sends.
+    /// From the client to the server.
     Up,
-    /// What it is sent.
+    /// From the server to the client.
     Down,
 }
 
-/// A listener that passes everything on to an address. One bit in so many bytes of one way is flipped, whatever they are.
+/// A proxy that flips one bit per `interval` bytes in one direction, regardless of the protocol.
 #[derive(Debug)]
 pub struct Wire {
     pub address: SocketAddr,
@@ -29,25 +29,31 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// `every`: zero damages nothing.
-    pub async fn to(target: SocketAddr, way: Direction, every: Arc<AtomicU64>) -> Result<Self> {
+    /// Starts a proxy to `target` on a free loopback port. An `interval` of zero disables corruption.
+    pub async fn to(target: SocketAddr, direction: Direction, interval: Arc<AtomicU64>) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        Self::on(listener, target, way, every)
+        Self::on(listener, target, direction, interval)
     }
 
-    /// On a listener that is there already.
-    pub fn on(listener: TcpListener, target: SocketAddr, way: Direction, every: Arc<AtomicU64>) -> Result<Self> {
+    /// Starts a proxy on an existing listener.
+    pub fn on(
+        listener: TcpListener,
+        target: SocketAddr,
+        direction: Direction,
+        interval: Arc<AtomicU64>,
+    ) -> Result<Self> {
         let address = listener.local_addr()?;
         let flipped = Arc::new(AtomicU64::new(0));
-        let damage = Arc::new(Damage { way, every, passed: AtomicU64::new(0), flipped: Arc::clone(&flipped) });
+        let flipper =
+            Arc::new(BitFlipper { direction, interval, forwarded: AtomicU64::new(0), flipped: Arc::clone(&flipped) });
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();
-            while let Ok((near, _)) = listener.accept().await {
-                let damage = Arc::clone(&damage);
+            while let Ok((client, _)) = listener.accept().await {
+                let flipper = Arc::clone(&flipper);
                 connections.spawn(async move {
-                    // Nobody there: the connection ends, as it would without the wire.
-                    let Ok(far) = TcpStream::connect(target).await else { return };
-                    pass(near, far, &damage).await;
+                    // If the target is down, close the connection, so that the client sees the failure.
+                    let Ok(server) = TcpStream::connect(target).await else { return };
+                    forward(client, server, &flipper).await;
                 });
                 while connections.try_join_next().is_some() {}
             }
@@ -55,7 +61,7 @@ impl Wire {
         Ok(Self { address, flipped, task })
     }
 
-    /// Bits flipped so far.
+    /// Returns the number of bits flipped so far.
     pub fn flipped(&self) -> u64 {
         self.flipped.load(Ordering::Relaxed)
     }
@@ -67,45 +73,45 @@ impl Drop for Wire {
     }
 }
 
-/// What happens to the bytes of all connections.
+/// The corruption state that all connections share.
 #[derive(Debug)]
-struct Damage {
-    way: Direction,
-    every: Arc<AtomicU64>,
-    /// Bytes that went the way that is damaged.
-    passed: AtomicU64,
+struct BitFlipper {
+    direction: Direction,
+    interval: Arc<AtomicU64>,
+    /// The number of bytes forwarded in the corrupted direction.
+    forwarded: AtomicU64,
     flipped: Arc<AtomicU64>,
 }
 
-impl Damage {
-    /// Flips a bit in what comes next, if it is due.
-    fn strike(&self, bytes: &mut [u8]) {
+impl BitFlipper {
+    /// Flips a bit in `bytes` if they reach the end of an interval.
+    fn corrupt(&self, bytes: &mut [u8]) {
         let length = bytes.len() as u64;
-        let passed = self.passed.fetch_add(length, Ordering::Relaxed);
-        let every = self.every.load(Ordering::Relaxed);
-        let Some(gone) = passed.checked_rem(every) else { return };
-        let at = every - 1 - gone;
-        if at < length {
-            bytes[at as usize] ^= 1 << (passed % 8);
+        let forwarded = self.forwarded.fetch_add(length, Ordering::Relaxed);
+        let interval = self.interval.load(Ordering::Relaxed);
+        let Some(position) = forwarded.checked_rem(interval) else { return };
+        let index = interval - 1 - position;
+        if index < length {
+            bytes[index as usize] ^= 1 << (forwarded % 8);
             self.flipped.fetch_add(1, Ordering::Relaxed);
         }
     }
 }
 
-async fn pass(near: TcpStream, far: TcpStream, damage: &Damage) {
-    near.set_nodelay(true).ok();
-    far.set_nodelay(true).ok();
-    let (near_in, near_out) = near.into_split();
-    let (far_in, far_out) = far.into_split();
-    let on = |way| Some(damage).filter(|damage| damage.way == way);
-    tokio::join!(copy(near_in, far_out, on(Direction::Up)), copy(far_in, near_out, on(Direction::Down)));
+async fn forward(client: TcpStream, server: TcpStream, flipper: &BitFlipper) {
+    client.set_nodelay(true).ok();
+    server.set_nodelay(true).ok();
+    let (client_in, client_out) = client.into_split();
+    let (server_in, server_out) = server.into_split();
+    let on = |direction| Some(flipper).filter(|flipper| flipper.direction == direction);
+    tokio::join!(copy(client_in, server_out, on(Direction::Up)), copy(server_in, client_out, on(Direction::Down)));
 }
 
-async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, damage: Option<&Damage>) {
-    let mut buffer = vec![0; BUFFER];
+async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, flipper: Option<&BitFlipper>) {
+    let mut buffer = vec![0; BUFFER_SIZE];
     while let Ok(read @ 1..) = from.read(&mut buffer).await {
-        if let Some(damage) = damage {
-            damage.strike(&mut buffer[..read]);
+        if let Some(flipper) = flipper {
+            flipper.corrupt(&mut buffer[..read]);
         }
         if to.write_all(&buffer[..read]).await.is_err() {
             break;
@@ -119,20 +125,20 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn one_bit_in_so_many_bytes_changes_and_all_others_pass() -> Result<()> {
+    async fn proxy_flips_bits_in_one_direction_only() -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let wire = Wire::to(listener.local_addr()?, Direction::Up, Arc::new(AtomicU64::new(100_000))).await?;
-        let mut near = TcpStream::connect(wire.address).await?;
-        let (mut far, _) = listener.accept().await?;
+        let mut client = TcpStream::connect(wire.address).await?;
+        let (mut server, _) = listener.accept().await?;
         let sent = vec![0; 1 << 20];
         let (written, received) = tokio::join!(
             async {
-                near.write_all(&sent).await?;
-                near.shutdown().await
+                client.write_all(&sent).await?;
+                client.shutdown().await
             },
             async {
                 let mut received = Vec::new();
-                far.read_to_end(&mut received).await.map(|_| received)
+                server.read_to_end(&mut received).await.map(|_| received)
             }
         );
         written?;
@@ -140,10 +146,10 @@ mod tests {
         let changed: u32 = received.iter().map(|byte| byte.count_ones()).sum();
         assert_eq!((received.len(), u64::from(changed)), (sent.len(), wire.flipped()));
         assert!((5..=10).contains(&changed), "{changed}");
-        far.write_all(&sent).await?;
-        let mut back = vec![1; sent.len()];
-        near.read_exact(&mut back).await?;
-        assert!(back == sent, "the other way is clean");
+        server.write_all(&sent).await?;
+        let mut reply = vec![1; sent.len()];
+        client.read_exact(&mut reply).await?;
+        assert!(reply == sent, "the other way is clean");
         Ok(())
     }
 }

@@ -1,16 +1,16 @@
-//! What a key is like while one operation after the other takes effect.
+//! The sequential specification of a register.
 
 use super::{Action, Outcome, Value};
 
-/// What a key holds.
-pub(super) type State = Option<Value>;
+/// The value of a key, or `None` if it does not exist.
+pub(super) type RegisterState = Option<Value>;
 
-/// The one outcome that an action has, and what the key holds behind it.
-pub(super) fn apply(before: State, action: Action) -> (Outcome, State) {
+/// Returns the outcome of an action and the state after it.
+pub(super) fn apply(before: RegisterState, action: Action) -> (Outcome, RegisterState) {
     match (action, before) {
         (Action::Read, _) => (Outcome::Found(before), before),
         (Action::Put(value), _) | (Action::Create(value), None) => (Outcome::Done, Some(value)),
-        (Action::Replace { expected, with }, Some(held)) if held == expected => (Outcome::Done, Some(with)),
+        (Action::Replace { expected, with }, Some(current)) if current == expected => (Outcome::Done, Some(with)),
         (Action::Delete, Some(_)) | (Action::Remove, _) => (Outcome::Done, None),
         (Action::Create(_), Some(_)) | (Action::Replace { .. }, _) | (Action::Delete, None) => {
             (Outcome::Refused, before)
@@ -18,8 +18,8 @@ pub(super) fn apply(before: State, action: Action) -> (Outcome, State) {
     }
 }
 
-/// What the key holds behind the action, if that explains the outcome.
-pub(super) fn explain(before: State, action: Action, outcome: Outcome) -> Option<State> {
-    let (answer, after) = apply(before, action);
-    (outcome == Outcome::Unknown || outcome == answer).then_some(after)
+/// Returns the state after an action, or `None` if the action cannot have `outcome` in the state `before`.
+pub(super) fn apply_if_consistent(before: RegisterState, action: Action, outcome: Outcome) -> Option<RegisterState> {
+    let (actual, after) = apply(before, action);
+    (outcome == Outcome::Unknown || outcome == actual).then_some(after)
 }

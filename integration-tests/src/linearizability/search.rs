@@ -1,161 +1,169 @@
-//! The search for an order, answer by answer, as Wing and Gong and after them Lowe do it: at each answer, every order so
-//! far is extended by operations that are under way until it has the one that was answered. Orders with the same result
-//! are one.
+//! The search for a linearization, after Wing and Gong, and Lowe. At each return, every candidate order is extended
+//! with pending operations until it includes the one that returned. Equivalent orders are merged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use super::register::{State, explain};
+use super::register::{RegisterState, apply_if_consistent};
 use super::{Operation, Outcome};
 
-/// Orders kept at a time (invariant 3).
-pub(super) const LIMIT: usize = 1 << 16;
+/// The maximum number of candidate orders (invariant 3).
+pub(super) const MAX_ORDERS: usize = 1 << 16;
 
-/// Why there is no verdict of "yes": the operation at whose answer the search ended.
+/// The reason why the search failed, with the index of the operation whose return was being processed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stop {
-    NoOrder { at: usize },
-    TooMany { at: usize },
+pub(super) enum SearchFailure {
+    NoOrder { index: usize },
+    TooMany { index: usize },
 }
 
-/// All that matters of an order: what the key holds behind it, and which of the operations that are not answered are in
-/// it. Those that never will be are kept apart.
+/// A summary of a candidate order: the resulting state, and the pending operations that it already includes. Those with
+/// an unknown outcome, which stay pending forever, are tracked separately.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Order {
-    state: State,
+struct CandidateOrder {
+    state: RegisterState,
     ahead: BTreeSet<usize>,
     unknown: BTreeSet<usize>,
 }
 
-impl Order {
-    fn has(&self, at: usize) -> bool {
-        self.ahead.contains(&at) || self.unknown.contains(&at)
+impl CandidateOrder {
+    fn includes(&self, index: usize) -> bool {
+        self.ahead.contains(&index) || self.unknown.contains(&index)
     }
 
-    fn then(&self, at: usize, operation: &Operation, state: State) -> Self {
-        let mut longer = Self { state, ..self.clone() };
-        let part = if operation.outcome == Outcome::Unknown { &mut longer.unknown } else { &mut longer.ahead };
-        part.insert(at);
-        longer
+    fn extended(&self, index: usize, operation: &Operation, state: RegisterState) -> Self {
+        let mut extended = Self { state, ..self.clone() };
+        let part = if operation.outcome == Outcome::Unknown { &mut extended.unknown } else { &mut extended.ahead };
+        part.insert(index);
+        extended
     }
 }
 
-/// Orders of which none is better than another. One is as good as another with the same state if it has the same
-/// operations but for unknown ones, of which it has fewer: those can still take effect, or never do (invariant 2).
+/// A set of orders of which none dominates another. An order dominates one that differs only by including more unknown
+/// operations, because these may still take effect later, or never (invariant 2).
 #[derive(Debug, Default)]
-struct Orders {
-    best: BTreeMap<(State, BTreeSet<usize>), Vec<BTreeSet<usize>>>,
+struct CandidateOrders {
+    best: BTreeMap<(RegisterState, BTreeSet<usize>), Vec<BTreeSet<usize>>>,
     count: usize,
 }
 
-impl Orders {
-    /// Whether it was not there, nor one as good.
-    fn insert(&mut self, order: Order) -> bool {
-        let Order { state, ahead, unknown } = order;
-        let rivals = self.best.entry((state, ahead)).or_default();
-        if rivals.iter().any(|rival| rival.is_subset(&unknown)) {
+impl CandidateOrders {
+    /// Inserts an order and removes those that it dominates. Returns `false` if it is itself dominated.
+    fn insert(&mut self, order: CandidateOrder) -> bool {
+        let CandidateOrder { state, ahead, unknown } = order;
+        let peers = self.best.entry((state, ahead)).or_default();
+        if peers.iter().any(|peer| peer.is_subset(&unknown)) {
             return false;
         }
-        self.count -= rivals.len();
-        rivals.retain(|rival| !unknown.is_subset(rival));
-        rivals.push(unknown);
-        self.count += rivals.len();
+        self.count -= peers.len();
+        peers.retain(|peer| !unknown.is_subset(peer));
+        peers.push(unknown);
+        self.count += peers.len();
         true
     }
 
-    fn into_iter(self) -> impl Iterator<Item = Order> {
+    fn into_iter(self) -> impl Iterator<Item = CandidateOrder> {
         self.best.into_iter().flat_map(|((state, ahead), unknowns)| {
-            unknowns.into_iter().map(move |unknown| Order { state, ahead: ahead.clone(), unknown })
+            unknowns.into_iter().map(move |unknown| CandidateOrder { state, ahead: ahead.clone(), unknown })
         })
     }
 
-    /// Every order that has the answered operation, which is not kept in mind any more: it is in all of them.
-    /// None if there are too many on the way.
-    fn answered(self, at: usize, under_way: &BTreeSet<usize>, operations: &[Operation]) -> Option<Self> {
-        let mut through = Self::default();
+    /// Returns all extensions that include the returned operation `index`, which then needs no more tracking. Returns
+    /// `None` if the search exceeds [`MAX_ORDERS`].
+    fn on_return(self, index: usize, pending: &BTreeSet<usize>, operations: &[Operation]) -> Option<Self> {
+        let mut complete = Self::default();
         let mut seen = Self::default();
         let mut queue = VecDeque::new();
         for mut order in self.into_iter() {
-            if order.ahead.remove(&at) {
-                through.insert(order);
+            if order.ahead.remove(&index) {
+                complete.insert(order);
             } else if seen.insert(order.clone()) {
                 queue.push_back(order);
             }
         }
         while let Some(order) = queue.pop_front() {
-            for next in under_way.iter().copied().filter(|next| !order.has(*next)) {
+            for next in pending.iter().copied().filter(|next| !order.includes(*next)) {
                 let operation = &operations[next];
-                let Some(state) = explain(order.state, operation.action, operation.outcome) else { continue };
-                if next == at {
-                    through.insert(Order { state, ..order.clone() });
+                let Some(state) = apply_if_consistent(order.state, operation.action, operation.outcome) else {
+                    continue;
+                };
+                if next == index {
+                    complete.insert(CandidateOrder { state, ..order.clone() });
                     continue;
                 }
-                let longer = order.then(next, operation, state);
-                if seen.insert(longer.clone()) {
-                    queue.push_back(longer);
+                let extended = order.extended(next, operation, state);
+                if seen.insert(extended.clone()) {
+                    queue.push_back(extended);
                 }
             }
-            if through.count + seen.count > LIMIT {
+            if complete.count + seen.count > MAX_ORDERS {
                 return None;
             }
         }
-        Some(through)
+        Some(complete)
     }
 }
 
-/// Looks for an order of the operations on one key, which holds one of `starts` before them.
-pub(super) fn run(operations: &[Operation], starts: impl IntoIterator<Item = State>) -> Result<(), Stop> {
-    let mut orders = Orders::default();
+/// Searches for a linearization of the operations on one key, starting from any of `starts`.
+pub(super) fn run(
+    operations: &[Operation],
+    starts: impl IntoIterator<Item = RegisterState>,
+) -> Result<(), SearchFailure> {
+    let mut orders = CandidateOrders::default();
     for state in starts {
-        orders.insert(Order { state, ahead: BTreeSet::new(), unknown: BTreeSet::new() });
+        orders.insert(CandidateOrder { state, ahead: BTreeSet::new(), unknown: BTreeSet::new() });
     }
     let mut events = Vec::with_capacity(operations.len() * 2);
-    for (at, operation) in operations.iter().enumerate() {
+    for (index, operation) in operations.iter().enumerate() {
         // At equal times calls come first, and the operations overlap (invariant 1).
-        events.push((operation.called, false, at));
+        events.push((operation.called, false, index));
         if operation.outcome != Outcome::Unknown {
-            events.push((operation.answered, true, at));
+            events.push((operation.answered, true, index));
         }
     }
     events.sort_unstable();
-    let mut under_way = BTreeSet::new();
-    for (_, is_answer, at) in events {
-        if !is_answer {
-            under_way.insert(at);
+    let mut pending = BTreeSet::new();
+    for (_, is_return, index) in events {
+        if !is_return {
+            pending.insert(index);
             continue;
         }
-        orders = orders.answered(at, &under_way, operations).ok_or(Stop::TooMany { at })?;
+        orders = orders.on_return(index, &pending, operations).ok_or(SearchFailure::TooMany { index })?;
         if orders.count == 0 {
-            return Err(Stop::NoOrder { at });
+            return Err(SearchFailure::NoOrder { index });
         }
-        under_way.remove(&at);
+        pending.remove(&index);
     }
     Ok(())
 }
 
-/// The shortest run of operations that ends with the first answer that cannot be, and has no order whatever was written
-/// before it (invariant 4). The operations are sorted by their calls.
-pub(super) fn window(mut operations: Vec<Operation>, at: usize) -> Vec<Operation> {
-    let end = operations[at].answered;
+/// Returns the shortest sequence that ends with the first impossible result and is not linearizable from any earlier
+/// value (invariant 4). `operations` must be sorted by call time.
+pub(super) fn window(mut operations: Vec<Operation>, index: usize) -> Vec<Operation> {
+    let end = operations[index].answered;
     operations.retain(|operation| operation.called <= end);
-    // A longer run holds the shorter one, and has no order either.
+    // Binary search works because every longer sequence contains the violation too.
     let starts: Vec<usize> = (0..operations.len()).collect();
     let first = starts.partition_point(|first| has_no_order(&operations, *first, end)).saturating_sub(1);
     operations.split_off(first)
 }
 
-/// Whether the operations from `first` on have no order up to `end`.
+/// Returns whether the operations from index `first` up to time `end` are not linearizable.
 fn has_no_order(operations: &[Operation], first: usize, end: Duration) -> bool {
-    let (before, run_of) = operations.split_at(first);
-    let from = run_of[0].called;
-    // What reaches over an edge may take effect on either side of it.
-    let over = |operation: &&Operation| operation.outcome == Outcome::Unknown || operation.answered >= from;
-    let reaching = before.iter().filter(over).cloned().map(|it| Operation { outcome: Outcome::Unknown, ..it });
-    let inside = run_of.iter().cloned().map(|it| {
-        let outcome = if it.answered > end { Outcome::Unknown } else { it.outcome };
-        Operation { outcome, ..it }
+    let (before, window) = operations.split_at(first);
+    let from = window[0].called;
+    // An operation that crosses a boundary of the window may take effect on either side of it.
+    let crosses_start = |operation: &&Operation| operation.outcome == Outcome::Unknown || operation.answered >= from;
+    let crossing = before
+        .iter()
+        .filter(crosses_start)
+        .cloned()
+        .map(|operation| Operation { outcome: Outcome::Unknown, ..operation });
+    let inside = window.iter().cloned().map(|operation| {
+        let outcome = if operation.answered > end { Outcome::Unknown } else { operation.outcome };
+        Operation { outcome, ..operation }
     });
-    let considered: Vec<Operation> = reaching.chain(inside).collect();
+    let considered: Vec<Operation> = crossing.chain(inside).collect();
     let starts = before.iter().filter_map(|operation| operation.action.written()).map(Some);
-    matches!(run(&considered, starts.chain([None])), Err(Stop::NoOrder { .. }))
+    matches!(run(&considered, starts.chain([None])), Err(SearchFailure::NoOrder { .. }))
 }

@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use proptest::prelude::*;
 
-use super::register::{State, apply, explain};
+use super::register::{RegisterState, apply, apply_if_consistent};
 use super::{Action, Operation, Outcome, Refusal, Value, check};
 
 const ONE: Value = Value(1);
@@ -12,7 +12,7 @@ fn done(action: Action, called: u64, answered: u64) -> Operation {
     operation(action, Outcome::Done, called, answered)
 }
 
-fn read(found: State, called: u64, answered: u64) -> Operation {
+fn read(found: RegisterState, called: u64, answered: u64) -> Operation {
     operation(Action::Read, Outcome::Found(found), called, answered)
 }
 
@@ -22,8 +22,8 @@ fn operation(action: Action, outcome: Outcome, called: u64, answered: u64) -> Op
     Operation { key: "/key".to_owned(), client: 0, action, outcome, called, answered }
 }
 
-/// The operations that a refusal shows.
-fn refused(history: &[Operation]) -> Vec<Operation> {
+/// Returns the operations of the reported violation. Panics if there is none.
+fn violation(history: &[Operation]) -> Vec<Operation> {
     match check(history.to_vec()) {
         Err(Refusal::NoOrder { window, .. }) => window,
         other => panic!("{other:?}"),
@@ -31,7 +31,7 @@ fn refused(history: &[Operation]) -> Vec<Operation> {
 }
 
 #[test]
-fn what_one_client_after_the_other_saw_is_accepted() {
+fn sequential_history_is_accepted() {
     let replace = Action::Replace { expected: ONE, with: TWO };
     let history = vec![
         read(None, 0, 1),
@@ -51,7 +51,7 @@ fn what_one_client_after_the_other_saw_is_accepted() {
 }
 
 #[test]
-fn a_read_that_overlaps_a_write_may_see_either_but_not_go_back() {
+fn overlapping_reads_cannot_go_back_in_time() {
     let write = done(Action::Put(TWO), 2, 9);
     let before = done(Action::Put(ONE), 0, 1);
     let history =
@@ -59,11 +59,11 @@ fn a_read_that_overlaps_a_write_may_see_either_but_not_go_back() {
     for (first, second) in [(ONE, ONE), (ONE, TWO), (TWO, TWO)] {
         assert_eq!(check(history(first, second)), Ok(()));
     }
-    assert_eq!(refused(&history(TWO, ONE)), history(TWO, ONE)[2..]);
+    assert_eq!(violation(&history(TWO, ONE)), history(TWO, ONE)[2..]);
 }
 
 #[test]
-fn a_stale_read_is_refused_and_only_what_contradicts_it_is_shown() {
+fn stale_read_is_reported_with_minimal_window() {
     let history = [
         done(Action::Put(ONE), 0, 1),
         read(Some(ONE), 2, 3),
@@ -71,93 +71,93 @@ fn a_stale_read_is_refused_and_only_what_contradicts_it_is_shown() {
         read(Some(ONE), 6, 7),
         done(Action::Delete, 8, 9),
     ];
-    assert_eq!(refused(&history), history[2..4]);
+    assert_eq!(violation(&history), history[2..4]);
 }
 
 #[test]
-fn a_lost_update_is_refused() {
+fn lost_update_is_rejected() {
     let with = |value| Action::Replace { expected: ONE, with: Value(value) };
     let history = [done(Action::Put(ONE), 0, 1), done(with(2), 2, 6), done(with(3), 3, 7)];
-    assert_eq!(refused(&history), history[1..]);
+    assert_eq!(violation(&history), history[1..]);
 }
 
 #[test]
-fn two_winners_of_an_exclusive_create_are_refused() {
+fn two_successful_exclusive_creates_are_rejected() {
     let history = [done(Action::Create(ONE), 0, 5), done(Action::Create(TWO), 1, 4), read(Some(TWO), 6, 7)];
-    assert_eq!(refused(&history), history[..2]);
+    assert_eq!(violation(&history), history[..2]);
 }
 
 #[test]
-fn a_read_of_what_was_never_written_is_refused() {
+fn read_of_unwritten_value_is_rejected() {
     let history = [done(Action::Put(ONE), 0, 1), read(Some(Value(99)), 2, 3), done(Action::Put(TWO), 4, 5)];
-    assert_eq!(refused(&history), history[1..2]);
+    assert_eq!(violation(&history), history[1..2]);
 }
 
 #[test]
-fn an_acknowledged_write_that_vanishes_is_refused() {
+fn lost_acknowledged_write_is_rejected() {
     let history = [done(Action::Put(ONE), 0, 1), done(Action::Create(TWO), 3, 4)];
-    assert_eq!(refused(&history), history);
+    assert_eq!(violation(&history), history);
     let history = [done(Action::Put(ONE), 0, 1), done(Action::Put(TWO), 2, 3), read(None, 4, 5)];
-    assert_eq!(refused(&history), history[1..]);
+    assert_eq!(violation(&history), history[1..]);
 }
 
 #[test]
-fn an_unknown_write_takes_effect_late_or_never_but_not_twice_and_not_early() {
+fn unknown_write_applies_at_most_once_after_its_call() {
     let unknown = |action| operation(action, Outcome::Unknown, 2, 2);
     let first = done(Action::Put(ONE), 0, 1);
-    let history = |action, reads: &[State]| {
-        let reads = reads.iter().zip(1_u64..).map(|(found, at)| read(*found, at * 10, at * 10 + 5));
+    let history = |action, reads: &[RegisterState]| {
+        let reads = reads.iter().zip(1_u64..).map(|(found, index)| read(*found, index * 10, index * 10 + 5));
         [first.clone(), unknown(action)].into_iter().chain(reads).collect::<Vec<_>>()
     };
     assert_eq!(check(history(Action::Put(TWO), &[Some(ONE), Some(ONE)])), Ok(()));
     assert_eq!(check(history(Action::Put(TWO), &[Some(ONE), Some(TWO)])), Ok(()));
     assert_eq!(check(history(Action::Delete, &[Some(ONE), None])), Ok(()));
-    // Back again after it was seen: it would have to be undone.
-    refused(&history(Action::Put(TWO), &[Some(TWO), Some(ONE)]));
+    // Reading the old value after the new one would require undoing the write.
+    violation(&history(Action::Put(TWO), &[Some(TWO), Some(ONE)]));
     let mut early = history(Action::Put(TWO), &[Some(ONE)]);
     early.push(read(Some(TWO), 1, 1));
-    refused(&early);
+    violation(&early);
     let mut failed = history(Action::Put(TWO), &[Some(TWO)]);
     failed[1].outcome = Outcome::Failed;
-    refused(&failed);
+    violation(&failed);
 }
 
 #[test]
-fn keys_do_not_concern_each_other() {
+fn keys_are_independent() {
     let elsewhere = Operation { key: "/other".to_owned(), ..read(None, 2, 3) };
     assert_eq!(check(vec![done(Action::Put(ONE), 0, 1), elsewhere]), Ok(()));
 }
 
 #[test]
-fn a_refusal_reads_well() {
+fn violation_message_lists_operations() {
     let mut history = vec![done(Action::Put(ONE), 0, 1000), read(None, 2000, 3500)];
     history[1].client = 4;
-    let said = check(history).expect_err("it is stale").to_string();
+    let message = check(history).expect_err("it is stale").to_string();
     let expected = "no order of these operations on /key explains their outcomes:\n  0ns..1ms client 0: put 1: done\n  \
                     2ms..3.5ms client 4: read: found nothing";
-    assert_eq!(said, expected);
+    assert_eq!(message, expected);
 }
 
-/// Invariant 3: lost writes do not multiply.
+/// Writes with an unknown outcome do not multiply the candidate orders (invariant 3).
 #[test]
 fn many_unknown_writes_do_not_exhaust_the_search() {
     let mut history: Vec<_> =
-        (0..40).map(|at| operation(Action::Put(Value(1000 + at)), Outcome::Unknown, at, at)).collect();
-    for at in 0..100 {
-        history.push(done(Action::Put(Value(at)), 1000 + at * 10, 1005 + at * 10));
-        history.push(read(Some(Value(at)), 1006 + at * 10, 1007 + at * 10));
+        (0..40).map(|index| operation(Action::Put(Value(1000 + index)), Outcome::Unknown, index, index)).collect();
+    for index in 0..100 {
+        history.push(done(Action::Put(Value(index)), 1000 + index * 10, 1005 + index * 10));
+        history.push(read(Some(Value(index)), 1006 + index * 10, 1007 + index * 10));
     }
     assert_eq!(check(history.clone()), Ok(()));
     history.push(read(Some(Value(98)), 9000, 9001));
-    refused(&history);
+    violation(&history);
 }
 
-/// Invariant 3: what overlaps beyond the bound is said, and never accepted or refused.
+/// A history that exceeds the limit is neither accepted nor reported as a violation (invariant 3).
 #[test]
-fn what_has_too_many_orders_gets_no_verdict() {
-    let history: Vec<_> = (0..40).map(|at| done(Action::Put(Value(at)), at, 100 + at)).collect();
-    let said = check(history);
-    assert!(matches!(said, Err(Refusal::TooManyOrders { .. })), "{said:?}");
+fn too_many_orders_are_inconclusive() {
+    let history: Vec<_> = (0..40).map(|index| done(Action::Put(Value(index)), index, 100 + index)).collect();
+    let result = check(history);
+    assert!(matches!(result, Err(Refusal::TooManyOrders { .. })), "{result:?}");
 }
 
 fn action() -> impl Strategy<Value = Action> {
@@ -173,89 +173,89 @@ fn action() -> impl Strategy<Value = Action> {
     ]
 }
 
-/// What a register really did: the operations took effect in this order, at times that lie between calls and answers.
-fn real() -> impl Strategy<Value = Vec<Operation>> {
+/// Generates linearizable histories by running operations on a register and widening their intervals.
+fn valid_history() -> impl Strategy<Value = Vec<Operation>> {
     let step = (action(), 0_u64..35, 0_u64..35, 0_u8..16);
     prop::collection::vec(step, 1..40).prop_map(|steps| {
         let mut state = None;
-        let mut at = 100_u64;
+        let mut now = 100_u64;
         let mut history = Vec::new();
         for (action, early, late, fate) in steps {
-            at += 10;
-            let (answer, after) = apply(state, action);
-            // Its answer was lost, or it was itself.
-            let outcome = if fate < 2 { Outcome::Unknown } else { answer };
+            now += 10;
+            let (actual, after) = apply(state, action);
+            // Simulate a lost request (0) or a lost response (1).
+            let outcome = if fate < 2 { Outcome::Unknown } else { actual };
             if fate > 0 {
                 state = after;
             }
-            history.push(operation(action, outcome, at - early, at + late));
+            history.push(operation(action, outcome, now - early, now + late));
         }
         history
     })
 }
 
-/// Anything that could be claimed about a few operations.
-fn claimed() -> impl Strategy<Value = Vec<Operation>> {
+/// Generates short histories with arbitrary outcomes, which may not be linearizable.
+fn arbitrary_history() -> impl Strategy<Value = Vec<Operation>> {
     let found = prop::option::of((1_u64..4).prop_map(Value)).prop_map(Outcome::Found);
     let outcome = prop_oneof![4 => Just(Outcome::Done), 2 => Just(Outcome::Refused), 1 => Just(Outcome::Unknown)];
-    let one = (action(), outcome, found, 0_u64..20, 0_u64..8).prop_map(|(action, outcome, found, called, lasts)| {
+    let one = (action(), outcome, found, 0_u64..20, 0_u64..8).prop_map(|(action, outcome, found, called, duration)| {
         let outcome = if action == Action::Read { found } else { outcome };
-        operation(action, outcome, called, called + lasts)
+        operation(action, outcome, called, called + duration)
     });
     prop::collection::vec(one, 1..7)
 }
 
-/// The oracle: every order that the times allow is tried.
-fn has_order(left: &[Operation], state: State) -> bool {
+/// Returns whether a history is linearizable, by trying every order that the timestamps allow.
+fn has_order(remaining: &[Operation], state: RegisterState) -> bool {
     let known = |operation: &&Operation| operation.outcome != Outcome::Unknown;
-    let Some(bound) = left.iter().filter(known).map(|operation| operation.answered).min() else { return true };
-    (0..left.len()).any(|at| {
-        let mut rest = left.to_vec();
-        let Operation { action, outcome, called, .. } = rest.remove(at);
-        called <= bound && explain(state, action, outcome).is_some_and(|after| has_order(&rest, after))
+    let Some(bound) = remaining.iter().filter(known).map(|operation| operation.answered).min() else { return true };
+    (0..remaining.len()).any(|index| {
+        let mut rest = remaining.to_vec();
+        let Operation { action, outcome, called, .. } = rest.remove(index);
+        called <= bound && apply_if_consistent(state, action, outcome).is_some_and(|after| has_order(&rest, after))
     })
 }
 
 proptest! {
     #[test]
-    fn what_a_register_did_is_accepted(history in real().prop_shuffle()) {
+    fn valid_history_is_accepted(history in valid_history().prop_shuffle()) {
         prop_assert_eq!(check(history), Ok(()));
     }
 
     #[test]
-    fn a_flipped_read_is_refused_and_the_window_begins_with_it(history in real(), at: prop::sample::Index) {
+    fn corrupted_read_starts_the_reported_window(history in valid_history(), index: prop::sample::Index) {
         let reads: Vec<usize> =
-            (0..history.len()).filter(|at| matches!(history[*at].outcome, Outcome::Found(_))).collect();
+            (0..history.len()).filter(|index| matches!(history[*index].outcome, Outcome::Found(_))).collect();
         prop_assume!(!reads.is_empty());
-        let flipped = reads[at.index(reads.len())];
-        let mut wrong = history;
-        wrong[flipped].outcome = Outcome::Found(Some(Value(99)));
-        prop_assert_eq!(&refused(&wrong)[0], &wrong[flipped]);
+        let flipped = reads[index.index(reads.len())];
+        let mut corrupted = history;
+        corrupted[flipped].outcome = Outcome::Found(Some(Value(99)));
+        prop_assert_eq!(&violation(&corrupted)[0], &corrupted[flipped]);
     }
 
     #[test]
-    fn without_overlaps_a_read_of_anything_else_is_refused(
-        history in real(),
-        at: prop::sample::Index,
+    fn wrong_read_in_sequential_history_is_rejected(
+        history in valid_history(),
+        index: prop::sample::Index,
         to: prop::sample::Index,
     ) {
         let mut state = None;
         let mut history = history;
-        for (operation, at) in history.iter_mut().zip(0_u64..) {
+        for (operation, index) in history.iter_mut().zip(0_u64..) {
             (operation.outcome, state) = apply(state, operation.action);
-            (operation.called, operation.answered) = (Duration::from_secs(at), Duration::from_millis(at * 1000 + 1));
+            (operation.called, operation.answered) = (Duration::from_secs(index), Duration::from_millis(index * 1000 + 1));
         }
-        let reads: Vec<usize> = (0..history.len()).filter(|at| history[*at].action == Action::Read).collect();
+        let reads: Vec<usize> = (0..history.len()).filter(|index| history[*index].action == Action::Read).collect();
         prop_assume!(!reads.is_empty());
-        let at = reads[at.index(reads.len())];
+        let index = reads[index.index(reads.len())];
         let values = [None, Some(Value(1)), Some(Value(2)), Some(Value(3))].map(Outcome::Found);
-        let others: Vec<Outcome> = values.into_iter().filter(|value| *value != history[at].outcome).collect();
-        history[at].outcome = others[to.index(others.len())];
-        prop_assert!(refused(&history).contains(&history[at]));
+        let others: Vec<Outcome> = values.into_iter().filter(|value| *value != history[index].outcome).collect();
+        history[index].outcome = others[to.index(others.len())];
+        prop_assert!(violation(&history).contains(&history[index]));
     }
 
     #[test]
-    fn the_verdict_is_that_of_trying_every_order(history in claimed()) {
+    fn search_agrees_with_brute_force(history in arbitrary_history()) {
         prop_assert_eq!(check(history.clone()).is_ok(), has_order(&history, None));
     }
 }

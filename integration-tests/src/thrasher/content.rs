@@ -1,15 +1,15 @@
-//! What a file holds, told by where its bytes come from: megabytes cost nothing, and bytes that were cut off, or that another
-//! write put there, are never the same as those that belong there.
+//! A model of file content as spans of seeded patterns. It needs almost no memory, and truncated or overwritten data
+//! never equals the expected data.
 
 use crate::Pattern;
 
-/// The bytes of a file.
+/// The expected content of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Content(Vec<Span>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Span {
-    /// The pattern and where in it the span begins; zeros if there is none.
+    /// The seed of the pattern and the offset in it, or `None` for zeros.
     source: Option<(u64, u64)>,
     length: u64,
 }
@@ -19,43 +19,43 @@ impl Content {
         self.0.iter().map(|span| span.length).sum()
     }
 
-    /// The first `length` bytes of a pattern, which no other write uses, at the end.
+    /// Appends the first `length` bytes of a pattern. Each write must use a new seed.
     pub fn append(&mut self, seed: u64, length: u64) {
         self.push(Some((seed, 0)), length);
     }
 
-    /// What is cut off is gone, what is added are zeros.
+    /// Shortens the content to `length`, or extends it with zeros.
     pub fn truncate(&mut self, length: u64) {
-        let mut left = length;
+        let mut remaining = length;
         self.0.retain_mut(|span| {
-            span.length = span.length.min(left);
-            left -= span.length;
+            span.length = span.length.min(remaining);
+            remaining -= span.length;
             span.length > 0
         });
-        self.push(None, left);
+        self.push(None, remaining);
     }
 
-    /// The first bytes of a pattern over what is there, from `offset` on, which is not behind the end.
+    /// Writes the first `length` bytes of a pattern at `offset`. Panics if `offset` is past the end.
     pub fn write_at(&mut self, offset: u64, seed: u64, length: u64) {
         assert!(offset <= self.length(), "a write begins in the file");
         let mut before = self.clone();
-        let after = self.behind(offset + length);
+        let after = self.spans_from(offset + length);
         before.truncate(offset);
         before.push(Some((seed, 0)), length);
         before.0.extend(after);
         *self = before;
     }
 
-    /// The bytes from `offset` on, as many as there are.
+    /// Returns up to `length` bytes at `offset`.
     pub fn bytes(&self, offset: u64, length: usize) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(length);
-        for span in self.behind(offset) {
-            let wanted = (length - bytes.len()).min(span.length as usize);
+        for span in self.spans_from(offset) {
+            let count = (length - bytes.len()).min(span.length as usize);
             match span.source {
-                None => bytes.resize(bytes.len() + wanted, 0),
+                None => bytes.resize(bytes.len() + count, 0),
                 Some((seed, from)) => {
                     let skipped = (from % 8) as usize;
-                    let words = Pattern(seed).bytes(from - skipped as u64, skipped + wanted);
+                    let words = Pattern(seed).bytes(from - skipped as u64, skipped + count);
                     bytes.extend_from_slice(&words[skipped..]);
                 }
             }
@@ -63,7 +63,7 @@ impl Content {
         bytes
     }
 
-    /// Whether these bytes are there.
+    /// Returns whether the content has `bytes` at `offset`.
     pub fn holds(&self, offset: u64, bytes: &[u8]) -> bool {
         self.bytes(offset, bytes.len()) == bytes
     }
@@ -74,8 +74,8 @@ impl Content {
         }
     }
 
-    /// The spans from an offset on.
-    fn behind(&self, offset: u64) -> Vec<Span> {
+    /// Returns the spans from `offset` to the end.
+    fn spans_from(&self, offset: u64) -> Vec<Span> {
         let mut skip = offset;
         let mut spans = Vec::new();
         for span in &self.0 {
@@ -97,38 +97,38 @@ mod tests {
     use super::*;
 
     #[derive(Debug, Clone)]
-    enum Change {
+    enum ContentEdit {
         Append(u64),
         Truncate(u64),
         WriteAt(u64, u64),
     }
 
-    fn changes() -> impl Strategy<Value = Vec<Change>> {
+    fn changes() -> impl Strategy<Value = Vec<ContentEdit>> {
         let change = prop_oneof![
-            (0..300_u64).prop_map(Change::Append),
-            (0..600_u64).prop_map(Change::Truncate),
-            (0..600_u64, 0..300_u64).prop_map(|(offset, length)| Change::WriteAt(offset, length)),
+            (0..300_u64).prop_map(ContentEdit::Append),
+            (0..600_u64).prop_map(ContentEdit::Truncate),
+            (0..600_u64, 0..300_u64).prop_map(|(offset, length)| ContentEdit::WriteAt(offset, length)),
         ];
         proptest::collection::vec(change, 0..12)
     }
 
     proptest! {
         #[test]
-        fn a_content_is_the_bytes_that_the_same_changes_make(changes in changes(), offset in 0..900_u64, length in 0..900_usize) {
+        fn model_matches_byte_vector(changes in changes(), offset in 0..900_u64, length in 0..900_usize) {
             let mut content = Content::default();
             let mut bytes = Vec::new();
             for (seed, change) in changes.into_iter().enumerate() {
                 let seed = seed as u64;
                 match change {
-                    Change::Append(length) => {
+                    ContentEdit::Append(length) => {
                         content.append(seed, length);
                         bytes.extend_from_slice(&Pattern(seed).bytes(0, length as usize));
                     }
-                    Change::Truncate(length) => {
+                    ContentEdit::Truncate(length) => {
                         content.truncate(length);
                         bytes.resize(length as usize, 0);
                     }
-                    Change::WriteAt(offset, length) => {
+                    ContentEdit::WriteAt(offset, length) => {
                         let offset = offset.min(bytes.len() as u64);
                         content.write_at(offset, seed, length);
                         let start = offset as usize;
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_another_write_or_place_are_not_there() {
+    fn bytes_of_other_write_or_offset_do_not_match() {
         let mut content = Content::default();
         content.append(1, 4096);
         content.append(2, 100);

@@ -1,6 +1,6 @@
-//! Random numbers that are the same for the same seed, in every version.
+//! A random number generator whose sequence for a seed is stable across versions.
 
-/// SplitMix64.
+/// The SplitMix64 generator.
 #[derive(Debug, Clone)]
 pub struct SeededRng(u64);
 
@@ -9,7 +9,7 @@ impl SeededRng {
         Self(seed)
     }
 
-    /// Dice of their own for one of many.
+    /// Derives an independent generator, such as that of one worker.
     pub fn child(&self, number: u64) -> Self {
         let mut child = Self(self.0 ^ number.wrapping_mul(0xd134_2543_de82_ef95));
         child.next();
@@ -25,19 +25,19 @@ impl SeededRng {
         z ^ (z >> 31)
     }
 
-    /// A number of `0..sides`.
-    pub fn roll(&mut self, sides: u64) -> u64 {
-        assert!(sides > 0, "dice have sides");
-        self.next() % sides
+    /// Returns a number in `0..bound`.
+    pub fn roll(&mut self, bound: u64) -> u64 {
+        assert!(bound > 0, "dice have sides");
+        self.next() % bound
     }
 
-    /// A number of `least..=most`.
-    pub fn between(&mut self, least: u64, most: u64) -> u64 {
-        least + self.roll(most - least + 1)
+    /// Returns a number in `min..=max`.
+    pub fn between(&mut self, min: u64, max: u64) -> u64 {
+        min + self.roll(max - min + 1)
     }
 
-    /// One of these; none if there is none.
-    pub fn pick<'a, T>(&mut self, of: &'a [T]) -> Option<&'a T> {
-        if of.is_empty() { None } else { of.get(self.roll(of.len() as u64) as usize) }
+    /// Returns a random element, or `None` if `items` is empty.
+    pub fn pick<'a, T>(&mut self, items: &'a [T]) -> Option<&'a T> {
+        if items.is_empty() { None } else { items.get(self.roll(items.len() as u64) as usize) }
     }
 }

@@ -1,43 +1,44 @@
-//! Which fault comes when.
+//! The schedule of faults.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::SeededRng;
 
-/// Files want three copies, and two datanodes may be out: every write still finds its three.
+/// The number of datanodes. With two of them down, every write can still place three replicas.
 pub const DATANODES: usize = 5;
-/// Datanodes that are out at a time (invariant 5).
-const OUT: usize = 2;
-/// A datanode that is back has a while to say so, before it does not count as out any more.
-const SETTLE: Duration = Duration::from_secs(4);
-/// Between two faults.
-const PAUSE: (u64, u64) = (300, 2000);
-/// How long a datanode is away: some are back before anybody misses them, others when their blocks were made anew.
-const AWAY: (u64, u64) = (300, 12_000);
-/// How long the leader is: some go on with their lease, others find another leader.
-const LEADER_AWAY: (u64, u64) = (300, 6_000);
+/// The maximum number of datanodes that are down at a time (invariant 5).
+const MAX_DOWN: usize = 2;
+/// The time for which a node still counts as down after its return, so that it can rejoin.
+const REJOIN_TIME: Duration = Duration::from_secs(4);
+/// The range of the interval between faults, in milliseconds.
+const FAULT_INTERVAL_MS: (u64, u64) = (300, 2000);
+/// The range of a datanode's downtime in milliseconds. It may return before the outage is detected, or after its blocks
+/// were repaired.
+const DATANODE_DOWNTIME_MS: (u64, u64) = (300, 12_000);
+/// The range of the leader's downtime in milliseconds. It may return within its lease, or after an election.
+const LEADER_DOWNTIME_MS: (u64, u64) = (300, 6_000);
 
-/// What is done to a process, or to a disk. Datanodes have numbers from 0; which namenode leads is seen at the time.
+/// A fault or its reversal. Datanodes are numbered from 0, and the leader is determined when the step runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// kill -9.
+    /// Kills a datanode with SIGKILL.
     Kill(usize),
     Start(usize),
-    /// SIGSTOP.
+    /// Suspends a datanode with SIGSTOP.
     Pause(usize),
     Resume(usize),
-    /// SIGTERM, and started again when it has ended.
+    /// Stops a datanode with SIGTERM and starts it again.
     Restart(usize),
     KillLeader,
     PauseLeader,
     RestartLeader,
-    /// The namenode that is dead is started, the one that was stopped goes on.
+    /// Restarts the killed leader, or resumes the suspended one.
     LeaderBack,
     HandOver,
-    /// A bit of some replica changes, chosen by this number.
+    /// Flips a bit in the replica that this seed selects.
     Flip(u64),
-    /// The file of some replica is gone.
+    /// Deletes the replica that this seed selects.
     Lose(u64),
 }
 
@@ -68,57 +69,58 @@ impl Step {
     }
 }
 
-/// Steps with their times, in order; every fault is over at the end. Steps that take longer than planned put the later ones
-/// off: the order is what keeps invariant 5.
+/// Returns the steps of a run with their start times, sorted by time. Every outage ends within `duration`.
+///
+/// A slow step must delay the following ones, because invariant 5 depends on their order.
 pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, Step)> {
-    let mut dice = SeededRng::new(seed);
+    let mut rng = SeededRng::new(seed);
     let mut steps: Vec<(Duration, Step)> = Vec::new();
-    let mut out: BTreeMap<usize, Duration> = BTreeMap::new();
+    let mut down: BTreeMap<usize, Duration> = BTreeMap::new();
     let mut leader_back = Duration::ZERO;
     let mut now = Duration::ZERO;
     loop {
-        now += millis(&mut dice, PAUSE);
+        now += millis(&mut rng, FAULT_INTERVAL_MS);
         if now >= duration {
             break;
         }
-        out.retain(|_, back| *back > now);
-        let free: Vec<usize> = (0..DATANODES).filter(|node| !out.contains_key(node)).collect();
-        let node = if out.len() < OUT { dice.pick(&free).copied() } else { None };
-        let leader = leader_back <= now;
-        match (dice.roll(12), node) {
-            (at @ 0..=5, Some(node)) => {
-                let end = (now + millis(&mut dice, AWAY)).min(duration);
-                let faults = match at {
+        down.retain(|_, back| *back > now);
+        let available: Vec<usize> = (0..DATANODES).filter(|node| !down.contains_key(node)).collect();
+        let node = if down.len() < MAX_DOWN { rng.pick(&available).copied() } else { None };
+        let is_leader_up = leader_back <= now;
+        match (rng.roll(12), node) {
+            (choice @ 0..=5, Some(node)) => {
+                let end = (now + millis(&mut rng, DATANODE_DOWNTIME_MS)).min(duration);
+                let faults = match choice {
                     0..=1 => [(now, Step::Kill(node)), (end, Step::Start(node))].to_vec(),
                     2..=4 => [(now, Step::Pause(node)), (end, Step::Resume(node))].to_vec(),
                     _ => [(now, Step::Restart(node))].to_vec(),
                 };
                 let last = faults.last().expect("there is one").0;
                 steps.extend(faults);
-                out.insert(node, last + SETTLE);
+                down.insert(node, last + REJOIN_TIME);
             }
-            (6, _) if leader => steps.push((now, Step::HandOver)),
-            (at @ 7..=8, _) if leader => {
-                let end = (now + millis(&mut dice, LEADER_AWAY)).min(duration);
-                let fault = if at == 7 { Step::KillLeader } else { Step::PauseLeader };
+            (6, _) if is_leader_up => steps.push((now, Step::HandOver)),
+            (choice @ 7..=8, _) if is_leader_up => {
+                let end = (now + millis(&mut rng, LEADER_DOWNTIME_MS)).min(duration);
+                let fault = if choice == 7 { Step::KillLeader } else { Step::PauseLeader };
                 steps.extend([(now, fault), (end, Step::LeaderBack)]);
-                leader_back = end + SETTLE;
+                leader_back = end + REJOIN_TIME;
             }
-            (9, _) if leader => {
+            (9, _) if is_leader_up => {
                 steps.push((now, Step::RestartLeader));
-                leader_back = now + SETTLE;
+                leader_back = now + REJOIN_TIME;
             }
-            (10, _) => steps.push((now, Step::Flip(dice.next()))),
-            (11, _) => steps.push((now, Step::Lose(dice.next()))),
+            (10, _) => steps.push((now, Step::Flip(rng.next()))),
+            (11, _) => steps.push((now, Step::Lose(rng.next()))),
             _ => {}
         }
     }
-    steps.sort_by_key(|(at, _)| *at);
+    steps.sort_by_key(|(time, _)| *time);
     steps
 }
 
-fn millis(dice: &mut SeededRng, (least, most): (u64, u64)) -> Duration {
-    Duration::from_millis(dice.between(least, most))
+fn millis(rng: &mut SeededRng, (min, max): (u64, u64)) -> Duration {
+    Duration::from_millis(rng.between(min, max))
 }
 
 #[cfg(test)]
@@ -127,45 +129,46 @@ mod tests {
 
     use super::*;
 
-    const MINUTES: Duration = Duration::from_secs(180);
+    const RUN_TIME: Duration = Duration::from_secs(180);
 
-    /// Invariant 4.
+    /// The seed determines the plan (invariant 4).
     #[test]
-    fn a_seed_is_a_plan() {
-        assert_eq!(plan(7, MINUTES), plan(7, MINUTES));
-        assert_ne!(plan(7, MINUTES), plan(8, MINUTES));
+    fn plan_is_deterministic() {
+        assert_eq!(plan(7, RUN_TIME), plan(7, RUN_TIME));
+        assert_ne!(plan(7, RUN_TIME), plan(8, RUN_TIME));
     }
 
-    /// Invariant 5.
+    /// At most two datanodes and one namenode are down at a time (invariant 5).
     #[test]
-    fn two_datanodes_and_one_namenode_are_out_at_most_and_all_are_back_at_the_end() {
+    fn outages_are_bounded_and_all_end() {
         for seed in 0..200 {
-            let (mut out, mut paused, mut leader): (BTreeSet<usize>, BTreeSet<usize>, bool) = Default::default();
+            let (mut down, mut paused, mut is_leader_down): (BTreeSet<usize>, BTreeSet<usize>, bool) =
+                Default::default();
             let mut last = Duration::ZERO;
-            for (at, step) in plan(seed, MINUTES) {
-                assert!(last <= at && at <= MINUTES, "seed {seed}");
-                last = at;
+            for (time, step) in plan(seed, RUN_TIME) {
+                assert!(last <= time && time <= RUN_TIME, "seed {seed}");
+                last = time;
                 match step {
-                    Step::Kill(node) => assert!(out.insert(node), "seed {seed}: {node} runs"),
-                    Step::Pause(node) => assert!(out.insert(node) && paused.insert(node), "seed {seed}: {node} runs"),
-                    Step::Start(node) => assert!(out.remove(&node) && !paused.contains(&node), "seed {seed}"),
-                    Step::Resume(node) => assert!(out.remove(&node) && paused.remove(&node), "seed {seed}"),
-                    Step::Restart(node) => assert!(!out.contains(&node) && out.len() < OUT, "seed {seed}"),
-                    Step::KillLeader | Step::PauseLeader => assert!(!std::mem::replace(&mut leader, true)),
-                    Step::LeaderBack => assert!(std::mem::replace(&mut leader, false)),
-                    Step::RestartLeader | Step::HandOver => assert!(!leader, "seed {seed}"),
+                    Step::Kill(node) => assert!(down.insert(node), "seed {seed}: {node} runs"),
+                    Step::Pause(node) => assert!(down.insert(node) && paused.insert(node), "seed {seed}: {node} runs"),
+                    Step::Start(node) => assert!(down.remove(&node) && !paused.contains(&node), "seed {seed}"),
+                    Step::Resume(node) => assert!(down.remove(&node) && paused.remove(&node), "seed {seed}"),
+                    Step::Restart(node) => assert!(!down.contains(&node) && down.len() < MAX_DOWN, "seed {seed}"),
+                    Step::KillLeader | Step::PauseLeader => assert!(!std::mem::replace(&mut is_leader_down, true)),
+                    Step::LeaderBack => assert!(std::mem::replace(&mut is_leader_down, false)),
+                    Step::RestartLeader | Step::HandOver => assert!(!is_leader_down, "seed {seed}"),
                     Step::Flip(_) | Step::Lose(_) => {}
                 }
-                assert!(out.len() <= OUT, "seed {seed}: {out:?}");
+                assert!(down.len() <= MAX_DOWN, "seed {seed}: {down:?}");
             }
-            assert!(out.is_empty() && !leader, "seed {seed}");
+            assert!(down.is_empty() && !is_leader_down, "seed {seed}");
         }
     }
 
     #[test]
-    fn every_kind_of_fault_comes_within_three_minutes() {
+    fn plan_covers_fault_kinds_within_three_minutes() {
         for seed in 0..50 {
-            let kinds: BTreeSet<&str> = plan(seed, MINUTES).iter().map(|(_, step)| step.name()).collect();
+            let kinds: BTreeSet<&str> = plan(seed, RUN_TIME).iter().map(|(_, step)| step.name()).collect();
             assert!(kinds.len() >= 11, "seed {seed}: {kinds:?}");
         }
     }

@@ -1,25 +1,25 @@
-//! What a worker does next.
+//! The random workload of a worker.
 
 use super::SeededRng;
 
-/// Files that a worker has at a time.
-const FILES: usize = 10;
-/// The longest file that is still added to.
-const LONGEST: u64 = 6 << 20;
+/// The maximum number of files of one worker.
+const MAX_FILES: usize = 10;
+/// The maximum length in bytes of a file that may still be written to.
+const MAX_WRITABLE_LENGTH: u64 = 6 << 20;
 
-/// One thing to do, to the files that a worker has; they are named by their place in its list.
+/// An operation of a worker. Files are identified by their index in the worker's list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Task {
-    /// A new file that appears whole, inline or of several blocks.
+    /// Creates a file atomically, inline or with blocks.
     Put {
         length: u64,
     },
-    /// The same in place of another.
+    /// Replaces a file atomically.
     Replace {
         file: usize,
         length: u64,
     },
-    /// A new file that is visible while it is written, piece by piece, with a flush or a sync in between.
+    /// Creates a file that is visible while it is written, with a flush or a sync between pieces.
     Stream {
         pieces: u64,
         piece: u64,
@@ -29,7 +29,7 @@ pub enum Task {
         pieces: u64,
         piece: u64,
     },
-    /// A file is appended to by a client that vanishes without a word, and then taken from it.
+    /// Appends with a client that disappears without closing the file, and then recovers the lease.
     Vanish {
         file: usize,
         pieces: u64,
@@ -44,7 +44,7 @@ pub enum Task {
         file: usize,
         length: u64,
     },
-    /// To a new name, or over another file.
+    /// Renames a file to a new name, or over another file.
     Rename {
         file: usize,
         over: Option<usize>,
@@ -62,7 +62,7 @@ impl Task {
         ["put", "replace", "stream", "append", "vanish", "write at", "truncate", "rename", "delete", "read"];
 
     pub const fn name(self) -> &'static str {
-        let at = match self {
+        let index = match self {
             Self::Put { .. } => 0,
             Self::Replace { .. } => 1,
             Self::Stream { .. } => 2,
@@ -74,60 +74,60 @@ impl Task {
             Self::Delete { .. } => 8,
             Self::Read { .. } => 9,
         };
-        Self::NAMES[at]
+        Self::NAMES[index]
     }
 }
 
-/// Chooses by the lengths of the files that are there.
-pub fn choose(dice: &mut SeededRng, files: &[u64]) -> Task {
-    let any = |dice: &mut SeededRng| (!files.is_empty()).then(|| dice.roll(files.len() as u64) as usize);
-    let short = |dice: &mut SeededRng| any(dice).filter(|file| files[*file] <= LONGEST);
-    let roll = dice.roll(30);
+/// Chooses a random operation, given the lengths of the worker's files.
+pub fn choose(rng: &mut SeededRng, files: &[u64]) -> Task {
+    let any_file = |rng: &mut SeededRng| (!files.is_empty()).then(|| rng.roll(files.len() as u64) as usize);
+    let writable_file = |rng: &mut SeededRng| any_file(rng).filter(|file| files[*file] <= MAX_WRITABLE_LENGTH);
+    let roll = rng.roll(30);
     let chosen = match roll {
-        0..=3 => short(dice).map(|file| {
-            let (pieces, piece) = pieces(dice);
+        0..=3 => writable_file(rng).map(|file| {
+            let (pieces, piece) = pieces(rng);
             Task::Append { file, pieces, piece }
         }),
-        4 => short(dice).map(|file| {
-            let (pieces, piece) = pieces(dice);
+        4 => writable_file(rng).map(|file| {
+            let (pieces, piece) = pieces(rng);
             Task::Vanish { file, pieces, piece }
         }),
-        5..=7 => any(dice).map(|file| Task::Replace { file, length: length(dice) }),
-        8..=9 => short(dice).map(|file| {
-            let offset = dice.between(0, files[file]);
-            Task::WriteAt { file, offset, length: dice.between(1, 300_000) }
+        5..=7 => any_file(rng).map(|file| Task::Replace { file, length: length(rng) }),
+        8..=9 => writable_file(rng).map(|file| {
+            let offset = rng.between(0, files[file]);
+            Task::WriteAt { file, offset, length: rng.between(1, 300_000) }
         }),
-        10..=11 => any(dice).map(|file| Task::Truncate { file, length: dice.between(0, files[file] + 200_000) }),
-        12..=14 => any(dice).map(|file| {
-            let over = any(dice).filter(|over| *over != file && dice.roll(2) == 0);
+        10..=11 => any_file(rng).map(|file| Task::Truncate { file, length: rng.between(0, files[file] + 200_000) }),
+        12..=14 => any_file(rng).map(|file| {
+            let over = any_file(rng).filter(|over| *over != file && rng.roll(2) == 0);
             Task::Rename { file, over }
         }),
-        15..=20 => any(dice).map(|file| Task::Read { file }),
-        21..=23 if files.len() >= FILES / 2 => any(dice).map(|file| Task::Delete { file }),
+        15..=20 => any_file(rng).map(|file| Task::Read { file }),
+        21..=23 if files.len() >= MAX_FILES / 2 => any_file(rng).map(|file| Task::Delete { file }),
         _ => None,
     };
     match chosen {
         Some(task) => task,
-        None if files.len() >= FILES => Task::Delete { file: dice.roll(files.len() as u64) as usize },
-        None if roll.is_multiple_of(2) => Task::Put { length: length(dice) },
+        None if files.len() >= MAX_FILES => Task::Delete { file: rng.roll(files.len() as u64) as usize },
+        None if roll.is_multiple_of(2) => Task::Put { length: length(rng) },
         None => {
-            let (pieces, piece) = pieces(dice);
+            let (pieces, piece) = pieces(rng);
             Task::Stream { pieces, piece }
         }
     }
 }
 
-/// Short enough to live with the inode, of one block, or of several.
-fn length(dice: &mut SeededRng) -> u64 {
-    match dice.roll(4) {
-        0 => dice.between(0, 16 << 10),
-        1..=2 => dice.between(16 << 10, 512 << 10),
-        _ => dice.between(512 << 10, 3 << 20),
+/// Returns a random length for an inline file, a file of one block, or a file of several.
+fn length(rng: &mut SeededRng) -> u64 {
+    match rng.roll(4) {
+        0 => rng.between(0, 16 << 10),
+        1..=2 => rng.between(16 << 10, 512 << 10),
+        _ => rng.between(512 << 10, 3 << 20),
     }
 }
 
-fn pieces(dice: &mut SeededRng) -> (u64, u64) {
-    (dice.between(1, 6), dice.between(1, 300_000))
+fn pieces(rng: &mut SeededRng) -> (u64, u64) {
+    (rng.between(1, 6), rng.between(1, 300_000))
 }
 
 #[cfg(test)]
@@ -137,16 +137,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn everything_is_done_and_only_to_files_that_are_there() {
-        let mut dice = SeededRng::new(1);
+    fn all_tasks_are_chosen_with_valid_files() {
+        let mut rng = SeededRng::new(1);
         let mut kinds = BTreeSet::new();
         for round in 0..4000 {
-            let files: Vec<u64> = (0..round % 12).map(|at| at * 1_000_000).collect();
-            let task = choose(&mut dice, &files);
+            let files: Vec<u64> = (0..round % 12).map(|index| index * 1_000_000).collect();
+            let task = choose(&mut rng, &files);
             kinds.insert(task.name());
             match task {
-                Task::Put { .. } | Task::Stream { .. } => assert!(files.len() < FILES),
-                Task::Append { file, .. } | Task::Vanish { file, .. } => assert!(files[file] <= LONGEST),
+                Task::Put { .. } | Task::Stream { .. } => assert!(files.len() < MAX_FILES),
+                Task::Append { file, .. } | Task::Vanish { file, .. } => assert!(files[file] <= MAX_WRITABLE_LENGTH),
                 Task::WriteAt { file, offset, .. } => assert!(offset <= files[file]),
                 Task::Rename { file, over } => assert!(file < files.len() && over != Some(file)),
                 Task::Replace { file, .. }

@@ -4,14 +4,14 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Options, Pattern, until};
 use serde_json::Value;
 
-fn repair(cluster: &Cluster) -> Result<Value> {
+fn repair_task(cluster: &Cluster) -> Result<Value> {
     let tasks: Value = serde_json::from_str(&cluster.ashlar(&["admin", "job", "tasks", "--json"])?)?;
     let tasks = tasks.as_array().context("an array")?;
     tasks.iter().find(|task| task["name"] == "repair").cloned().context("it is always listed")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn paused_repair_copies_nothing_until_it_is_resumed_whoever_leads() -> Result<()> {
+async fn paused_repair_survives_leader_restart() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 4, superuser: true, ..Options::default() }.fast_repair())
             .await?;
@@ -21,34 +21,34 @@ async fn paused_repair_copies_nothing_until_it_is_resumed_whoever_leads() -> Res
     cluster.ashlar(&["fs", "put", "--replication", "3", file.to_str().context("a plain name")?, "/file"])?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
 
-    let holds = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
-    let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(holds).context("somebody has the block")?;
+    let has_replica = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
+    let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("somebody has the block")?;
     cluster.kill(lost)?;
-    // The scan that finds the block short is the one that would order a copy.
-    let none_is_ordered = async |cluster: &Cluster| {
+    // The scan that finds the block under-replicated would also order the copy.
+    let check_no_copy_ordered = async |cluster: &Cluster| {
         until("the lost replica is missed", async || cluster.is_short()).await?;
         let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         ensure!(status["redundancy"]["pending_copies"] == 0, "{status}");
         Ok(())
     };
-    none_is_ordered(&cluster).await?;
+    check_no_copy_ordered(&cluster).await?;
 
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
-    until("it leads again", async || Ok(repair(&cluster).is_ok())).await?;
-    none_is_ordered(&cluster).await?;
-    let paused = repair(&cluster)?;
+    until("it leads again", async || Ok(repair_task(&cluster).is_ok())).await?;
+    check_no_copy_ordered(&cluster).await?;
+    let paused = repair_task(&cluster)?;
     ensure!(paused["pause"]["by"] == "root" && paused["done"] == 0, "{paused}");
 
-    let found: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "doctor", "--json"]).stdout)?;
-    let found = found.as_array().context("an array")?;
-    let paused = found.iter().find(|finding| finding["cause"] == "paused-task").context("the doctor names it")?;
+    let findings: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "doctor", "--json"]).stdout)?;
+    let findings = findings.as_array().context("an array")?;
+    let paused = findings.iter().find(|finding| finding["cause"] == "paused-task").context("the doctor names it")?;
     let resume = paused["commands"][0].as_str().context("a command")?;
     cluster.ashlar(&resume.split(' ').skip(1).collect::<Vec<_>>())?;
     until("the replica is copied", async || cluster.is_redundant()).await?;
-    ensure!(repair(&cluster)?["pause"].is_null());
-    let wrong = cluster.ashlar_raw(&["admin", "job", "pause", "repairs"]);
-    let wrong = String::from_utf8_lossy(&wrong.stderr).into_owned();
-    ensure!(wrong.contains("unknown background task \"repairs\"") && wrong.contains("repair, deletion"), "{wrong}");
+    ensure!(repair_task(&cluster)?["pause"].is_null());
+    let typo = cluster.ashlar_raw(&["admin", "job", "pause", "repairs"]);
+    let typo = String::from_utf8_lossy(&typo.stderr).into_owned();
+    ensure!(typo.contains("unknown background task \"repairs\"") && typo.contains("repair, deletion"), "{typo}");
     cluster.finish(&[]).await
 }

@@ -1,4 +1,4 @@
-//! All namenodes are lost, and a backup of the metadata brings the cluster back with the datanodes that are left.
+//! Restoring a cluster from a metadata backup after all its namenodes are lost.
 
 use std::fs;
 
@@ -27,10 +27,10 @@ async fn check(cluster: &Cluster, name: &str, pattern: u64) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_without_namenodes_is_restored_as_the_commands_say() -> Result<()> {
+async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
     let mut cluster = Cluster::start(Options { datanodes: 2, ..Options::default() }.fast_repair()).await?;
     put(&cluster, "old", 1).await?;
-    // As the page says, to a file that is then uploaded.
+    // Follow the manual, which writes the backup to a file and then uploads it.
     let backups = format!("{}/backup-", cluster.root().display());
     let backup = cluster.root().join("metadata.backup");
     let backup = backup.to_str().context("a plain name")?;
@@ -57,12 +57,12 @@ async fn a_cluster_without_namenodes_is_restored_as_the_commands_say() -> Result
     let [restore, start, leave] = &manual::commands("namenodes.md", section, &values)?[..] else {
         anyhow::bail!("three commands are expected");
     };
-    let said = cluster.shell(restore)?;
-    ensure!(*start == format!("ashlar namenode -c {config}") && said.contains(leave), "{said}");
-    let mut commands = said.lines().filter_map(|line| line.strip_prefix("  ashlar "));
-    ensure!(commands.next() == Some(&format!("namenode -c {config}")), "{said}");
+    let output = cluster.shell(restore)?;
+    ensure!(*start == format!("ashlar namenode -c {config}") && output.contains(leave), "{output}");
+    let mut commands = output.lines().filter_map(|line| line.strip_prefix("  ashlar "));
+    ensure!(commands.next() == Some(&format!("namenode -c {config}")), "{output}");
     cluster.spawn("nn1")?;
-    // A member that comes back belongs to the cluster no more.
+    // A former member that returns is excluded from the restored cluster.
     cluster.spawn("nn2")?;
     cluster.gone("nn2").await?;
     until("the datanodes are back", async || {
@@ -77,7 +77,7 @@ async fn a_cluster_without_namenodes_is_restored_as_the_commands_say() -> Result
 
     check(&cluster, "old", 1).await?;
     ensure!(cluster.ashlar(&["fs", "ls", "/"])? == "old\n");
-    // The same names and ids as those that were lost, with other content.
+    // Reuse the names and ids of the lost files with different content.
     put(&cluster, "newer", 3).await?;
     put(&cluster, "old", 4).await?;
     cluster.until_healthy().await?;
@@ -87,7 +87,7 @@ async fn a_cluster_without_namenodes_is_restored_as_the_commands_say() -> Result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_backup_is_refused_and_leaves_no_namenode() -> Result<()> {
+async fn damaged_backup_is_rejected_without_side_effects() -> Result<()> {
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let backup = cluster.root().join("metadata.backup");
     let name = backup.to_str().context("a plain name")?;
@@ -100,18 +100,18 @@ async fn a_damaged_backup_is_refused_and_leaves_no_namenode() -> Result<()> {
     let middle = good.len() / 2;
     let mut flipped = good.clone();
     flipped[middle] ^= 1;
-    let later = [&good[..8], &2_u32.to_be_bytes(), &good[12..]].concat();
+    let newer_version = [&good[..8], &2_u32.to_be_bytes(), &good[12..]].concat();
     for (bad, reason) in [
         (&b"PK\x03\x04 a file of another program"[..], "not a backup"),
         (b"", "not a backup"),
         (&good[..middle], "is truncated"),
         (&flipped, "does not match the manifest"),
-        (&later, "run a later version"),
+        (&newer_version, "run a later version"),
     ] {
         fs::write(&backup, bad)?;
         let refused = cluster.ashlar_raw(&["restore", "-c", config, name]);
-        let said = String::from_utf8_lossy(&refused.stderr);
-        ensure!(refused.status.code() == Some(1) && said.contains(reason), "{reason}: {said}");
+        let stderr = String::from_utf8_lossy(&refused.stderr);
+        ensure!(refused.status.code() == Some(1) && stderr.contains(reason), "{reason}: {stderr}");
         ensure!(!cluster.root().join("nn1/identity.toml").exists(), "{reason}");
     }
     fs::write(&backup, &good)?;

@@ -1,5 +1,5 @@
-//! One disk of a datanode fails, becomes read-only, or is gone. The volume is taken out, its replicas are made anew elsewhere,
-//! and nobody who reads or writes is told of it.
+//! A datanode's disk fails, becomes read-only or disappears. The volume is taken out of service and its replicas are
+//! repaired, without errors for readers or writers.
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions};
@@ -11,15 +11,15 @@ use types::{ByteSize, Path};
 
 const FILES: u64 = 6;
 const LENGTH: usize = 600_000;
-const BAD: &str = "dn2";
-/// What a datanode says that is left without a volume, and why it ends.
-const EXPECTED: [&str; 2] = ["the volume has failed", "the datanode failed"];
+const FAULTY_NODE: &str = "dn2";
+/// The errors that a datanode logs when it loses its last volume and exits.
+const EXPECTED_ERRORS: [&str; 2] = ["the volume has failed", "the datanode failed"];
 
 fn options() -> Options {
     Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair().with("ASHLAR_DATANODE__RESERVE", "4MiB")
 }
 
-/// Equal disks get equal shares of the blocks.
+/// Puts all datanodes on disks of equal size, so that they get equal shares of the blocks.
 fn on_small_disks(options: Options) -> Options {
     let options = options.with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
     ["dn1", "dn2", "dn3", "dn4"][..options.datanodes].iter().fold(options, |options, name| options.on_disk(name, 64))
@@ -45,82 +45,87 @@ async fn check(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
     Ok(())
 }
 
-/// Files are stored, the disk of one of four datanodes becomes bad, and all that should follow does.
-async fn survives(mut cluster: Cluster, spoil: impl AsyncFnOnce(&mut Cluster) -> Result<()>) -> Result<()> {
+/// Stores files, injects a disk fault into one of four datanodes, and checks that IO continues and all blocks are
+/// repaired.
+async fn check_survives(
+    mut cluster: Cluster,
+    inject_fault: impl AsyncFnOnce(&mut Cluster) -> Result<()>,
+) -> Result<()> {
     let client = cluster.client().await?;
     put(&client, 0..FILES).await?;
-    ensure!(!cluster.replicas(BAD)?.is_empty(), "the disk holds something");
-    spoil(&mut cluster).await?;
-    // Reading and writing go on while nobody has noticed, and afterwards.
+    ensure!(!cluster.replicas(FAULTY_NODE)?.is_empty(), "the disk holds something");
+    inject_fault(&mut cluster).await?;
+    // Reads and writes succeed both before and after the fault is detected.
     check(&client, 0..FILES).await?;
     put(&client, FILES..2 * FILES).await?;
-    cluster.gone(BAD).await.context("a datanode without a volume ends")?;
+    cluster.gone(FAULTY_NODE).await.context("a datanode without a volume ends")?;
     until("the bad disk is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
     until("every block has its copies elsewhere", async || Ok(cluster.is_whole())).await?;
     check(&client, 0..2 * FILES).await?;
     client.close().await?;
-    cluster.finish(&EXPECTED).await
+    cluster.finish(&EXPECTED_ERRORS).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_fails_is_taken_out_and_its_blocks_are_made_anew() -> Result<()> {
+async fn blocks_of_failed_disk_are_repaired() -> Result<()> {
     if skipped("a_disk_that_fails_is_taken_out_and_its_blocks_are_made_anew", &[no_disks_here()]) {
         return Ok(());
     }
-    // Every write, sync and rename on it is refused from one moment to the next.
+    // All writes, syncs and renames on the disk suddenly fail.
     let cluster = Cluster::start(on_small_disks(options())).await?;
-    survives(cluster, async |cluster| cluster.disk(BAD)?.cut_power()).await
+    check_survives(cluster, async |cluster| cluster.disk(FAULTY_NODE)?.cut_power()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_becomes_read_only_is_taken_out_and_its_blocks_are_made_anew() -> Result<()> {
+async fn blocks_of_read_only_disk_are_repaired() -> Result<()> {
     if skipped("a_disk_that_becomes_read_only_is_taken_out_and_its_blocks_are_made_anew", &[no_disks_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(on_small_disks(options())).await?;
-    survives(cluster, async |cluster| {
-        // While the last replica is being completed the kernel refuses.
-        until("nobody writes", async || Ok(cluster.disk(BAD)?.make_read_only().is_ok())).await
+    check_survives(cluster, async |cluster| {
+        // The remount fails while the last replica is still being finalized.
+        until("nobody writes", async || Ok(cluster.disk(FAULTY_NODE)?.make_read_only().is_ok())).await
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_disk_that_is_gone_is_taken_out_and_its_mount_point_is_not_written_to() -> Result<()> {
+async fn mount_point_of_detached_disk_is_not_written() -> Result<()> {
     if skipped("a_disk_that_is_gone_is_taken_out_and_its_mount_point_is_not_written_to", &[no_disks_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(on_small_disks(options())).await?;
-    let point = cluster.root().join(BAD);
-    survives(cluster, async |cluster| {
-        cluster.disk(BAD)?.take_away()?;
-        cluster.gone(BAD).await?;
-        let left: Vec<_> = std::fs::read_dir(&point)?.collect();
-        ensure!(left.is_empty(), "{left:?}");
-        // It does not start on the empty directory either; with the disk it does.
-        ensure!(cluster.spawn(BAD).is_err(), "an empty mount point is no volume");
+    let point = cluster.root().join(FAULTY_NODE);
+    check_survives(cluster, async |cluster| {
+        cluster.disk(FAULTY_NODE)?.take_away()?;
+        cluster.gone(FAULTY_NODE).await?;
+        let entries: Vec<_> = std::fs::read_dir(&point)?.collect();
+        ensure!(entries.is_empty(), "{entries:?}");
+        // The datanode must also refuse to start on the empty mount point.
+        ensure!(cluster.spawn(FAULTY_NODE).is_err(), "an empty mount point is no volume");
         Ok(())
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failed_sync_takes_the_volume_out_and_is_not_tried_again() -> Result<()> {
+async fn failed_sync_fails_volume_without_retry() -> Result<()> {
     if skipped("a_failed_sync_takes_the_volume_out_and_is_not_tried_again", &[no_strace_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(options()).await?;
-    survives(cluster, async |cluster| {
-        let pid = cluster.pid(BAD)?;
+    check_survives(cluster, async |cluster| {
+        let pid = cluster.pid(FAULTY_NODE)?;
         let tampering = Tampering::with(pid, "fdatasync,fsync", "error=EIO:when=1", None).await?;
         let client = cluster.client().await?;
-        // Until a replica goes there: one failed sync is enough, though the next would succeed.
+        // Write until the datanode gets a replica. One failed sync must fail the volume, although a retry would
+        // succeed.
         for round in 0.. {
             put(&client, 100 + round..101 + round).await?;
-            if cluster.log_of(BAD).contains("the volume has failed") {
+            if cluster.log_of(FAULTY_NODE).contains("the volume has failed") {
                 break;
             }
-            ensure!(round < 50, "no sync of {BAD} failed");
+            ensure!(round < 50, "no sync of {FAULTY_NODE} failed");
         }
         drop(tampering);
         Ok(())
@@ -129,7 +134,7 @@ async fn a_failed_sync_takes_the_volume_out_and_is_not_tried_again() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_replica_that_cannot_be_read_is_read_elsewhere() -> Result<()> {
+async fn unreadable_replica_fails_over() -> Result<()> {
     if skipped("a_replica_that_cannot_be_read_is_read_elsewhere", &[no_strace_here()]) {
         return Ok(());
     }
@@ -144,41 +149,42 @@ async fn a_replica_that_cannot_be_read_is_read_elsewhere() -> Result<()> {
     check(&client, 0..FILES).await?;
     drop(tampering);
     client.close().await?;
-    cluster.finish(&EXPECTED).await
+    cluster.finish(&EXPECTED_ERRORS).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_gets_no_more_blocks_and_takes_them_again_when_there_is_room() -> Result<()> {
+async fn full_disk_is_skipped_until_space_is_freed() -> Result<()> {
     if skipped("a_full_disk_gets_no_more_blocks_and_takes_them_again_when_there_is_room", &[no_disks_here()]) {
         return Ok(());
     }
-    // Three datanodes, so that the full one is missed.
+    // With three datanodes, no other can replace the full one.
     let options = on_small_disks(Options { datanodes: 3, ..options() });
     let cluster = Cluster::start(options).await?;
     let client = cluster.client().await?;
     put(&client, 0..2).await?;
-    cluster.disk(BAD)?.fill(1 << 20)?;
-    // It reserves 4 MiB: what does not fit is written on the two others, which is enough to close.
+    cluster.disk(FAULTY_NODE)?.fill(1 << 20)?;
+    // The free space is below the reserve of 4 MiB. Blocks go to the other two datanodes, which suffices to close a
+    // file.
     put(&client, 2..FILES).await?;
     check(&client, 0..FILES).await?;
-    cluster.disk(BAD)?.empty()?;
+    cluster.disk(FAULTY_NODE)?.empty()?;
     until("every block has its third copy", async || Ok(cluster.is_whole())).await?;
     check(&client, 0..FILES).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
 
-/// The words behind `ashlar` in the command that the doctor prints for a dead disk.
-fn advice(cluster: &Cluster) -> Result<Option<Vec<String>>> {
+/// Returns the arguments of the `ashlar` command that the doctor suggests for a dead disk, if it reports one.
+fn suggested_command(cluster: &Cluster) -> Result<Option<Vec<String>>> {
     let output = cluster.ashlar_raw(&["admin", "doctor", "--json"]);
-    let found: Value = serde_json::from_slice(&output.stdout)?;
-    let finding = found.as_array().context("an array")?.iter().find(|finding| finding["cause"] == "dead-disk");
+    let findings: Value = serde_json::from_slice(&output.stdout)?;
+    let finding = findings.as_array().context("an array")?.iter().find(|finding| finding["cause"] == "dead-disk");
     let command = finding.and_then(|finding| finding["commands"][0].as_str()?.strip_prefix("ashlar "));
-    Ok(command.map(|words| words.split(' ').map(str::to_owned).collect()))
+    Ok(command.map(|arguments| arguments.split(' ').map(str::to_owned).collect()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_disk_keeps_no_datanode_down_and_is_used_after_what_the_doctor_says() -> Result<()> {
+async fn unformatted_disk_is_skipped_until_formatted() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 2, ..Options::default() }.fast_repair()).await?;
     cluster.stop("dn2").await?;
@@ -191,19 +197,20 @@ async fn a_new_disk_keeps_no_datanode_down_and_is_used_after_what_the_doctor_say
     std::fs::write(&config, with_disk)?;
     cluster.spawn("dn2")?;
 
-    let words = until_some("the doctor names the disk", async || advice(&cluster)).await?;
+    let arguments = until_some("the doctor names the disk", async || suggested_command(&cluster)).await?;
     ensure!(std::fs::read_dir(&disk)?.count() == 0, "nothing was written to what may be an empty mount point");
     let config = config.to_str().context("a plain name")?;
-    let words: Vec<&str> = words.iter().map(|word| if word == "FILE" { config } else { word }).collect();
-    let said = cluster.ashlar(&words)?;
-    ensure!(said.ends_with("restart the datanode to use it\n"), "{said}");
+    let arguments: Vec<&str> =
+        arguments.iter().map(|argument| if argument == "FILE" { config } else { argument }).collect();
+    let output = cluster.ashlar(&arguments)?;
+    ensure!(output.ends_with("restart the datanode to use it\n"), "{output}");
     cluster.stop("dn2").await?;
     cluster.spawn("dn2")?;
     cluster.until_healthy().await?;
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("a list of datanodes")?;
-    let found = datanodes.iter().find(|datanode| datanode["host"] == "dn2").context("dn2 is listed")?;
-    let volumes = found["volumes"].as_array().context("a list of volumes")?;
+    let dn2 = datanodes.iter().find(|datanode| datanode["host"] == "dn2").context("dn2 is listed")?;
+    let volumes = dn2["volumes"].as_array().context("a list of volumes")?;
     ensure!(volumes.len() == 2 && volumes.iter().all(|volume| volume["failed"] == false), "{report}");
     cluster.finish(&["starts without this volume"]).await
 }

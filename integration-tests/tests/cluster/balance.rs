@@ -1,4 +1,4 @@
-//! An empty datanode comes to a cluster that is full: `admin balance` evens them out.
+//! `admin balance` moves replicas from full datanodes to an empty one.
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
@@ -13,16 +13,16 @@ fn json(text: &str) -> Result<Value> {
     Ok(serde_json::from_str(text)?)
 }
 
-/// How full each datanode is, by its host.
-fn fullness(cluster: &Cluster) -> Result<Vec<(String, f64)>> {
+/// Returns the host and the used fraction of each datanode.
+fn utilization(cluster: &Cluster) -> Result<Vec<(String, f64)>> {
     let report = json(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("an array")?;
-    let of = |datanode: &Value| {
+    let host_usage = |datanode: &Value| {
         let number = |key: &str| datanode[key].as_f64().context("a number");
         let host = datanode["host"].as_str().context("a name")?.to_owned();
         Ok((host, number("used")? / number("capacity")?))
     };
-    datanodes.iter().map(of).collect()
+    datanodes.iter().map(host_usage).collect()
 }
 
 fn job(cluster: &Cluster, id: u64) -> Result<Value> {
@@ -31,7 +31,7 @@ fn job(cluster: &Cluster, id: u64) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::print_stdout, reason = "a skipped test says so")]
-async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
+async fn balance_fills_empty_datanode() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: balancing a full cluster: only root can mount small file systems");
         return Ok(());
@@ -42,7 +42,7 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
         .with("ASHLAR_DATANODE__RESERVE", "4MiB");
     let mut cluster = Cluster::start(options).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "96m").await?;
-    // What is written now finds three datanodes.
+    // Write the file to only three datanodes.
     cluster.stop("dn4").await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/full")?;
@@ -56,11 +56,11 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     ensure!(planned["moves"].as_u64().is_some_and(|moves| moves > 20), "{planned}");
     ensure!(cluster.replicas("dn4")?.is_empty(), "only said, not done");
 
-    // So slowly that it can be watched.
-    let begun = ["admin", "balance", "--bandwidth", "2MiB", "--no-wait", "--json"];
-    let id = json(&cluster.ashlar(&begun)?)?["id"].as_u64().context("the number of the job")?;
-    let twice = cluster.ashlar_raw(&begun);
-    ensure!(String::from_utf8_lossy(&twice.stderr).contains("is a balance that is in progress"), "{twice:?}");
+    // Limit the bandwidth, so that the test can observe the job in progress.
+    let start_balance = ["admin", "balance", "--bandwidth", "2MiB", "--no-wait", "--json"];
+    let id = json(&cluster.ashlar(&start_balance)?)?["id"].as_u64().context("the number of the job")?;
+    let duplicate = cluster.ashlar_raw(&start_balance);
+    ensure!(String::from_utf8_lossy(&duplicate.stderr).contains("is a balance that is in progress"), "{duplicate:?}");
     until("some replicas have moved", async || Ok(job(&cluster, id)?["done"].as_u64() > Some(0))).await?;
     cluster.ashlar(&["admin", "job", "pause", &id.to_string()])?;
     until("it waits", async || {
@@ -72,7 +72,7 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     ensure!(cluster.replicas("dn4")?.len() < 36, "it was paused before the end");
     cluster.ashlar(&["admin", "job", "resume", &id.to_string()])?;
 
-    // The leader dies, and so does the target; both are back later. The next leader goes on with the same job.
+    // Crash and restart the leader and the target. The next leader continues the same job.
     let leader = cluster.leader().await?;
     cluster.kill(&leader)?;
     cluster.kill("dn4")?;
@@ -87,13 +87,13 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     .with_context(|| format!("{:?}", job(&cluster, id)))?;
 
     until("what was given up has left the disks", async || {
-        let full = fullness(&cluster)?;
-        let mean = full.iter().map(|(_, full)| full).sum::<f64>() / full.len() as f64;
-        Ok(full.iter().all(|(_, full)| (full - mean).abs() < 0.06))
+        let used = utilization(&cluster)?;
+        let mean = used.iter().map(|(_, used)| used).sum::<f64>() / used.len() as f64;
+        Ok(used.iter().all(|(_, used)| (used - mean).abs() < 0.06))
     })
     .await
-    .with_context(|| format!("{:?}", fullness(&cluster)))?;
-    // Nothing is short, nothing is left over, and every byte is there.
+    .with_context(|| format!("{:?}", utilization(&cluster)))?;
+    // No replica is missing or surplus, and the content is intact.
     until("each block has three replicas", async || {
         let replicas: usize =
             ["dn1", "dn2", "dn3", "dn4"].iter().map(|node| Ok(cluster.replicas(node)?.len())).sum::<Result<usize>>()?;
@@ -101,34 +101,34 @@ async fn an_empty_datanode_in_a_full_cluster_gets_its_share() -> Result<()> {
     })
     .await?;
     check_content(&mut client.open(&path).await?, Pattern(3), LENGTH).await?;
-    let again = cluster.ashlar(&["admin", "balance"])?;
-    ensure!(again.contains("to be moved: 0 replicas") && again.contains("0B moved in 0 moves"), "{again}");
+    let rerun = cluster.ashlar(&["admin", "balance"])?;
+    ensure!(rerun.contains("to be moved: 0 replicas") && rerun.contains("0B moved in 0 moves"), "{rerun}");
     client.close().await?;
-    let ended = cluster.finish(&[]).await;
+    let result = cluster.finish(&[]).await;
     drop(disks);
-    ended
+    result
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_balance_that_is_cancelled_stops_and_one_that_makes_no_sense_is_refused() -> Result<()> {
+async fn balance_validates_options_and_can_be_cancelled() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }.fast_repair()).await?;
-    for nonsense in [["--threshold", "0%"], ["--threshold", "101%"], ["--bandwidth", "fast"]] {
-        let output = cluster.ashlar_raw(&[&["admin", "balance"][..], &nonsense[..]].concat());
+    for invalid in [["--threshold", "0%"], ["--threshold", "101%"], ["--bandwidth", "fast"]] {
+        let output = cluster.ashlar_raw(&[&["admin", "balance"][..], &invalid[..]].concat());
         ensure!(output.status.code() == Some(2), "{output:?}");
     }
     let slow = cluster.ashlar_raw(&["admin", "balance", "--bandwidth", "1KiB"]);
     ensure!(String::from_utf8_lossy(&slow.stderr).contains("1MiB or more"), "{slow:?}");
-    let begun = json(&cluster.ashlar(&["admin", "balance", "--no-wait", "--json"])?)?;
-    let id = begun["id"].as_u64().context("the number of the job")?;
-    // There is nothing to do: it ends by itself, or is cancelled before.
+    let started = json(&cluster.ashlar(&["admin", "balance", "--no-wait", "--json"])?)?;
+    let id = started["id"].as_u64().context("the number of the job")?;
+    // With nothing to move, the job may finish before it is cancelled.
     let cancelled = cluster.ashlar_raw(&["admin", "job", "cancel", &id.to_string()]).status.success();
     until("it has ended", async || {
         let state = &job(&cluster, id)?["state"];
         Ok(*state == if cancelled { "cancelled" } else { "done" })
     })
     .await?;
-    for order in ["pause", "resume", "cancel"] {
-        let late = cluster.ashlar_raw(&["admin", "job", order, &id.to_string()]);
+    for action in ["pause", "resume", "cancel"] {
+        let late = cluster.ashlar_raw(&["admin", "job", action, &id.to_string()]);
         ensure!(String::from_utf8_lossy(&late.stderr).contains("has already ended"), "{late:?}");
     }
     let unknown = cluster.ashlar_raw(&["admin", "job", "show", "999"]);

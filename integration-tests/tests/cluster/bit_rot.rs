@@ -1,4 +1,4 @@
-//! Bytes change on a disk.
+//! Detection and repair of silent corruption on disk.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -20,66 +20,66 @@ async fn damaged_replicas_are_read_around_reported_and_replaced() -> Result<()> 
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
     client.put(&path, Pattern(7).bytes(0, (BLOCKS << 20) as usize), options).await?;
 
-    // Of so many blocks, some are read from this node first.
+    // With this many blocks, some reads try the damaged datanode first.
     let damaged = most_replicas(&cluster)?;
     for replica in &damaged {
         let file = File::options().read(true).write(true).open(replica)?;
-        // In the last chunk of the data, which ends the file.
-        let place = file.metadata()?.len() - 100;
+        // Corrupt the last data chunk, which is at the end of the file.
+        let offset = file.metadata()?.len() - 100;
         let mut byte = [0];
-        file.read_exact_at(&mut byte, place)?;
-        file.write_all_at(&[byte[0] ^ 1], place)?;
+        file.read_exact_at(&mut byte, offset)?;
+        file.write_all_at(&[byte[0] ^ 1], offset)?;
     }
     check_content(&mut client.open(&path).await?, Pattern(7), BLOCKS << 20).await?;
 
-    let is_whole = |replica: &std::path::Path| -> Result<bool> {
-        let now = std::fs::read(replica);
-        Ok(now.is_err())
+    let is_removed = |replica: &std::path::Path| -> Result<bool> {
+        let content = std::fs::read(replica);
+        Ok(content.is_err())
     };
     until("a damaged replica is reported and removed", async || {
-        Ok(damaged.iter().map(|replica| is_whole(replica)).collect::<Result<Vec<_>>>()?.contains(&true))
+        Ok(damaged.iter().map(|replica| is_removed(replica)).collect::<Result<Vec<_>>>()?.contains(&true))
     })
     .await?;
     check_content(&mut client.open(&path).await?, Pattern(7), BLOCKS << 20).await?;
     cluster.finish(&[]).await
 }
 
-/// Flips a bit, so far from the beginning or, if negative, from the end of a file.
-fn flip(replica: &std::path::Path, place: i64) -> Result<()> {
+/// Flips a bit at `offset`. A negative offset counts from the end of the file.
+fn flip(replica: &std::path::Path, offset: i64) -> Result<()> {
     let file = File::options().read(true).write(true).open(replica)?;
-    let place = if place < 0 { file.metadata()?.len() - place.unsigned_abs() } else { place.unsigned_abs() };
+    let offset = if offset < 0 { file.metadata()?.len() - offset.unsigned_abs() } else { offset.unsigned_abs() };
     let mut byte = [0];
-    file.read_exact_at(&mut byte, place)?;
-    Ok(file.write_all_at(&[byte[0] ^ 1], place)?)
+    file.read_exact_at(&mut byte, offset)?;
+    Ok(file.write_all_at(&[byte[0] ^ 1], offset)?)
 }
 
-/// The replicas of the datanode that has most. A writer leaves out one that was slow, so any other may have few.
+/// Returns the replicas of the datanode that has the most. Others may have few, because writers skip slow datanodes.
 fn most_replicas(cluster: &Cluster) -> Result<Vec<PathBuf>> {
-    let held =
+    let per_node =
         ["dn1", "dn2", "dn3", "dn4"].map(|name| cluster.replicas(name)).into_iter().collect::<Result<Vec<_>>>()?;
-    held.into_iter().max_by_key(Vec::len).context("there are datanodes")
+    per_node.into_iter().max_by_key(Vec::len).context("there are datanodes")
 }
 
-/// A file of one-MiB blocks, and the replicas that a datanode has of it.
-async fn stored(cluster: &Cluster, client: &Client) -> Result<Vec<PathBuf>> {
+/// Writes a file of 1 MiB blocks, and returns the replicas of one datanode.
+async fn write_test_file(cluster: &Cluster, client: &Client) -> Result<Vec<PathBuf>> {
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
     client.put(&Path::parse(b"/rotten")?, Pattern(7).bytes(0, (BLOCKS << 20) as usize), options).await?;
     most_replicas(cluster)
 }
 
-/// Nobody reads the file, and no datanode is asked.
+/// The periodic scrub finds the damage without any read or explicit request.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_in_data_table_and_header_is_found_by_the_scrubber_and_replaced() -> Result<()> {
+async fn scrubber_repairs_header_table_and_data_damage() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }
         .fast_repair()
         .with("ASHLAR_DATANODE__SCRUB_INTERVAL", "4s");
     let cluster = Cluster::start(options).await?;
     let client = cluster.client().await?;
-    let replicas = stored(&cluster, &client).await?;
-    // In the header, the first words of the table, and the data.
+    let replicas = write_test_file(&cluster, &client).await?;
+    // Corrupt the header, the start of the checksum table, and the data.
     let damaged: Vec<_> = replicas.iter().take(9).zip([50, 4100, -100].into_iter().cycle()).collect();
-    for (replica, place) in &damaged {
-        flip(replica, *place)?;
+    for (replica, offset) in &damaged {
+        flip(replica, *offset)?;
     }
     until("every damaged replica is gone, and made up for", async || {
         Ok(damaged.iter().all(|(replica, _)| !replica.exists()) && cluster.is_redundant()?)
@@ -90,42 +90,42 @@ async fn damage_in_data_table_and_header_is_found_by_the_scrubber_and_replaced()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scrub_that_is_asked_for_tells_what_it_found() -> Result<()> {
+async fn manual_scrub_reports_damage() -> Result<()> {
     let cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
-    let replicas = stored(&cluster, &client).await?;
+    let replicas = write_test_file(&cluster, &client).await?;
     for replica in &replicas[..3] {
         flip(replica, -100)?;
     }
-    let found: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
-    ensure!(found["bad"] == 3 && found["checked"] == found["bytes"], "{found}");
-    ensure!(found["datanodes"].as_array().is_some_and(|nodes| nodes.len() == 4), "{found}");
+    let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
+    ensure!(report["bad"] == 3 && report["checked"] == report["bytes"], "{report}");
+    ensure!(report["datanodes"].as_array().is_some_and(|nodes| nodes.len() == 4), "{report}");
     until("every damaged replica is gone, and made up for", async || {
         Ok(replicas[..3].iter().all(|replica| !replica.exists()) && cluster.is_redundant()?)
     })
     .await?;
-    let node = found["datanodes"][0]["node"].to_string();
-    let again = cluster.ashlar(&["admin", "scrub", &node])?;
-    ensure!(again.contains("on 1 datanode, 0 damaged replicas found"), "{again}");
+    let node = report["datanodes"][0]["node"].to_string();
+    let output = cluster.ashlar(&["admin", "scrub", &node])?;
+    ensure!(output.contains("on 1 datanode, 0 damaged replicas found"), "{output}");
     ensure!(cluster.ashlar(&["admin", "scrub", "dn2"])?.contains("on 1 datanode"));
     let refused = cluster.ashlar_raw(&["admin", "scrub", "999999"]);
     ensure!(String::from_utf8_lossy(&refused.stderr).contains("no datanode 999999 has registered"), "{refused:?}");
     cluster.finish(&[]).await
 }
 
-/// Somebody removes replicas behind the datanode's back.
+/// The replica files are deleted without the datanode's knowledge.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scrub_finds_replicas_that_are_gone() -> Result<()> {
+async fn scrub_finds_missing_replicas() -> Result<()> {
     let cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
-    let replicas = stored(&cluster, &client).await?;
-    let all =
+    let replicas = write_test_file(&cluster, &client).await?;
+    let count_replicas =
         || -> Result<usize> { ["dn1", "dn2", "dn3", "dn4"].iter().map(|name| Ok(cluster.replicas(name)?.len())).sum() };
-    let stored = all()?;
+    let initial_count = count_replicas()?;
     for replica in &replicas[..3] {
         std::fs::remove_file(replica)?;
     }
     cluster.ashlar(&["admin", "scrub"])?;
-    until("they are made anew", async || Ok(all()? == stored)).await?;
+    until("they are made anew", async || Ok(count_replicas()? == initial_count)).await?;
     cluster.finish(&[]).await
 }

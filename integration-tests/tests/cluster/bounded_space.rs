@@ -5,7 +5,7 @@ use client::ContentOptions;
 use integration_tests::thrasher::check_space;
 use integration_tests::{Cluster, Pattern, SmallDisks, no_disks_here, skipped, until, until_ok};
 
-use crate::erasure_coding::{BLOCK, Files, options, path, until_metrics, write_coded};
+use crate::erasure_coding::{BLOCK, NumberedFiles, options, path, until_metrics, write_coded};
 use crate::operator::{admin, follow};
 
 const PAGE: usize = 4096;
@@ -20,7 +20,7 @@ async fn one_page_does_not_keep_its_block() -> Result<()> {
         options(1).with("ASHLAR_NAMENODE__REPLICATION", "1").with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "300ms");
     let cluster = Cluster::start(options).await?;
     let mut content = Pattern(0).bytes(0, 2 * BLOCK).to_vec();
-    Files::write(&cluster, 1, content.len()).await?;
+    NumberedFiles::write(&cluster, 1, content.len()).await?;
     let client = cluster.client().await?;
     // Each write leaves the first page of the one before it.
     for number in 0..24 {
@@ -48,14 +48,14 @@ async fn reclaim_frees_truncated_bytes_of_stripes_and_prints_what_it_has_freed()
     // The new blocks may be coded meanwhile, which frees up to 1 MiB more.
     ensure!(((before - after) as f64 / BLOCK as f64 - printed).abs() < 1.2, "{before} and {after} bytes: {output}");
     ensure!(after < 5 * BLOCK as u64, "{after} bytes are left");
-    Files { length: BLOCK / 4, ..files }.check(&cluster).await?;
+    NumberedFiles { length: BLOCK / 4, ..files }.check(&cluster).await?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reclaim_names_a_snapshot_that_holds_the_space() -> Result<()> {
     let cluster = Cluster::start(options(3)).await?;
-    Files::write(&cluster, 1, BLOCK).await?;
+    NumberedFiles::write(&cluster, 1, BLOCK).await?;
     cluster.shell("ashlar fs mkdir /d && ashlar fs mv /f0 /d && ashlar fs snapshot allow /d && ashlar fs snapshot create /d monday")?;
     let output = cluster.shell("ashlar fs rm /d/f0 && ashlar admin reclaim --yes")?;
     ensure!(output.starts_with("0B are free again\n3.00MiB are held by snapshots"), "{output}");
@@ -97,7 +97,7 @@ async fn overwrites_fill_no_disk_and_end_no_undelete() -> Result<()> {
         .with("ASHLAR_DATANODE__RESERVE", "1MiB");
     let mut cluster = Cluster::start(options).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1"], "24m").await?;
-    let files = Files::write(&cluster, 2, BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 2, BLOCK).await?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/f1"])?;
     let client = cluster.client().await?;
     let file = path(0);

@@ -5,8 +5,8 @@ use std::fs;
 use anyhow::{Result, ensure};
 use integration_tests::{Cluster, until, until_ok};
 
-use crate::erasure_coding::{BLOCK, Files, options, until_metrics, write_coded};
-use crate::operator::{Piece, admin, first_stripe, follow, until_finding, until_margin, until_no_finding};
+use crate::erasure_coding::{BLOCK, NumberedFiles, options, until_metrics, write_coded};
+use crate::operator::{StripeReplica, admin, first_stripe, follow, until_finding, until_margin, until_no_finding};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_columns_with_different_losses_are_read_and_rebuilt() -> Result<()> {
@@ -30,13 +30,13 @@ async fn three_columns_with_different_losses_are_read_and_rebuilt() -> Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_with_different_damage_make_a_whole_one() -> Result<()> {
     let cluster = Cluster::start(options(4)).await?;
-    let files = Files::write(&cluster, 1, BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 1, BLOCK).await?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     for (host, chunk) in ["dn1", "dn2", "dn3", "dn4"].into_iter().zip([10, 70, 130, 190]) {
         cluster
             .replicas(host)?
             .into_iter()
-            .try_for_each(|file| Piece { host: host.to_owned(), file, path: None }.damage(chunk))?;
+            .try_for_each(|file| StripeReplica { host: host.to_owned(), file, path: None }.damage(chunk))?;
     }
     cluster.ashlar_raw(&["admin", "scrub"]);
     until_metrics(&cluster, "no replica is good", |metrics| metrics.get("missing_blocks") == 1).await?;
@@ -106,7 +106,7 @@ async fn fsck_verifies_parity() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn fsck_names_the_snapshot_that_has_lost_a_block() -> Result<()> {
     let mut cluster = Cluster::start(options(1).with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
-    Files::write(&cluster, 1, BLOCK).await?;
+    NumberedFiles::write(&cluster, 1, BLOCK).await?;
     cluster.shell("ashlar fs mkdir /d && ashlar fs mv /f0 /d && ashlar fs snapshot allow /d && ashlar fs snapshot create /d monday")?;
     cluster.shell("ashlar fs rm --skip-trash /d/f0 && ashlar admin reclaim --yes")?;
     cluster.kill("dn1")?;

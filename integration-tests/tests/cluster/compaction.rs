@@ -1,4 +1,4 @@
-//! Files that are written in small pieces are joined in the background: under their writers, their readers, and lost leaders.
+//! Background compaction of fragmented files, with concurrent readers and writers and with node failures.
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
@@ -6,22 +6,22 @@ use client::{Client, ContentOptions, CreateOptions};
 use integration_tests::{Cluster, Options, until};
 use types::Path;
 
-const NONE: ContentOptions = ContentOptions { mtime: None, clear_suid: false, durability: None };
+const DEFAULT_OPTIONS: ContentOptions = ContentOptions { mtime: None, clear_suid: false, durability: None };
 const LENGTH: usize = 2 << 20;
 const PAGE: usize = 4096;
-/// A file of this length can rest in as many extents, each too long to be joined with the few short ones beside it. The tests
-/// write more than 300.
-const AT_REST: u64 = 128;
+/// An upper bound on the extents of the compacted file. Some remain because they are too long to merge with their short
+/// neighbors. The tests create more than 300.
+const COMPACTED_EXTENTS: u64 = 128;
 
 fn file() -> Path {
     Path::parse(b"/database").expect("a path")
 }
 
-fn stamp(seed: usize, length: usize) -> Bytes {
-    (0..length).map(|at| (seed * 31 + at * 7 + at / 251) as u8 | 1).collect()
+fn test_data(seed: usize, length: usize) -> Bytes {
+    (0..length).map(|offset| (seed * 31 + offset * 7 + offset / 251) as u8 | 1).collect()
 }
 
-fn often() -> Options {
+fn fast_compaction() -> Options {
     Options::default()
         .fast_repair()
         .with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "200ms")
@@ -29,20 +29,24 @@ fn often() -> Options {
 }
 
 async fn overwrite(client: &Client, expected: &mut [u8], number: usize) -> Result<()> {
-    let at = (number * 7919 * PAGE) % (LENGTH - PAGE);
-    let page = stamp(number, PAGE);
-    expected[at..at + PAGE].copy_from_slice(&page);
-    Ok(client.write_at(&file(), at as u64, page, NONE).await.map(drop)?)
+    let offset = (number * 7919 * PAGE) % (LENGTH - PAGE);
+    let page = test_data(number, PAGE);
+    expected[offset..offset + PAGE].copy_from_slice(&page);
+    Ok(client.write_at(&file(), offset as u64, page, DEFAULT_OPTIONS).await.map(drop)?)
 }
 
-async fn same(client: &Client, expected: &[u8]) -> Result<()> {
+async fn check_file(client: &Client, expected: &[u8]) -> Result<()> {
     let mut reader = client.open(&file()).await?;
     let mut content = Vec::new();
     while let Some(chunk) = reader.next_chunk().await? {
         content.extend_from_slice(&chunk);
     }
-    let differ = content.iter().zip(expected).position(|(one, other)| one != other);
-    ensure!(differ.is_none() && content.len() == expected.len(), "{} bytes, {differ:?}", content.len());
+    let first_difference = content.iter().zip(expected).position(|(one, other)| one != other);
+    ensure!(
+        first_difference.is_none() && content.len() == expected.len(),
+        "{} bytes, {first_difference:?}",
+        content.len()
+    );
     Ok(())
 }
 
@@ -51,22 +55,22 @@ async fn extents(client: &Client) -> Result<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_is_written_all_over_is_joined_again_and_again() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..often() }).await?;
+async fn fragmented_file_is_compacted_transparently() -> Result<()> {
+    let cluster = Cluster::start(Options { namenodes: 1, ..fast_compaction() }).await?;
     let client = cluster.client().await?;
-    let mut expected = stamp(0, LENGTH).to_vec();
+    let mut expected = test_data(0, LENGTH).to_vec();
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
     for number in 0..300 {
         overwrite(&client, &mut expected, number).await?;
     }
-    // Somebody has it open meanwhile, and learns by reading that its blocks are others.
+    // This reader stays open during the compaction, so its block map becomes stale.
     let reader = client.open(&file()).await?;
     let mut content = vec![0; LENGTH];
     ensure!(reader.read_at(0, &mut content).await? == LENGTH && content == expected);
-    until("the pieces are joined", async || Ok(extents(&client).await? < AT_REST)).await?;
-    same(&client, &expected).await?;
+    until("the pieces are joined", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
+    check_file(&client, &expected).await?;
     let before = client.stat(&file()).await?;
-    // What held the bytes before leaves the disks.
+    // The replaced blocks are deleted from the disks.
     until("only what the file is in is left", async || {
         Ok(cluster.replicas("dn1")?.len() as u64 <= extents(&client).await?)
     })
@@ -74,16 +78,16 @@ async fn a_file_that_is_written_all_over_is_joined_again_and_again() -> Result<(
     ensure!(client.stat(&file()).await? == before, "nobody sees it");
     ensure!(reader.read_at(0, &mut content).await? == LENGTH && content == expected, "an open file is read on");
     cluster.ashlar(&["admin", "fsck", "--blocks", "--verify"])?;
-    let standing = cluster.ashlar(&["admin", "job", "standing"])?;
-    ensure!(standing.contains("compaction"), "{standing}");
+    let tasks = cluster.ashlar(&["admin", "job", "standing"])?;
+    ensure!(tasks.contains("compaction"), "{tasks}");
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn joining_survives_lost_leaders_and_datanodes_and_leaves_nothing_behind() -> Result<()> {
-    let mut cluster = Cluster::start(Options { datanodes: 4, ..often() }).await?;
+async fn compaction_survives_node_crashes_without_leaks() -> Result<()> {
+    let mut cluster = Cluster::start(Options { datanodes: 4, ..fast_compaction() }).await?;
     let client = cluster.client().await?;
-    let mut expected = stamp(0, LENGTH).to_vec();
+    let mut expected = test_data(0, LENGTH).to_vec();
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
     for round in 0..4 {
         for number in 0..60 {
@@ -94,17 +98,17 @@ async fn joining_survives_lost_leaders_and_datanodes_and_leaves_nothing_behind()
         for number in 60..80 {
             overwrite(&client, &mut expected, round * 1000 + number).await?;
         }
-        same(&client, &expected).await?;
+        check_file(&client, &expected).await?;
         cluster.spawn(&lost)?;
     }
-    until("the pieces are joined", async || Ok(extents(&client).await? < AT_REST)).await?;
-    same(&client, &expected).await?;
-    let held = extents(&client).await?;
-    // Blocks that were in no file yet go with the session of the leader that was lost.
+    until("the pieces are joined", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
+    check_file(&client, &expected).await?;
+    let extent_count = extents(&client).await?;
+    // Blocks of an unfinished compaction are freed when the session of the failed leader expires.
     until("no block is left behind", async || {
         let statuses = client.admin().status().await;
         let blocks = statuses.into_iter().filter_map(|(_, status)| status.ok()).map(|status| status.blocks).max();
-        Ok(blocks.is_some_and(|blocks| blocks <= held))
+        Ok(blocks.is_some_and(|blocks| blocks <= extent_count))
     })
     .await?;
     until("what was written without dn2 is repaired", async || Ok(cluster.is_whole())).await?;
@@ -114,11 +118,11 @@ async fn joining_survives_lost_leaders_and_datanodes_and_leaves_nothing_behind()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..often() }).await?;
+    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..fast_compaction() }).await?;
     let backup = cluster.root().join("backup");
     let config = cluster.config("nn1");
     let client = cluster.client().await?;
-    let mut expected = stamp(0, LENGTH).to_vec();
+    let mut expected = test_data(0, LENGTH).to_vec();
     cluster.ashlar(&["admin", "job", "pause", "compaction"])?;
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
     for number in 0..300 {
@@ -127,13 +131,13 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
     let compact = async |cluster: &Cluster, client: &Client| {
         cluster.ashlar(&["admin", "job", "resume", "compaction"])?;
-        until("the pieces are joined", async || Ok(extents(client).await? < AT_REST)).await
+        until("the pieces are joined", async || Ok(extents(client).await? < COMPACTED_EXTENTS)).await
     };
     compact(&cluster, &client).await?;
     // Replicas are deleted in the order of their times: without retention, those of the pieces would be gone before this one.
     let marker = Path::parse(b"/marker")?;
     let before = cluster.replicas("dn1")?;
-    client.put(&marker, stamp(1, 1 << 20), CreateOptions::default()).await?;
+    client.put(&marker, test_data(1, 1 << 20), CreateOptions::default()).await?;
     let added: Vec<_> = cluster.replicas("dn1")?.into_iter().filter(|replica| !before.contains(replica)).collect();
     client.delete(&marker, false).await?;
     until("a later removal is deleted", async || {
@@ -148,7 +152,7 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     until("it leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.until_healthy().await?;
     let client = cluster.client().await?;
-    same(&client, &expected).await?;
+    check_file(&client, &expected).await?;
 
     compact(&cluster, &client).await?;
     until("a newer backup releases the pieces", async || {

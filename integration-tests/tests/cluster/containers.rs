@@ -1,4 +1,4 @@
-//! The only replicas of small files, in containers on a disk that loses power or fills up.
+//! Small files with a single replica, in containers on a disk that loses power or fills up.
 
 use std::collections::BTreeSet;
 
@@ -12,13 +12,13 @@ use integration_tests::{
 const LENGTH: usize = 40_000;
 
 /// The files whose puts were acknowledged.
-struct Files {
+struct AcknowledgedFiles {
     client: Client,
     stored: BTreeSet<u64>,
     next: u64,
 }
 
-impl Files {
+impl AcknowledgedFiles {
     async fn start() -> Result<(Cluster, Self)> {
         let options = Options { namenodes: 1, datanodes: 1, ..Options::default() }
             .with("ASHLAR_DATANODE__RESERVE", "0")
@@ -63,7 +63,7 @@ impl Files {
         cluster.disk("dn1")?.remount()?;
         cluster.spawn("dn1")?;
         until_containers_are_used(cluster).await?;
-        // One that avoids no datanode.
+        // Use a new client, because the old one avoids the failed datanode.
         self.client = cluster.client().await?;
         for number in &self.stored {
             check_content(&mut self.client.open(Self::path(*number)).await?, Pattern(*number), LENGTH as u64).await?;
@@ -72,7 +72,7 @@ impl Files {
     }
 }
 
-/// A datanode learns from the leader that it may use them.
+/// Waits until the datanode has received a cluster level that enables containers.
 async fn until_containers_are_used(cluster: &Cluster) -> Result<()> {
     until("the datanode knows the level of the cluster", async || {
         let metrics = get(cluster.web_address("dn1")?, "/metrics", &[]).await?.text();
@@ -92,13 +92,13 @@ fn check_all_are_records(cluster: &Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_power_cut_at_any_step_loses_no_acknowledged_record() -> Result<()> {
+async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
     if skipped("a_power_cut_at_any_step_loses_no_acknowledged_record", &[no_disks_here(), no_strace_here()]) {
         return Ok(());
     }
-    let (mut cluster, mut files) = Files::start().await?;
-    // The datanode dies before a call, when one of its threads makes it for the n-th time. After each start it makes a new container, and
-    // indexes of the others, which are not synced.
+    let (mut cluster, mut files) = AcknowledgedFiles::start().await?;
+    // The datanode is killed just before a thread makes a system call for the n-th time. After each start it creates a
+    // new container, and writes unsynced indexes of the others.
     let steps = [
         ("the new format of the volume", "pwrite64", 1),
         ("its sync", "fsync", 1),
@@ -114,7 +114,7 @@ async fn a_power_cut_at_any_step_loses_no_acknowledged_record() -> Result<()> {
     for (step, call, nth) in steps {
         let removes = matches!(call, "fallocate" | "/^unlink");
         if removes {
-            // A container that is closed, and has no record of an interrupted put.
+            // Prepare a closed container without a record of an interrupted put.
             files.put_many(40).await?;
             cluster.kill("dn1")?;
             files.check_after_power_cut(&mut cluster).await?;
@@ -143,13 +143,13 @@ async fn a_power_cut_at_any_step_loses_no_acknowledged_record() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_refuses_records_keeps_the_others_and_has_room_after_a_removal() -> Result<()> {
+async fn full_disk_keeps_records_and_recovers_after_removal() -> Result<()> {
     if skipped("a_full_disk_refuses_records_keeps_the_others_and_has_room_after_a_removal", &[no_disks_here()]) {
         return Ok(());
     }
-    let (mut cluster, mut files) = Files::start().await?;
+    let (mut cluster, mut files) = AcknowledgedFiles::start().await?;
     files.put_many(200).await?;
-    // Including the blocks that only root may use.
+    // Fill the disk, including the blocks reserved for root.
     let filler = cluster.root().join("dn1/other data");
     let full = std::fs::write(&filler, vec![1; 96 << 20]).err().context("the disk is smaller")?;
     ensure!(full.kind() == std::io::ErrorKind::StorageFull, full);

@@ -1,4 +1,4 @@
-//! `fs put`, `fs get` and `fs cp` with the manners of cp(1): what a copy keeps of its source, and what it never does.
+//! `fs put`, `fs get` and `fs cp` behave like cp(1) in what they preserve and in what they refuse to overwrite.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Permissions};
@@ -18,12 +18,12 @@ async fn small_cluster() -> Result<Cluster> {
     Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await
 }
 
-fn text(path: &Path) -> &str {
+fn path_str(path: &Path) -> &str {
     path.to_str().expect("a plain path")
 }
 
-/// Runs the command line with a umask of its own.
-fn masked(cluster: &Cluster, umask: &str, arguments: &[&str]) -> Result<()> {
+/// Runs `ashlar` with the given umask.
+fn run_with_umask(cluster: &Cluster, umask: &str, arguments: &[&str]) -> Result<()> {
     let program = cluster.command();
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", &format!("umask {umask}; exec \"$0\" \"$@\"")]).arg(program.get_program()).args(arguments);
@@ -38,73 +38,77 @@ fn mode(cluster: &Cluster, path: &str) -> Result<String> {
     Ok(stat[0]["mode"].as_str().context("stat has a mode")?.to_owned())
 }
 
-fn said(output: &Output) -> String {
+fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_private_file_stays_private_wherever_it_is_copied() -> Result<()> {
+async fn copies_keep_private_files_private() -> Result<()> {
     let cluster = small_cluster().await?;
     let local = tempfile::tempdir()?;
-    let at = |name: &str| local.path().join(name);
+    let local_path = |name: &str| local.path().join(name);
     for (name, bits) in [("private", 0o600), ("program", 0o755), ("open", 0o666)] {
-        fs::write(at(name), name)?;
-        fs::set_permissions(at(name), Permissions::from_mode(bits))?;
+        fs::write(local_path(name), name)?;
+        fs::set_permissions(local_path(name), Permissions::from_mode(bits))?;
     }
-    fs::DirBuilder::new().mode(0o700).create(at("home"))?;
-    fs::write(at("home/file"), "1")?;
-    for (umask, wanted) in [("022", ["0600", "0755", "0644"]), ("077", ["0600", "0700", "0600"])] {
+    fs::DirBuilder::new().mode(0o700).create(local_path("home"))?;
+    fs::write(local_path("home/file"), "1")?;
+    for (umask, expected) in [("022", ["0600", "0755", "0644"]), ("077", ["0600", "0700", "0600"])] {
         cluster.ashlar(&["fs", "mkdir", "-m", "777", &format!("/{umask}")])?;
-        for (name, wanted) in ["private", "program", "open"].iter().zip(wanted) {
-            let there = format!("/{umask}/{name}");
+        for (name, expected) in ["private", "program", "open"].iter().zip(expected) {
+            let remote = format!("/{umask}/{name}");
             let copy = format!("/{umask}/{name}2");
-            let back = at(&format!("{name}{umask}"));
-            masked(&cluster, umask, &["fs", "put", text(&at(name)), &there])?;
-            masked(&cluster, umask, &["fs", "cp", &there, &copy])?;
-            masked(&cluster, umask, &["fs", "get", &copy, text(&back)])?;
-            assert_eq!([mode(&cluster, &there)?, mode(&cluster, &copy)?], [wanted, wanted], "{name} under {umask}");
-            assert_eq!(format!("{:04o}", fs::metadata(&back)?.mode() & 0o7777), wanted, "{name} under {umask}");
+            let downloaded = local_path(&format!("{name}{umask}"));
+            run_with_umask(&cluster, umask, &["fs", "put", path_str(&local_path(name)), &remote])?;
+            run_with_umask(&cluster, umask, &["fs", "cp", &remote, &copy])?;
+            run_with_umask(&cluster, umask, &["fs", "get", &copy, path_str(&downloaded)])?;
+            assert_eq!(
+                [mode(&cluster, &remote)?, mode(&cluster, &copy)?],
+                [expected, expected],
+                "{name} under {umask}"
+            );
+            assert_eq!(format!("{:04o}", fs::metadata(&downloaded)?.mode() & 0o7777), expected, "{name} under {umask}");
         }
-        masked(&cluster, umask, &["fs", "put", "-r", text(&at("home")), &format!("/{umask}/")])?;
-        masked(&cluster, umask, &["fs", "mkdir", &format!("/{umask}/new")])?;
+        run_with_umask(&cluster, umask, &["fs", "put", "-r", path_str(&local_path("home")), &format!("/{umask}/")])?;
+        run_with_umask(&cluster, umask, &["fs", "mkdir", &format!("/{umask}/new")])?;
         let new = if umask == "022" { "0755" } else { "0700" };
         assert_eq!(
             [mode(&cluster, &format!("/{umask}/home"))?, mode(&cluster, &format!("/{umask}/new"))?],
             ["0700", new]
         );
     }
-    // What replaces a file is no more open than either of the two.
-    cluster.ashlar(&["fs", "put", "-f", text(&at("open")), "/022/private"])?;
-    cluster.ashlar(&["fs", "put", "-f", text(&at("private")), "/022/open"])?;
+    // An overwritten file gets only the permissions that both the old file and the source have.
+    cluster.ashlar(&["fs", "put", "-f", path_str(&local_path("open")), "/022/private"])?;
+    cluster.ashlar(&["fs", "put", "-f", path_str(&local_path("private")), "/022/open"])?;
     assert_eq!([mode(&cluster, "/022/private")?, mode(&cluster, "/022/open")?], ["0600", "0600"]);
-    cluster.ashlar(&["fs", "get", "-f", "/022/program", text(&at("private"))])?;
-    assert_eq!(fs::metadata(at("private"))?.mode() & 0o7777, 0o600);
+    cluster.ashlar(&["fs", "get", "-f", "/022/program", path_str(&local_path("private"))])?;
+    assert_eq!(fs::metadata(local_path("private"))?.mode() & 0o7777, 0o600);
     cluster.finish(&[]).await
 }
 
-/// What a copy that keeps everything must have alike: kind, mode, time, target, and which names are one file.
-type Tree = BTreeMap<PathBuf, (u32, i64, i64, Option<PathBuf>, u64)>;
+/// The properties that an archive copy preserves, by path: type and mode, mtime, symlink target and link count.
+type TreeMetadata = BTreeMap<PathBuf, (u32, i64, i64, Option<PathBuf>, u64)>;
 
-fn describe(root: &Path) -> Result<Tree> {
-    let mut found = BTreeMap::new();
-    let mut left = vec![root.to_owned()];
-    while let Some(path) = left.pop() {
+fn describe(root: &Path) -> Result<TreeMetadata> {
+    let mut entries = BTreeMap::new();
+    let mut pending = vec![root.to_owned()];
+    while let Some(path) = pending.pop() {
         let metadata = fs::symlink_metadata(&path)?;
         if metadata.is_dir() {
             for entry in fs::read_dir(&path)? {
-                left.push(entry?.path());
+                pending.push(entry?.path());
             }
         }
         let target = metadata.is_symlink().then(|| fs::read_link(&path)).transpose()?;
         let links = if metadata.is_dir() { 0 } else { metadata.nlink() };
         let relative = path.strip_prefix(root)?.to_owned();
-        found.insert(relative, (metadata.mode(), metadata.mtime(), metadata.mtime_nsec(), target, links));
+        entries.insert(relative, (metadata.mode(), metadata.mtime(), metadata.mtime_nsec(), target, links));
     }
-    Ok(found)
+    Ok(entries)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_archive_keeps_links_special_files_holes_and_closed_directories() -> Result<()> {
+async fn archive_preserves_links_special_files_holes_and_modes() -> Result<()> {
     let cluster = small_cluster().await?;
     let local = tempfile::tempdir()?;
     let tree = local.path().join("tree");
@@ -124,76 +128,77 @@ async fn an_archive_keeps_links_special_files_holes_and_closed_directories() -> 
     for closed in ["closed/below", "closed"] {
         fs::set_permissions(tree.join(closed), Permissions::from_mode(0o500))?;
     }
-    let wanted = describe(&tree)?;
+    let expected = describe(&tree)?;
 
-    cluster.ashlar(&["fs", "put", "-a", text(&tree), "/tree"])?;
+    cluster.ashlar(&["fs", "put", "-a", path_str(&tree), "/tree"])?;
     cluster.ashlar(&["fs", "cp", "-a", "/tree", "/copy"])?;
-    let back = local.path().join("back");
-    cluster.ashlar(&["fs", "get", "-a", "/copy", text(&back)])?;
-    assert_eq!(describe(&back)?, wanted);
-    assert_eq!(fs::read(back.join("link"))?, b"secret");
-    let sparse = File::open(back.join("sparse"))?;
+    let downloaded = local.path().join("back");
+    cluster.ashlar(&["fs", "get", "-a", "/copy", path_str(&downloaded)])?;
+    assert_eq!(describe(&downloaded)?, expected);
+    assert_eq!(fs::read(downloaded.join("link"))?, b"secret");
+    let sparse = File::open(downloaded.join("sparse"))?;
     let mut middle = [0; 13];
     sparse.read_exact_at(&mut middle, 1 << 30)?;
     assert_eq!(&middle, b"in the middle");
     let is_sparse = |file: &File| Ok::<_, std::io::Error>(file.metadata()?.blocks() * 512 < 1 << 30);
     assert!(is_sparse(&sparse)?, "the holes were written");
-    let alone = local.path().join("alone");
-    cluster.ashlar(&["fs", "get", "/copy/sparse", text(&alone)])?;
-    assert!(is_sparse(&File::open(alone)?)?, "the holes of a single file were written");
+    let single = local.path().join("alone");
+    cluster.ashlar(&["fs", "get", "/copy/sparse", path_str(&single)])?;
+    assert!(is_sparse(&File::open(single)?)?, "the holes of a single file were written");
 
-    // Without -a the same names are there, and a link is no copy of what it leads to.
+    // Without -a, names and file types are still preserved, and symlinks are not followed.
     cluster.ashlar(&["fs", "cp", "-r", "/tree", "/plain"])?;
     let plain = local.path().join("plain");
-    cluster.ashlar(&["fs", "get", "-r", "/plain", text(&plain)])?;
-    let kinds = |tree: Tree| tree.into_iter().map(|(path, (mode, .., target, _))| (path, mode & 0o170_000, target));
-    assert!(kinds(describe(&plain)?).eq(kinds(wanted)));
+    cluster.ashlar(&["fs", "get", "-r", "/plain", path_str(&plain)])?;
+    let kinds =
+        |tree: TreeMetadata| tree.into_iter().map(|(path, (mode, .., target, _))| (path, mode & 0o170_000, target));
+    assert!(kinds(describe(&plain)?).eq(kinds(expected)));
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn two_sources_never_end_in_one_file() -> Result<()> {
+async fn sources_with_same_destination_are_rejected() -> Result<()> {
     let cluster = small_cluster().await?;
     let local = tempfile::tempdir()?;
     for day in ["monday", "tuesday"] {
         fs::create_dir_all(local.path().join(day).join("sub"))?;
         fs::write(local.path().join(day).join("report"), day)?;
         fs::write(local.path().join(day).join("sub/deep"), day)?;
-        cluster.ashlar(&["fs", "put", "-r", text(&local.path().join(day)), "/"])?;
+        cluster.ashlar(&["fs", "put", "-r", path_str(&local.path().join(day)), "/"])?;
     }
-    let here = local.path().join("here");
-    fs::create_dir(&here)?;
+    let destination = local.path().join("here");
+    fs::create_dir(&destination)?;
     cluster.ashlar(&["fs", "mkdir", "/put", "/cp", "/mv", "/trees"])?;
     let monday = local.path().join("monday/report");
     let tuesday = local.path().join("tuesday/report");
     let monday_sub = local.path().join("monday/sub");
     let tuesday_sub = local.path().join("tuesday/sub");
     let commands: [&[&str]; 5] = [
-        &["fs", "put", "-f", text(&monday), text(&tuesday), "/put/"],
-        &["fs", "put", "-r", "-f", text(&monday_sub), text(&tuesday_sub), "/trees/"],
-        &["fs", "get", "-f", "/monday/report", "/tuesday/report", text(&here)],
+        &["fs", "put", "-f", path_str(&monday), path_str(&tuesday), "/put/"],
+        &["fs", "put", "-r", "-f", path_str(&monday_sub), path_str(&tuesday_sub), "/trees/"],
+        &["fs", "get", "-f", "/monday/report", "/tuesday/report", path_str(&destination)],
         &["fs", "cp", "-f", "/monday/report", "/tuesday/report", "/cp/"],
         &["fs", "mv", "-f", "/monday/report", "/tuesday/report", "/mv/"],
     ];
     for command in commands {
         let output = cluster.ashlar_raw(command);
         assert_eq!(output.status.code(), Some(1), "{command:?}");
-        assert!(said(&output).contains("another source"), "{command:?} said {}", said(&output));
+        assert!(stderr(&output).contains("another source"), "{command:?} said {}", stderr(&output));
     }
     for copy in ["/put/report", "/trees/sub/deep", "/cp/report", "/mv/report"] {
         assert_eq!(cluster.ashlar(&["fs", "cat", copy])?, "monday", "{copy}");
     }
     assert_eq!(
-        (fs::read(here.join("report"))?, cluster.ashlar(&["fs", "cat", "/tuesday/report"])?),
+        (fs::read(destination.join("report"))?, cluster.ashlar(&["fs", "cat", "/tuesday/report"])?),
         (b"monday".to_vec(), "tuesday".to_owned())
     );
-    // Named twice, it is still one source.
-    cluster.ashlar(&["fs", "put", "-f", text(&monday), text(&monday), "/put/"])?;
+    // Listing the same source twice is not a conflict.
+    cluster.ashlar(&["fs", "put", "-f", path_str(&monday), path_str(&monday), "/put/"])?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_update_copies_what_is_missing_or_older() -> Result<()> {
+async fn update_copies_only_missing_and_outdated_files() -> Result<()> {
     let cluster = small_cluster().await?;
     let local = tempfile::tempdir()?;
     let tree = local.path().join("tree");
@@ -202,22 +207,22 @@ async fn an_update_copies_what_is_missing_or_older() -> Result<()> {
         fs::write(tree.join(name), "old")?;
     }
     symlink("a", tree.join("link"))?;
-    cluster.ashlar(&["fs", "put", "-r", text(&tree), "/tree"])?;
+    cluster.ashlar(&["fs", "put", "-r", path_str(&tree), "/tree"])?;
     cluster.ashlar(&["fs", "rm", "/tree/b"])?;
     let later = std::time::SystemTime::now() + std::time::Duration::from_secs(3600);
     fs::write(tree.join("c"), "new")?;
     File::options().append(true).open(tree.join("c"))?.set_modified(later)?;
-    let output = cluster.ashlar_raw(&["fs", "put", "-r", "--update", text(&tree), "/tree/.."]);
+    let output = cluster.ashlar_raw(&["fs", "put", "-r", "--update", path_str(&tree), "/tree/.."]);
     assert_eq!(output.status.code(), Some(2), "a path has no ..");
-    let output = cluster.ashlar_raw(&["fs", "put", "-r", "--update", text(&tree), "/"]);
-    assert!(output.status.success() && said(&output).contains("stored 2 files"), "{}", said(&output));
-    assert!(said(&output).contains("2 files were up to date"), "{}", said(&output));
+    let output = cluster.ashlar_raw(&["fs", "put", "-r", "--update", path_str(&tree), "/"]);
+    assert!(output.status.success() && stderr(&output).contains("stored 2 files"), "{}", stderr(&output));
+    assert!(stderr(&output).contains("2 files were up to date"), "{}", stderr(&output));
     assert_eq!(cluster.ashlar(&["fs", "cat", "/tree/a", "/tree/b", "/tree/c"])?, "oldoldnew");
-    let back = local.path().join("back");
-    for wanted in ["fetched 4 files", "fetched 0 files"] {
-        fs::create_dir_all(&back)?;
-        let output = cluster.ashlar_raw(&["fs", "get", "-r", "-p", "-u", "/tree", text(&back)]);
-        assert!(output.status.success() && said(&output).contains(wanted), "{}", said(&output));
+    let downloaded = local.path().join("back");
+    for expected in ["fetched 4 files", "fetched 0 files"] {
+        fs::create_dir_all(&downloaded)?;
+        let output = cluster.ashlar_raw(&["fs", "get", "-r", "-p", "-u", "/tree", path_str(&downloaded)]);
+        assert!(output.status.success() && stderr(&output).contains(expected), "{}", stderr(&output));
     }
     cluster.finish(&[]).await
 }
@@ -235,63 +240,63 @@ fn interrupt(mut command: Child, signal: Signal) -> Result<Output> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_copy_leaves_no_file_and_no_session() -> Result<()> {
+async fn interrupted_copy_leaves_no_file_or_session() -> Result<()> {
     let cluster = small_cluster().await?;
     let before = sessions(&cluster)?;
     let local = tempfile::tempdir()?;
-    // Below nohup(1), commands outlive their terminal.
+    // Skip SIGHUP if it is ignored, as under nohup(1).
     let status = fs::read_to_string("/proc/self/status")?;
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).context("a set of signals")?;
     let hangup = (u64::from_str_radix(ignored.trim(), 16)? & 1 == 0).then_some(Signal::HUP);
     for signal in hangup.into_iter().chain([Signal::TERM, Signal::INT]) {
-        // The session begins with the first piece, and the end of the pipe does not come.
+        // The first data opens the session, and the open pipe keeps the command running.
         let mut put = cluster.command();
         put.args(["fs", "put", "-", "/endless"]).stdin(Stdio::piped()).stderr(Stdio::piped());
         let mut put = put.spawn()?;
         put.stdin.as_mut().context("it is a pipe")?.write_all(&[7; 2 << 20])?;
         until("the command has its session", async || Ok(sessions(&cluster)? > before)).await?;
         let output = interrupt(put, signal)?;
-        assert_eq!(output.status.code(), Some(1), "{signal:?} said {}", said(&output));
+        assert_eq!(output.status.code(), Some(1), "{signal:?} said {}", stderr(&output));
         assert_eq!(sessions(&cluster)?, before, "{signal:?}");
         assert_eq!(cluster.ashlar(&["fs", "ls", "/"])?, "", "{signal:?}");
     }
-    // A file that is fetched has no name before it is complete, whatever ends the command.
+    // A download has no name until it is complete, even if the command is killed.
     let big = local.path().join("big");
     let content = integration_tests::Pattern(1).bytes(0, 64 << 20);
     fs::write(&big, content)?;
-    cluster.ashlar(&["fs", "put", text(&big), "/big"])?;
-    let here = local.path().join("here");
-    fs::create_dir(&here)?;
+    cluster.ashlar(&["fs", "put", path_str(&big), "/big"])?;
+    let destination = local.path().join("here");
+    fs::create_dir(&destination)?;
     let mut get = cluster.command();
-    let get = get.args(["fs", "get", "/big", text(&here.join("big"))]).stderr(Stdio::piped()).spawn()?;
-    let writes = PathBuf::from(format!("/proc/{}/fd", get.id()));
+    let get = get.args(["fs", "get", "/big", path_str(&destination.join("big"))]).stderr(Stdio::piped()).spawn()?;
+    let descriptors = PathBuf::from(format!("/proc/{}/fd", get.id()));
     let is_open = || -> Result<bool> {
-        let targets = fs::read_dir(&writes)?.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
-        Ok(targets.into_iter().any(|target| target.starts_with(&here)))
+        let targets = fs::read_dir(&descriptors)?.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+        Ok(targets.into_iter().any(|target| target.starts_with(&destination)))
     };
-    until("the file is open", async || Ok(is_open()? || here.join("big").exists())).await?;
+    until("the file is open", async || Ok(is_open()? || destination.join("big").exists())).await?;
     interrupt(get, Signal::KILL)?;
-    let left: Vec<_> = fs::read_dir(&here)?.map(|entry| Ok(entry?.file_name())).collect::<Result<_>>()?;
-    assert!(left.iter().all(|name| name == "big"), "{left:?}");
+    let names: Vec<_> = fs::read_dir(&destination)?.map(|entry| Ok(entry?.file_name())).collect::<Result<_>>()?;
+    assert!(names.iter().all(|name| name == "big"), "{names:?}");
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn names_are_bytes_of_any_length_and_patterns_match_links() -> Result<()> {
+async fn binary_names_and_dangling_links_are_supported() -> Result<()> {
     let cluster = small_cluster().await?;
     let local = tempfile::tempdir()?;
     let name = std::ffi::OsString::from_vec(vec![0xcf; 255]);
-    let there = local.path().join("there");
-    let back = local.path().join("back");
-    fs::create_dir(&there)?;
-    fs::write(there.join(&name), "1")?;
-    symlink("nowhere", there.join("dangling"))?;
-    cluster.ashlar(&["fs", "put", "-r", text(&there), "/there"])?;
-    cluster.ashlar(&["fs", "get", "-r", "/there", text(&back)])?;
-    assert_eq!(fs::read(back.join(&name))?, b"1");
+    let source = local.path().join("there");
+    let downloaded = local.path().join("back");
+    fs::create_dir(&source)?;
+    fs::write(source.join(&name), "1")?;
+    symlink("nowhere", source.join("dangling"))?;
+    cluster.ashlar(&["fs", "put", "-r", path_str(&source), "/there"])?;
+    cluster.ashlar(&["fs", "get", "-r", "/there", path_str(&downloaded)])?;
+    assert_eq!(fs::read(downloaded.join(&name))?, b"1");
     assert_eq!(cluster.ashlar(&["fs", "ls", "/*/dang*"])?, "/there/dangling\n");
     assert_eq!(cluster.ashlar(&["fs", "ls", "/*/dangling"])?, "/there/dangling\n");
-    // Its length is 0, and it has several MiB. Not every kernel has it.
+    // This file reports a length of 0 but has several MiB. Not every kernel provides it.
     if let Ok(symbols) = fs::read("/proc/kallsyms") {
         cluster.ashlar(&["fs", "put", "/proc/kallsyms", "/symbols"])?;
         let stored = cluster.command().args(["fs", "cat", "/symbols"]).output()?.stdout;

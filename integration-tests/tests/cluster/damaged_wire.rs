@@ -1,4 +1,4 @@
-//! Bits change on the way to a datanode, or back, and TCP does not see it.
+//! Bit flips between clients and datanodes that TCP checksums do not detect.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,42 +12,43 @@ use types::{ByteSize, Path};
 
 const LENGTH: usize = 3 << 20;
 const FILES: u64 = 8;
-/// One bit in so many bytes of each wire: less than one in a file, and at other places on each.
-const EVERY: [u64; 3] = [5_000_011, 7_300_003, 9_100_009];
-const CLEAN: [u64; 3] = [0; 3];
+/// The number of bytes between bit flips for each proxy. Each exceeds the file length, and they differ so that the
+/// flips do not coincide.
+const FLIP_INTERVALS: [u64; 3] = [5_000_011, 7_300_003, 9_100_009];
+const NO_FLIPS: [u64; 3] = [0; 3];
 const NAMES: [&str; 3] = ["dn1", "dn2", "dn3"];
 
-/// Three datanodes, each behind a wire of its own: everybody goes through it, clients and other datanodes.
-struct Wired {
+/// A cluster with three datanodes, each behind a corrupting proxy that clients and other datanodes use.
+struct ProxiedCluster {
     cluster: Cluster,
-    wires: Vec<Wire>,
-    every: Vec<Arc<AtomicU64>>,
+    proxies: Vec<Wire>,
+    intervals: Vec<Arc<AtomicU64>>,
 }
 
-impl Wired {
-    async fn start(way: Direction) -> Result<Self> {
+impl ProxiedCluster {
+    async fn start(direction: Direction) -> Result<Self> {
         let mut options = Options { namenodes: 1, ..Options::default() }.fast_repair();
-        let mut wires = Vec::new();
-        let every: Vec<_> = CLEAN.into_iter().map(|every| Arc::new(AtomicU64::new(every))).collect();
+        let mut proxies = Vec::new();
+        let intervals: Vec<_> = NO_FLIPS.into_iter().map(|interval| Arc::new(AtomicU64::new(interval))).collect();
         let mut reservations = Vec::new();
-        for (name, every) in NAMES.into_iter().zip(&every) {
+        for (name, interval) in NAMES.into_iter().zip(&intervals) {
             let reservation = ReservedPort::new()?;
             let target = reservation.address;
             reservations.push(reservation);
-            let wire = Wire::to(target, way, Arc::clone(every)).await?;
+            let proxy = Wire::to(target, direction, Arc::clone(interval)).await?;
             options = options.set(name, format!("datanode.listen={target}"));
-            options = options.set(name, format!("datanode.advertise={}", wire.address));
-            wires.push(wire);
+            options = options.set(name, format!("datanode.advertise={}", proxy.address));
+            proxies.push(proxy);
         }
-        Ok(Self { cluster: Cluster::start(options).await?, wires, every })
+        Ok(Self { cluster: Cluster::start(options).await?, proxies, intervals })
     }
 
-    fn damage(&self, every: [u64; 3]) {
-        self.every.iter().zip(every).for_each(|(wire, every)| wire.store(every, Ordering::Relaxed));
+    fn set_intervals(&self, intervals: [u64; 3]) {
+        self.intervals.iter().zip(intervals).for_each(|(proxy, interval)| proxy.store(interval, Ordering::Relaxed));
     }
 
     fn flipped(&self) -> u64 {
-        self.wires.iter().map(Wire::flipped).sum()
+        self.proxies.iter().map(Wire::flipped).sum()
     }
 }
 
@@ -64,7 +65,7 @@ async fn put(cluster: &Cluster, files: std::ops::Range<u64>) -> Result<()> {
     Ok(client.close().await?)
 }
 
-/// Over the wires, and not from the files of the replicas.
+/// Verifies the files through the proxies, with local reads disabled.
 async fn check(cluster: &Cluster, files: std::ops::Range<u64>) -> Result<()> {
     let client = Client::connect(Config { local_reads: false, ..cluster.client_config()? }).await?;
     for file in files {
@@ -75,44 +76,44 @@ async fn check(cluster: &Cluster, files: std::ops::Range<u64>) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bits_that_change_on_the_way_to_a_datanode_are_never_stored() -> Result<()> {
-    let wired = Wired::start(Direction::Up).await?;
-    let cluster = &wired.cluster;
-    wired.damage(EVERY);
-    // Writers are not told: what was damaged is sent once more.
+async fn data_corrupted_in_transit_is_never_stored() -> Result<()> {
+    let proxied = ProxiedCluster::start(Direction::Up).await?;
+    let cluster = &proxied.cluster;
+    proxied.set_intervals(FLIP_INTERVALS);
+    // Corrupted packets are resent, so the writer sees no error.
     put(cluster, 0..FILES).await?;
-    ensure!(wired.flipped() >= FILES, "{} bits changed", wired.flipped());
-    wired.damage(CLEAN);
+    ensure!(proxied.flipped() >= FILES, "{} bits changed", proxied.flipped());
+    proxied.set_intervals(NO_FLIPS);
     until("every block has its copies", async || Ok(cluster.is_whole())).await?;
     let scrubbed: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
     ensure!(scrubbed["bad"] == 0, "{scrubbed}");
     check(cluster, 0..FILES).await?;
-    wired.cluster.finish(&[]).await
+    proxied.cluster.finish(&[]).await
 }
 
-/// A reader reports what it cannot use. Whether the replica is damaged, its datanode alone can tell.
+/// A reader reports each checksum error, but only the datanode can determine whether the replica itself is damaged.
 #[tokio::test(flavor = "multi_thread")]
-async fn bits_that_change_on_the_way_to_a_reader_are_never_shown_and_take_no_replica_away() -> Result<()> {
-    let wired = Wired::start(Direction::Down).await?;
-    let cluster = &wired.cluster;
+async fn corrupted_reads_are_retried_and_drop_no_replica() -> Result<()> {
+    let proxied = ProxiedCluster::start(Direction::Down).await?;
+    let cluster = &proxied.cluster;
     put(cluster, 0..FILES).await?;
-    let before = on_disk(cluster)?;
-    wired.damage(EVERY);
+    let before = all_replicas(cluster)?;
+    proxied.set_intervals(FLIP_INTERVALS);
     until("bits have changed on the way", async || {
         check(cluster, 0..FILES).await?;
-        Ok(wired.flipped() >= 2 * FILES)
+        Ok(proxied.flipped() >= 2 * FILES)
     })
     .await?;
-    wired.damage(CLEAN);
-    // What was reported is looked at when this is through: nobody hears of a replica after that.
+    proxied.set_intervals(NO_FLIPS);
+    // When the scrub ends, all reported replicas have been verified, so none can be dropped later.
     cluster.ashlar(&["admin", "scrub"])?;
     let fsck = cluster.ashlar(&["admin", "fsck", "--json", "--blocks"])?;
     ensure!(!fsck.contains("\"live\":2") && !fsck.contains("\"live\":1,"), "{fsck}");
-    ensure!(on_disk(cluster)? == before, "the replicas are those that were written");
+    ensure!(all_replicas(cluster)? == before, "the replicas are those that were written");
     check(cluster, 0..FILES).await?;
-    wired.cluster.finish(&[]).await
+    proxied.cluster.finish(&[]).await
 }
 
-fn on_disk(cluster: &Cluster) -> Result<Vec<PathBuf>> {
+fn all_replicas(cluster: &Cluster) -> Result<Vec<PathBuf>> {
     Ok(NAMES.iter().map(|name| cluster.replicas(name)).collect::<Result<Vec<_>>>()?.concat())
 }

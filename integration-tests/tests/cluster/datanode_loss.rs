@@ -1,4 +1,4 @@
-//! Datanodes are killed, for a while and for good.
+//! Temporary and permanent loss of datanodes.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ const PIECE: usize = 1 << 20;
 const PIECES: u64 = 64;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_goes_on_without_a_killed_datanode_and_is_repaired() -> Result<()> {
+async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
     let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/written")?;
@@ -39,53 +39,53 @@ async fn a_write_goes_on_without_a_killed_datanode_and_is_repaired() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_goes_on_when_its_datanode_is_killed() -> Result<()> {
+async fn read_survives_datanode_crash() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/read")?;
     let pattern = Pattern(3);
     client.put(&path, pattern.bytes(0, PIECES as usize * PIECE), CreateOptions::default()).await?;
 
-    // Two of three die, one after the other: whichever is being read from, it is hit.
+    // Kill two of the three datanodes one after the other, to interrupt the one that serves the read.
     let mut reader = client.open(&path).await?;
-    let mut whole = Vec::with_capacity(PIECES as usize * PIECE);
+    let mut content = Vec::with_capacity(PIECES as usize * PIECE);
     let mut victims = ["dn1", "dn3"].into_iter();
     while let Some(chunk) = reader.next_chunk().await? {
-        whole.extend_from_slice(&chunk);
-        if whole.len() > whole.capacity() / 4 * (3 - victims.len())
+        content.extend_from_slice(&chunk);
+        if content.len() > content.capacity() / 4 * (3 - victims.len())
             && let Some(victim) = victims.next()
         {
             cluster.kill(victim)?;
         }
     }
-    assert!(whole == pattern.bytes(0, PIECES as usize * PIECE), "the bytes differ");
+    assert!(content == pattern.bytes(0, PIECES as usize * PIECE), "the bytes differ");
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_blocks_of_a_dead_datanode_are_made_anew() -> Result<()> {
+async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
     let mut cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let options = || CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
-    let paths: Vec<_> = (0..8).map(|at| Path::parse(format!("/f{at}").as_bytes())).collect::<Result<_, _>>()?;
-    for (at, path) in paths.iter().enumerate() {
-        client.put(path, Pattern(at as u64).bytes(0, 4 * PIECE), options()).await?;
+    let paths: Vec<_> = (0..8).map(|index| Path::parse(format!("/f{index}").as_bytes())).collect::<Result<_, _>>()?;
+    for (index, path) in paths.iter().enumerate() {
+        client.put(path, Pattern(index as u64).bytes(0, 4 * PIECE), options()).await?;
     }
     cluster.kill("dn1")?;
     until("the replicas of dn1 are missed", async || cluster.is_short()).await?;
     until("all replicas are there again", async || cluster.is_redundant()).await?;
 
-    // Three good copies on the other three: any one of them is enough.
+    // Each of the other three datanodes now has every block, so one of them suffices.
     cluster.kill("dn2")?;
     cluster.kill("dn3")?;
-    for (at, path) in paths.iter().enumerate() {
-        check_content(&mut client.open(path).await?, Pattern(at as u64), 4 * PIECE as u64).await?;
+    for (index, path) in paths.iter().enumerate() {
+        check_content(&mut client.open(path).await?, Pattern(index as u64), 4 * PIECE as u64).await?;
     }
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_whole_rack_is_lost_and_every_file_is_read_and_written() -> Result<()> {
+async fn reads_and_writes_survive_rack_loss() -> Result<()> {
     const RACKS: [(&str, [&str; 2]); 2] = [("/a", ["dn1", "dn2"]), ("/b", ["dn3", "dn4"])];
     let mut options = Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair();
     for (rack, names) in RACKS {
@@ -96,7 +96,7 @@ async fn a_whole_rack_is_lost_and_every_file_is_read_and_written() -> Result<()>
     let mut cluster = Cluster::start(options).await?;
     let client = cluster.client().await?;
     let options = || CreateOptions { block_size: Some(ByteSize::kib(256)), ..CreateOptions::default() };
-    let path = |at: u64| Path::parse(format!("/f{at}").as_bytes());
+    let path = |index: u64| Path::parse(format!("/f{index}").as_bytes());
     let mut files = 0;
     for (rack, names) in RACKS {
         for _ in 0..4 {
@@ -106,7 +106,7 @@ async fn a_whole_rack_is_lost_and_every_file_is_read_and_written() -> Result<()>
         for name in names {
             cluster.kill(name)?;
         }
-        // With no copy of any block on the other rack, nothing could be read.
+        // These reads succeed only if every block has a replica in the other rack.
         for file in 0..files {
             let checked = check_content(&mut client.open(&path(file)?).await?, Pattern(file), PIECE as u64).await;
             checked.with_context(|| format!("file {file} without {rack}"))?;

@@ -1,4 +1,4 @@
-//! A client that defers changes gets the replies of one that does not, and the cluster ends up with what it has seen.
+//! A client that defers changes gets the same replies as one that does not, and the cluster converges to its view.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -16,7 +16,7 @@ use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
 use types::acl::Acl;
 
-/// Unless `ASHLAR_DEFERRED_HISTORIES` says otherwise.
+/// The default number of random histories. `ASHLAR_DEFERRED_HISTORIES` overrides it.
 const HISTORIES: usize = 48;
 const MODES: [u32; 8] = [0o755, 0o700, 0o777, 0o750, 0o1777, 0o2775, 0o4755, 0o500];
 const LENGTHS: [usize; 5] = [1, 100, 5000, 16 << 10, 20_000];
@@ -25,9 +25,9 @@ const LENGTHS: [usize; 5] = [1, 100, 5000, 16 << 10, 20_000];
 type Step = (u8, [usize; 4]);
 type Snapshot = BTreeMap<String, (Attributes, Vec<u8>)>;
 
-/// A directory, and all that a client has created in it, in order.
+/// A directory, and the inodes that a client has created in it, in order of creation.
 #[derive(Clone)]
-struct Workspace {
+struct ScratchTree {
     client: Client,
     directories: Vec<InodeId>,
     files: Vec<InodeId>,
@@ -35,7 +35,7 @@ struct Workspace {
     places: BTreeMap<InodeId, Place>,
 }
 
-impl Workspace {
+impl ScratchTree {
     async fn new(client: &Client, name: String, uid: u32) -> Result<Self> {
         let options = MkdirOptions { uid: Some(uid), gid: Some(77), mode: 0o2755, ..MkdirOptions::default() };
         let top = client.mkdir((InodeId::ROOT, Name::new(name.as_bytes())?), options).await?.inode;
@@ -44,7 +44,7 @@ impl Workspace {
     }
 
     /// Continues with another client, for which all files are old.
-    fn hand_over(&mut self, client: &Client, uid: u32) {
+    fn switch_client(&mut self, client: &Client, uid: u32) {
         self.client = client.as_user(User { uid, gid: uid, groups: Vec::new() });
     }
 
@@ -52,58 +52,61 @@ impl Workspace {
         let recent = |inodes: &[InodeId], choice: usize| inodes.iter().rev().take(4).cycle().nth(choice % 12).copied();
         let directory =
             |choice| recent(&self.directories, choice).filter(|_| choice % 5 > 0).unwrap_or(self.directories[0]);
-        let entry = |at, name: usize| (directory(at), Name::new(&[b"abc"[name % 3]]).expect("a name"));
+        let entry = |index, name: usize| (directory(index), Name::new(&[b"abc"[name % 3]]).expect("a name"));
         let client = &self.client;
-        let here = entry(a, b);
-        let there = entry(c, d);
+        let source = entry(a, b);
+        let target = entry(c, d);
         let mode = MODES[c % MODES.len()];
-        let file = recent(&self.files, a).unwrap_or(here.0);
-        let any = if b % 3 == 0 { here.0 } else { file };
+        let file = recent(&self.files, a).unwrap_or(source.0);
+        let any = if b % 3 == 0 { source.0 } else { file };
         let data = vec![d as u8; LENGTHS[c % LENGTHS.len()]];
         let plain = ContentOptions::default();
-        let same = AttrChange::default();
+        let unchanged = AttrChange::default();
         let acl = Acl::of_mode(mode).to_xattr();
         let found = match operation {
             0..=2 => {
-                let made = client.mkdir(here, MkdirOptions { mode, umask: 0o22, ..MkdirOptions::default() }).await?;
-                self.directories.push(made.inode);
-                self.places.insert(made.inode, made.inode.into());
-                made
+                let created =
+                    client.mkdir(source, MkdirOptions { mode, umask: 0o22, ..MkdirOptions::default() }).await?;
+                self.directories.push(created.inode);
+                self.places.insert(created.inode, created.inode.into());
+                created
             }
             3..=7 => {
                 let create = Some(NewHandleFile { mode, exclusive: true, ..NewHandleFile::default() });
-                let (made, session) =
-                    client.open_handle(here.clone(), HandleOptions { create, ..HandleOptions::default() }).await?;
+                let (created, session) =
+                    client.open_handle(source.clone(), HandleOptions { create, ..HandleOptions::default() }).await?;
                 if d % 4 == 0 {
-                    client.close_handles(session, &[(made.inode, 1)]).await?;
+                    client.close_handles(session, &[(created.inode, 1)]).await?;
                 }
-                self.files.push(made.inode);
-                self.places.insert(made.inode, here.into());
-                made
+                self.files.push(created.inode);
+                self.places.insert(created.inode, source.into());
+                created
             }
-            8 => client.symlink(b"nowhere", here).await?,
-            9..=10 => client.link(file, there).await?,
-            11..=15 => return client.rename(here, there, a % 7 > 0).await.map(|()| None),
-            16..=19 => return client.delete(here, false).await.map(|()| None),
+            8 => client.symlink(b"nowhere", source).await?,
+            9..=10 => client.link(file, target).await?,
+            11..=15 => return client.rename(source, target, a % 7 > 0).await.map(|()| None),
+            16..=19 => return client.delete(source, false).await.map(|()| None),
             20..=21 => client.write_at(file, (b % 2 * 50) as u64, data.into(), plain).await?.attributes,
             22 => client.append_whole(file, data.into(), plain).await?.attributes,
             23 => client.truncate(file, data.len() as u64 - 1, plain).await?,
-            24 => client.set_attr(any, AttrChange { mode: Some(mode), ..same }).await?,
-            25 => client.set_attr(any, AttrChange { gid: Some([77, 1000, 5][c % 3]), ..same }).await?,
-            26 => client.set_attr(any, AttrChange { mtime: Some(Timestamp::EPOCH), atime_now: true, ..same }).await?,
+            24 => client.set_attr(any, AttrChange { mode: Some(mode), ..unchanged }).await?,
+            25 => client.set_attr(any, AttrChange { gid: Some([77, 1000, 5][c % 3]), ..unchanged }).await?,
+            26 => {
+                client.set_attr(any, AttrChange { mtime: Some(Timestamp::EPOCH), atime_now: true, ..unchanged }).await?
+            }
             27 => return client.set_xattr(any, b"system.posix_acl_access", &acl, XattrMode::Any).await.map(|()| None),
             28 => return client.set_xattr(file, b"user.a", b"", XattrMode::Any).await.map(|()| None),
-            29 => return client.exchange(here, there).await.map(|()| None),
+            29 => return client.exchange(source, target).await.map(|()| None),
             31 => return client.remove_xattr(any, b"system.posix_acl_default").await.map(|()| None),
             30 => client.lstat(any).await?,
             34..=35 => client.truncate(file, 0, plain).await?,
             36..=37 => {
                 let changed = client.lstat(any).await?.ctime;
-                let at = changed.saturating_add(Duration::from_secs(if c % 4 == 0 { 3600 } else { 0 }));
-                return client.note_reads(&[(any, at)]).await.map(|()| None);
+                let read_time = changed.saturating_add(Duration::from_secs(if c % 4 == 0 { 3600 } else { 0 }));
+                return client.note_reads(&[(any, read_time)]).await.map(|()| None);
             }
-            38 => client.as_user(User { uid: 2000, gid: 2000, groups: Vec::new() }).lstat(here).await?,
-            _ => client.lstat(here).await?,
+            38 => client.as_user(User { uid: 2000, gid: 2000, groups: Vec::new() }).lstat(source).await?,
+            _ => client.lstat(source).await?,
         };
         Ok(Some(found))
     }
@@ -111,15 +114,15 @@ impl Workspace {
     /// Returns all that a client sees in the directory.
     async fn snapshot(&self, client: &Client) -> Result<Snapshot> {
         let mut found = Snapshot::new();
-        let mut left = vec![(String::new(), self.directories[0])];
-        while let Some((path, inode)) = left.pop() {
+        let mut pending = vec![(String::new(), self.directories[0])];
+        while let Some((path, inode)) = pending.pop() {
             let attributes = client.lstat(inode).await?;
             let mut content = vec![0; attributes.length.get() as usize];
             if attributes.kind == Kind::File {
                 client.open(inode).await?.read_at(0, &mut content).await?;
             } else if attributes.is_directory() {
                 let (entries, _) = client.list_page(inode, &[]).await?;
-                left.extend(entries.iter().map(|entry| (format!("{path}/{}", entry.name), entry.attributes.inode)));
+                pending.extend(entries.iter().map(|entry| (format!("{path}/{}", entry.name), entry.attributes.inode)));
             }
             found.insert(path, (Attributes { usage: None, ..attributes }, content));
         }
@@ -140,7 +143,7 @@ impl Workspace {
     }
 }
 
-/// Without what differs between two runs.
+/// Removes the fields of a reply that differ between runs.
 fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option<Attributes>, Code> {
     let time = Timestamp::EPOCH;
     let strip =
@@ -155,15 +158,15 @@ async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -
     let uid = [0, 1000][number % 2];
     holder.defer_changes();
     let earlier = cluster.client().await?;
-    let mut deferring = Workspace::new(&earlier, format!("deferring-{number}"), uid).await?;
-    let mut reference = Workspace::new(&earlier, format!("reference-{number}"), uid).await?;
+    let mut deferring = ScratchTree::new(&earlier, format!("deferring-{number}"), uid).await?;
+    let mut reference = ScratchTree::new(&earlier, format!("reference-{number}"), uid).await?;
     let (old, steps) = steps.split_at(if number % 4 < 2 { 0 } else { steps.len() / 3 });
     for step in old {
         drop(tokio::join!(deferring.step(*step), reference.step(*step)));
     }
     // Its handles stay open until the end, so that no removed file vanishes between the two runs of a step.
-    deferring.hand_over(&holder, uid);
-    reference.hand_over(plain, uid);
+    deferring.switch_client(&holder, uid);
+    reference.switch_client(plain, uid);
     // Renames make some of these places wrong.
     let places = deferring.places.clone();
     holder.set_inode_locator(move |inode| places.get(&inode).cloned());
@@ -175,14 +178,14 @@ async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -
         replies.push(comparable(deferring.step(*step).await));
         deferred += usize::from(holder.uncommitted_changes() > before);
     }
-    for (at, (step, reply)) in serial.iter().zip(replies).enumerate() {
-        let wanted = comparable(reference.step(*step).await);
-        ensure!(reply == wanted, "step {at}, {step:?}: {reply:?} instead of {wanted:?}");
+    for (index, (step, reply)) in serial.iter().zip(replies).enumerate() {
+        let expected = comparable(reference.step(*step).await);
+        ensure!(reply == expected, "step {index}, {step:?}: {reply:?} instead of {expected:?}");
     }
     let task = async |steps: &[Step]| {
-        let mut own = deferring.clone();
+        let mut tree = deferring.clone();
         for step in steps {
-            drop(own.step(*step).await);
+            drop(tree.step(*step).await);
             tokio::task::yield_now().await;
         }
     };

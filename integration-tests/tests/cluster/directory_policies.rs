@@ -1,4 +1,5 @@
-//! What directories say of copies holds for the files that are made below them, by whatever way, and for no others.
+//! The replication policy of a directory applies to all files created below it, through any interface, and to no
+//! others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,8 +19,8 @@ fn path(name: &str) -> Path {
     Path::parse(name.as_bytes()).expect("a plain path")
 }
 
-/// Of each block below a directory: how many copies it has, and in how many racks.
-fn copies(cluster: &Cluster, below: &str) -> Result<Vec<(usize, usize)>> {
+/// Returns the number of replicas and of distinct racks for each block below a directory.
+fn replica_counts(cluster: &Cluster, subtree: &str) -> Result<Vec<(usize, usize)>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("an array")?;
     let racks: BTreeMap<u64, &str> = datanodes
@@ -28,24 +29,24 @@ fn copies(cluster: &Cluster, below: &str) -> Result<Vec<(usize, usize)>> {
             Ok((datanode["node"].as_u64().context("a number")?, datanode["rack"].as_str().context("a rack")?))
         })
         .collect::<Result<_>>()?;
-    let output = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json", below]);
-    let found: Vec<Value> = serde_json::from_slice(&output.stdout)?;
-    let blocks = found.iter().filter_map(|found| found["block"]["replicas"].as_array());
-    let of_block = |replicas: &Vec<Value>| {
+    let output = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json", subtree]);
+    let findings: Vec<Value> = serde_json::from_slice(&output.stdout)?;
+    let blocks = findings.iter().filter_map(|finding| finding["block"]["replicas"].as_array());
+    let count = |replicas: &Vec<Value>| {
         let nodes: BTreeSet<u64> = replicas.iter().filter_map(Value::as_u64).collect();
         (nodes.len(), nodes.iter().filter_map(|node| racks.get(node)).collect::<BTreeSet<_>>().len())
     };
-    Ok(blocks.map(of_block).collect())
+    Ok(blocks.map(count).collect())
 }
 
-/// Every block below has so many copies in so many racks, and there are some.
-fn all_have(cluster: &Cluster, below: &str, expected: (usize, usize)) -> Result<bool> {
-    let found = copies(cluster, below)?;
-    Ok(!found.is_empty() && found.iter().all(|found| *found == expected))
+/// Returns whether a directory has blocks, and all have the expected numbers of replicas and racks.
+fn all_have(cluster: &Cluster, subtree: &str, expected: (usize, usize)) -> Result<bool> {
+    let counts = replica_counts(cluster, subtree)?;
+    Ok(!counts.is_empty() && counts.iter().all(|count| *count == expected))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_get_the_copies_that_the_nearest_directory_wants_and_others_the_default() -> Result<()> {
+async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let rack_map = directory.path().join("racks");
     fs::write(&rack_map, RACKS)?;
@@ -61,36 +62,36 @@ async fn files_get_the_copies_that_the_nearest_directory_wants_and_others_the_de
     client.set_directory_policy(&path("/lake"), DirectorySetting::Replication(Some(4))).await?;
     client.set_directory_policy(&path("/lake"), DirectorySetting::Spread(Some(Spread::Wide))).await?;
 
-    // From a stream, in whole blocks, under a name at once, by the command, as an object.
+    // Create files in every way: with several blocks, with one block, streamed, by the command line, and as an object.
     let options = || CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
     let local = cluster.root().join("local");
     fs::write(&local, Pattern(9).bytes(0, 3 * PIECE))?;
-    for below in ["/wide/in", "/archive", "/plain"] {
-        let at = |name: &str| path(&format!("{below}/{name}"));
-        client.put(&at("long"), Pattern(1).bytes(0, 3 * PIECE), options()).await?;
+    for subtree in ["/wide/in", "/archive", "/plain"] {
+        let child = |name: &str| path(&format!("{subtree}/{name}"));
+        client.put(&child("long"), Pattern(1).bytes(0, 3 * PIECE), options()).await?;
         for name in ["block", "another", "third"] {
-            client.put(&at(name), Pattern(2).bytes(0, PIECE), options()).await?;
+            client.put(&child(name), Pattern(2).bytes(0, PIECE), options()).await?;
         }
-        let mut writer = client.create(&at("made/streamed"), options()).await?;
+        let mut writer = client.create(&child("made/streamed"), options()).await?;
         writer.write(Pattern(3).bytes(0, 2 * PIECE)).await?;
         writer.close().await?;
-        cluster.ashlar(&["fs", "put", local.to_str().context("a plain name")?, &at("put").to_string()])?;
+        cluster.ashlar(&["fs", "put", local.to_str().context("a plain name")?, &child("put").to_string()])?;
     }
     let object: Bytes = Pattern(4).bytes(0, 2 * PIECE);
     client.objects().put("lake", b"a/b/object", object, PutOptions::default()).await?;
     let expected = [("/wide", (3, 3)), ("/archive", (2, 2)), ("/plain", (3, 2)), ("/lake", (4, 3))];
-    for (below, copies_in_racks) in expected {
-        let reached = async || all_have(&cluster, below, copies_in_racks);
-        let held = until("the blocks have the copies that the directory wants", reached).await;
-        held.with_context(|| format!("{below}: {:?}", copies(&cluster, below)))?;
+    for (subtree, copies_in_racks) in expected {
+        let reached = async || all_have(&cluster, subtree, copies_in_racks);
+        let result = until("the blocks have the copies that the directory wants", reached).await;
+        result.with_context(|| format!("{subtree}: {:?}", replica_counts(&cluster, subtree)))?;
     }
-    // What a writer asks for itself goes over it, and the rest is inherited all the same.
-    let asked = CreateOptions { replication: Some(2), ..options() };
-    let attributes = client.put(&path("/wide/two"), Pattern(5).bytes(0, 2 * PIECE), asked).await?;
+    // An explicit option overrides the policy, while other settings are still inherited.
+    let explicit = CreateOptions { replication: Some(2), ..options() };
+    let attributes = client.put(&path("/wide/two"), Pattern(5).bytes(0, 2 * PIECE), explicit).await?;
     ensure!((attributes.replication, attributes.spread) == (2, Some(Spread::Wide)), "{attributes:?}");
     client.delete(&path("/wide/two"), false).await?;
 
-    // A rack is lost, and comes back: what is to be in three racks is spread again, and by no other rule.
+    // When a lost rack returns, only the blocks that require three racks are spread again.
     cluster.kill("dn5")?;
     cluster.kill("dn6")?;
     until("the copies of the lost rack are made anew", async || {
@@ -102,7 +103,7 @@ async fn files_get_the_copies_that_the_nearest_directory_wants_and_others_the_de
     until("each copy is in a rack of its own again", async || all_have(&cluster, "/wide", (3, 3))).await?;
     until("two copies stay two", async || all_have(&cluster, "/archive", (2, 2))).await?;
 
-    // A moved file keeps what it was made with, and so does one whose directory says something else.
+    // An existing file keeps its replication when it is moved, and when its directory's policy changes.
     cluster.ashlar(&["fs", "mv", "/archive/long", "/plain/moved"])?;
     cluster.ashlar(&["admin", "policy", "set", "replication", "5", "--path", "/plain"])?;
     let stat: Value =
@@ -112,15 +113,15 @@ async fn files_get_the_copies_that_the_nearest_directory_wants_and_others_the_de
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_shows_what_holds_and_where_it_comes_from() -> Result<()> {
+async fn policy_show_reports_values_and_their_origin() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/d/in/deep", "/scratch", "/precious/2026"])?;
     for step in manual::dialogue("placement.md", "Policies")? {
-        let said = cluster.shell(&step.command)?;
-        ensure!(step.shown.is_empty() || said == step.shown, "{}: {said}", step.command);
+        let output = cluster.shell(&step.command)?;
+        ensure!(step.shown.is_empty() || output == step.shown, "{}: {output}", step.command);
     }
-    let show = |at: &str| -> Result<Value> {
-        Ok(serde_json::from_str(&cluster.ashlar(&["admin", "policy", "show", "--path", at, "--json"])?)?)
+    let show = |directory: &str| -> Result<Value> {
+        Ok(serde_json::from_str(&cluster.ashlar(&["admin", "policy", "show", "--path", directory, "--json"])?)?)
     };
     let expected = |replication: (&str, Option<&str>), spread: (&str, Option<&str>)| {
         let row = |name, (value, from)| serde_json::json!({"name": name, "value": value, "from": from});
@@ -137,7 +138,7 @@ async fn the_command_shows_what_holds_and_where_it_comes_from() -> Result<()> {
     until("the audit log knows of it", async || Ok(fs::read_to_string(&log)?.contains("SetDirectoryPolicy"))).await?;
     cluster.ashlar(&["admin", "policy", "unset", "replication", "--path", "/d"])?;
     ensure!(show("/d/in")? == expected(("3", None), ("spread", Some("/d/in"))), "{}", show("/d/in")?);
-    let refused = [
+    let invalid = [
         (&["set", "replication", "0", "--path", "/d"][..], 2),
         (&["set", "replication", "33", "--path", "/d"], 1),
         (&["set", "spread", "wide", "--path", "/d"], 2),
@@ -147,7 +148,7 @@ async fn the_command_shows_what_holds_and_where_it_comes_from() -> Result<()> {
         (&["set", "replication", "2", "--path", "/none"], 1),
         (&["show", "--path", "/none"], 1),
     ];
-    for (arguments, code) in refused {
+    for (arguments, code) in invalid {
         let output = cluster.ashlar_raw(&[&["admin", "policy"], arguments].concat());
         ensure!(output.status.code() == Some(code), "{arguments:?}: {output:?}");
     }

@@ -1,4 +1,4 @@
-//! Pages that are followed word for word, by users of a machine that has nothing but `ashlar`.
+//! Runs the commands of the documentation verbatim, on an isolated machine with only `ashlar` installed.
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::manual::{Block, blocks};
@@ -7,15 +7,15 @@ use toml::{Table, Value};
 
 const READY: &str = "ashlar is ready";
 
-/// The blocks of a page in this language, under a heading.
+/// Returns the fenced blocks in `language` under a heading of a page. Fails if there are none.
 fn section(page: &str, heading: &str, language: &str) -> Result<Vec<Block>> {
-    let mut found = blocks(page)?;
-    found.retain(|block| block.heading == heading && block.language == language);
-    ensure!(!found.is_empty(), "{page} has no {language} under {heading}");
-    Ok(found)
+    let mut matching = blocks(page)?;
+    matching.retain(|block| block.heading == heading && block.language == language);
+    ensure!(!matching.is_empty(), "{page} has no {language} under {heading}");
+    Ok(matching)
 }
 
-/// A terminal in which a cluster runs, and one whose commands find it.
+/// Starts a cluster. Returns the terminal in which it runs, and a second one that is configured as its client.
 fn quickstart(machine: &Machine) -> Result<(Terminal, Terminal)> {
     let mut server = machine.terminal()?;
     let mut terminal = machine.terminal()?;
@@ -24,17 +24,17 @@ fn quickstart(machine: &Machine) -> Result<(Terminal, Terminal)> {
     Ok((server, terminal))
 }
 
-/// Whether a command printed what the page shows, where `...` is anything.
-fn is_as_shown(printed: &str, shown: &str) -> bool {
-    let parts: Vec<&str> = shown.split("...").collect();
-    let [first, middle @ .., last] = &parts[..] else { return printed == shown };
+/// Returns whether a command's output matches the documented one, in which `...` matches any text.
+fn matches_example(printed: &str, expected: &str) -> bool {
+    let parts: Vec<&str> = expected.split("...").collect();
+    let [first, middle @ .., last] = &parts[..] else { return printed == expected };
     let Some(rest) = printed.strip_prefix(first).and_then(|rest| rest.strip_suffix(last)) else { return false };
     let after = |rest: &str, part: &&str| rest.split_once(*part).map(|(_, rest)| rest.to_owned());
     middle.iter().try_fold(rest.to_owned(), |rest, part| after(&rest, part)).is_some()
 }
 
 #[test]
-fn the_readme_leads_to_files_by_every_way() -> Result<()> {
+fn readme_quick_start_works() -> Result<()> {
     if skipped("the_readme_leads_to_files_by_every_way", &[no_machine_here(), no_mounts_here()]) {
         return Ok(());
     }
@@ -70,7 +70,7 @@ fn the_readme_leads_to_files_by_every_way() -> Result<()> {
 }
 
 #[test]
-fn a_cluster_is_mounted_in_each_way_of_the_page() -> Result<()> {
+fn documented_mount_commands_work() -> Result<()> {
     if skipped("a_cluster_is_mounted_in_each_way_of_the_page", &[no_machine_here(), no_mounts_here()]) {
         return Ok(());
     }
@@ -96,7 +96,7 @@ fn a_cluster_is_mounted_in_each_way_of_the_page() -> Result<()> {
     };
     terminal.run(&format!("umount /mnt/ashlar; echo '{fstab}' >>/etc/fstab"))?;
     terminal.run("mkdir -p /etc/ashlar && cp /tmp/cluster/client.toml /etc/ashlar/")?;
-    // As at a boot, without the environment. The second call must find the line mounted.
+    // Mount as at boot, without the environment. The second call must detect the existing mount.
     terminal.run("for time in 1 2; do env -u ASHLAR_CONFIG mount -a -t ashlar; done")?;
     ensure!(terminal.run("grep -c ' /mnt/ashlar ' /proc/self/mounts")? == "1\n");
     ensure!(terminal.run("cat /mnt/ashlar/file")? == "text\n");
@@ -109,7 +109,7 @@ fn a_cluster_is_mounted_in_each_way_of_the_page() -> Result<()> {
 }
 
 #[test]
-fn the_example_of_a_configuration_is_a_datanode_s() -> Result<()> {
+fn configuration_example_matches_generated_file() -> Result<()> {
     if skipped("the_example_of_a_configuration_is_a_datanode_s", &[no_machine_here()]) {
         return Ok(());
     }
@@ -135,7 +135,7 @@ fn the_example_of_a_configuration_is_a_datanode_s() -> Result<()> {
 }
 
 #[test]
-fn examples_of_security_are_accepted_and_refused_as_shown() -> Result<()> {
+fn security_examples_behave_as_documented() -> Result<()> {
     if skipped("examples_of_security_are_accepted_and_refused_as_shown", &[no_machine_here()]) {
         return Ok(());
     }
@@ -148,7 +148,7 @@ fn examples_of_security_are_accepted_and_refused_as_shown() -> Result<()> {
     let (namenode, datanode): (Table, Table) = (toml::from_str(&namenode?)?, toml::from_str(&datanode?)?);
     for block in blocks("docs/operations/security.md")? {
         match block.language.as_str() {
-            // The tests of the mount follow it.
+            // The mount tests cover this block.
             "sh" if block.heading == "Hosts with many users" => {}
             "toml" => {
                 let example: Table = toml::from_str(&block.lines.join("\n"))?;
@@ -161,7 +161,7 @@ fn examples_of_security_are_accepted_and_refused_as_shown() -> Result<()> {
                 for step in block.exchanges()? {
                     let user = if step.is_root { &mut root } else { &mut bob };
                     let printed = user.try_run(&step.command)?.1;
-                    ensure!(is_as_shown(&printed, &step.shown), "{}: {printed}", step.command);
+                    ensure!(matches_example(&printed, &step.shown), "{}: {printed}", step.command);
                 }
             }
             "sh" => {
@@ -175,7 +175,7 @@ fn examples_of_security_are_accepted_and_refused_as_shown() -> Result<()> {
     server.interrupt()
 }
 
-/// Puts an example over a file. A text such as `<the key>` stands for what the file has.
+/// Merges an example into a configuration. A placeholder such as `<the key>` keeps the existing value.
 fn merge(file: &mut Table, example: Table) {
     for (key, value) in example {
         match (file.get_mut(&key), value) {
@@ -187,7 +187,7 @@ fn merge(file: &mut Table, example: Table) {
 }
 
 #[test]
-fn the_page_on_s3_leads_to_an_object_that_is_a_file() -> Result<()> {
+fn s3_example_stores_object_as_file() -> Result<()> {
     let test = "the_page_on_s3_leads_to_an_object_that_is_a_file";
     if skipped(test, &[no_machine_here()]) {
         return Ok(());
@@ -214,8 +214,8 @@ fn the_page_on_s3_leads_to_an_object_that_is_a_file() -> Result<()> {
 }
 
 #[test]
-fn dots_stand_for_anything_that_is_printed() {
-    assert!(is_as_shown("a\n", "a\n") && !is_as_shown("a\nb\n", "a\n"));
-    assert!(is_as_shown("key AKIA is made at 9\n", "key ... is made at ...\n"));
-    assert!(!is_as_shown("key AKIA is gone\n", "key ... is made at ...\n"));
+fn ellipsis_matches_any_output() {
+    assert!(matches_example("a\n", "a\n") && !matches_example("a\nb\n", "a\n"));
+    assert!(matches_example("key AKIA is made at 9\n", "key ... is made at ...\n"));
+    assert!(!matches_example("key AKIA is gone\n", "key ... is made at ...\n"));
 }

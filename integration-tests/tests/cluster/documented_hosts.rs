@@ -1,4 +1,4 @@
-//! The pages on clusters of several hosts, followed word for word on hosts of a network.
+//! Runs the documentation of multi-host clusters verbatim, on a virtual network.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader};
@@ -10,7 +10,7 @@ use integration_tests::manual::{blocks, fill};
 use integration_tests::{Network, binary, no_network_here, skipped, until};
 use tempfile::TempDir;
 
-/// The hosts of the page, by the names that their nodes have.
+/// The node names and example addresses of the documentation.
 const HOSTS: [(&str, &str); 9] = [
     ("nn1", "10.0.0.1"),
     ("nn2", "10.0.0.2"),
@@ -22,7 +22,7 @@ const HOSTS: [(&str, &str); 9] = [
     ("dn4", "10.0.1.4"),
     ("dn5", "10.0.1.5"),
 ];
-/// Precedes every command: the directory of a host is named by its address.
+/// The prelude of every command. It emulates `scp` with a local directory for each host address.
 const SCP: &str = r#"set -e; scp() { to=${3#root@}; cp -a "$2" "hosts/${to%%:*}"; }"#;
 /// Signs the certificate of nn1 again, as one that is years old and expires in 20 days.
 const NEAR_EXPIRY: &str = r"printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\nserial=serial\npolicy=p\ncopy_extensions=copy\n[p]\nCN=supplied\n' >ca.cnf
@@ -30,16 +30,16 @@ const NEAR_EXPIRY: &str = r"printf '[ca]\ndefault_ca=c\n[c]\ndatabase=index\nser
 openssl ca -batch -notext -config ca.cnf -cert ca.pem -keyfile ca.key -md sha256 -outdir . -rand_serial \
   -startdate 20200101000000Z -days 20 -in nn1.csr -out nn1.pem";
 
-/// Hosts, and the operator's own machine, `client`, whose directory has those of the hosts.
-struct Hosts {
+/// The hosts of a cluster and the operator's machine `client`, whose directory contains those of the hosts.
+struct DocumentedHosts {
     network: Network,
     directory: TempDir,
-    /// What the operator's shell has exported.
+    /// The `export` commands that the operator has run.
     exports: Vec<String>,
     servers: BTreeMap<String, Child>,
 }
 
-impl Hosts {
+impl DocumentedHosts {
     fn start() -> Result<Self> {
         let names = HOSTS.iter().map(|(name, _)| *name).chain(["client"]);
         let network = Network::of(names.map(str::to_owned).collect())?;
@@ -50,26 +50,28 @@ impl Hosts {
         Ok(Self { network, directory, exports: Vec::new(), servers: BTreeMap::new() })
     }
 
-    /// The lines under a heading of the page, with the addresses of this network. Lines that belong together are one.
+    /// Returns the commands under a heading of `first-cluster.md`, with this network's addresses and continuation lines
+    /// joined.
     fn commands(&self, heading: &str) -> Result<Vec<String>> {
         self.lines("first-cluster.md", heading, "sh")
     }
 
     fn lines(&self, page: &str, heading: &str, language: &str) -> Result<Vec<String>> {
-        let found = blocks(&format!("docs/operations/{page}"))?;
-        let found = found.iter().filter(|block| block.heading == heading && block.language == language);
-        let text = found.map(|block| block.lines.join("\n")).collect::<Vec<_>>().join("\n").replace(" \\\n ", "");
+        let matching = blocks(&format!("docs/operations/{page}"))?;
+        let matching = matching.iter().filter(|block| block.heading == heading && block.language == language);
+        let text = matching.map(|block| block.lines.join("\n")).collect::<Vec<_>>().join("\n").replace(" \\\n ", "");
         ensure!(!text.is_empty(), "there is nothing under {heading:?}");
         let addresses = HOSTS.map(|(name, address)| (address, self.network.address(name).to_string()));
-        let mut values: Vec<(&str, &str)> = addresses.iter().map(|(example, own)| (*example, own.as_str())).collect();
+        let mut values: Vec<(&str, &str)> =
+            addresses.iter().map(|(example, actual)| (*example, actual.as_str())).collect();
         values.extend([("FILE", "file"), ("10.0.0.0/16", "10.77.0.0/24")]);
         Ok(text.lines().map(|line| fill(line, &values)).collect())
     }
 
     fn shell(&self, host: &str, command: &str) -> Result<Command> {
-        let own = format!("{}/hosts/{}", self.directory.path().display(), self.network.address(host));
+        let host_dir = format!("{}/hosts/{}", self.directory.path().display(), self.network.address(host));
         let script =
-            [&[SCP.to_owned()], &self.exports[..], &[fill(command, &[("/srv/ashlar", &own)])]].concat().join("\n");
+            [&[SCP.to_owned()], &self.exports[..], &[fill(command, &[("/srv/ashlar", &host_dir)])]].concat().join("\n");
         let mut shell = self.network.command(host, Path::new("sh"));
         shell.args(["-c", &script]).current_dir(self.directory.path()).stdin(Stdio::null());
         let path = format!("{}/bin:{}", self.directory.path().display(), std::env::var("PATH")?);
@@ -77,15 +79,15 @@ impl Hosts {
         Ok(shell)
     }
 
-    /// What a command prints on a host, which must succeed.
+    /// Runs a command on a host and returns its stdout. Fails if the command does.
     fn run_on(&self, host: &str, command: &str) -> Result<String> {
-        let done = self.shell(host, command)?.output()?;
-        let said = String::from_utf8_lossy(&done.stderr);
-        ensure!(done.status.success(), "{command}: {}: {said}", done.status);
-        Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+        let output = self.shell(host, command)?.output()?;
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{command}: {}: {stderr}", output.status);
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
     }
 
-    /// What a command prints on the operator's machine.
+    /// Runs a command on the operator's machine and returns its stdout.
     fn run(&mut self, command: &str) -> Result<String> {
         if command.starts_with("export ") {
             self.exports.push(command.to_owned());
@@ -94,7 +96,7 @@ impl Hosts {
         self.run_on("client", command)
     }
 
-    /// Starts a node on its host, and waits for the line that says that it is ready.
+    /// Starts a node on its host, and waits for its ready line.
     fn serve(&mut self, host: &str, command: &str) -> Result<()> {
         let mut server = self.shell(host, &format!("exec {command}"))?;
         let mut server = server.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
@@ -112,19 +114,19 @@ impl Hosts {
         Ok(())
     }
 
-    /// Repeats a command of the operator until it prints this.
-    async fn until(&self, command: &str, printed: &str) -> Result<()> {
-        let is_printed = async || Ok(self.run_on("client", command).is_ok_and(|text| text.contains(printed)));
-        until(&format!("{command} prints {printed:?}"), is_printed).await
+    /// Repeats a command on the operator's machine until its output contains `expected`.
+    async fn until(&self, command: &str, expected: &str) -> Result<()> {
+        let is_printed = async || Ok(self.run_on("client", command).is_ok_and(|text| text.contains(expected)));
+        until(&format!("{command} prints {expected:?}"), is_printed).await
     }
 }
 
-/// The name of the node that a command runs.
+/// Returns the name of the node that a command starts.
 fn node_of(command: &str) -> Option<&str> {
     command.rsplit_once("node-")?.1.strip_suffix(".toml")
 }
 
-impl Drop for Hosts {
+impl Drop for DocumentedHosts {
     fn drop(&mut self) {
         for server in self.servers.values_mut() {
             let _ = server.kill();
@@ -134,11 +136,11 @@ impl Drop for Hosts {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
+async fn first_cluster_guide_works() -> Result<()> {
     if skipped("the_first_cluster_is_made_and_kept_as_the_page_says", &[no_network_here()]) {
         return Ok(());
     }
-    let mut hosts = Hosts::start()?;
+    let mut hosts = DocumentedHosts::start()?;
     std::fs::write(hosts.directory.path().join("file"), "beyond the horizon\n".repeat(200_000))?;
     let [init] = &hosts.commands("Create the configuration")?[..] else { bail!("one command makes all directories") };
     hosts.run(init)?;
@@ -151,9 +153,9 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
         let (first, copy, serve) =
             if is_namenode { ("nn1", copy_namenode, namenode) } else { ("dn1", copy_datanode, datanode) };
         let example = hosts.network.address(first).to_string();
-        let own = hosts.network.address(name).to_string();
-        // "And so on."
-        hosts.run(&copy.replace(&format!("{first} "), &format!("{name} ")).replace(&example, &own))?;
+        let actual = hosts.network.address(name).to_string();
+        // The page shows the commands only for the first node of each role.
+        hosts.run(&copy.replace(&format!("{first} "), &format!("{name} ")).replace(&example, &actual))?;
         started.push((*name, serve.replace(first, name)));
     }
     for (name, serve) in &started {
@@ -221,14 +223,14 @@ async fn the_first_cluster_is_made_and_kept_as_the_page_says() -> Result<()> {
 }
 
 /// Follows `cluster-key.md`. After each restart, a user writes a file.
-async fn replace_the_cluster_key(hosts: &mut Hosts, nodes: &[(&str, String)]) -> Result<()> {
+async fn replace_the_cluster_key(hosts: &mut DocumentedHosts, nodes: &[(&str, String)]) -> Result<()> {
     let steps = hosts.lines("cluster-key.md", "Steps", "sh")?;
     let [create, on_namenode, for_operator, on_datanode, for_user, status, retire, retire_own] = &steps[..] else {
         bail!("{steps:?}")
     };
     let public = hosts.run(create)?;
     hosts.run("mkdir old; cp -p C/client.toml C/cluster.key old; ashlar fs mkdir /tmp; ashlar fs chmod 1777 /tmp")?;
-    let on_each = async |hosts: &mut Hosts, role: &str, command: &str| {
+    let on_each = async |hosts: &mut DocumentedHosts, role: &str, command: &str| {
         for (name, serve) in nodes.iter().filter(|(name, _)| name.starts_with(role)) {
             hosts.run_on(name, &command.replace(&format!("{role}1"), name).replace("PUBLIC", public.trim()))?;
             hosts.stop(name)?;
@@ -258,11 +260,11 @@ async fn replace_the_cluster_key(hosts: &mut Hosts, nodes: &[(&str, String)]) ->
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hosts_have_names_and_ipv6_addresses_and_a_namenode_moves() -> Result<()> {
+async fn host_names_ipv6_and_address_changes_work() -> Result<()> {
     if skipped("hosts_have_names_and_ipv6_addresses_and_a_namenode_moves", &[no_network_here()]) {
         return Ok(());
     }
-    let mut hosts = Hosts::start()?;
+    let mut hosts = DocumentedHosts::start()?;
     let datanode = hosts.network.address("dn1");
     let names = |namenode: &dyn std::fmt::Display| format!("{namenode} nn1.example.com\n{datanode} dn1.example.com\n");
     hosts.network.set_names(&names(&hosts.network.address("nn1")))?;
@@ -271,10 +273,10 @@ async fn hosts_have_names_and_ipv6_addresses_and_a_namenode_moves() -> Result<()
     let namenode = "ashlar namenode -c C/nn1/node-nn1.toml";
     hosts.serve("nn1", namenode)?;
     hosts.serve("dn1", "ashlar datanode -c C/dn1/node-dn1.toml")?;
-    // It binds the addresses of all its networks.
-    let everywhere =
+    // This datanode listens on the wildcard address.
+    let wildcard =
         format!("--set 'datanode.listen=[::]:9866' --set 'datanode.advertise=[{}]:9866'", hosts.network.ipv6("dn2"));
-    hosts.serve("dn2", &format!("ashlar datanode {everywhere} -c C/dn2/node-dn2.toml"))?;
+    hosts.serve("dn2", &format!("ashlar datanode {wildcard} -c C/dn2/node-dn2.toml"))?;
     hosts.run("export ASHLAR_CONFIG=C/client.toml")?;
     hosts.until("ashlar admin report | grep -c alive", "2").await?;
     hosts.run("seq 500000 >file; ashlar fs put file /before")?;
@@ -287,15 +289,15 @@ async fn hosts_have_names_and_ipv6_addresses_and_a_namenode_moves() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cluster_leaves_its_machine_and_gets_a_certificate() -> Result<()> {
+async fn local_cluster_gains_keys_and_certificate() -> Result<()> {
     if skipped("a_cluster_leaves_its_machine_and_gets_a_certificate", &[no_network_here()]) {
         return Ok(());
     }
-    let mut hosts = Hosts::start()?;
+    let mut hosts = DocumentedHosts::start()?;
     hosts.run_on("nn1", "ashlar init C --ports 8020 --datanodes 2")?;
     let nodes =
         [("namenode", "nn1"), ("namenode", "nn2"), ("namenode", "nn3"), ("datanode", "dn1"), ("datanode", "dn2")];
-    let start = |hosts: &mut Hosts| {
+    let start = |hosts: &mut DocumentedHosts| {
         nodes.iter().try_for_each(|(role, name)| hosts.serve("nn1", &format!("ashlar {role} -c C/node-{name}.toml")))
     };
     start(&mut hosts)?;
@@ -306,7 +308,7 @@ async fn a_cluster_leaves_its_machine_and_gets_a_certificate() -> Result<()> {
 
     let add_keys = hosts.commands("Begin with a cluster on one machine")?.join("\n");
     hosts.run_on("nn1", &add_keys)?;
-    // As if it had been interrupted before its last file.
+    // Simulate a run that was interrupted before it wrote its last file.
     hosts.run_on("nn1", &format!("cp unchanged.toml C/client.toml; {add_keys}"))?;
 
     let steps = hosts.lines("certificates.md", "A private network", "sh")?;

@@ -1,5 +1,4 @@
-//! Datanodes leave while files are written, and nothing is lost with them; others are announced to be away for a while, and
-//! nothing is copied for that.
+//! Decommissioning datanodes under load loses no data, and maintenance triggers no repair.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,7 +21,7 @@ fn path(name: &str) -> Path {
 }
 
 fn status(cluster: &Cluster) -> Result<Value> {
-    // Exit code 3 says that it is not healthy, which is for the caller to judge.
+    // Ignore the exit code, which is 3 for an unhealthy cluster.
     Ok(serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?)
 }
 
@@ -32,7 +31,7 @@ fn datanode(cluster: &Cluster, host: &str) -> Result<Value> {
     datanodes.iter().find(|datanode| datanode["host"] == host).cloned().with_context(|| format!("no {host}"))
 }
 
-async fn whole(cluster: &Cluster) -> Result<()> {
+async fn until_replicated(cluster: &Cluster) -> Result<()> {
     until("no block is short of replicas", async || {
         let status = status(cluster)?;
         let redundancy = &status["redundancy"];
@@ -41,7 +40,7 @@ async fn whole(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-/// Writes files of a few blocks until it is told to stop: how many.
+/// Writes files of a few blocks until `stop` is set, and returns their number.
 async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<u64> {
     let mut files = 0;
     while !stop.load(Ordering::Relaxed) {
@@ -56,21 +55,21 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<u64
     Ok(files)
 }
 
-/// The newest job, as `admin job show` has it.
+/// Returns the output of `admin job show` for the newest job.
 fn job(cluster: &Cluster) -> Result<Value> {
     let jobs: Value = serde_json::from_str(&cluster.ashlar(&["admin", "job", "ls", "--json"])?)?;
     let newest = jobs.as_array().and_then(|jobs| jobs.last()).context("a job")?["id"].to_string();
     Ok(serde_json::from_str(&cluster.ashlar(&["admin", "job", "show", "--json", &newest])?)?)
 }
 
-/// The blocks that hold back the datanode that was told to leave last.
-fn held(cluster: &Cluster) -> Result<Vec<Value>> {
+/// Returns the blocks that prevent the newest decommission job from finishing.
+fn blocking_blocks(cluster: &Cluster) -> Result<Vec<Value>> {
     Ok(job(cluster)?["held"].as_array().context("an array")?.clone())
 }
 
-/// Each block that keeps a datanode from leaving is named with its file and its reason, until what is behind it is over.
+/// The job lists each blocking block with its file and reason, until the cause is resolved.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_holds_a_datanode_back_is_named_with_its_file_and_the_reason() -> Result<()> {
+async fn drain_reports_blocking_files_and_reasons() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     put_all(&client, 3, 1).await?;
@@ -79,28 +78,28 @@ async fn what_holds_a_datanode_back_is_named_with_its_file_and_the_reason() -> R
     open.write_all(&pattern(9, 1).bytes(0, 1000)).await?;
     open.flush().await?;
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", "dn3"])?;
-    let of = |held: &[Value], path: &str| held.iter().find(|held| held["path"] == path).cloned();
-    let (closed, open_one) = until_some("both files are named", async || {
-        let held = held(&cluster)?;
-        Ok(of(&held, "/0").zip(of(&held, "/open")))
+    let find_path = |held: &[Value], path: &str| held.iter().find(|held| held["path"] == path).cloned();
+    let (closed, unclosed) = until_some("both files are named", async || {
+        let held = blocking_blocks(&cluster)?;
+        Ok(find_path(&held, "/0").zip(find_path(&held, "/open")))
     })
     .await?;
     ensure!(closed["reason"] == "no-host" && closed["last"] == false, "{closed}");
-    ensure!(open_one["reason"] == "written" && open_one["session"].is_u64(), "{open_one}");
+    ensure!(unclosed["reason"] == "written" && unclosed["session"].is_u64(), "{unclosed}");
     let number = job(&cluster)?["id"].to_string();
-    let said = cluster.ashlar(&["admin", "job", "show", &number])?;
-    ensure!(said.contains("/0 (blk_") && said.contains("every host in service has a copy"), "{said}");
-    ensure!(said.contains("/open (blk_") && said.contains("being written by session"), "{said}");
+    let output = cluster.ashlar(&["admin", "job", "show", &number])?;
+    ensure!(output.contains("/0 (blk_") && output.contains("every host in service has a copy"), "{output}");
+    ensure!(output.contains("/open (blk_") && output.contains("being written by session"), "{output}");
     open.close().await?;
     cluster.ashlar(&["fs", "setrep", "2", "/0", "/open"])?;
     until("nothing holds it back", async || Ok(datanode(&cluster, "dn3")?["service"] == "decommissioned")).await?;
-    ensure!(held(&cluster)?.is_empty());
+    ensure!(blocking_blocks(&cluster)?.is_empty());
     client.close().await?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_datanode_is_drained_while_files_are_written_and_nothing_is_lost_with_it() -> Result<()> {
+async fn drain_under_load_loses_no_data() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let stop = Arc::new(AtomicBool::new(false));
@@ -113,14 +112,14 @@ async fn a_datanode_is_drained_while_files_are_written_and_nothing_is_lost_with_
     let number = datanode(&cluster, leaving)?["node"].to_string();
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", leaving])?;
     ensure!(datanode(&cluster, leaving)?["service"] == "decommissioning");
-    // Writers go on without it, and it leaves while they do.
+    // The drain completes while the writers continue on other datanodes.
     let cluster = Arc::new(cluster);
     let waiting = tokio::task::spawn_blocking({
         let cluster = cluster.clone();
         move || cluster.ashlar(&["admin", "decommission", "--yes", &number])
     });
-    let said = waiting.await??;
-    ensure!(said.contains("is decommissioned, and may be stopped"), "{said}");
+    let output = waiting.await??;
+    ensure!(output.contains("is decommissioned, and may be stopped"), "{output}");
     ensure!(datanode(&cluster, leaving)?["service"] == "decommissioned");
     stop.store(true, Ordering::Relaxed);
     let mut files = Vec::new();
@@ -136,11 +135,11 @@ async fn a_datanode_is_drained_while_files_are_written_and_nothing_is_lost_with_
             check_content(&mut reader, pattern(writer, file), LENGTH as u64).await?;
         }
     }
-    whole(&cluster).await?;
+    until_replicated(&cluster).await?;
     let dead = until("it is dead, and that is no trouble", async || {
         let status = status(&cluster)?;
-        let missed = status["datanodes"]["dead"] != 0;
-        Ok(datanode(&cluster, leaving)?["state"] == "dead" && !missed && status["health"] == "healthy")
+        let counts_as_dead = status["datanodes"]["dead"] != 0;
+        Ok(datanode(&cluster, leaving)?["state"] == "dead" && !counts_as_dead && status["health"] == "healthy")
     });
     dead.await?;
     client.close().await?;
@@ -148,35 +147,36 @@ async fn a_datanode_is_drained_while_files_are_written_and_nothing_is_lost_with_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_is_copied_for_a_datanode_in_maintenance_until_that_is_over() -> Result<()> {
+async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     for file in 0..4 {
         client.put(&path(&format!("/{file}")), pattern(9, file).bytes(0, LENGTH), CreateOptions::default()).await?;
     }
-    whole(&cluster).await?;
+    until_replicated(&cluster).await?;
     cluster.ashlar(&["admin", "maintenance", "--for", "1h", "--yes", "dn1"])?;
     cluster.kill("dn1")?;
     until("the datanode is dead", async || Ok(status(&cluster)?["datanodes"]["dead"] == 1)).await?;
-    // Past the time after which its blocks would be made anew, by what the leader's scans say.
-    let heard = |cluster: &Cluster| Ok::<_, anyhow::Error>(datanode(cluster, "dn1")?["last_heartbeat_ms"].as_u64());
-    until("it would be repaired", async || Ok(heard(&cluster)?.is_some_and(|silent| silent > 6000))).await?;
-    let now = status(&cluster)?;
-    ensure!(now["health"] == "healthy" && now["redundancy"]["under_replicated"] == 0, "{now}");
-    ensure!(now["redundancy"]["pending_copies"] == 0, "{now}");
-    let others = |cluster: &Cluster| -> Result<u64> {
+    // Wait beyond `repair_after`, as measured by the leader.
+    let silence_ms =
+        |cluster: &Cluster| Ok::<_, anyhow::Error>(datanode(cluster, "dn1")?["last_heartbeat_ms"].as_u64());
+    until("it would be repaired", async || Ok(silence_ms(&cluster)?.is_some_and(|silent| silent > 6000))).await?;
+    let current = status(&cluster)?;
+    ensure!(current["health"] == "healthy" && current["redundancy"]["under_replicated"] == 0, "{current}");
+    ensure!(current["redundancy"]["pending_copies"] == 0, "{current}");
+    let other_replicas = |cluster: &Cluster| -> Result<u64> {
         ["dn2", "dn3", "dn4"].iter().map(|host| datanode(cluster, host)?["replicas"].as_u64().context("a number")).sum()
     };
-    let before = others(&cluster)?;
+    let before = other_replicas(&cluster)?;
     cluster.ashlar(&["admin", "recommission", "dn1"])?;
-    until("its blocks are made anew", async || Ok(others(&cluster)? > before)).await?;
-    whole(&cluster).await?;
+    until("its blocks are made anew", async || Ok(other_replicas(&cluster)? > before)).await?;
+    until_replicated(&cluster).await?;
     let output = cluster.ashlar_raw(&["admin", "decommission", "nobody"]);
     ensure!(output.status.code() == Some(1), "there is no such datanode");
     let output = cluster.ashlar_raw(&["admin", "maintenance", "--for", "31d", "--yes", "dn1"]);
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    ensure!(output.status.code() == Some(1) && said.contains("30 days"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    ensure!(output.status.code() == Some(1) && stderr.contains("30 days"), "{stderr}");
     client.close().await?;
     cluster.finish(&[]).await
 }
@@ -190,37 +190,38 @@ async fn put_all(client: &Client, replication: u8, files: u64) -> Result<()> {
     Ok(())
 }
 
-/// What is to be copied away has its other copy on a datanode that has just died: whoever copies is sent there first.
+/// The other replica of a drained block is on a datanode that has just died, which a copy tries as its source first.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_datanode_leaves_although_the_other_sources_of_its_blocks_are_dead() -> Result<()> {
+async fn drain_completes_when_other_sources_are_dead() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 5, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     const FILES: u64 = 16;
     put_all(&client, 2, FILES).await?;
-    let named = |name: &str| -> Result<Vec<_>> {
+    let replica_names = |name: &str| -> Result<Vec<_>> {
         Ok(cluster.replicas(name)?.iter().filter_map(|path| path.file_name().map(ToOwned::to_owned)).collect())
     };
     let all = ["dn1", "dn2", "dn3", "dn4", "dn5"];
-    let replicas = all.iter().map(|name| named(name)).collect::<Result<Vec<_>>>()?;
-    let share = |(one, other): &(usize, usize)| replicas[*one].iter().any(|found| replicas[*other].contains(found));
+    let replicas = all.iter().map(|name| replica_names(name)).collect::<Result<Vec<_>>>()?;
+    let share_block =
+        |(one, other): &(usize, usize)| replicas[*one].iter().any(|found| replicas[*other].contains(found));
     let pairs = (0..all.len()).flat_map(|one| (0..one).map(move |other| (one, other)));
-    let (leaving, dying) = pairs.into_iter().find(share).context("two of them share blocks")?;
+    let (leaving, dying) = pairs.into_iter().find(share_block).context("two of them share blocks")?;
     cluster.kill(all[dying])?;
-    let said = cluster.ashlar(&["admin", "decommission", "--yes", all[leaving]])?;
-    ensure!(said.contains("is decommissioned, and may be stopped"), "{said}");
+    let output = cluster.ashlar(&["admin", "decommission", "--yes", all[leaving]])?;
+    ensure!(output.contains("is decommissioned, and may be stopped"), "{output}");
     cluster.stop(all[leaving]).await?;
     for file in 0..FILES {
         let mut reader = client.open(&path(&format!("/{file}"))).await?;
         check_content(&mut reader, pattern(9, file), LENGTH as u64).await?;
     }
-    whole(&cluster).await?;
+    until_replicated(&cluster).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_dead_datanode_with_the_only_copy_of_something_is_not_through_until_it_is_back() -> Result<()> {
+async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
@@ -235,9 +236,9 @@ async fn a_dead_datanode_with_the_only_copy_of_something_is_not_through_until_it
     })
     .await?;
     ensure!(datanode(&cluster, holder)?["service"] == "decommissioning");
-    // Until nobody hopes for it any more, it is about to be copied from there.
+    // The block counts as stuck only when the leader no longer expects to copy it from the dead datanode.
     let held = until_some("the block is named as stuck", async || {
-        Ok(held(&cluster)?.into_iter().find(|held| held["reason"] == "no-source"))
+        Ok(blocking_blocks(&cluster)?.into_iter().find(|held| held["reason"] == "no-source"))
     })
     .await?;
     let number = &datanode(&cluster, holder)?["node"];
@@ -252,22 +253,22 @@ async fn a_dead_datanode_with_the_only_copy_of_something_is_not_through_until_it
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_datanode_that_has_left_is_forgotten_once_it_is_stopped() -> Result<()> {
+async fn decommissioned_datanode_is_forgotten_once_stopped() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair();
     let mut cluster = Cluster::start(options).await?;
-    let refused = |cluster: &Cluster, reason: &str| -> Result<()> {
+    let check_refused = |cluster: &Cluster, reason: &str| -> Result<()> {
         let output = cluster.ashlar_raw(&["admin", "forget", "dn4"]);
-        let said = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.code() == Some(1) && said.contains(reason), "{reason}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{reason}: {stderr}");
         Ok(())
     };
-    refused(&cluster, "is running: stop it first")?;
+    check_refused(&cluster, "is running: stop it first")?;
     cluster.ashlar(&["admin", "decommission", "dn4"])?;
     cluster.stop("dn4").await?;
     until("it is missed", async || Ok(datanode(&cluster, "dn4")?["state"] != "alive")).await?;
     cluster.ashlar(&["admin", "forget", "dn4"])?;
     ensure!(datanode(&cluster, "dn4").is_err());
-    refused(&cluster, "there is no datanode dn4")?;
+    check_refused(&cluster, "there is no datanode dn4")?;
 
     cluster.spawn("dn4")?;
     until("it is a new datanode", async || {

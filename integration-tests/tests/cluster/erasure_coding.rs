@@ -22,12 +22,12 @@ pub(crate) fn path(file: u64) -> Path {
 
 /// Files `/f0`, `/f1` and so on, of one length.
 #[derive(Debug, Clone)]
-pub(crate) struct Files {
+pub(crate) struct NumberedFiles {
     pub(crate) numbers: std::ops::Range<u64>,
     pub(crate) length: usize,
 }
 
-impl Files {
+impl NumberedFiles {
     pub(crate) async fn write(cluster: &Cluster, count: u64, length: usize) -> Result<Self> {
         let client = cluster.client().await?;
         for file in 0..count {
@@ -52,9 +52,9 @@ impl Files {
 }
 
 /// The metrics of the leader at one moment.
-pub(crate) struct Metrics(String);
+pub(crate) struct ScrapedMetrics(String);
 
-impl Metrics {
+impl ScrapedMetrics {
     pub(crate) async fn of(cluster: &Cluster) -> Result<Self> {
         let address = cluster.web_address(&cluster.leader().await?)?;
         Ok(Self(http::get(address, "/metrics", &[]).await?.text()))
@@ -85,14 +85,18 @@ pub(crate) fn define(cluster: &Cluster, stage: &str) -> Result<()> {
     cluster.ashlar(&["admin", "class", "set", "STANDARD", stage]).map(drop)
 }
 
-pub(crate) async fn until_metrics(cluster: &Cluster, what: &str, condition: impl Fn(&Metrics) -> bool) -> Result<()> {
-    let waited = until(what, async || Ok(condition(&Metrics::of(cluster).await?))).await;
+pub(crate) async fn until_metrics(
+    cluster: &Cluster,
+    what: &str,
+    condition: impl Fn(&ScrapedMetrics) -> bool,
+) -> Result<()> {
+    let waited = until(what, async || Ok(condition(&ScrapedMetrics::of(cluster).await?))).await;
     waited.with_context(|| String::from_utf8_lossy(&cluster.ashlar_raw(&["admin", "status"]).stdout).into_owned())
 }
 
 /// Waits until three quarters of the files are in settled stripes. The last blocks may not fill one.
-pub(crate) async fn until_coded(cluster: &Cluster, files: &Files) -> Result<()> {
-    let is_coded = |metrics: &Metrics| {
+pub(crate) async fn until_coded(cluster: &Cluster, files: &NumberedFiles) -> Result<()> {
+    let is_coded = |metrics: &ScrapedMetrics| {
         metrics.is_settled()
             && 4 * metrics.bytes("live") >= 3 * files.bytes()
             && metrics.get("coding_waiting_bytes{reason=\"queued\"}") == 0
@@ -101,8 +105,8 @@ pub(crate) async fn until_coded(cluster: &Cluster, files: &Files) -> Result<()> 
 }
 
 /// Writes files of one block, codes them, and waits until the datanodes have deleted the other replicas.
-pub(crate) async fn write_coded(cluster: &Cluster, count: u64, stage: &str) -> Result<Files> {
-    let files = Files::write(cluster, count, BLOCK).await?;
+pub(crate) async fn write_coded(cluster: &Cluster, count: u64, stage: &str) -> Result<NumberedFiles> {
+    let files = NumberedFiles::write(cluster, count, BLOCK).await?;
     define(cluster, stage)?;
     until_coded(cluster, &files).await?;
     cluster.ashlar(&["admin", "reclaim", "--yes"])?;
@@ -116,11 +120,11 @@ fn replica_count(cluster: &Cluster, datanodes: usize) -> Result<usize> {
 #[tokio::test(flavor = "multi_thread")]
 async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> {
     let mut cluster = Cluster::start(options(6).with("ASHLAR_NAMENODE__REPAIR_AFTER", "1h")).await?;
-    let files = Files::write(&cluster, 8, 3 * BLOCK + 70_001).await?;
+    let files = NumberedFiles::write(&cluster, 8, 3 * BLOCK + 70_001).await?;
     let mut cached = cluster.client().await?.open(&path(0)).await?;
     define(&cluster, "any:4+2")?;
     until_coded(&cluster, &files).await?;
-    let metrics = Metrics::of(&cluster).await?;
+    let metrics = ScrapedMetrics::of(&cluster).await?;
     ensure!(100 * metrics.bytes("parity") <= 54 * metrics.bytes("live"));
     until("the surplus replicas are deleted", async || Ok(replica_count(&cluster, 6)? <= 64)).await?;
 
@@ -131,7 +135,7 @@ async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> 
         .await
         .context("with a block map from before the conversion")?;
     until_metrics(&cluster, "the stripes have no margin", |metrics| metrics.get("stripes{margin=\"0\"}") > 0).await?;
-    ensure!(Metrics::of(&cluster).await?.get("missing_blocks") == 0);
+    ensure!(ScrapedMetrics::of(&cluster).await?.get("missing_blocks") == 0);
     ensure!(!cluster.ashlar_raw(&["admin", "status"]).status.success(), "the cluster is not healthy");
     ensure!(!cluster.ashlar_raw(&["admin", "ok-to-stop", "dn3"]).status.success(), "a third host must not stop");
     files.check(&cluster).await?;
@@ -147,7 +151,7 @@ async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_columns_are_rebuilt_on_spare_hosts() -> Result<()> {
     let mut cluster = Cluster::start(options(6)).await?;
-    let files = Files::write(&cluster, 60, 64 << 10).await?;
+    let files = NumberedFiles::write(&cluster, 60, 64 << 10).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     cluster.kill("dn1")?;
@@ -156,7 +160,7 @@ async fn lost_columns_are_rebuilt_on_spare_hosts() -> Result<()> {
     until("everything is rebuilt", async || Ok(cluster.is_whole())).await?;
     until_coded(&cluster, &files).await?;
 
-    // What remains now is only readable through rebuilt data and rebuilt parity.
+    // The files are now only readable through rebuilt data and rebuilt parity.
     cluster.kill("dn3")?;
     cluster.kill("dn4")?;
     files.check(&cluster).await?;
@@ -166,14 +170,14 @@ async fn lost_columns_are_rebuilt_on_spare_hosts() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_moves_columns_and_then_narrows_stripes() -> Result<()> {
     let mut cluster = Cluster::start(options(6)).await?;
-    let files = Files::write(&cluster, 6, 3 * BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 6, 3 * BLOCK).await?;
     define(&cluster, "any:3+2")?;
     until_coded(&cluster, &files).await?;
     for name in ["dn6", "dn5"] {
         cluster.ashlar(&["admin", "decommission", "--yes", name])?;
         cluster.kill(name)?;
     }
-    let is_narrow = |metrics: &Metrics| metrics.is_settled() && metrics.bytes("parity") >= files.bytes() * 3 / 4;
+    let is_narrow = |metrics: &ScrapedMetrics| metrics.is_settled() && metrics.bytes("parity") >= files.bytes() * 3 / 4;
     until_metrics(&cluster, "the files are in 2+2 stripes", is_narrow).await?;
     cluster.kill("dn1")?;
     cluster.kill("dn2")?;
@@ -187,13 +191,13 @@ async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() ->
     let options =
         options(4).with("ASHLAR_NAMENODE__TRASH_EXPIRY", "0s").with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "1");
     let cluster = Cluster::start(options).await?;
-    let files = Files::write(&cluster, 16, BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 16, BLOCK).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     for file in 0..8 {
         cluster.ashlar(&["fs", "rm", &format!("/f{file}")])?;
     }
-    let files = Files { numbers: 8..16, ..files };
+    let files = NumberedFiles { numbers: 8..16, ..files };
     until_metrics(&cluster, "the dead members are gone", |metrics| metrics.bytes("live") <= files.bytes()).await?;
     until_coded(&cluster, &files).await?;
     files.check(&cluster).await?;
@@ -211,13 +215,13 @@ async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() ->
 #[tokio::test(flavor = "multi_thread")]
 async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
     let mut cluster = Cluster::start(options(4).with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "100")).await?;
-    let files = Files::write(&cluster, 16, BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 16, BLOCK).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "--yes", "/f0", "/f1", "/f2", "/f3"])?;
     until_metrics(&cluster, "the members are dead", |metrics| metrics.bytes("dead") == 4 * BLOCK as u64).await?;
     cluster.ashlar(&["admin", "reclaim", "--yes"])?;
-    let files = Files { numbers: 4..16, ..files };
+    let files = NumberedFiles { numbers: 4..16, ..files };
     until_coded(&cluster, &files).await?;
     let is_replacement = |line: &str| line.contains("stripe committed") && !line.contains("\"replaces\":0");
     ensure!(cluster.log_of("nn1").lines().any(is_replacement), "the stripe was dissolved into replicas");
@@ -230,9 +234,10 @@ async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_and_stripes_move_to_the_medium_of_their_class() -> Result<()> {
     let mut cluster = Cluster::start(options(4)).await?;
-    let files = Files::write(&cluster, 8, BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 8, BLOCK).await?;
     define(&cluster, "archive:2+2")?;
-    let waits = |metrics: &Metrics| metrics.get("coding_waiting_bytes{reason=\"too_few_hosts\"}") == files.bytes();
+    let waits =
+        |metrics: &ScrapedMetrics| metrics.get("coding_waiting_bytes{reason=\"too_few_hosts\"}") == files.bytes();
     until_metrics(&cluster, "the blocks wait for the medium", waits).await?;
     let doctor = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
     ensure!(doctor.contains("STANDARD"), "{doctor}");
@@ -269,7 +274,7 @@ async fn balance_moves_columns_to_an_empty_host() -> Result<()> {
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4", "dn5"], "64m").await?;
     cluster.stop("dn5").await?;
     define(&cluster, "any:2+2")?;
-    let mut files = Files { numbers: 0..0, length: BLOCK };
+    let mut files = NumberedFiles { numbers: 0..0, length: BLOCK };
     let client = cluster.client().await?;
     // Each column is one block. A source keeps less than that above its share, so the new host ends within 7% of the mean.
     while files.numbers.end < 24 {

@@ -6,9 +6,9 @@ use std::os::unix::fs::FileExt;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Options, SmallDisks, no_disks_here, skipped, until};
 
-use crate::erasure_coding::{BLOCK, Files, Metrics, define, options, until_coded, until_metrics};
+use crate::erasure_coding::{BLOCK, NumberedFiles, ScrapedMetrics, define, options, until_coded, until_metrics};
 
-async fn check_with_two_hosts_dead(mut cluster: Cluster, files: &Files) -> Result<()> {
+async fn check_with_two_hosts_dead(mut cluster: Cluster, files: &NumberedFiles) -> Result<()> {
     cluster.kill("dn3")?;
     cluster.kill("dn4")?;
     files.check(&cluster).await?;
@@ -19,10 +19,10 @@ async fn check_with_two_hosts_dead(mut cluster: Cluster, files: &Files) -> Resul
 async fn conversion_survives_crashes_of_the_leader_and_of_datanodes() -> Result<()> {
     let slow = Options { namenodes: 3, ..options(4) }.with("ASHLAR_NAMENODE__CODING_RATE", "8MiB");
     let mut cluster = Cluster::start(slow.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")).await?;
-    let files = Files::write(&cluster, 4, 4 * BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 4, 4 * BLOCK).await?;
     define(&cluster, "any:2+2")?;
     for victim in [None, Some("dn1"), Some("dn2")] {
-        let is_busy = |metrics: &Metrics| metrics.get("tasks{kind=\"encode\"}") > 0 || metrics.bytes("live") > 0;
+        let is_busy = |metrics: &ScrapedMetrics| metrics.get("tasks{kind=\"encode\"}") > 0 || metrics.bytes("live") > 0;
         until_metrics(&cluster, "a stripe is being coded", is_busy).await?;
         let victim = match victim {
             Some(datanode) => datanode.to_owned(),
@@ -33,8 +33,9 @@ async fn conversion_survives_crashes_of_the_leader_and_of_datanodes() -> Result<
         files.check(&cluster).await?;
     }
     until_coded(&cluster, &files).await?;
-    let is_freed =
-        |metrics: &Metrics| metrics.get("sessions") == 0 && metrics.get("blocks") == metrics.get("scanned_blocks");
+    let is_freed = |metrics: &ScrapedMetrics| {
+        metrics.get("sessions") == 0 && metrics.get("blocks") == metrics.get("scanned_blocks")
+    };
     until_metrics(&cluster, "the session of the first leader has ended", is_freed).await?;
     check_with_two_hosts_dead(cluster, &files).await
 }
@@ -42,7 +43,7 @@ async fn conversion_survives_crashes_of_the_leader_and_of_datanodes() -> Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_data_and_parity_are_read_around_and_rebuilt() -> Result<()> {
     let cluster = Cluster::start(options(4)).await?;
-    let files = Files::write(&cluster, 4, 2 * BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 4, 2 * BLOCK).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     // Each stripe has a column on each of the two hosts.
@@ -69,13 +70,13 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
     let names = ["dn1", "dn2", "dn3", "dn4"];
     let mut cluster = Cluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
     let disks = SmallDisks::of(&mut cluster, &names, "64m").await?;
-    let files = Files::write(&cluster, 4, 2 * BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 4, 2 * BLOCK).await?;
     let ballast = names.map(|name| cluster.root().join(name).join("../ballast"));
     for file in &ballast {
         ensure!(fs::write(file, vec![0; 64 << 20]).is_err(), "the disk is not full");
     }
     define(&cluster, "any:2+2")?;
-    let waits = |metrics: &Metrics| metrics.get("coding_waiting_bytes{reason=\"no_space\"}") > 0;
+    let waits = |metrics: &ScrapedMetrics| metrics.get("coding_waiting_bytes{reason=\"no_space\"}") > 0;
     until_metrics(&cluster, "the blocks wait for space", waits).await?;
     files.check(&cluster).await?;
     ballast.iter().try_for_each(fs::remove_file)?;
@@ -88,7 +89,7 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_from_before_a_move_and_a_retirement_restores_all_files() -> Result<()> {
     let mut cluster = Cluster::start(options(5).with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "1s")).await?;
-    let files = Files::write(&cluster, 6, 2 * BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 6, 2 * BLOCK).await?;
     // The backup then orders the deletion of replicas on volumes that become homes afterwards.
     cluster.ashlar(&["admin", "job", "pause", "deletion"])?;
     define(&cluster, "any:2+2")?;

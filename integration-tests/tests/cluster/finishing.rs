@@ -1,5 +1,5 @@
-//! A datanode dies while a block is completed on it: before the bytes are synced, before the replica gets its name, before the
-//! name is synced.
+//! A datanode crashes while it finalizes a replica: before the data is synced, before the rename, or before the rename
+//! is synced.
 
 use anyhow::{Context, Result};
 use client::CreateOptions;
@@ -7,16 +7,16 @@ use integration_tests::{Cluster, Options, Pattern, Tampering, check_content, no_
 use types::Path;
 
 const LENGTH: usize = 300_000;
-/// The calls of a finish, and at which of them the datanode dies: the first sync is that of the replica.
+/// The system calls of a finalization at which the datanode is killed, in order. The first syncs the replica's data.
 const STEPS: [(&str, &str); 3] =
     [("fdatasync", "before the sync"), ("rename", "before the name"), ("fsync", "before the name is synced")];
 
-fn holds_unfinished(cluster: &Cluster, name: &str) -> Result<bool> {
+fn has_open_replica(cluster: &Cluster, name: &str) -> Result<bool> {
     Ok(std::fs::read_dir(cluster.root().join(name).join("writing"))?.next().is_some())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_datanode_killed_at_each_step_of_a_finish_is_missed_by_nobody() -> Result<()> {
+async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
     if skipped("a_datanode_killed_at_each_step_of_a_finish_is_missed_by_nobody", &[no_strace_here()]) {
         return Ok(());
     }
@@ -26,33 +26,33 @@ async fn a_datanode_killed_at_each_step_of_a_finish_is_missed_by_nobody() -> Res
         .with("ASHLAR_DATANODE__INVENTORY_INTERVAL", "2s");
     let mut cluster = Cluster::start(options).await?;
     let client = cluster.client().await?;
-    // Every datanode is in every chain of three, at whatever place.
-    for (at, victim) in ["dn1", "dn2", "dn3"].into_iter().enumerate() {
-        let (call, when) = STEPS[at];
+    // With three datanodes, each is at some position of every pipeline.
+    for (index, victim) in ["dn1", "dn2", "dn3"].into_iter().enumerate() {
+        let (call, when) = STEPS[index];
         let calls = if call == "rename" { "rename,renameat,renameat2" } else { call };
         let path = Path::parse(format!("/{call}").as_bytes())?;
         let mut writer = client.create(&path, CreateOptions::default()).await?;
-        writer.write(Pattern(at as u64).bytes(0, LENGTH)).await?;
+        writer.write(Pattern(index as u64).bytes(0, LENGTH)).await?;
         writer.flush().await?;
         let tampering = Tampering::with(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
         writer.close().await.with_context(|| format!("{victim} dies {when}"))?;
         cluster.gone(victim).await?;
         drop(tampering);
-        check_content(&mut client.open(&path).await?, Pattern(at as u64), LENGTH as u64).await?;
+        check_content(&mut client.open(&path).await?, Pattern(index as u64), LENGTH as u64).await?;
         cluster.spawn(victim)?;
         until("every block has its copies, and nothing is left half-done", async || {
-            let is_clean = cluster.replicas(victim)?.len() == at + 1 && !holds_unfinished(&cluster, victim)?;
+            let is_clean = cluster.replicas(victim)?.len() == index + 1 && !has_open_replica(&cluster, victim)?;
             Ok(is_clean && cluster.is_whole())
         })
         .await
         .with_context(|| format!("{victim} died {when}: {:?}", cluster.replicas(victim)))?;
     }
-    // Each alone has everything.
+    // A single datanode can serve all files.
     cluster.kill("dn1")?;
     cluster.kill("dn2")?;
-    for (at, (call, _)) in STEPS.into_iter().enumerate() {
+    for (index, (call, _)) in STEPS.into_iter().enumerate() {
         let path = Path::parse(format!("/{call}").as_bytes())?;
-        check_content(&mut client.open(&path).await?, Pattern(at as u64), LENGTH as u64).await?;
+        check_content(&mut client.open(&path).await?, Pattern(index as u64), LENGTH as u64).await?;
     }
     client.close().await?;
     cluster.finish(&[]).await

@@ -1,5 +1,5 @@
-//! What `docs/operations/first-cluster.md` tells somebody who has never seen Ashlar to do, command by command. Balancing, which
-//! needs disks that fill up, has a test of its own.
+//! The operations of `docs/operations/first-cluster.md`, step by step. Balancing needs small disks and has a separate
+//! test.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -14,41 +14,41 @@ fn json(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_str(&cluster.ashlar(arguments)?)?)
 }
 
-fn text(path: &std::path::Path) -> Result<&str> {
+fn path_str(path: &std::path::Path) -> Result<&str> {
     path.to_str().context("a plain name")
 }
 
-/// The kinds of the jobs that have ended well.
-fn done(cluster: &Cluster) -> Result<Vec<String>> {
+/// Returns the kinds of the jobs that completed successfully.
+fn completed_jobs(cluster: &Cluster) -> Result<Vec<String>> {
     let jobs = json(cluster, &["admin", "job", "ls", "--json"])?;
     let jobs = jobs.as_array().context("an array")?.iter().filter(|job| job["state"] == "done");
     Ok(jobs.filter_map(|job| job["kind"].as_str()).map(str::to_owned).collect())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_on_seven_hosts_grows_shrinks_and_heals_by_the_book() -> Result<()> {
+async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     let options = Options { namenodes: 3, datanodes: 4, hosts: true, superuser: true, ..Options::default() };
     let mut cluster = Cluster::start(options.fast_repair()).await?;
     let root = cluster.root();
     ensure!(root.join("dn4/client.toml").exists(), "each host has what a client needs");
 
-    // Store something.
+    // Store a file.
     let local = tempfile::tempdir()?;
     let content = Pattern(1).bytes(0, 8 << 20);
     let file = local.path().join("file");
     std::fs::write(&file, &content)?;
-    cluster.ashlar(&["fs", "put", "--block-size", "1MiB", text(&file)?, "/file"])?;
-    let same =
+    cluster.ashlar(&["fs", "put", "--block-size", "1MiB", path_str(&file)?, "/file"])?;
+    let is_intact =
         |cluster: &Cluster| Ok::<_, anyhow::Error>(cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout == content);
-    ensure!(same(&cluster)?);
+    ensure!(is_intact(&cluster)?);
 
     // Add a datanode.
     let seed = cluster.address("nn1")?;
     let home = root.join("dn5");
     let listen = format!("{}:9866", host_address(25));
-    let add = ["init", text(&home)?, "--join", &seed, "--datanode", "dn5", "--listen", &listen, "--rack", "/r2"];
-    let said = cluster.ashlar(&add)?;
-    ensure!(said.contains("ashlar admin balance"), "{said}");
+    let add = ["init", path_str(&home)?, "--join", &seed, "--datanode", "dn5", "--listen", &listen, "--rack", "/r2"];
+    let output = cluster.ashlar(&add)?;
+    ensure!(output.contains("ashlar admin balance"), "{output}");
     cluster.spawn("dn5")?;
     until("the new datanode is alive", async || {
         let report = json(&cluster, &["admin", "report", "--json"])?;
@@ -58,55 +58,55 @@ async fn a_cluster_on_seven_hosts_grows_shrinks_and_heals_by_the_book() -> Resul
     .await?;
     let balanced = cluster.ashlar(&["admin", "balance"])?;
     ensure!(balanced.contains("around the mean"), "{balanced}");
-    let again = cluster.ashlar_raw(&add);
-    ensure!(String::from_utf8_lossy(&again.stderr).contains("already exists"), "{again:?}");
+    let repeated = cluster.ashlar_raw(&add);
+    ensure!(String::from_utf8_lossy(&repeated.stderr).contains("already exists"), "{repeated:?}");
 
     // Drain a datanode, and stop it.
     let drained = cluster.ashlar(&["admin", "decommission", "--yes", "dn2"])?;
     ensure!(drained.contains("is decommissioned, and may be stopped"), "{drained}");
     cluster.stop("dn2").await?;
-    ensure!(same(&cluster)?);
+    ensure!(is_intact(&cluster)?);
 
-    // A namenode dies with its disk: another takes its place.
+    // Replace a namenode that was lost with its disk.
     cluster.kill("nn2")?;
     std::fs::remove_dir_all(root.join("nn2"))?;
     let home = root.join("nn4");
     let listen = format!("{}:8020", host_address(14));
-    cluster.ashlar(&["init", text(&home)?, "--join", &seed, "--listen", &listen])?;
+    cluster.ashlar(&["init", path_str(&home)?, "--join", &seed, "--listen", &listen])?;
     cluster.spawn("nn4")?;
     let added = cluster.ashlar(&["admin", "raft", "add", &listen])?;
     ensure!(added.contains("namenode 4 votes"), "{added}");
     cluster.ashlar(&["admin", "raft", "remove", "2"])?;
     cluster.until_healthy().await?;
 
-    // A block rots: it is found, and another copy takes its place.
+    // Corrupt a replica. The scrub finds it, and it is replaced.
     let mut replicas = Vec::new();
     for datanode in ["dn1", "dn3", "dn4", "dn5"] {
         replicas.extend(cluster.replicas(datanode)?);
     }
     let replica = replicas.into_iter().next().context("somebody has some")?;
     let damaged = File::options().read(true).write(true).open(&replica)?;
-    let place = damaged.metadata()?.len() - 100;
+    let offset = damaged.metadata()?.len() - 100;
     let mut byte = [0];
-    damaged.read_exact_at(&mut byte, place)?;
-    damaged.write_all_at(&[byte[0] ^ 1], place)?;
-    let found = json(&cluster, &["admin", "scrub", "--json"])?;
-    ensure!(found["bad"] == 1, "{found}");
+    damaged.read_exact_at(&mut byte, offset)?;
+    damaged.write_all_at(&[byte[0] ^ 1], offset)?;
+    let scrub = json(&cluster, &["admin", "scrub", "--json"])?;
+    ensure!(scrub["bad"] == 1, "{scrub}");
     until("every block is whole again", async || {
         let checked = cluster.ashlar_raw(&["admin", "fsck", "/"]);
         Ok(checked.status.success() && cluster.is_redundant()? && !replica.exists())
     })
     .await?;
-    ensure!(same(&cluster)?);
+    ensure!(is_intact(&cluster)?);
 
-    // What was done is told.
+    // The job list shows the completed operations.
     until("all jobs have ended", async || {
-        let done = done(&cluster)?;
+        let done = completed_jobs(&cluster)?;
         Ok(["balance", "decommission", "scrub"].iter().all(|kind| done.iter().any(|done| done == kind)))
     })
     .await
     .with_context(|| format!("{:?}", cluster.ashlar(&["admin", "job", "ls"])))?;
-    // The web page tells it too, of any namenode, also of one that came later.
+    // The web page shows them too, and includes the namenode that was added.
     let browser = Browser::sign_in(cluster.web_address("nn1")?, &key(&cluster, "0")?).await?;
     let jobs = browser.get("/jobs").await?.text();
     ensure!(["balance", "decommission", "scrub"].iter().all(|kind| jobs.contains(kind)), "{jobs}");

@@ -1,4 +1,4 @@
-//! What `admin fsck` says of a cluster that is well, and of one that is not.
+//! The output of `admin fsck` for healthy and damaged clusters.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -11,7 +11,7 @@ use types::{ByteSize, Path};
 
 const BLOCKS: u64 = 4;
 
-/// The exit code, the findings, and the summary.
+/// Runs `admin fsck`, and returns its exit code, findings and summary.
 fn fsck(cluster: &Cluster, arguments: &[&str]) -> Result<(Option<i32>, Vec<Value>, Value)> {
     let output = cluster.ashlar_raw(&[&["admin", "fsck", "--json"], arguments].concat());
     let mut findings: Vec<Value> =
@@ -21,7 +21,7 @@ fn fsck(cluster: &Cluster, arguments: &[&str]) -> Result<(Option<i32>, Vec<Value
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn fsck_tells_each_block_that_lacks_copies_until_it_has_them() -> Result<()> {
+async fn fsck_reports_under_replicated_blocks() -> Result<()> {
     let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
     let client = cluster.client().await?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
@@ -29,14 +29,14 @@ async fn fsck_tells_each_block_that_lacks_copies_until_it_has_them() -> Result<(
     client.put(&Path::parse(b"/a/small")?, Pattern(2).bytes(0, 10), options).await?;
 
     let (code, findings, summary) = fsck(&cluster, &[])?;
-    let well = json!({
+    let healthy = json!({
         "healthy": true, "files": 2, "directories": 3, "blocks": BLOCKS, "bytes": (BLOCKS << 20) + 10,
         "broken": 0, "degraded": 0, "missing": 0, "under_replicated": 0, "corrupt_replicas": 0, "unverified_replicas": 0,
     });
-    assert_eq!((code, findings, &summary), (Some(0), vec![], &well));
+    assert_eq!((code, findings, &summary), (Some(0), vec![], &healthy));
     let (_, blocks, summary) = fsck(&cluster, &["--blocks", "/a/b"])?;
     assert_eq!((blocks.len() as u64, &summary["directories"]), (BLOCKS, &json!(1)));
-    let offsets: Vec<_> = blocks.iter().filter_map(|found| found["block"]["offset"].as_u64()).collect();
+    let offsets: Vec<_> = blocks.iter().filter_map(|finding| finding["block"]["offset"].as_u64()).collect();
     assert_eq!(offsets, (0..BLOCKS).map(|block| block << 20).collect::<Vec<_>>());
     assert_eq!(blocks[0]["block"]["replicas"].as_array().map(Vec::len), Some(3));
 
@@ -47,23 +47,23 @@ async fn fsck_tells_each_block_that_lacks_copies_until_it_has_them() -> Result<(
             return Ok(false);
         }
         assert_eq!((code, findings.len() as u64), (Some(3), BLOCKS));
-        assert!(findings.iter().all(|found| found["path"] == "/a/b/large" && found["block"]["live"] == json!(2)));
+        assert!(findings.iter().all(|finding| finding["path"] == "/a/b/large" && finding["block"]["live"] == json!(2)));
         Ok(true)
     })
     .await?;
     cluster.spawn("dn2")?;
     until("fsck sees that they are back", async || Ok(fsck(&cluster, &[])?.0 == Some(0))).await?;
 
-    let nothing = cluster.ashlar_raw(&["admin", "fsck", "/nothing"]);
-    assert_eq!(nothing.status.code(), Some(1));
-    let complaint = String::from_utf8(nothing.stderr)?;
-    assert!(complaint.contains("/nothing"), "{complaint}");
+    let missing = cluster.ashlar_raw(&["admin", "fsck", "/nothing"]);
+    assert_eq!(missing.status.code(), Some(1));
+    let stderr = String::from_utf8(missing.stderr)?;
+    assert!(stderr.contains("/nothing"), "{stderr}");
     cluster.finish(&[]).await
 }
 
-/// What the state believes is well, and the disk has not: only who reads it finds out.
+/// Corruption on disk is not visible in the metadata, so only `--verify` detects it.
 #[tokio::test(flavor = "multi_thread")]
-async fn fsck_that_verifies_finds_what_has_changed_on_a_disk() -> Result<()> {
+async fn fsck_verify_finds_corruption_on_disk() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
@@ -74,10 +74,10 @@ async fn fsck_that_verifies_finds_what_has_changed_on_a_disk() -> Result<()> {
 
     let replica = cluster.replicas("dn1")?.into_iter().next().context("dn1 has some")?;
     let file = File::options().read(true).write(true).open(&replica)?;
-    let place = file.metadata()?.len() - 100;
+    let offset = file.metadata()?.len() - 100;
     let mut byte = [0];
-    file.read_exact_at(&mut byte, place)?;
-    file.write_all_at(&[byte[0] ^ 1], place)?;
+    file.read_exact_at(&mut byte, offset)?;
+    file.write_all_at(&[byte[0] ^ 1], offset)?;
     assert_eq!(fsck(&cluster, &["/"])?.0, Some(0), "nobody has looked");
     let (code, findings, summary) = fsck(&cluster, &["--verify"])?;
     assert_eq!((code, findings.len(), &summary["corrupt_replicas"]), (Some(3), 1, &json!(1)));

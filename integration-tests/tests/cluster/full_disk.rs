@@ -5,12 +5,12 @@ use integration_tests::{Cluster, Options, Pattern, SmallDisks, until, until_some
 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::print_stdout, reason = "a skipped test says so")]
-async fn a_full_disk_is_named_and_nothing_is_half_there() -> Result<()> {
+async fn full_disk_fails_put_without_leftovers() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: clusters with full disks: only root can mount small file systems");
         return Ok(());
     }
-    // The grace of deleted files is long here: what never had a name must give its space back all the same.
+    // The grace period keeps its long default: a file that never got a name must free its space regardless.
     let options = Options::default()
         .with("ASHLAR_DATANODE__RESERVE", "4MiB")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "16MiB")
@@ -25,9 +25,9 @@ async fn a_full_disk_is_named_and_nothing_is_half_there() -> Result<()> {
     std::fs::write(&large, Pattern(1).bytes(0, 200 << 20))?;
     std::fs::write(&small, Pattern(2).bytes(0, 1 << 20))?;
     let put = cluster.ashlar_raw(&["fs", "put", large.to_str().expect("plain"), "/large"]);
-    let said = String::from_utf8_lossy(&put.stderr).into_owned();
-    assert_eq!(put.status.code(), Some(1), "{said}");
-    assert!(said.contains("/large") && said.contains("space"), "{said}");
+    let stderr = String::from_utf8_lossy(&put.stderr).into_owned();
+    assert_eq!(put.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains("/large") && stderr.contains("space"), "{stderr}");
     assert_eq!(cluster.ashlar_raw(&["fs", "stat", "/large"]).status.code(), Some(1));
 
     until("the space of the failed put is free again", async || {
@@ -36,14 +36,14 @@ async fn a_full_disk_is_named_and_nothing_is_half_there() -> Result<()> {
     .await?;
     let output = cluster.ashlar_raw(&["fs", "cat", "/small"]);
     assert!(output.stdout == std::fs::read(&small)?, "the bytes differ");
-    let ended = cluster.finish(&[]).await;
+    let result = cluster.finish(&[]).await;
     drop(disks);
-    ended
+    result
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::print_stdout, reason = "a skipped test says so")]
-async fn the_space_of_removed_files_is_free_at_once_as_the_doctor_says() -> Result<()> {
+async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: clusters with full disks: only root can mount small file systems");
         return Ok(());
@@ -63,16 +63,16 @@ async fn the_space_of_removed_files_is_free_at_once_as_the_doctor_says() -> Resu
     cluster.ashlar(&["fs", "rm", "/first"])?;
     let refused = cluster.ashlar_raw(&["fs", "put", large, "/second"]);
     ensure!(!refused.status.success(), "the trash holds the space");
-    let said = until_some("the doctor names the trash", async || {
-        let said = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
-        Ok(Some(said).filter(|said| said.contains("192MiB in the trash")))
+    let report = until_some("the doctor names the trash", async || {
+        let report = String::from_utf8(cluster.ashlar_raw(&["admin", "doctor"]).stdout)?;
+        Ok(Some(report).filter(|report| report.contains("192MiB in the trash")))
     })
     .await?;
-    let (_, finding) = said.split_once("192MiB in the trash").context("the finding")?;
+    let (_, finding) = report.split_once("192MiB in the trash").context("the finding")?;
     let (_, command) = finding.split_once("ashlar ").context("a way out")?;
     let command: Vec<&str> = command.lines().next().context("a command")?.split(' ').collect();
-    let asked = cluster.ashlar_raw(&command);
-    ensure!(String::from_utf8_lossy(&asked.stderr).contains("add --yes to do it"), "{asked:?}");
+    let unconfirmed = cluster.ashlar_raw(&command);
+    ensure!(String::from_utf8_lossy(&unconfirmed.stderr).contains("add --yes to do it"), "{unconfirmed:?}");
     let freed = cluster.ashlar(&[&command[..], &["--yes"]].concat())?;
     ensure!(freed.ends_with("MiB are free again\n"), "{freed}");
     until("the datanodes have room again", async || {
@@ -80,7 +80,7 @@ async fn the_space_of_removed_files_is_free_at_once_as_the_doctor_says() -> Resu
     })
     .await?;
 
-    // What is removed for good leaves the disks when its time is over, or at once.
+    // Permanently deleted data stays on disk for the grace period, unless that is shortened.
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/second"])?;
     // The write may have left out a datanode whose heartbeat had not reported the free space yet.
     let stored =
@@ -88,7 +88,7 @@ async fn the_space_of_removed_files_is_free_at_once_as_the_doctor_says() -> Resu
     ensure!(stored()? > 0);
     cluster.ashlar(&["admin", "policy", "set", "delete_grace", "0s"])?;
     until("a shorter grace period holds for what was removed before", async || Ok(stored()? == 0)).await?;
-    let ended = cluster.finish(&[]).await;
+    let result = cluster.finish(&[]).await;
     drop(disks);
-    ended
+    result
 }

@@ -1,4 +1,4 @@
-//! Files come and go on a disk, and no process did it.
+//! Replica files appear and disappear on a disk without the datanode's knowledge.
 
 use std::fs;
 use std::path::PathBuf;
@@ -12,7 +12,7 @@ const BLOCKS: u64 = 24;
 const COPIES: usize = 3 * BLOCKS as usize;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_directory_is_made_anew_and_orphans_are_removed() -> Result<()> {
+async fn lost_replicas_are_repaired_and_orphans_removed() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "2s")
@@ -23,7 +23,7 @@ async fn a_lost_directory_is_made_anew_and_orphans_are_removed() -> Result<()> {
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
     client.put(&path, Pattern(3).bytes(0, (BLOCKS << 20) as usize), options).await?;
 
-    let orphan = bring_back(&cluster, &client).await?;
+    let orphan = create_orphan(&cluster, &client).await?;
     let lost = cluster.replicas("dn2")?;
     assert!(lost.len() > 5, "dn2 holds {} replicas", lost.len());
     for replica in &lost {
@@ -35,27 +35,27 @@ async fn a_lost_directory_is_made_anew_and_orphans_are_removed() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-/// How many replicas there are on all disks.
+/// Returns the number of replicas on all disks.
 fn replicas(cluster: &Cluster) -> Result<usize> {
     ["dn1", "dn2", "dn3", "dn4"].iter().try_fold(0, |sum, name| Ok(sum + cluster.replicas(name)?.len()))
 }
 
-/// A disk that was away while a file was removed: its replica is back.
-async fn bring_back(cluster: &Cluster, client: &Client) -> Result<PathBuf> {
+/// Creates an orphan replica on dn1, as on a disk that was offline while the file was deleted, and returns its path.
+async fn create_orphan(cluster: &Cluster, client: &Client) -> Result<PathBuf> {
     let before = cluster.replicas("dn1")?;
-    let gone = Path::parse(b"/gone")?;
+    let deleted = Path::parse(b"/gone")?;
     let mut found = None;
-    // Four datanodes share three copies: some file has one on this node.
+    // Only three of the four datanodes get a replica, so retry until dn1 has one.
     while found.is_none() {
         client
-            .put(&gone, Pattern(9).bytes(0, 1 << 20), CreateOptions { overwrite: true, ..CreateOptions::default() })
+            .put(&deleted, Pattern(9).bytes(0, 1 << 20), CreateOptions { overwrite: true, ..CreateOptions::default() })
             .await?;
         found = cluster.replicas("dn1")?.into_iter().find(|replica| !before.contains(replica));
     }
     let replica = found.context("found just now")?;
     let bytes = fs::read(&replica)?;
-    client.delete(&gone, false).await?;
-    // On every datanode, and those of the files that were overwritten: what is still going would be counted below.
+    client.delete(&deleted, false).await?;
+    // Wait for all deletions, including those of overwritten files, so that later counts are exact.
     until("only the replicas of the file that is kept are left", async || {
         Ok(replicas(cluster)? == COPIES && !replica.exists())
     })

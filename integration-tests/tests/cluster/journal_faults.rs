@@ -18,7 +18,7 @@ const NODES: [&str; 4] = ["nn1", "dn1", "dn2", "dn3"];
 
 /// The steps of a journal, in their order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Step {
+enum JournalStep {
     Opened,
     Synced,
     BlockStored,
@@ -69,20 +69,20 @@ impl JournaledFile {
         Ok(())
     }
 
-    async fn advance_to(&mut self, last: Step) -> Result<()> {
-        if last >= Step::Synced {
+    async fn advance_to(&mut self, last: JournalStep) -> Result<()> {
+        if last >= JournalStep::Synced {
             self.write(1).await?;
         }
-        if last >= Step::BlockStored {
-            self.store(last >= Step::Checkpointed).await?;
+        if last >= JournalStep::BlockStored {
+            self.store(last >= JournalStep::Checkpointed).await?;
         }
-        if last >= Step::SyncedAgain {
+        if last >= JournalStep::SyncedAgain {
             self.write(2).await?;
         }
-        if last == Step::HandedOver {
+        if last == JournalStep::HandedOver {
             self.journal.hand_over().await?;
         }
-        if last == Step::Closed {
+        if last == JournalStep::Closed {
             self.store(true).await?;
             self.journal.close().await?;
         }
@@ -117,8 +117,14 @@ async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
     let client = cluster.client().await?;
     let mut files = Vec::new();
     cluster.ashlar(&["admin", "job", "pause", "recovery"])?;
-    let steps = [Step::Opened, Step::Synced, Step::BlockStored, Step::Checkpointed, Step::SyncedAgain];
-    for step in steps.into_iter().chain([Step::HandedOver, Step::Closed]) {
+    let steps = [
+        JournalStep::Opened,
+        JournalStep::Synced,
+        JournalStep::BlockStored,
+        JournalStep::Checkpointed,
+        JournalStep::SyncedAgain,
+    ];
+    for step in steps.into_iter().chain([JournalStep::HandedOver, JournalStep::Closed]) {
         let mut file = JournaledFile::create(&client, &format!("{step:?}")).await?;
         file.advance_to(step).await?;
         files.push(file);
@@ -150,7 +156,7 @@ fn damage_record(cluster: &Cluster, datanode: &str, record: &[u8]) -> Result<()>
 async fn recovery_waits_for_the_only_intact_replica() -> Result<()> {
     let mut cluster = Cluster::start(options()).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
-    file.advance_to(Step::Synced).await?;
+    file.advance_to(JournalStep::Synced).await?;
     cluster.kill("dn3")?;
     // One datanode finds the damage while it runs, and the other at its start.
     damage_record(&cluster, "dn1", &record(1, 3))?;
@@ -174,7 +180,7 @@ async fn recovery_waits_for_the_only_intact_replica() -> Result<()> {
 async fn loss_can_be_accepted_in_safe_mode() -> Result<()> {
     let mut cluster = Cluster::start(Options { datanodes: 1, ..options() }).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
-    file.advance_to(Step::Synced).await?;
+    file.advance_to(JournalStep::Synced).await?;
     cluster.kill("dn1")?;
     file.journal.hand_over().await?;
     cluster.ashlar(&["admin", "safemode", "enter"])?;
@@ -187,7 +193,7 @@ async fn loss_can_be_accepted_in_safe_mode() -> Result<()> {
 async fn drain_waits_for_a_journal_and_keeps_its_records() -> Result<()> {
     let mut cluster = Cluster::start(options().with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
-    file.advance_to(Step::Synced).await?;
+    file.advance_to(JournalStep::Synced).await?;
     let is_writing = |name: &&str| {
         fs::read_dir(cluster.root().join(name).join("writing")).is_ok_and(|mut replicas| replicas.next().is_some())
     };
@@ -210,7 +216,7 @@ async fn drain_waits_for_a_journal_and_keeps_its_records() -> Result<()> {
 async fn restore_returns_a_journaled_file_to_its_checkpoint() -> Result<()> {
     let mut cluster = Cluster::start(options()).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
-    file.advance_to(Step::Checkpointed).await?;
+    file.advance_to(JournalStep::Checkpointed).await?;
     let checkpointed = file.content.clone();
     file.write(2).await?;
     cluster.shell(&format!("ashlar admin backup {}/backup", cluster.root().display()))?;

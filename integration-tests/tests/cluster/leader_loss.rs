@@ -9,7 +9,7 @@ const PIECE: usize = 1 << 20;
 const PIECES: u64 = 48;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_is_written_and_read_while_leaders_are_killed() -> Result<()> {
+async fn reads_and_writes_survive_leader_crashes() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/written")?;
@@ -31,16 +31,16 @@ async fn a_file_is_written_and_read_while_leaders_are_killed() -> Result<()> {
     cluster.spawn(&first)?;
     let second = cluster.leader().await?;
     let mut reader = client.open(&path).await?;
-    let mut whole = Vec::with_capacity(PIECES as usize * PIECE);
+    let mut content = Vec::with_capacity(PIECES as usize * PIECE);
     while let Some(chunk) = reader.next_chunk().await? {
-        let before = whole.len();
-        whole.extend_from_slice(&chunk);
-        let middle = whole.capacity() / 2;
-        if before < middle && whole.len() >= middle {
+        let before = content.len();
+        content.extend_from_slice(&chunk);
+        let middle = content.capacity() / 2;
+        if before < middle && content.len() >= middle {
             cluster.kill(&second)?;
         }
     }
-    assert!(whole == pattern.bytes(0, PIECES as usize * PIECE), "the bytes differ");
+    assert!(content == pattern.bytes(0, PIECES as usize * PIECE), "the bytes differ");
 
     cluster.spawn(&second)?;
     check_content(&mut client.open(&path).await?, pattern, PIECES * PIECE as u64).await?;
@@ -49,12 +49,12 @@ async fn a_file_is_written_and_read_while_leaders_are_killed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_acknowledged_name_is_there_after_the_leader_died() -> Result<()> {
+async fn acknowledged_files_survive_leader_crash() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let client = cluster.client().await?;
     let leader = cluster.leader().await?;
 
-    // Many at a time, so that some are in flight when the leader dies.
+    // Use many concurrent writers, so that requests are in flight when the leader dies.
     let mut writers = Vec::new();
     for worker in 0..16_u64 {
         let client = client.clone();

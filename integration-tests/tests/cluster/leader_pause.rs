@@ -1,4 +1,4 @@
-//! The leader is stopped, as on a machine that hangs, and goes on when another has taken its place.
+//! The leader is suspended, as on a hung machine, and resumes after another has been elected.
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -6,7 +6,7 @@ use client::{Client, Config, CreateOptions};
 use integration_tests::{Cluster, Options};
 use types::Path;
 
-/// Reads that are under way while the old leader is stopped.
+/// The number of reads that are in flight while the old leader is suspended.
 const READERS: usize = 32;
 
 async fn content(client: &Client, path: &Path) -> Result<Vec<u8>> {
@@ -15,7 +15,7 @@ async fn content(client: &Client, path: &Path) -> Result<Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_was_stopped_never_answers_from_an_old_state() -> Result<()> {
+async fn resumed_leader_serves_no_stale_reads() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let path = Path::parse(b"/value")?;
     let overwrite = || CreateOptions { overwrite: true, ..CreateOptions::default() };
@@ -26,7 +26,7 @@ async fn a_leader_that_was_stopped_never_answers_from_an_old_state() -> Result<(
     let others: Vec<String> =
         cluster.names().into_iter().filter(|name| name.starts_with("nn") && *name != old).collect();
     let namenodes = others.iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
-    // These reach the old leader over connections that are open, and keep its lease young until it is stopped.
+    // These clients have open connections to the old leader, and their reads renew its lease until it is suspended.
     let mut readers = Vec::new();
     for _ in 0..READERS {
         let client = cluster.client().await?;
@@ -34,11 +34,11 @@ async fn a_leader_that_was_stopped_never_answers_from_an_old_state() -> Result<(
         readers.push(client);
     }
     cluster.pause(&old)?;
-    let elsewhere = Client::connect(Config { namenodes, ..Config::default() }).await?;
-    elsewhere.put(&path, Bytes::from_static(b"new"), overwrite()).await?;
+    let new_writer = Client::connect(Config { namenodes, ..Config::default() }).await?;
+    new_writer.put(&path, Bytes::from_static(b"new"), overwrite()).await?;
 
-    // Asked now, after the write was acknowledged: they lie in the old leader's sockets when it goes on.
-    let asked: Vec<_> = readers
+    // The reads start after the write was acknowledged, and are queued in the old leader's sockets when it resumes.
+    let reads: Vec<_> = readers
         .into_iter()
         .map(|client| {
             let path = path.clone();
@@ -46,8 +46,8 @@ async fn a_leader_that_was_stopped_never_answers_from_an_old_state() -> Result<(
         })
         .collect();
     cluster.resume(&old)?;
-    for answer in asked {
-        assert_eq!(answer.await??, b"new");
+    for read in reads {
+        assert_eq!(read.await??, b"new");
     }
     cluster.finish(&[]).await
 }

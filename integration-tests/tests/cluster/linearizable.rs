@@ -1,6 +1,6 @@
-//! Clients work on few names at once while leaders are killed, stopped and replaced; what they saw must have an order.
+//! Concurrent operations on a few keys must be linearizable while leaders are killed, suspended and replaced.
 //!
-//! `ASHLAR_LINEARIZABLE_SECONDS` makes it longer.
+//! `ASHLAR_LINEARIZABLE_SECONDS` extends the run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use integration_tests::linearizability::{Action, Operation, Outcome, Value, chec
 use integration_tests::{Cluster, Options, Pattern, until};
 use types::{Code, ErrorKind, Path};
 
-/// These wait for an answer as long as it takes, and must never see an error.
-const PATIENT: usize = 5;
-/// These give up soon, and never learn what came of it.
-const HASTY: usize = 3;
-const HASTE: Duration = Duration::from_millis(500);
+/// The number of clients with the default timeout, which must never see an error.
+const NORMAL_CLIENTS: usize = 5;
+/// The number of clients with a short timeout, whose operations may have unknown outcomes.
+const SHORT_TIMEOUT_CLIENTS: usize = 3;
+const SHORT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// Names for files whose content lies with the inode, for files in blocks, and for objects.
-const NAMES: [(WritePath, usize); 3] = [(WritePath::Inline, 5), (WritePath::Block, 2), (WritePath::Object, 3)];
+/// The number of keys for inline files, for files with blocks, and for objects.
+const KEY_COUNTS: [(WritePath, usize); 3] = [(WritePath::Inline, 5), (WritePath::Block, 2), (WritePath::Object, 3)];
 const BUCKET: &str = "bucket";
 const NAMENODES: [&str; 3] = ["nn1", "nn2", "nn3"];
 
 const DURATION: Duration = Duration::from_secs(12);
 const PAUSE: Duration = Duration::from_millis(3500);
-/// Answers that must come while a leader is away, and again when it is back.
-const PROGRESS: u64 = 100;
-/// Answers that each client must have at the end, the hasty ones on a busy machine too.
-const LEAST: usize = 10;
+/// The number of replies required during each fault, and again after it.
+const REPLIES_PER_PHASE: u64 = 100;
+/// The minimum number of replies per client. Even clients with a short timeout reach it on a busy machine.
+const MIN_REPLIES: usize = 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum WritePath {
@@ -41,15 +41,15 @@ enum WritePath {
 }
 
 #[derive(Debug, Clone)]
-struct Key {
+struct RegisterKey {
     path: WritePath,
     name: String,
 }
 
-impl Key {
+impl RegisterKey {
     fn all() -> Vec<Self> {
-        let of = |(path, count)| (0..count).map(move |at| Self { path, name: format!("{path:?}-{at}") });
-        NAMES.into_iter().flat_map(of).collect()
+        let keys_of = |(path, count)| (0..count).map(move |index| Self { path, name: format!("{path:?}-{index}") });
+        KEY_COUNTS.into_iter().flat_map(keys_of).collect()
     }
 
     fn path(&self) -> Result<Path> {
@@ -61,14 +61,14 @@ impl Key {
         format!("{:020}{:blank$}", value.0, "").into()
     }
 
-    async fn act(&self, client: &Client, action: Action) -> Result<Outcome, Failed> {
+    async fn execute(&self, client: &Client, action: Action) -> Result<Outcome, ActionError> {
         match self.path {
-            WritePath::Inline | WritePath::Block => self.act_on_file(client, action).await,
-            WritePath::Object => self.act_on_object(client, action).await,
+            WritePath::Inline | WritePath::Block => self.execute_on_file(client, action).await,
+            WritePath::Object => self.execute_on_object(client, action).await,
         }
     }
 
-    async fn act_on_file(&self, client: &Client, action: Action) -> Result<Outcome, Failed> {
+    async fn execute_on_file(&self, client: &Client, action: Action) -> Result<Outcome, ActionError> {
         let path = &self.path()?;
         let inline_max = client.defaults().inline_max.get();
         let put = async |value, overwrite| {
@@ -92,12 +92,12 @@ impl Key {
                 while let Some(chunk) = reader.next_chunk().await? {
                     content.extend_from_slice(&chunk);
                 }
-                Ok(self.found(&content, inline_max)?)
+                Ok(self.decode_read(&content, inline_max)?)
             }
         }
     }
 
-    async fn act_on_object(&self, client: &Client, action: Action) -> Result<Outcome, Failed> {
+    async fn execute_on_object(&self, client: &Client, action: Action) -> Result<Outcome, ActionError> {
         let objects = client.objects();
         let key = self.name.as_bytes();
         let put = async |value: Value, condition| {
@@ -109,7 +109,7 @@ impl Key {
             Action::Put(value) => outcome(put(value, None).await, &[]),
             Action::Replace { expected, with } => {
                 let matches = Condition::Matches(vec![expected.0.to_string()]);
-                // The other code: nothing is there that could match.
+                // `NotFound` means that there is no object to compare with.
                 outcome(put(with, Some(matches)).await, &[Code::PreconditionFailed, Code::NotFound])
             }
             Action::Remove => outcome(objects.delete(BUCKET, key, None).await, &[]),
@@ -121,13 +121,13 @@ impl Key {
                     Err(error) => return Err(error.into()),
                 };
                 let content = reader.next_chunk().await?.unwrap_or_default();
-                Ok(self.found(&content, 0)?)
+                Ok(self.decode_read(&content, 0)?)
             }
         }
     }
 
-    /// A file is whole, whenever it is read.
-    fn found(&self, content: &[u8], inline_max: u64) -> Result<Outcome> {
+    /// Decodes the content of a read. Fails if it is torn.
+    fn decode_read(&self, content: &[u8], inline_max: u64) -> Result<Outcome> {
         let text = std::str::from_utf8(content)?;
         let value = Value(text.trim_end().parse().with_context(|| format!("{} holds {text:?}", self.name))?);
         ensure!(content == self.content(value, inline_max), "{} is torn: {text:?}", self.name);
@@ -135,83 +135,83 @@ impl Key {
     }
 }
 
-/// An operation without an answer, or a test that cannot go on.
+/// An operation without a reply, or a fatal error of the test.
 #[derive(Debug)]
-enum Failed {
-    Unanswered(Error),
-    Broken(anyhow::Error),
+enum ActionError {
+    NoReply(Error),
+    Fatal(anyhow::Error),
 }
 
-impl From<Error> for Failed {
+impl From<Error> for ActionError {
     fn from(error: Error) -> Self {
-        Self::Unanswered(error)
+        Self::NoReply(error)
     }
 }
 
-impl From<anyhow::Error> for Failed {
+impl From<anyhow::Error> for ActionError {
     fn from(error: anyhow::Error) -> Self {
-        Self::Broken(error)
+        Self::Fatal(error)
     }
 }
 
-fn outcome(answer: Result<(), Error>, refused: &[Code]) -> Result<Outcome, Failed> {
-    match answer {
+fn outcome(result: Result<(), Error>, refused: &[Code]) -> Result<Outcome, ActionError> {
+    match result {
         Ok(()) => Ok(Outcome::Done),
         Err(error) if refused.contains(&error.code()) => Ok(Outcome::Refused),
         Err(error) => Err(error.into()),
     }
 }
 
-/// What the clients and the one who makes the trouble share.
+/// The state that the clients share with the fault injector.
 #[derive(Debug)]
-pub(crate) struct Course {
+pub(crate) struct RunProgress {
     pub(crate) start: Instant,
-    pub(crate) answers: AtomicU64,
-    pub(crate) over: AtomicBool,
+    pub(crate) replies: AtomicU64,
+    pub(crate) is_over: AtomicBool,
 }
 
-impl Course {
+impl RunProgress {
     pub(crate) fn new() -> Arc<Self> {
-        Arc::new(Self { start: Instant::now(), answers: AtomicU64::new(0), over: AtomicBool::new(false) })
+        Arc::new(Self { start: Instant::now(), replies: AtomicU64::new(0), is_over: AtomicBool::new(false) })
     }
 }
 
-struct Worker {
+struct RegisterClient {
     number: usize,
     client: Client,
-    course: Arc<Course>,
-    /// What it last knew to be at a key.
+    run: Arc<RunProgress>,
+    /// The last value that this worker observed for each key.
     seen: BTreeMap<String, Value>,
     written: u64,
     history: Vec<Operation>,
 }
 
-impl Worker {
-    fn new(number: usize, client: Client, course: Arc<Course>) -> Self {
-        Self { number, client, course, seen: BTreeMap::new(), written: 0, history: Vec::new() }
+impl RegisterClient {
+    fn new(number: usize, client: Client, run: Arc<RunProgress>) -> Self {
+        Self { number, client, run, seen: BTreeMap::new(), written: 0, history: Vec::new() }
     }
 
-    fn is_patient(&self) -> bool {
-        self.number < PATIENT
+    fn has_default_timeout(&self) -> bool {
+        self.number < NORMAL_CLIENTS
     }
 
     async fn work(mut self) -> Result<Vec<Operation>> {
-        let keys = Key::all();
-        let dice = Pattern(self.number as u64);
-        let mut rolls = (0_u64..).map(|at| {
-            let bytes = dice.bytes(at * 8, 8);
+        let keys = RegisterKey::all();
+        let rng = Pattern(self.number as u64);
+        let mut rolls = (0_u64..).map(|index| {
+            let bytes = rng.bytes(index * 8, 8);
             u64::from_le_bytes(bytes[..].try_into().expect("eight bytes"))
         });
-        let mut roll = move |sides: u64| rolls.next().expect("it has no end") % sides;
-        while !self.course.over.load(Ordering::Relaxed) {
+        let mut roll = move |bound: u64| rolls.next().expect("it has no end") % bound;
+        while !self.run.is_over.load(Ordering::Relaxed) {
             let key = &keys[roll(keys.len() as u64) as usize];
             let action = self.choose(key, roll(10));
-            self.act(key, action).await?;
+            self.execute(key, action).await?;
         }
         Ok(self.history)
     }
 
-    fn choose(&mut self, key: &Key, roll: u64) -> Action {
+    fn choose(&mut self, key: &RegisterKey, roll: u64) -> Action {
         self.written += 1;
         let value = Value(self.number as u64 * 1_000_000_000 + self.written);
         match (roll, self.seen.get(&key.name)) {
@@ -226,18 +226,18 @@ impl Worker {
         }
     }
 
-    async fn act(&mut self, key: &Key, action: Action) -> Result<()> {
-        let called = self.course.start.elapsed();
-        let answer = key.act(&self.client, action).await;
-        let answered = self.course.start.elapsed();
-        let outcome = match answer {
+    async fn execute(&mut self, key: &RegisterKey, action: Action) -> Result<()> {
+        let called = self.run.start.elapsed();
+        let result = key.execute(&self.client, action).await;
+        let answered = self.run.start.elapsed();
+        let outcome = match result {
             Ok(outcome) => {
-                self.course.answers.fetch_add(1, Ordering::Relaxed);
+                self.run.replies.fetch_add(1, Ordering::Relaxed);
                 outcome
             }
-            Err(Failed::Broken(error)) => return Err(error),
-            Err(Failed::Unanswered(error)) => {
-                let expected = !self.is_patient() && matches!(error.kind(), ErrorKind::Retry);
+            Err(ActionError::Fatal(error)) => return Err(error),
+            Err(ActionError::NoReply(error)) => {
+                let expected = !self.has_default_timeout() && matches!(error.kind(), ErrorKind::Retry);
                 ensure!(expected, "client {} at {called:?}..{answered:?}, {action:?}: {error:?}", self.number);
                 Outcome::Unknown
             }
@@ -257,54 +257,55 @@ impl Worker {
     }
 }
 
-async fn progress(course: &Course, when: &str) -> Result<()> {
-    let before = course.answers.load(Ordering::Relaxed);
-    let what = format!("clients get answers {when}");
-    until(&what, async || {
-        // A client that failed says why when it is waited for.
-        let over = course.over.load(Ordering::Relaxed);
-        Ok(over || course.answers.load(Ordering::Relaxed) >= before + PROGRESS)
+async fn progress(run: &RunProgress, when: &str) -> Result<()> {
+    let before = run.replies.load(Ordering::Relaxed);
+    let description = format!("clients get answers {when}");
+    until(&description, async || {
+        // Stop waiting if a client has failed. Its error is reported when it is joined.
+        let is_over = run.is_over.load(Ordering::Relaxed);
+        Ok(is_over || run.replies.load(Ordering::Relaxed) >= before + REPLIES_PER_PHASE)
     })
     .await
 }
 
-/// Kills, stops and replaces leaders, and stops a member that follows, each at least once, until the time is over.
-pub(crate) async fn trouble(cluster: &mut Cluster, course: &Course, duration: Duration) -> Result<()> {
+/// Suspends the leader, suspends a follower, kills the leader and transfers leadership in turn, at least once each,
+/// until `duration` has passed.
+pub(crate) async fn inject_faults(cluster: &mut Cluster, run: &RunProgress, duration: Duration) -> Result<()> {
     for round in 0.. {
-        if round >= 4 && course.start.elapsed() >= duration {
+        if round >= 4 && run.start.elapsed() >= duration {
             break;
         }
         let leader = cluster.leader().await?;
         match round % 4 {
             0 => {
                 cluster.pause(&leader)?;
-                // As long as the fault is to last: the old leader must have lost its lease, and not know it.
+                // The pause is long enough for the leader's lease to expire without its knowledge.
                 let (others, ()) =
-                    tokio::join!(progress(course, "while the leader is stopped"), tokio::time::sleep(PAUSE));
+                    tokio::join!(progress(run, "while the leader is stopped"), tokio::time::sleep(PAUSE));
                 others?;
                 cluster.resume(&leader)?;
             }
             1 => {
-                // Clients read from it. When it goes on, its state is as old as the time that it was stopped.
+                // Clients also read from followers, and this one has a stale state when it resumes.
                 let follower = NAMENODES.into_iter().find(|name| *name != leader).context("there are others")?;
                 cluster.pause(follower)?;
                 let (others, ()) =
-                    tokio::join!(progress(course, "while a follower is stopped"), tokio::time::sleep(PAUSE));
+                    tokio::join!(progress(run, "while a follower is stopped"), tokio::time::sleep(PAUSE));
                 others?;
                 cluster.resume(follower)?;
             }
             2 => {
                 cluster.kill(&leader)?;
-                progress(course, "while the leader is dead").await?;
+                progress(run, "while the leader is dead").await?;
                 cluster.spawn(&leader)?;
             }
             _ => {
-                // Of the two others, one may have just come back.
+                // Let the leader choose the target, because one follower may still be catching up.
                 let transfer = cluster.ashlar_raw(&["admin", "raft", "transfer"]);
                 ensure!(transfer.status.success(), "{}", String::from_utf8_lossy(&transfer.stderr));
             }
         }
-        progress(course, "afterwards").await?;
+        progress(run, "afterwards").await?;
     }
     Ok(())
 }
@@ -318,41 +319,41 @@ pub(crate) fn duration() -> Result<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_clients_see_while_leaders_come_and_go_has_an_order() -> Result<()> {
+async fn leader_faults_keep_what_clients_see_linearizable() -> Result<()> {
     let duration = duration()?;
     let mut cluster = Cluster::start(Options::default()).await?;
     let last = cluster.client().await?;
     last.objects().create_bucket(BUCKET, &Path::parse(b"/objects")?, 0o755).await?;
     let namenodes: Vec<String> = NAMENODES.into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
 
-    let course = Course::new();
+    let run = RunProgress::new();
     let mut workers = Vec::new();
-    for number in 0..PATIENT + HASTY {
-        let op_timeout = if number < PATIENT { Config::default().op_timeout } else { HASTE };
+    for number in 0..NORMAL_CLIENTS + SHORT_TIMEOUT_CLIENTS {
+        let op_timeout = if number < NORMAL_CLIENTS { Config::default().op_timeout } else { SHORT_TIMEOUT };
         let read_from = if number % 2 == 0 { ReadFrom::Any } else { ReadFrom::Leader };
         let config = Config { namenodes: namenodes.clone(), op_timeout, read_from, ..Config::default() };
-        let worker = Worker::new(number, Client::connect(config).await?, course.clone());
-        let course = course.clone();
+        let worker = RegisterClient::new(number, Client::connect(config).await?, run.clone());
+        let run = run.clone();
         workers.push(tokio::spawn(async move {
-            let worked = worker.work().await;
-            course.over.store(true, Ordering::Relaxed);
-            worked
+            let result = worker.work().await;
+            run.is_over.store(true, Ordering::Relaxed);
+            result
         }));
     }
-    let troubled = trouble(&mut cluster, &course, duration).await;
-    course.over.store(true, Ordering::Relaxed);
+    let fault_result = inject_faults(&mut cluster, &run, duration).await;
+    run.is_over.store(true, Ordering::Relaxed);
     let mut history = Vec::new();
     for worker in workers {
         let seen = worker.await??;
-        ensure!(answered(&seen) >= LEAST, "a client got {} answers only", answered(&seen));
+        ensure!(reply_count(&seen) >= MIN_REPLIES, "a client got {} answers only", reply_count(&seen));
         history.extend(seen);
     }
-    troubled?;
+    fault_result?;
 
-    // Every acknowledged write is still there.
-    let mut reader = Worker::new(0, last, course);
-    for key in Key::all() {
-        reader.act(&key, Action::Read).await?;
+    // Read every key once more, to detect lost writes.
+    let mut reader = RegisterClient::new(0, last, run);
+    for key in RegisterKey::all() {
+        reader.execute(&key, Action::Read).await?;
     }
     history.extend(reader.history);
     ensure_variety(&history)?;
@@ -360,11 +361,11 @@ async fn what_clients_see_while_leaders_come_and_go_has_an_order() -> Result<()>
     cluster.finish(&[]).await
 }
 
-fn answered(history: &[Operation]) -> usize {
+fn reply_count(history: &[Operation]) -> usize {
     history.iter().filter(|operation| operation.outcome != Outcome::Unknown).count()
 }
 
-/// The history says something: each kind of operation was done, and each that can be was refused.
+/// Checks that the history covers each kind of operation, both successful and refused.
 fn ensure_variety(history: &[Operation]) -> Result<()> {
     let count = |is: fn(Action) -> bool, outcome: fn(Outcome) -> bool| {
         history.iter().filter(|operation| is(operation.action) && outcome(operation.outcome)).count()

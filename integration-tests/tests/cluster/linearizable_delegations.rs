@@ -11,7 +11,7 @@ use futures::future::{join_all, try_join_all};
 use integration_tests::linearizability::{Action, Operation, Outcome, Value, check};
 use integration_tests::{Cluster, Options, Pattern};
 
-use crate::linearizable::{Course, duration, trouble};
+use crate::linearizable::{RunProgress, duration, inject_faults};
 
 const CLIENTS: usize = 3;
 /// The operations of one client in one round.
@@ -22,13 +22,13 @@ const NAMES: [&[u8]; 2] = [b"a", b"b"];
 
 /// The operations of one or more clients.
 #[derive(Default)]
-struct History {
+struct DelegationHistory {
     operations: Vec<Operation>,
     /// The number of changes that were acknowledged before their commit.
     deferred: usize,
 }
 
-impl History {
+impl DelegationHistory {
     fn append(&mut self, other: Self) {
         self.operations.extend(other.operations);
         self.deferred += other.deferred;
@@ -63,31 +63,31 @@ async fn act(client: &Client, place: (InodeId, Name), action: Action) -> Result<
     }
 }
 
-async fn work(client: &Client, number: usize, directories: &[InodeId], course: &Course) -> Result<History> {
-    let dice = Pattern(directories[number].get()).bytes(0, 1 + 3 * STEPS);
-    let mut history = History::default();
-    for (step, roll) in dice[1..].chunks(3).enumerate() {
-        let is_private = step < usize::from(dice[0] % PRIVATE_STEPS);
+async fn work(client: &Client, number: usize, directories: &[InodeId], run: &RunProgress) -> Result<DelegationHistory> {
+    let rng = Pattern(directories[number].get()).bytes(0, 1 + 3 * STEPS);
+    let mut history = DelegationHistory::default();
+    for (step, roll) in rng[1..].chunks(3).enumerate() {
+        let is_private = step < usize::from(rng[0] % PRIVATE_STEPS);
         let directory = directories[if is_private { number } else { usize::from(roll[0]) % CLIENTS }];
         let name = Name::new(NAMES[usize::from(roll[1]) % NAMES.len()])?;
         let value = Value((number * STEPS + step) as u64);
         let actions = [Action::Create(value), Action::Put(value), Action::Delete, Action::Read, Action::Read];
         let action = actions[usize::from(roll[2]) % actions.len()];
         let key = format!("{directory}/{name}");
-        let called = course.start.elapsed();
+        let called = run.start.elapsed();
         let uncommitted = client.uncommitted_changes();
         let outcome = act(client, (directory, name), action).await?;
-        let answered = course.start.elapsed();
+        let answered = run.start.elapsed();
         history.deferred += usize::from(client.uncommitted_changes() > uncommitted);
         history.operations.push(Operation { key, client: number, action, outcome, called, answered });
-        course.answers.fetch_add(1, Ordering::Relaxed);
+        run.replies.fetch_add(1, Ordering::Relaxed);
         tokio::task::yield_now().await;
     }
     Ok(history)
 }
 
 /// Runs one round. Its history is empty if a delegation was revoked, which loses acknowledged changes by design.
-async fn round(config: &Config, number: usize, course: &Course) -> Result<History> {
+async fn round(config: &Config, number: usize, run: &RunProgress) -> Result<DelegationHistory> {
     let join = async |client: usize| {
         let read_from = if client == 0 { ReadFrom::Any } else { ReadFrom::Leader };
         let name = Name::new(format!("{number}-{client}").as_bytes())?;
@@ -97,7 +97,7 @@ async fn round(config: &Config, number: usize, course: &Course) -> Result<Histor
         anyhow::Ok((client, directory))
     };
     let (clients, directories): (Vec<_>, Vec<_>) = try_join_all((0..CLIENTS).map(join)).await?.into_iter().unzip();
-    let worked = join_all(clients.iter().enumerate().map(|(at, client)| work(client, at, &directories, course))).await;
+    let worked = join_all(clients.iter().enumerate().map(|(at, client)| work(client, at, &directories, run))).await;
     let mut is_revoked = false;
     for client in &clients {
         match client.sync_changes(InodeId::ROOT).await {
@@ -107,7 +107,7 @@ async fn round(config: &Config, number: usize, course: &Course) -> Result<Histor
     }
     // Without a leader, the sessions expire instead.
     join_all(clients.iter().map(Client::close)).await;
-    let mut history = History::default();
+    let mut history = DelegationHistory::default();
     for seen in worked.into_iter().filter(|_| !is_revoked) {
         history.append(seen?);
     }
@@ -118,16 +118,16 @@ async fn round(config: &Config, number: usize, course: &Course) -> Result<Histor
 async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let config = cluster.client_config()?;
-    let course = Course::new();
+    let run = RunProgress::new();
     let rounds = tokio::spawn({
-        let course = course.clone();
+        let run = run.clone();
         async move {
-            let mut history = History::default();
+            let mut history = DelegationHistory::default();
             let mut number = 0;
             let mut revoked = 0;
-            while !course.over.load(Ordering::Relaxed) {
-                let seen = round(&config, number, &course).await;
-                let seen = seen.inspect_err(|_| course.over.store(true, Ordering::Relaxed))?;
+            while !run.is_over.load(Ordering::Relaxed) {
+                let seen = round(&config, number, &run).await;
+                let seen = seen.inspect_err(|_| run.is_over.store(true, Ordering::Relaxed))?;
                 (number, revoked) = (number + 1, revoked + usize::from(seen.operations.is_empty()));
                 history.append(seen);
             }
@@ -135,10 +135,10 @@ async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
             Ok(history)
         }
     });
-    let troubled = trouble(&mut cluster, &course, duration()?).await;
-    course.over.store(true, Ordering::Relaxed);
-    let History { operations, deferred } = rounds.await??;
-    troubled?;
+    let fault_result = inject_faults(&mut cluster, &run, duration()?).await;
+    run.is_over.store(true, Ordering::Relaxed);
+    let DelegationHistory { operations, deferred } = rounds.await??;
+    fault_result?;
     ensure!(deferred > 0, "none of {} operations was deferred", operations.len());
     check(operations)?;
     cluster.finish(&[]).await

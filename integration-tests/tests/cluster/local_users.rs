@@ -1,4 +1,4 @@
-//! Users of one machine, each with processes of their own: root's cluster, and one that belongs to an ordinary user.
+//! Several users of one machine, each with their own processes, on a cluster owned by root or by an ordinary user.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -19,17 +19,17 @@ pub(crate) fn no_other_users_here() -> Option<&'static str> {
     (!rustix::process::geteuid().is_root()).then_some("only root can run programs as other users")
 }
 
-/// The program and a directory that every user can reach.
-pub(crate) struct Public {
+/// A copy of the binary in a directory that every user can access.
+pub(crate) struct SharedBinary {
     directory: TempDir,
     program: PathBuf,
 }
 
-impl Public {
+impl SharedBinary {
     pub(crate) fn new() -> Result<Self> {
         let directory = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir_in("/tmp")?;
         let program = directory.path().join("ashlar");
-        // On another file system than the build.
+        // Copy the binary if `/tmp` is on another file system.
         fs::hard_link(binary(), &program).or_else(|_| fs::copy(binary(), &program).map(drop))?;
         Ok(Self { directory, program })
     }
@@ -51,13 +51,13 @@ impl Public {
         Ok(self.command(uid).env("ASHLAR_CLUSTER", namenodes).args(arguments).output()?)
     }
 
-    fn works(&self, uid: u32, namenodes: &str, arguments: &[&str]) -> Result<String> {
+    fn run_ok(&self, uid: u32, namenodes: &str, arguments: &[&str]) -> Result<String> {
         let output = self.run(uid, namenodes, arguments)?;
         ensure!(output.status.success(), "{uid} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
     }
 
-    fn refused(&self, uid: u32, namenodes: &str, arguments: &[&str], reason: &str) -> Result<()> {
+    fn check_refused(&self, uid: u32, namenodes: &str, arguments: &[&str], reason: &str) -> Result<()> {
         let output = self.run(uid, namenodes, arguments)?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{uid} {arguments:?}: {stderr:?}");
@@ -66,26 +66,26 @@ impl Public {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn other_users_of_a_machine_use_files_and_operate_nothing() -> Result<()> {
+async fn other_users_access_files_but_cannot_administer() -> Result<()> {
     if skipped("other_users_of_a_machine_use_files_and_operate_nothing", &[no_other_users_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let public = Public::new()?;
+    let public = SharedBinary::new()?;
     let namenode = cluster.address("nn1")?;
     cluster.ashlar(&["fs", "chmod", "1777", "/"])?;
     let local = public.directory.path().join("text");
     fs::write(&local, "of bob\n".repeat(10_000))?;
     let local = local.to_str().context("a plain name")?;
 
-    public.works(BOB, &namenode, &["fs", "put", local, "/bob"])?;
-    ensure!(public.works(BOB, &namenode, &["fs", "cat", "/bob"])?.starts_with("of bob\n"));
+    public.run_ok(BOB, &namenode, &["fs", "put", local, "/bob"])?;
+    ensure!(public.run_ok(BOB, &namenode, &["fs", "cat", "/bob"])?.starts_with("of bob\n"));
     ensure!(cluster.ashlar(&["fs", "stat", "--json", "/bob"])?.contains("\"uid\":3002"));
-    public.works(BOB, &namenode, &["fs", "setrep", "--wait", "1", "/bob"])?;
-    public.works(BOB, &namenode, &["admin", "status"])?;
+    public.run_ok(BOB, &namenode, &["fs", "setrep", "--wait", "1", "/bob"])?;
+    public.run_ok(BOB, &namenode, &["admin", "status"])?;
 
-    public.refused(BOB, &namenode, &["admin", "scrub"], "add \"3002\" to trusted_users")?;
-    public.refused(BOB, &namenode, &["admin", "fsck", "/"], "uid 3002 is not its owner")?;
+    public.check_refused(BOB, &namenode, &["admin", "scrub"], "add \"3002\" to trusted_users")?;
+    public.check_refused(BOB, &namenode, &["admin", "fsck", "/"], "uid 3002 is not its owner")?;
     let config = public.directory.path().join("client.toml");
     fs::copy(cluster.root().join("client.toml"), &config)?;
     let mut impostor = public.command(BOB);
@@ -97,11 +97,11 @@ async fn other_users_of_a_machine_use_files_and_operate_nothing() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_ordinary_user_operates_a_cluster_that_others_use() -> Result<()> {
+async fn ordinary_user_can_own_shared_cluster() -> Result<()> {
     if skipped("an_ordinary_user_operates_a_cluster_that_others_use", &[no_other_users_here()]) {
         return Ok(());
     }
-    let public = Public::new()?;
+    let public = SharedBinary::new()?;
     let directory = public.directory_of(ANN)?.join("cluster");
     let mut quickstart = public.command(ANN);
     quickstart
@@ -113,19 +113,19 @@ async fn an_ordinary_user_operates_a_cluster_that_others_use() -> Result<()> {
     ensure!(is_ready, "quickstart ended without its ready line");
     let namenode = namenode_of(&directory)?;
 
-    public.works(ANN, &namenode, &["admin", "scrub"])?;
-    public.works(ANN, &namenode, &["fs", "mkdir", "/shared"])?;
-    public.works(ANN, &namenode, &["fs", "chmod", "1777", "/shared"])?;
-    public.works(BOB, &namenode, &["fs", "mkdir", "/shared/bob"])?;
-    public.refused(BOB, &namenode, &["fs", "mkdir", "/bob"], "permission denied")?;
-    public.refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is not a superuser")?;
+    public.run_ok(ANN, &namenode, &["admin", "scrub"])?;
+    public.run_ok(ANN, &namenode, &["fs", "mkdir", "/shared"])?;
+    public.run_ok(ANN, &namenode, &["fs", "chmod", "1777", "/shared"])?;
+    public.run_ok(BOB, &namenode, &["fs", "mkdir", "/shared/bob"])?;
+    public.check_refused(BOB, &namenode, &["fs", "mkdir", "/bob"], "permission denied")?;
+    public.check_refused(BOB, &namenode, &["admin", "scrub"], "uid 3002 is not a superuser")?;
 
     kill_process(Pid::from_raw(i32::try_from(quickstart.id())?).context("a process has an id")?, Signal::INT)?;
     until("quickstart stops", async || Ok(quickstart.try_wait()?.is_some())).await?;
     Ok(())
 }
 
-/// The address of the only namenode.
+/// Returns the address of the only namenode.
 fn namenode_of(directory: &Path) -> Result<String> {
     let text = fs::read_to_string(directory.join("client.toml"))?;
     let line = text.lines().find_map(|line| line.strip_prefix("namenodes = [\"")).context("it names the namenodes")?;

@@ -3,10 +3,10 @@
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, FrozenDisk, Options, no_disks_here, skipped, until, until_ok};
 
-use crate::erasure_coding::{Files, options, until_metrics, write_coded};
+use crate::erasure_coding::{NumberedFiles, options, until_metrics, write_coded};
 use crate::operator::{admin, first_stripe, follow, items, until_finding, until_margin, until_no_finding};
 
-async fn check_without(mut cluster: Cluster, files: &Files, lost: &[&str]) -> Result<()> {
+async fn check_without(mut cluster: Cluster, files: &NumberedFiles, lost: &[&str]) -> Result<()> {
     lost.iter().try_for_each(|datanode| cluster.kill(datanode))?;
     files.check(&cluster).await?;
     cluster.finish(&[]).await
@@ -126,7 +126,7 @@ async fn volume_that_is_missing_from_the_configuration_is_named() -> Result<()> 
     let first = cluster.root().join("dn1");
     let second = cluster.root().join("disk2");
     cluster.add_volume("dn1", &second).await?;
-    let files = Files::write(&cluster, 16, 1 << 20).await?;
+    let files = NumberedFiles::write(&cluster, 16, 1 << 20).await?;
     cluster.set_volumes("dn1", &[&first]).await?;
     let finding = until_finding(&cluster, "(dn1) runs without its volume").await?;
     ensure!(finding["what"].to_string().contains(second.to_str().context("a plain name")?), "{finding}");
@@ -150,7 +150,7 @@ async fn setrep_waits_for_replicas_that_the_code_does_not_replace() -> Result<()
 #[tokio::test(flavor = "multi_thread")]
 async fn setclass_succeeds_when_only_a_remainder_is_left() -> Result<()> {
     let cluster = Cluster::start(options(4)).await?;
-    Files::write(&cluster, 1, 1 << 20).await?;
+    NumberedFiles::write(&cluster, 1, 1 << 20).await?;
     cluster.ashlar(&["admin", "class", "set", "CODED", "any:2+2"])?;
     let output = cluster.shell("ashlar fs setclass -R -w CODED / 2>&1")?;
     ensure!(output.contains("stripe"), "{output}");

@@ -1,4 +1,4 @@
-//! Namenodes that come and go, as processes.
+//! Adding, removing and replacing namenode processes.
 
 use std::process::Command;
 
@@ -16,23 +16,23 @@ fn voters(cluster: &Cluster) -> Result<Vec<u64>> {
     Ok(voting.filter_map(|member| member["node"].as_u64()).collect())
 }
 
-/// Makes one more namenode beside the others, and starts it: its name and where it listens.
+/// Initializes and starts an additional namenode, and returns its name and address.
 fn join(cluster: &mut Cluster) -> Result<(String, String)> {
     let root = cluster.root();
     let seed = members(cluster)?.into_iter().find(|member| member["error"].is_null()).context("one that lives")?;
     let seed = seed["address"].as_str().context("an address")?.to_owned();
-    let said = cluster.ashlar(&["init", root.to_str().context("a plain name")?, "--join", &seed])?;
+    let output = cluster.ashlar(&["init", root.to_str().context("a plain name")?, "--join", &seed])?;
     let address =
-        said.lines().find_map(|line| line.trim().strip_prefix("ashlar admin raft add ")).context(said.clone())?;
-    let node = said.strip_prefix("created the directory of namenode ").and_then(|rest| rest.split(';').next());
+        output.lines().find_map(|line| line.trim().strip_prefix("ashlar admin raft add ")).context(output.clone())?;
+    let node = output.strip_prefix("created the directory of namenode ").and_then(|rest| rest.split(';').next());
     let name = format!("nn{}", node.context("its number")?);
     cluster.spawn(&name)?;
     Ok((name, address.to_owned()))
 }
 
-/// A namenode dies with its disk, while files are written: another takes its place, and nobody notices.
+/// A namenode is lost with its disk and replaced, without errors for concurrent writers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dead_namenode_is_replaced_under_load() -> Result<()> {
+async fn dead_namenode_is_replaced_under_load() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.ashlar(&["fs", "mkdir", "/load"])?;
     let content = cluster.root().join("content");
@@ -48,7 +48,7 @@ async fn a_dead_namenode_is_replaced_under_load() -> Result<()> {
 
     let (name, address) = join(&mut cluster)?;
     ensure!(name == "nn4", "{name}");
-    // The load goes on in a process of its own until the members are others.
+    // A separate process keeps writing during the membership change.
     let script = "for i in $(seq 1 20); do \"$0\" fs put \"$1\" /load/$i || exit 1; done";
     let mut command = Command::new("sh");
     command.args(["-c", script]).arg(integration_tests::binary()).arg(&content);
@@ -62,9 +62,9 @@ async fn a_dead_namenode_is_replaced_under_load() -> Result<()> {
     ensure!(status.success(), "the load ended with {status}");
     cluster.until_healthy().await?;
 
-    // The new one is one of a majority, and its own disk is what it goes on from.
-    let again = cluster.ashlar_raw(&["admin", "raft", "remove", "9"]);
-    ensure!(String::from_utf8_lossy(&again.stderr).contains("node 9 is not a member"), "{again:?}");
+    // The new member restarts from its own disk, and is needed for the majority.
+    let unknown = cluster.ashlar_raw(&["admin", "raft", "remove", "9"]);
+    ensure!(String::from_utf8_lossy(&unknown.stderr).contains("node 9 is not a member"), "{unknown:?}");
     cluster.kill("nn3")?;
     cluster.kill("nn4")?;
     cluster.spawn("nn4")?;
@@ -77,13 +77,13 @@ async fn a_dead_namenode_is_replaced_under_load() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-/// Five, and three again, with the first leader among those that go. The logs are cut on the way.
+/// The logs are compacted before the group grows, and the original leader is among the removed members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_become_five_and_three_again() -> Result<()> {
+async fn group_grows_to_five_and_shrinks_to_three() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     cluster.ashlar(&["fs", "mkdir", "/kept"])?;
-    let cut = cluster.ashlar(&["admin", "raft", "snapshot"])?;
-    ensure!(cut.lines().count() == 3, "{cut}");
+    let compacted = cluster.ashlar(&["admin", "raft", "snapshot"])?;
+    ensure!(compacted.lines().count() == 3, "{compacted}");
     for _ in 0..2 {
         let (_, address) = join(&mut cluster)?;
         cluster.ashlar(&["admin", "raft", "add", &address])?;
@@ -92,22 +92,22 @@ async fn three_become_five_and_three_again() -> Result<()> {
     let leader = cluster.leader().await?;
     let leader = leader.trim_start_matches("nn").to_owned();
     let other = if leader == "3" { "2" } else { "3" };
-    for gone in [leader.as_str(), other] {
-        cluster.ashlar(&["admin", "raft", "remove", gone])?;
-        cluster.gone(&format!("nn{gone}")).await?;
+    for removed in [leader.as_str(), other] {
+        cluster.ashlar(&["admin", "raft", "remove", removed])?;
+        cluster.gone(&format!("nn{removed}")).await?;
     }
-    let left: Vec<u64> =
+    let remaining: Vec<u64> =
         (1..=5).filter(|node| ![leader.as_str(), other].contains(&node.to_string().as_str())).collect();
-    ensure!(voters(&cluster)? == left, "{:?}", members(&cluster)?);
+    ensure!(voters(&cluster)? == remaining, "{:?}", members(&cluster)?);
     cluster.ashlar(&["fs", "stat", "/kept"])?;
     cluster.ashlar(&["fs", "mkdir", "/more"])?;
     cluster.until_healthy().await?;
     cluster.finish(&["quarantined", "the namenode failed"]).await
 }
 
-/// A sync that fails ends the process: it is not tried again, and the others go on.
+/// A failed sync is not retried: the process exits, and the other members continue.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_failing_sync_ends_the_namenode() -> Result<()> {
+async fn failed_sync_stops_namenode() -> Result<()> {
     if Command::new("strace").arg("-V").output().is_err() {
         #[expect(clippy::print_stderr, reason = "whoever runs the tests should know")]
         {
@@ -122,7 +122,7 @@ async fn a_failing_sync_ends_the_namenode() -> Result<()> {
     let mut tracer = Command::new("strace");
     let tracer = tracer.args(["-f", "-q", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", inject, "-p", &pid]);
     let mut strace = tracer.spawn()?;
-    // Whatever the client is told, it is told it by a member whose disk works.
+    // Only a member with a working disk can acknowledge the change.
     until("a change is made", async || Ok(cluster.ashlar(&["fs", "mkdir", "-p", "/made"]).is_ok())).await?;
     cluster.gone(&victim).await?;
     strace.wait()?;
@@ -134,7 +134,7 @@ async fn a_failing_sync_ends_the_namenode() -> Result<()> {
 
 fn state_of(cluster: &Cluster, namenode: &str, datanode: &str) -> Result<Option<String>> {
     let output = cluster.ashlar_raw(&["admin", "report", "--json", "--cluster", namenode]);
-    // While nobody leads, nobody may answer.
+    // The report may fail while there is no leader.
     let Ok(report) = serde_json::from_slice::<Value>(&output.stdout) else { return Ok(None) };
     let datanodes = report["datanodes"].as_array().context("a list of datanodes")?;
     let found = datanodes.iter().find(|found| found["host"] == datanode);
@@ -143,7 +143,7 @@ fn state_of(cluster: &Cluster, namenode: &str, datanode: &str) -> Result<Option<
 
 /// Datanodes are configured with one namenode. It stops leading, and then it dies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn datanodes_find_namenodes_that_they_were_not_configured_with() -> Result<()> {
+async fn datanodes_discover_new_namenodes() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 2, ..Options::default() }.fast_repair();
     let mut cluster = Cluster::start(options).await?;
     for _ in 0..2 {

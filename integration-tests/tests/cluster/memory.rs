@@ -7,10 +7,10 @@ use client::CreateOptions;
 use integration_tests::{Cluster, Options, Pattern, Tampering, check_content, no_strace_here, skipped, until};
 use types::Path;
 
-/// Together they send more than the datanode may buffer.
+/// The number of writers. Together they send more than the datanode may buffer.
 const WRITERS: u64 = 40;
 const LENGTH: usize = 12 << 20;
-/// The write windows of a datanode have 256 MiB in total. The rest is for the process itself.
+/// The memory limit of the datanode in bytes: 256 MiB of write windows, plus the process itself.
 const MEMORY: u64 = 352 << 20;
 /// The memory at which the windows are nearly full.
 const FULL: u64 = 200 << 20;
@@ -27,7 +27,7 @@ fn peak_memory(pid: u32) -> Result<u64> {
 
 /// The disk is stalled, so that all accepted data stays in memory.
 #[tokio::test(flavor = "multi_thread")]
-async fn many_writers_do_not_take_a_datanode_beyond_its_memory() -> Result<()> {
+async fn datanode_memory_is_bounded_with_many_writers() -> Result<()> {
     if skipped("many_writers_do_not_take_a_datanode_beyond_its_memory", &[no_strace_here()]) {
         return Ok(());
     }
@@ -38,7 +38,7 @@ async fn many_writers_do_not_take_a_datanode_beyond_its_memory() -> Result<()> {
     let tampering = Tampering::with(pid, "pwrite64", "delay_enter=2s", None).await?;
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
-        // A client bounds what all its writers have on their way: they are of many clients.
+        // Each writer has its own client, because a client limits the data in flight of all its writers.
         let client = cluster.client().await?;
         let path = path(writer)?;
         writers.push(tokio::spawn(async move {

@@ -80,7 +80,7 @@ async fn failover_and_failback_work_as_documented() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_round_copies_only_changes_and_refuses_a_changed_target() -> Result<()> {
+async fn round_copies_only_changes_and_refuses_changed_target() -> Result<()> {
     let sites = Sites::start().await?;
     put(&sites.primary, "/data/sub/large", 1, 5 << 20)?;
     sites.primary.shell("ashlar fs ln /data/sub/large /data/link && ashlar fs ln -s sub/large /data/symlink")?;
@@ -105,7 +105,7 @@ async fn a_round_copies_only_changes_and_refuses_a_changed_target() -> Result<()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_killed_round_leaves_the_recovery_point_and_is_continued() -> Result<()> {
+async fn killed_round_keeps_recovery_point_and_is_continued() -> Result<()> {
     let sites = Sites::start().await?;
     put(&sites.primary, "/data/first", 1, 300_000)?;
     sites.run(ROUND)?;
@@ -117,10 +117,10 @@ async fn a_killed_round_leaves_the_recovery_point_and_is_continued() -> Result<(
     sites.standby.pause("dn1")?;
     let arguments = sites.fill(ROUND);
     let mut round = sites.primary.command().args(arguments.split(' ').skip(1)).stderr(Stdio::null()).spawn()?;
-    let has_begun = until("the round has begun", async || Ok(names(&sites.standby, "/data")?.len() > 1)).await;
+    let started = until("the round has begun", async || Ok(names(&sites.standby, "/data")?.len() > 1)).await;
     round.kill()?;
     round.wait()?;
-    has_begun?;
+    started?;
     sites.standby.resume("dn1")?;
     sites.standby.until_healthy().await?;
     ensure!(has(&sites.standby, &format!("{recovery_point}/first"), 1, 300_000));
@@ -134,7 +134,7 @@ async fn a_killed_round_leaves_the_recovery_point_and_is_continued() -> Result<(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_round_joins_only_ranges_that_lie_close_together() -> Result<()> {
+async fn round_merges_only_nearby_ranges() -> Result<()> {
     let sites = Sites::start().await?;
     put(&sites.primary, "/data/file", 1, 1 << 20)?;
     sites.run(ROUND)?;

@@ -62,14 +62,14 @@ impl Draws {
     }
 }
 
-struct History {
+struct MirrorHistory {
     draws: Draws,
     bucket: String,
     path: Path,
     has_locks: bool,
 }
 
-impl History {
+impl MirrorHistory {
     async fn change(&mut self, client: &Client) -> Result<()> {
         let objects = client.objects();
         let bucket = self.bucket.as_str();
@@ -235,7 +235,7 @@ async fn mirror_of_a_bucket_has_the_same_versions() -> Result<()> {
     for seed in first..first + 2 {
         let bucket = format!("history-{seed}");
         let path = Path::parse(format!("/{bucket}").as_bytes())?;
-        let mut history = History { draws: Draws(Pattern(seed), 0), bucket, path, has_locks: seed % 2 == 1 };
+        let mut history = MirrorHistory { draws: Draws(Pattern(seed), 0), bucket, path, has_locks: seed % 2 == 1 };
         Box::pin(history.run(&sites)).await.with_context(|| format!("seed {seed}"))?;
     }
     for cluster in [&sites.primary, &sites.standby] {

@@ -1,4 +1,4 @@
-//! A cluster on hosts of a real network, made as `docs/operations/first-cluster.md` says.
+//! A cluster on separate network hosts, set up as in `docs/operations/first-cluster.md`.
 
 use std::io::Write as _;
 use std::path::Path;
@@ -10,22 +10,23 @@ use anyhow::{Context as _, Result, ensure};
 use integration_tests::{Cluster, Network, Options, binary, no_network_here, skipped, until};
 use serde_json::Value;
 
-/// What the file has on each line. Nothing else on the network has it.
+/// The content of each line of the test file, which occurs in no other traffic.
 const LINE: &str = "the plans for the harbour are not to be read by everybody\n";
 const NAME: &str = "harbour-plans-of-the-council";
 
-fn has(frames: &[u8], text: &[u8]) -> bool {
+fn contains_bytes(frames: &[u8], text: &[u8]) -> bool {
     memchr::memmem::find(frames, text).is_some()
 }
 
-/// Looks for the head of a token: version, right, the first key, and the highest byte of a time in these years.
+/// Returns whether the frames contain a token header: version, right, key id 1, and the high byte of a current
+/// timestamp.
 fn has_token(frames: &[u8]) -> Result<bool> {
     let now = UNIX_EPOCH.elapsed()?.as_nanos().to_le_bytes()[7];
     Ok(frames.windows(14).any(|head| matches!(head, [1 | 2, 1..=3, 1, 0, 0, 0, .., time] if time.abs_diff(now) <= 1)))
 }
 
-/// Less than anything waits for a namenode that may come back.
-const AT_ONCE: Duration = Duration::from_secs(30);
+/// The time limit of a refusal, which is below the timeout for an unreachable namenode.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a command on the host `client` with the configuration file of a user, if any.
 fn as_user(network: &Network, file: Option<&Path>, arguments: &[&str]) -> Result<Output> {
@@ -34,20 +35,20 @@ fn as_user(network: &Network, file: Option<&Path>, arguments: &[&str]) -> Result
     Ok(command.envs(file.map(|file| ("ASHLAR_CONFIG", file))).output()?)
 }
 
-/// Whether a command was refused at once, and says so.
-fn is_refused(network: &Network, file: Option<&Path>, arguments: &[&str], reason: &str) -> Result<()> {
-    let begun = Instant::now();
+/// Checks that a command fails promptly and reports `reason`.
+fn check_refused(network: &Network, file: Option<&Path>, arguments: &[&str], reason: &str) -> Result<()> {
+    let started = Instant::now();
     let output = as_user(network, file, arguments)?;
-    let said = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    let printed = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
     ensure!(
-        !output.status.success() && said.contains(reason),
+        !output.status.success() && printed.contains(reason),
         "{arguments:?}, which should say {reason:?}: {output:?}"
     );
-    ensure!(begun.elapsed() < AT_ONCE, "{arguments:?} took {:?}", begun.elapsed());
+    ensure!(started.elapsed() < REFUSAL_TIMEOUT, "{arguments:?} took {:?}", started.elapsed());
     Ok(())
 }
 
-/// Has a new datanode join with an invitation, which nothing but its own host reads.
+/// Joins a new datanode with an invitation, which is passed only to its own host.
 fn join(cluster: &mut Cluster, network: &Network, name: &str, invitation: &str) -> Result<()> {
     let home = cluster.root().join(name);
     let seed = network.address("nn1");
@@ -69,7 +70,7 @@ fn state_of(cluster: &Cluster, host: &str) -> Result<Option<Value>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn hosts_of_a_network_show_nothing_and_do_without_one_of_them() -> Result<()> {
+async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
     if skipped("hosts of a network", &[no_network_here()]) {
         return Ok(());
     }
@@ -84,36 +85,46 @@ async fn hosts_of_a_network_show_nothing_and_do_without_one_of_them() -> Result<
     let source = local.path().join("source");
     std::fs::write(&source, &content)?;
     let source = source.to_str().expect("a plain name");
-    let same = |file: &str| cluster.ashlar_raw(&["fs", "cat", file]).stdout == content.as_bytes();
+    let is_intact = |file: &str| cluster.ashlar_raw(&["fs", "cat", file]).stdout == content.as_bytes();
 
     let capture = network.capture()?;
     cluster.ashlar(&["fs", "put", "--block-size", "1MiB", source, &file])?;
-    ensure!(same(&file), "it is not what was written");
-    // Who has no key is refused. What it says shows that the capture has what is not encrypted.
+    ensure!(is_intact(&file), "it is not what was written");
+    // A client without a key is refused. Its requests also prove that the capture includes plaintext traffic.
     let address = format!("{}:8020", network.address("nn1"));
-    is_refused(&network, None, &["fs", "--cluster", &address, "ls", "/"], "requires a key")?;
-    is_refused(&network, None, &["admin", "--cluster", &address, "status"], "requires a key")?;
+    check_refused(&network, None, &["fs", "--cluster", &address, "ls", "/"], "requires a key")?;
+    check_refused(&network, None, &["admin", "--cluster", &address, "status"], "requires a key")?;
     let frames = capture.end()?;
-    ensure!(has(&frames, b"PRI * HTTP/2.0"), "the capture of {} bytes has no plain connection", frames.len());
-    // To the first datanode, and from each to the next; once more to the reader.
+    ensure!(
+        contains_bytes(&frames, b"PRI * HTTP/2.0"),
+        "the capture of {} bytes has no plain connection",
+        frames.len()
+    );
+    // The content crosses the network three times in the pipeline, and once to the reader.
     ensure!(frames.len() > 4 * content.len(), "{} bytes are not all that was sent", frames.len());
-    ensure!(!has(&frames, NAME.as_bytes()) && !has(&frames, LINE.trim_end().as_bytes()), "the network shows the file");
+    ensure!(
+        !contains_bytes(&frames, NAME.as_bytes()) && !contains_bytes(&frames, LINE.trim_end().as_bytes()),
+        "the network shows the file"
+    );
     ensure!(!has_token(&frames)?, "the network shows a token");
 
     for host in [cluster.leader().await?, "dn2".to_owned()] {
         network.unplug(&host)?;
         let other = format!("/without-{host}");
         cluster.ashlar(&["fs", "put", "--block-size", "1MiB", source, &other])?;
-        ensure!(same(&file) && same(&other), "without {host} it is not what was written");
+        ensure!(is_intact(&file) && is_intact(&other), "without {host} it is not what was written");
         network.plug_in(&host)?;
     }
-    // Partitions in one direction: a host sends, and receives nothing; or nobody can connect to it.
+    // Asymmetric partitions: a host can send but not receive, or it accepts no connections.
     for packets in ["iif eth0", "tcp dport { 8020, 9866 }"] {
         cluster.until_healthy().await?;
         for host in [cluster.leader().await?, "dn1".to_owned()] {
             network.block(&host, packets)?;
             cluster.ashlar(&["fs", "put", "-f", "--block-size", "1MiB", source, "/partitioned"])?;
-            ensure!(same(&file) && same("/partitioned"), "while {host} drops {packets} it is not what was written");
+            ensure!(
+                is_intact(&file) && is_intact("/partitioned"),
+                "while {host} drops {packets} it is not what was written"
+            );
             network.unblock(&host)?;
         }
     }
@@ -137,7 +148,7 @@ async fn hosts_of_a_network_show_nothing_and_do_without_one_of_them() -> Result<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn users_and_invited_datanodes_have_keys_that_can_be_revoked() -> Result<()> {
+async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
     if skipped("keys on a network", &[no_network_here()]) {
         return Ok(());
     }
@@ -151,8 +162,8 @@ async fn users_and_invited_datanodes_have_keys_that_can_be_revoked() -> Result<(
     join(&mut cluster, &network, "dn2", &invitation)?;
     until("the new datanode is alive", async || Ok(state_of(&cluster, "dn2")?.is_some_and(|state| state == "alive")))
         .await?;
-    let used = join(&mut cluster, &network, "dn2", &invitation).expect_err("it is there");
-    ensure!(used.to_string().contains("already exists"), "{used}");
+    let error = join(&mut cluster, &network, "dn2", &invitation).expect_err("it is there");
+    ensure!(error.to_string().contains("already exists"), "{error}");
 
     let local = tempfile::tempdir()?;
     let file = local.path().join("alice.toml");
@@ -169,17 +180,17 @@ async fn users_and_invited_datanodes_have_keys_that_can_be_revoked() -> Result<(
     ensure!(put.status.success(), "{put:?}");
     let owner: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/home/plans"])?)?;
     ensure!(owner[0]["uid"] == 1001, "{owner}");
-    is_refused(&network, Some(&file), &["fs", "mkdir", "/other"], "ermission")?;
-    is_refused(&network, Some(&file), &["admin", "expel", "dn2"], "not a superuser")?;
+    check_refused(&network, Some(&file), &["fs", "mkdir", "/other"], "ermission")?;
+    check_refused(&network, Some(&file), &["admin", "expel", "dn2"], "not a superuser")?;
 
     cluster.ashlar(&["admin", "user", "disable", "alice"])?;
-    is_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
+    check_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
     cluster.ashlar(&["admin", "user", "enable", "alice"])?;
     ensure!(as_user(&network, Some(&file), &["fs", "ls", "/"])?.status.success());
     cluster.ashlar(&["admin", "key", "rm", key["access_key"].as_str().context("it has a name")?])?;
-    is_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
+    check_refused(&network, Some(&file), &["fs", "ls", "/"], "revoked")?;
 
-    // What it printed is followed.
+    // Run the command that the output suggests.
     let expelled = cluster.ashlar(&["admin", "expel", "--force", "dn2"])?;
     let advice =
         expelled.lines().find(|line| line.trim_start().starts_with("ashlar ")).context("it says what to do")?;

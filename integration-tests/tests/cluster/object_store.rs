@@ -1,11 +1,11 @@
-//! A bucket as an `object_store`: what the interface's own tests ask of a store, and what they do not.
+//! A bucket as an `object_store`: the conformance tests of that crate, and the cases that they omit.
 
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use ashlar_object_store::AshlarStore;
 use bytes::Bytes;
-use client::objects::{Condition, PutOptions as Kept};
+use client::objects::{Condition, PutOptions as NativePutOptions};
 use client::{Client, Config, ContentOptions};
 use futures::{StreamExt as _, TryStreamExt as _};
 use integration_tests::{Cluster, Options, until};
@@ -25,7 +25,7 @@ async fn store(cluster: &Cluster) -> Result<AshlarStore> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_is_what_the_interface_wants_of_a_store() -> Result<()> {
+async fn store_passes_conformance_tests() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
     let store = store(&cluster).await?;
     integration::put_get_delete_list(&store).await;
@@ -49,25 +49,25 @@ async fn a_bucket_is_what_the_interface_wants_of_a_store() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_of_many_creates_and_one_of_many_updates_wins() -> Result<()> {
+async fn exactly_one_conditional_put_wins() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let store = Arc::new(store(&cluster).await?);
     let path = Path::from("table/_delta_log/00000000000000000000.json");
     let race = |mode: PutMode| {
         let store = Arc::clone(&store);
         let path = path.clone();
-        futures::future::join_all((0..32_u8).map(move |at| {
+        futures::future::join_all((0..32_u8).map(move |index| {
             let store = Arc::clone(&store);
             let path = path.clone();
             let mode = mode.clone();
-            // Some live with their inodes, and some in blocks.
-            let content = vec![at; 1 + usize::from(at) * 2000];
+            // Mix inline objects and objects with blocks.
+            let content = vec![index; 1 + usize::from(index) * 2000];
             tokio::spawn(async move { store.put_opts(&path, content.into(), mode.into()).await })
         }))
     };
     let mut winners = Vec::new();
-    for done in race(PutMode::Create).await {
-        match done? {
+    for result in race(PutMode::Create).await {
+        match result? {
             Ok(put) => winners.push(put),
             Err(error) => ensure!(matches!(error, Error::AlreadyExists { .. }), "{error}"),
         }
@@ -76,22 +76,22 @@ async fn one_of_many_creates_and_one_of_many_updates_wins() -> Result<()> {
     ensure!(store.head(&path).await?.e_tag == first.e_tag);
     let version = UpdateVersion { e_tag: first.e_tag.clone(), version: None };
     let mut updated = Vec::new();
-    for done in race(PutMode::Update(version)).await {
-        match done? {
+    for result in race(PutMode::Update(version)).await {
+        match result? {
             Ok(put) => updated.push(put),
             Err(error) => ensure!(matches!(error, Error::Precondition { .. }), "{error}"),
         }
     }
     let [second] = &updated[..] else { anyhow::bail!("{} updates have happened", updated.len()) };
-    let got = store.get(&path).await?;
-    ensure!(got.meta.e_tag == second.e_tag && second.e_tag != first.e_tag);
-    let content = got.bytes().await?;
+    let fetched = store.get(&path).await?;
+    ensure!(fetched.meta.e_tag == second.e_tag && second.e_tag != first.e_tag);
+    let content = fetched.bytes().await?;
     ensure!(content.iter().all(|byte| *byte == content[0]), "a reader was given a mixture");
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_is_kept_is_what_other_doors_see_and_what_is_not_is_refused() -> Result<()> {
+async fn attributes_are_shared_and_unsupported_options_fail() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let store = store(&cluster).await?;
     let path = Path::from("a/b/kept");
@@ -103,16 +103,16 @@ async fn what_is_kept_is_what_other_doors_see_and_what_is_not_is_refused() -> Re
     let found = store.objects().head(BUCKET, b"a/b/kept").await?;
     ensure!(found.tags == b"team=data", "{:?}", found.tags);
     ensure!(cluster.ashlar(&["fs", "cat", "/lake/a/b/kept"])? == "kept");
-    let shown = cluster.ashlar(&["object", "stat", "lake/a/b/kept"])?;
-    for told in ["text/x-kept", "x-amz-meta-colour", "team=data"] {
-        ensure!(shown.contains(told), "{told} in {shown}");
+    let output = cluster.ashlar(&["object", "stat", "lake/a/b/kept"])?;
+    for expected in ["text/x-kept", "x-amz-meta-colour", "team=data"] {
+        ensure!(output.contains(expected), "{expected} in {output}");
     }
-    // A rename keeps all of it, and a copy too.
+    // Renames and copies preserve attributes and tags.
     store.rename(&path, &Path::from("moved")).await?;
     store.copy(&Path::from("moved"), &Path::from("copied")).await?;
     for name in ["moved", "copied"] {
-        let got = store.get(&Path::from(name)).await?;
-        ensure!(got.attributes.get(&Attribute::ContentType).is_some_and(|kind| kind.as_ref() == "text/x-kept"));
+        let fetched = store.get(&Path::from(name)).await?;
+        ensure!(fetched.attributes.get(&Attribute::ContentType).is_some_and(|kind| kind.as_ref() == "text/x-kept"));
         ensure!(store.objects().head(BUCKET, name.as_bytes()).await?.tags == b"team=data");
     }
     ensure!(cluster.ashlar(&["fs", "ls", "/lake"])? == "copied\nmoved\n", "no directory is left");
@@ -120,7 +120,7 @@ async fn what_is_kept_is_what_other_doors_see_and_what_is_not_is_refused() -> Re
     ensure!(matches!(store.put_opts(&path, "x".into(), cold).await, Err(Error::NotSupported { .. })));
     let old = GetOptions::new().with_version(Some("1"));
     ensure!(matches!(store.get_opts(&Path::from("moved"), old).await, Err(Error::NotSupported { .. })));
-    // What another interface has written has an etag too, and an update that names it.
+    // A file written through another interface also has an etag for conditional updates.
     let local = cluster.root().join("local");
     std::fs::write(&local, "by the other interface")?;
     cluster.ashlar(&["fs", "put", local.to_str().expect("a plain name"), "/lake/other"])?;
@@ -128,14 +128,14 @@ async fn what_is_kept_is_what_other_doors_see_and_what_is_not_is_refused() -> Re
     let version = UpdateVersion { e_tag: other.meta.e_tag.clone(), version: None };
     ensure!(other.bytes().await? == "by the other interface");
     store.put_opts(&Path::from("other"), "again".into(), PutMode::Update(version).into()).await?;
-    // The object of a directory is no object here, and an absent bucket is told as one.
-    let kept = Kept { condition: Some(Condition::Absent), ..Kept::default() };
-    store.objects().put(BUCKET, b"directory/", Bytes::new(), kept).await?;
+    // Directory objects are not listed, and a missing bucket is an error.
+    let if_absent = NativePutOptions { condition: Some(Condition::Absent), ..NativePutOptions::default() };
+    store.objects().put(BUCKET, b"directory/", Bytes::new(), if_absent).await?;
     let listed: Vec<_> = store.list(None).map_ok(|found| found.location.to_string()).try_collect().await?;
     ensure!(listed == ["copied", "moved", "other"], "{listed:?}");
     let client = cluster.client().await?;
-    let nowhere = AshlarStore::new(&client, "no-such-bucket");
-    ensure!(nowhere.list(None).try_collect::<Vec<_>>().await.is_err());
+    let missing_bucket = AshlarStore::new(&client, "no-such-bucket");
+    ensure!(missing_bucket.list(None).try_collect::<Vec<_>>().await.is_err());
     cluster.finish(&[]).await
 }
 
@@ -144,50 +144,50 @@ async fn ranges_and_parts_of_large_objects_are_exact() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
     let store = store(&cluster).await?;
     let path = Path::from("large");
-    let pieces: Vec<Bytes> = (0..5_u8).map(|at| Bytes::from(vec![at; 700_000 + usize::from(at)])).collect();
-    let whole = pieces.concat();
+    let pieces: Vec<Bytes> = (0..5_u8).map(|index| Bytes::from(vec![index; 700_000 + usize::from(index)])).collect();
+    let content = pieces.concat();
     let mut upload = store.put_multipart_opts(&path, PutMultipartOptions::default()).await?;
-    // The parts come in the other order.
+    // Upload the parts in reverse order.
     let parts: Vec<_> = pieces.iter().map(|piece| upload.put_part(PutPayload::from(piece.clone()))).collect();
     futures::future::try_join_all(parts.into_iter().rev()).await?;
     ensure!(matches!(store.head(&path).await, Err(Error::NotFound { .. })), "nothing is seen of it yet");
     upload.complete().await?;
-    ensure!(store.get(&path).await?.bytes().await? == whole);
+    ensure!(store.get(&path).await?.bytes().await? == content);
     let ranges = [0..1, 699_999..700_002, 1_400_000..2_900_000, 3_500_000..3_500_010];
-    let got = store.get_ranges(&path, &ranges).await?;
-    for (range, got) in ranges.iter().zip(got) {
-        ensure!(got == whole[range.start as usize..range.end as usize], "{range:?}");
+    let fetched = store.get_ranges(&path, &ranges).await?;
+    for (range, fetched) in ranges.iter().zip(fetched) {
+        ensure!(fetched == content[range.start as usize..range.end as usize], "{range:?}");
     }
     let last = store.get_opts(&path, GetOptions::new().with_range(Some(GetRange::Suffix(7)))).await?;
-    ensure!(last.range == (3_500_003..3_500_010) && last.bytes().await? == whole[3_500_003..]);
+    ensure!(last.range == (3_500_003..3_500_010) && last.bytes().await? == content[3_500_003..]);
     let beyond = GetOptions::new().with_range(Some(GetRange::Offset(3_500_010)));
     ensure!(store.get_opts(&path, beyond).await.is_err());
-    // A part that failed is not passed over.
-    let mut gone = store.put_multipart_opts(&path, PutMultipartOptions::default()).await?;
-    drop(gone.put_part("never sent".into()));
-    ensure!(gone.complete().await.is_err());
-    gone.abort().await?;
-    ensure!(gone.put_part("late".into()).await.is_err());
-    ensure!(store.get(&path).await?.bytes().await? == whole);
+    // An upload with a missing part cannot be completed.
+    let mut incomplete = store.put_multipart_opts(&path, PutMultipartOptions::default()).await?;
+    drop(incomplete.put_part("never sent".into()));
+    ensure!(incomplete.complete().await.is_err());
+    incomplete.abort().await?;
+    ensure!(incomplete.put_part("late".into()).await.is_err());
+    ensure!(store.get(&path).await?.bytes().await? == content);
     cluster.finish(&[]).await
 }
 
-/// A reader that was given an etag gets the bytes of that one, or an error.
+/// A reader gets the content that belongs to its etag, or an error.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_object_that_is_changed_in_place_is_not_read_as_half_of_each() -> Result<()> {
+async fn overwrite_in_place_never_yields_mixed_content() -> Result<()> {
     const LENGTH: usize = 3 << 20;
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.fast_repair()).await?;
-    // Nothing is kept open, and little is read ahead: as with a reader of a large object on another machine.
+    // Disable local reads and limit read-ahead, to behave like a remote reader of a large object.
     let config = Config { read_ahead: ByteSize::kib(256), local_reads: false, ..cluster.client_config()? };
     let client = Client::connect(config).await?;
-    let place = types::Path::parse(b"/lake")?;
-    client.objects().create_bucket(BUCKET, &place, 0o700).await?;
+    let directory = types::Path::parse(b"/lake")?;
+    client.objects().create_bucket(BUCKET, &directory, 0o700).await?;
     let store = AshlarStore::new(&client, BUCKET);
     let path = Path::from("changed");
     store.put(&path, vec![1; LENGTH].into()).await?;
     let mut reading = store.get(&path).await?.into_stream();
     let mut unopened = store.objects().open(BUCKET, b"changed").await?;
-    let mut found = reading.try_next().await?.context("it has bytes")?.to_vec();
+    let mut received = reading.try_next().await?.context("it has bytes")?.to_vec();
 
     let file = types::Path::parse(b"/lake/changed")?;
     client.write_at(&file, 0, vec![2; LENGTH].into(), ContentOptions::default()).await?;
@@ -196,15 +196,15 @@ async fn an_object_that_is_changed_in_place_is_not_read_as_half_of_each() -> Res
         Ok(replicas.iter().sum::<usize>() == 3)
     })
     .await?;
-    let ended = loop {
+    let result = loop {
         match reading.try_next().await {
-            Ok(Some(chunk)) => found.extend_from_slice(&chunk),
+            Ok(Some(chunk)) => received.extend_from_slice(&chunk),
             Ok(None) => break Ok(()),
             Err(error) => break Err(error),
         }
     };
-    ensure!(found.iter().all(|byte| *byte == 1), "bytes of two contents");
-    ensure!(ended.is_err_and(|error| error.to_string().contains("changed while it was read")));
+    ensure!(received.iter().all(|byte| *byte == 1), "bytes of two contents");
+    ensure!(result.is_err_and(|error| error.to_string().contains("changed while it was read")));
     let refused = unopened.next_chunk().await.map(|chunk| chunk.map(|chunk| chunk.len()));
     ensure!(refused.as_ref().is_err_and(|error| error.code() == Code::SourceChanged), "{refused:?}");
     ensure!(store.get(&path).await?.bytes().await? == vec![2; LENGTH], "opened again");

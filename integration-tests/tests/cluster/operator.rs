@@ -58,14 +58,14 @@ pub(crate) fn follow(cluster: &Cluster, heading: &str, values: &[(&str, &str)]) 
 
 /// The only replica of a coded block, or of a parity block.
 #[derive(Debug, Clone)]
-pub(crate) struct Piece {
+pub(crate) struct StripeReplica {
     pub(crate) host: String,
     pub(crate) file: PathBuf,
     /// The file in the cluster; absent for parity.
     pub(crate) path: Option<String>,
 }
 
-impl Piece {
+impl StripeReplica {
     /// Changes a byte in a chunk, which is counted from the end of the replica.
     pub(crate) fn damage(&self, chunk: u64) -> Result<()> {
         let file = File::options().read(true).write(true).open(&self.file)?;
@@ -77,7 +77,7 @@ impl Piece {
 }
 
 /// Returns the pieces of each data column of one stripe, and its parity blocks. The stripe must be settled.
-pub(crate) fn first_stripe(cluster: &Cluster) -> Result<(Vec<Vec<Piece>>, Vec<Piece>)> {
+pub(crate) fn first_stripe(cluster: &Cluster) -> Result<(Vec<Vec<StripeReplica>>, Vec<StripeReplica>)> {
     let lines = admin(cluster, &["fsck", "--blocks"])?;
     let id =
         items(&lines).iter().find_map(|line| line["block"]["stripe"]["id"].as_u64()).context("there is no stripe")?;
@@ -92,7 +92,7 @@ pub(crate) fn first_stripe(cluster: &Cluster) -> Result<(Vec<Vec<Piece>>, Vec<Pi
         for file in cluster.replicas(&host)? {
             let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let (block, _generation) = name.rsplit_once('-').context("the name of a replica")?;
-            let piece = Piece { host: host.clone(), file, path: paths.get(block).cloned().flatten() };
+            let piece = StripeReplica { host: host.clone(), file, path: paths.get(block).cloned().flatten() };
             if piece.path.is_some() {
                 column.push(piece);
             } else if block.starts_with(&format!("{id:016x}-")) {

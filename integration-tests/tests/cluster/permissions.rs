@@ -1,4 +1,4 @@
-//! Two users of one cluster: each is kept from what is the other's, by every interface, and told why.
+//! Permissions isolate the users of a cluster in every interface, and errors explain each denial.
 
 use std::process::Output;
 
@@ -13,132 +13,162 @@ fn run(cluster: &Cluster, uid: u32, arguments: &[&str]) -> Output {
     command.args(arguments).output().expect("the binary can be started")
 }
 
-fn works(cluster: &Cluster, uid: u32, arguments: &[&str]) -> Result<String> {
+fn run_ok(cluster: &Cluster, uid: u32, arguments: &[&str]) -> Result<String> {
     let output = run(cluster, uid, arguments);
     ensure!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn refused(cluster: &Cluster, uid: u32, arguments: &[&str], says: &str) -> Result<()> {
+fn check_refused(cluster: &Cluster, uid: u32, arguments: &[&str], reason: &str) -> Result<()> {
     let output = run(cluster, uid, arguments);
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.code() == Some(1) && said.contains(says), "{arguments:?} said {said:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} said {stderr:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_are_kept_apart_and_told_why() -> Result<()> {
+async fn users_are_isolated_with_clear_errors() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let root = 0;
     let alice = 1000;
     let bob = 1001;
-    works(&cluster, root, &["fs", "chmod", "1777", "/"])?;
+    run_ok(&cluster, root, &["fs", "chmod", "1777", "/"])?;
     let file = cluster.root().join("local");
     std::fs::write(&file, b"of alice")?;
     let local = file.to_str().expect("a plain name");
 
-    works(&cluster, alice, &["fs", "mkdir", "-p", "/alice/sub"])?;
-    works(&cluster, alice, &["fs", "put", local, "/alice/sub/f"])?;
-    let stat = works(&cluster, bob, &["fs", "stat", "--json", "/alice/sub/f"])?;
+    run_ok(&cluster, alice, &["fs", "mkdir", "-p", "/alice/sub"])?;
+    run_ok(&cluster, alice, &["fs", "put", local, "/alice/sub/f"])?;
+    let stat = run_ok(&cluster, bob, &["fs", "stat", "--json", "/alice/sub/f"])?;
     ensure!(stat.contains("\"uid\":1000") && stat.contains("\"gid\":100"), "{stat}");
-    ensure!(works(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "of alice");
+    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "of alice");
 
-    refused(&cluster, bob, &["fs", "put", local, "/alice/mine"], "/alice: permission denied: uid 1001 has no write")?;
-    refused(&cluster, bob, &["fs", "rm", "-r", "-y", "/alice"], "/alice: operation not permitted")?;
-    refused(&cluster, bob, &["fs", "chmod", "777", "/alice/sub/f"], "neither its owner nor the superuser")?;
-    refused(&cluster, alice, &["fs", "chown", "1001", "/alice/sub/f"], "only the superuser can change the owner")?;
+    check_refused(
+        &cluster,
+        bob,
+        &["fs", "put", local, "/alice/mine"],
+        "/alice: permission denied: uid 1001 has no write",
+    )?;
+    check_refused(&cluster, bob, &["fs", "rm", "-r", "-y", "/alice"], "/alice: operation not permitted")?;
+    check_refused(&cluster, bob, &["fs", "chmod", "777", "/alice/sub/f"], "neither its owner nor the superuser")?;
+    check_refused(
+        &cluster,
+        alice,
+        &["fs", "chown", "1001", "/alice/sub/f"],
+        "only the superuser can change the owner",
+    )?;
 
-    works(&cluster, alice, &["fs", "chmod", "-R", "go-rwx", "/alice"])?;
-    refused(&cluster, bob, &["fs", "cat", "/alice/sub/f"], "/alice: permission denied: uid 1001 has no search")?;
-    refused(&cluster, bob, &["fs", "ls", "/alice"], "/alice: permission denied: uid 1001 has no read")?;
-    works(&cluster, root, &["fs", "chown", "-R", "1001:100", "/alice"])?;
-    ensure!(works(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "of alice");
-    refused(&cluster, alice, &["fs", "touch", "/alice/new"], "/alice: permission denied")?;
-    works(&cluster, bob, &["fs", "touch", "/alice/new", "/alice/sub/f"])?;
-    ensure!(works(&cluster, bob, &["fs", "ls", "/alice"])? == "new\nsub/\n");
+    run_ok(&cluster, alice, &["fs", "chmod", "-R", "go-rwx", "/alice"])?;
+    check_refused(&cluster, bob, &["fs", "cat", "/alice/sub/f"], "/alice: permission denied: uid 1001 has no search")?;
+    check_refused(&cluster, bob, &["fs", "ls", "/alice"], "/alice: permission denied: uid 1001 has no read")?;
+    run_ok(&cluster, root, &["fs", "chown", "-R", "1001:100", "/alice"])?;
+    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/sub/f"])? == "of alice");
+    check_refused(&cluster, alice, &["fs", "touch", "/alice/new"], "/alice: permission denied")?;
+    run_ok(&cluster, bob, &["fs", "touch", "/alice/new", "/alice/sub/f"])?;
+    ensure!(run_ok(&cluster, bob, &["fs", "ls", "/alice"])? == "new\nsub/\n");
 
-    works(&cluster, bob, &["fs", "mv", "--exchange", "/alice/new", "/alice/sub"])?;
-    ensure!(works(&cluster, bob, &["fs", "cat", "/alice/new/f"])? == "of alice");
-    refused(&cluster, alice, &["fs", "mv", "--exchange", "/alice/new", "/alice/sub"], "/alice: permission denied")?;
+    run_ok(&cluster, bob, &["fs", "mv", "--exchange", "/alice/new", "/alice/sub"])?;
+    ensure!(run_ok(&cluster, bob, &["fs", "cat", "/alice/new/f"])? == "of alice");
+    check_refused(
+        &cluster,
+        alice,
+        &["fs", "mv", "--exchange", "/alice/new", "/alice/sub"],
+        "/alice: permission denied",
+    )?;
 
-    works(&cluster, bob, &["fs", "setfattr", "-n", "user.colour", "-v", "red", "/alice/sub"])?;
-    ensure!(works(&cluster, bob, &["fs", "getfattr", "-n", "user.colour", "/alice/sub"])? == "red");
-    let dumped = works(&cluster, bob, &["fs", "getfattr", "-d", "/alice/sub"])?;
+    run_ok(&cluster, bob, &["fs", "setfattr", "-n", "user.colour", "-v", "red", "/alice/sub"])?;
+    ensure!(run_ok(&cluster, bob, &["fs", "getfattr", "-n", "user.colour", "/alice/sub"])? == "red");
+    let dumped = run_ok(&cluster, bob, &["fs", "getfattr", "-d", "/alice/sub"])?;
     ensure!(dumped == "# file: /alice/sub\nuser.colour=\"red\"\n\n", "{dumped}");
-    refused(&cluster, bob, &["fs", "setfattr", "-n", "trusted.x", "/alice/sub"], "only the superuser can do this")?;
-    works(&cluster, bob, &["fs", "setfattr", "-x", "user.colour", "/alice/sub"])?;
-    refused(&cluster, bob, &["fs", "getfattr", "-n", "user.colour", "/alice/sub"], "has no attribute user.colour")?;
+    check_refused(
+        &cluster,
+        bob,
+        &["fs", "setfattr", "-n", "trusted.x", "/alice/sub"],
+        "only the superuser can do this",
+    )?;
+    run_ok(&cluster, bob, &["fs", "setfattr", "-x", "user.colour", "/alice/sub"])?;
+    check_refused(
+        &cluster,
+        bob,
+        &["fs", "getfattr", "-n", "user.colour", "/alice/sub"],
+        "has no attribute user.colour",
+    )?;
 
-    // A program sees codes.
-    let namenodes = vec![addresses(&cluster)?];
+    // The library reports the same denials as error codes.
+    let namenodes = vec![namenode_address(&cluster)?];
     let user = User { uid: alice, gid: 100, groups: Vec::new() };
     let client = Client::connect(Config { namenodes, user, ..Config::default() }).await?;
     let path = |text: &str| Path::parse(text.as_bytes());
-    let made = client.mkdir(&path("/m")?, MkdirOptions::default()).await?;
-    ensure!((made.uid, made.gid) == (alice, 100));
-    let refused = client.create(&path("/alice/x")?, CreateOptions::default()).await.expect_err("bob's by now");
-    ensure!(refused.code() == Code::Denied, "{refused}");
+    let created = client.mkdir(&path("/m")?, MkdirOptions::default()).await?;
+    ensure!((created.uid, created.gid) == (alice, 100));
+    let error = client.create(&path("/alice/x")?, CreateOptions::default()).await.expect_err("bob's by now");
+    ensure!(error.code() == Code::Denied, "{error}");
     let change = AttrChange { uid: Some(bob), ..AttrChange::default() };
-    let refused = client.set_attr(&path("/m")?, change).await.expect_err("not root");
-    ensure!(refused.code() == Code::NotPermitted, "{refused}");
+    let error = client.set_attr(&path("/m")?, change).await.expect_err("not root");
+    ensure!(error.code() == Code::NotPermitted, "{error}");
     client.close().await?;
     cluster.finish(&[]).await
 }
 
-fn addresses(cluster: &Cluster) -> Result<String> {
+fn namenode_address(cluster: &Cluster) -> Result<String> {
     let json: serde_json::Value = serde_json::from_str(&cluster.ashlar(&["admin", "status", "--json"])?)?;
     Ok(json["members"][0]["address"].as_str().expect("the member has an address").to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn lists_let_others_in_and_the_supergroup_goes_everywhere() -> Result<()> {
+async fn acls_and_supergroup_grant_access() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
     let root = 0;
     let alice = 4000;
     let bob = 4001;
-    works(&cluster, root, &["fs", "chmod", "1777", "/"])?;
-    works(&cluster, alice, &["fs", "mkdir", "-m", "700", "/alice"])?;
-    works(&cluster, alice, &["fs", "touch", "/alice/f"])?;
-    refused(&cluster, bob, &["fs", "stat", "/alice/f"], "/alice: permission denied: uid 4001 has no search")?;
+    run_ok(&cluster, root, &["fs", "chmod", "1777", "/"])?;
+    run_ok(&cluster, alice, &["fs", "mkdir", "-m", "700", "/alice"])?;
+    run_ok(&cluster, alice, &["fs", "touch", "/alice/f"])?;
+    check_refused(&cluster, bob, &["fs", "stat", "/alice/f"], "/alice: permission denied: uid 4001 has no search")?;
 
-    works(&cluster, alice, &["fs", "setfacl", "-m", "u:4001:rX,d:u:4001:rwX,d:o::-", "/alice"])?;
-    works(&cluster, bob, &["fs", "cat", "/alice/f"])?;
-    let list = works(&cluster, bob, &["fs", "getfacl", "/alice"])?;
-    let (_, entries) = list.split_once("user::").expect("the owner comes first");
-    let wanted = "rwx\nuser:4001:r-x\ngroup::---\nmask::r-x\nother::---\ndefault:user::rwx\ndefault:user:4001:rwx\n\
+    run_ok(&cluster, alice, &["fs", "setfacl", "-m", "u:4001:rX,d:u:4001:rwX,d:o::-", "/alice"])?;
+    run_ok(&cluster, bob, &["fs", "cat", "/alice/f"])?;
+    let acl = run_ok(&cluster, bob, &["fs", "getfacl", "/alice"])?;
+    let (_, entries) = acl.split_once("user::").expect("the owner comes first");
+    let expected = "rwx\nuser:4001:r-x\ngroup::---\nmask::r-x\nother::---\ndefault:user::rwx\ndefault:user:4001:rwx\n\
                   default:group::---\ndefault:mask::rwx\ndefault:other::---\n\n";
-    ensure!(entries == wanted, "{list}");
-    let long = works(&cluster, root, &["fs", "ls", "-ld", "/alice", "/"])?;
+    ensure!(entries == expected, "{acl}");
+    let long = run_ok(&cluster, root, &["fs", "ls", "-ld", "/alice", "/"])?;
     ensure!(long.contains("drwxr-x---+ ") && !long.contains("drwxrwxrwt+"), "{long}");
-    works(&cluster, alice, &["fs", "mkdir", "/alice/new"])?;
-    works(&cluster, bob, &["fs", "touch", "/alice/new/of-bob"])?;
-    refused(&cluster, bob, &["fs", "setfacl", "-b", "/alice"], "neither its owner nor the superuser")?;
-    refused(
+    run_ok(&cluster, alice, &["fs", "mkdir", "/alice/new"])?;
+    run_ok(&cluster, bob, &["fs", "touch", "/alice/new/of-bob"])?;
+    check_refused(&cluster, bob, &["fs", "setfacl", "-b", "/alice"], "neither its owner nor the superuser")?;
+    check_refused(
         &cluster,
         alice,
         &["fs", "setfacl", "-m", "d:u:4001:r", "/alice/f"],
         "only a directory has a default list",
     )?;
-    refused(&cluster, alice, &["fs", "setfacl", "-x", "m", "/alice"], "names users or groups and has no mask")?;
+    check_refused(&cluster, alice, &["fs", "setfacl", "-x", "m", "/alice"], "names users or groups and has no mask")?;
 
-    works(&cluster, root, &["fs", "cp", "-rp", "/alice", "/copy"])?;
-    let name = |text: String| text.replace("/alice", "/copy");
+    run_ok(&cluster, root, &["fs", "cp", "-rp", "/alice", "/copy"])?;
+    let to_copy = |text: String| text.replace("/alice", "/copy");
     for path in ["/alice", "/alice/new", "/alice/new/of-bob"] {
-        let [original, copy] = [path.to_owned(), name(path.to_owned())]
-            .map(|path| works(&cluster, root, &["fs", "getfacl", path.as_str()]));
-        let original = name(original?);
+        let [original, copy] = [path.to_owned(), to_copy(path.to_owned())]
+            .map(|path| run_ok(&cluster, root, &["fs", "getfacl", path.as_str()]));
+        let original = to_copy(original?);
         let copy = copy?;
         ensure!(original == copy, "{original}\nis not\n{copy}");
     }
-    // A file of another stays as it is.
-    refused(&cluster, alice, &["fs", "setfacl", "-R", "-b", "/alice"], "/alice/new/of-bob: operation not permitted")?;
-    refused(&cluster, bob, &["fs", "cat", "/alice/f"], "/alice: permission denied")?;
+    // Another user's file is left unchanged.
+    check_refused(
+        &cluster,
+        alice,
+        &["fs", "setfacl", "-R", "-b", "/alice"],
+        "/alice/new/of-bob: operation not permitted",
+    )?;
+    check_refused(&cluster, bob, &["fs", "cat", "/alice/f"], "/alice: permission denied")?;
 
-    ensure!(works(&cluster, bob, &["admin", "supergroup"])? == "none\n");
-    refused(&cluster, bob, &["admin", "supergroup", "100"], "only the superuser can do this")?;
-    works(&cluster, root, &["admin", "supergroup", "100"])?;
-    works(&cluster, bob, &["fs", "rm", "-r", "-y", "/alice"])?;
-    works(&cluster, bob, &["admin", "supergroup", "--none"])?;
-    refused(&cluster, bob, &["fs", "mkdir", "/copy/x"], "/copy: permission denied")?;
+    ensure!(run_ok(&cluster, bob, &["admin", "supergroup"])? == "none\n");
+    check_refused(&cluster, bob, &["admin", "supergroup", "100"], "only the superuser can do this")?;
+    run_ok(&cluster, root, &["admin", "supergroup", "100"])?;
+    run_ok(&cluster, bob, &["fs", "rm", "-r", "-y", "/alice"])?;
+    run_ok(&cluster, bob, &["admin", "supergroup", "--none"])?;
+    check_refused(&cluster, bob, &["fs", "mkdir", "/copy/x"], "/copy: permission denied")?;
     cluster.finish(&[]).await
 }

@@ -1,5 +1,4 @@
-//! The power goes right after something was acknowledged: everything that no sync had asked for is gone from every disk, that
-//! of the namenode too.
+//! Power is lost right after an acknowledgement, which discards all unsynced data on the datanodes and the namenode.
 
 use std::collections::BTreeMap;
 
@@ -12,17 +11,17 @@ use types::{ByteSize, Path};
 
 const NODES: [&str; 4] = ["nn1", "dn1", "dn2", "dn3"];
 const LENGTH: u64 = 700_000;
-/// What is written and not synced when the power goes.
-const LOOSE: u64 = 300_000;
+/// The number of unsynced bytes that a recovered file may have in addition.
+const MAX_UNSYNCED: u64 = 300_000;
 
-/// What is written last.
+/// The last operation before the power loss.
 #[derive(Debug, Clone, Copy)]
-enum Last {
-    /// A file of the level, closed.
+enum LastOperation {
+    /// Closes a file with this durability level.
     Close(Durability),
-    /// A sync of a file of level close.
+    /// Syncs a file with the level `close`.
     Sync,
-    /// A flush of a file of level always.
+    /// Flushes a file with the level `always`.
     Flush,
 }
 
@@ -41,7 +40,7 @@ fn path(name: &str) -> Path {
     Path::parse(format!("/{name}").as_bytes()).expect("a plain name")
 }
 
-async fn written(client: &Client, name: &str, pattern: Pattern, level: Durability) -> Result<FileWriter> {
+async fn create_and_write(client: &Client, name: &str, pattern: Pattern, level: Durability) -> Result<FileWriter> {
     let options =
         CreateOptions { block_size: Some(ByteSize::kib(512)), durability: Some(level), ..CreateOptions::default() };
     let mut writer = client.create(&path(name), options).await?;
@@ -51,7 +50,7 @@ async fn written(client: &Client, name: &str, pattern: Pattern, level: Durabilit
 
 async fn lose_power(cluster: &mut Cluster) -> Result<()> {
     cluster.cut_power_and_restart(&NODES)?;
-    // Not until it is healthy: blocks of level memory may be lost for good.
+    // Do not wait for health, because blocks with the level `memory` may be lost permanently.
     until("all datanodes are there", async || {
         let report = cluster.ashlar_raw(&["admin", "report", "--json"]);
         let Ok(report) = serde_json::from_slice::<Value>(&report.stdout) else { return Ok(false) };
@@ -62,38 +61,38 @@ async fn lose_power(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_at_its_level_is_there_after_a_power_loss() -> Result<()> {
+async fn acknowledged_data_survives_power_loss() -> Result<()> {
     if skipped("what_was_acknowledged_at_its_level_is_there_after_a_power_loss", &[no_disks_here()]) {
         return Ok(());
     }
     let mut cluster = Cluster::start(options()).await?;
-    // Complete files, and what of each must be there.
-    let mut kept: BTreeMap<&str, (Pattern, u64)> = BTreeMap::new();
+    // The expected pattern and length of each durable file.
+    let mut durable: BTreeMap<&str, (Pattern, u64)> = BTreeMap::new();
     let rounds = [
-        ("closed", Last::Close(Durability::Close)),
-        ("synced", Last::Sync),
-        ("always", Last::Close(Durability::Always)),
-        ("flushed", Last::Flush),
-        ("memory", Last::Close(Durability::Memory)),
+        ("closed", LastOperation::Close(Durability::Close)),
+        ("synced", LastOperation::Sync),
+        ("always", LastOperation::Close(Durability::Always)),
+        ("flushed", LastOperation::Flush),
+        ("memory", LastOperation::Close(Durability::Memory)),
     ];
     for (seed, (name, last)) in (1..).zip(rounds) {
         let client = cluster.client().await?;
         let pattern = Pattern(seed);
-        let loose = format!("{name}-loose");
-        // Others write at the same time, and were promised nothing.
-        let _unfinished = written(&client, &loose, Pattern(100 + seed), Durability::Close).await?;
+        let unsynced = format!("{name}-loose");
+        // A concurrent writer has unsynced data without any guarantee.
+        let _unfinished = create_and_write(&client, &unsynced, Pattern(100 + seed), Durability::Close).await?;
         let open = match last {
-            Last::Close(level) => {
-                written(&client, name, pattern, level).await?.close().await?;
+            LastOperation::Close(level) => {
+                create_and_write(&client, name, pattern, level).await?.close().await?;
                 None
             }
-            Last::Sync => {
-                let mut writer = written(&client, name, pattern, Durability::Close).await?;
+            LastOperation::Sync => {
+                let mut writer = create_and_write(&client, name, pattern, Durability::Close).await?;
                 writer.sync().await?;
                 Some(writer)
             }
-            Last::Flush => {
-                let mut writer = written(&client, name, pattern, Durability::Always).await?;
+            LastOperation::Flush => {
+                let mut writer = create_and_write(&client, name, pattern, Durability::Always).await?;
                 writer.flush().await?;
                 Some(writer)
             }
@@ -102,19 +101,19 @@ async fn what_was_acknowledged_at_its_level_is_there_after_a_power_loss() -> Res
 
         let client = cluster.client().await?;
         match last {
-            Last::Close(Durability::Memory) => never_other_bytes(&client, name, pattern).await?,
-            Last::Close(Durability::Close | Durability::Always) => {
-                kept.insert(name, (pattern, LENGTH));
+            LastOperation::Close(Durability::Memory) => check_no_wrong_data(&client, name, pattern).await?,
+            LastOperation::Close(Durability::Close | Durability::Always) => {
+                durable.insert(name, (pattern, LENGTH));
             }
-            Last::Sync | Last::Flush => {
+            LastOperation::Sync | LastOperation::Flush => {
                 client.recover_lease(&path(name), true).await.context("its writer is gone")?;
                 let length = client.stat(&path(name)).await?.length.get();
-                ensure!((LENGTH..=LENGTH + LOOSE).contains(&length), "{name} has {length} bytes");
-                kept.insert(name, (pattern, length));
+                ensure!((LENGTH..=LENGTH + MAX_UNSYNCED).contains(&length), "{name} has {length} bytes");
+                durable.insert(name, (pattern, length));
             }
         }
         drop(open);
-        for (name, (pattern, length)) in &kept {
+        for (name, (pattern, length)) in &durable {
             let mut reader = client.open(&path(name)).await?;
             check_content(&mut reader, *pattern, *length).await.with_context(|| format!("{name} after {last:?}"))?;
         }
@@ -126,28 +125,28 @@ async fn what_was_acknowledged_at_its_level_is_there_after_a_power_loss() -> Res
     cluster.finish(&[]).await
 }
 
-/// A file of level memory may have lost everything. What is read of it is what was written, or an error.
-async fn never_other_bytes(client: &Client, name: &str, pattern: Pattern) -> Result<()> {
+/// Checks that reading a file with the level `memory`, which may have lost data, returns correct bytes or an error.
+async fn check_no_wrong_data(client: &Client, name: &str, pattern: Pattern) -> Result<()> {
     let mut reader = client.open(&path(name)).await?;
     ensure!(reader.attributes().length.get() == LENGTH, "its length is what was acknowledged");
-    let mut at = 0;
+    let mut offset = 0;
     while let Ok(Some(chunk)) = reader.next_chunk().await {
-        let whole = pattern.bytes(0, LENGTH as usize);
-        ensure!(chunk == whole[at..at + chunk.len()], "{name} has other bytes behind {at}");
-        at += chunk.len();
+        let expected = pattern.bytes(0, LENGTH as usize);
+        ensure!(chunk == expected[offset..offset + chunk.len()], "{name} has other bytes behind {offset}");
+        offset += chunk.len();
     }
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn small_files_outlive_a_power_loss_amid_writes_and_a_full_disk() -> Result<()> {
+async fn small_files_survive_power_loss_and_full_disk() -> Result<()> {
     const SMALL: u64 = 40_000;
     if skipped("small_files_outlive_a_power_loss_amid_writes_and_a_full_disk", &[no_disks_here()]) {
         return Ok(());
     }
     let mut cluster = Cluster::start(options().with("ASHLAR_DATANODE__RESERVE", "0B")).await?;
-    let mut kept = Vec::new();
-    // The first record of a container, a later one, and one that follows a full disk.
+    let mut durable = Vec::new();
+    // Lose power after the first record of a container, after a later one, and with a full disk.
     for (first, count) in [(0, 1), (1000, 60), (2000, 150)] {
         let client = cluster.client().await?;
         let options = CreateOptions { block_size: Some(ByteSize::kib(64)), ..CreateOptions::default() };
@@ -159,11 +158,11 @@ async fn small_files_outlive_a_power_loss_amid_writes_and_a_full_disk() -> Resul
             cluster.disk("dn1")?.fill(1 << 20)?;
         }
         let mut writes = stream::iter(first..).map(&put).buffer_unordered(8);
-        kept.extend(writes.by_ref().take(count).try_collect::<Vec<_>>().await?);
+        durable.extend(writes.by_ref().take(count).try_collect::<Vec<_>>().await?);
         lose_power(&mut cluster).await?;
         drop(writes);
         let reader = cluster.client().await?;
-        for number in &kept {
+        for number in &durable {
             check_content(&mut reader.open(&path(&number.to_string())).await?, Pattern(*number), SMALL).await?;
         }
     }

@@ -1,4 +1,4 @@
-//! The one-process cluster.
+//! `ashlar quickstart`, which runs a cluster in one process.
 
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -46,7 +46,7 @@ fn ashlar(dir: &Path, arguments: &[&str]) -> Result<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quickstart_serves_at_its_ready_line_and_finds_everything_again() -> Result<()> {
+async fn quickstart_serves_when_ready_and_keeps_data() -> Result<()> {
     let base = tempfile::tempdir()?;
     let dir = base.path().join("q");
     let text = base.path().join("text");

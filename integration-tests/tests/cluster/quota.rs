@@ -1,11 +1,11 @@
-//! A directory that is full is full for everyone, and only that directory.
+//! A quota limits its directory for all users, and does not affect other directories.
 
 use anyhow::{Result, ensure};
 use client::{AppendOptions, Code, Path};
 use integration_tests::{Cluster, Options, until};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_directory_refuses_more_and_nothing_half_written_stays() -> Result<()> {
+async fn exceeded_quota_rejects_writes_without_leftovers() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 1 << 20])?;
@@ -13,20 +13,20 @@ async fn a_full_directory_refuses_more_and_nothing_half_written_stays() -> Resul
     cluster.ashlar(&["fs", "mkdir", "-p", "/team/a"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "--inodes", "3", "/team"])?;
     cluster.ashlar(&["fs", "put", local, "/team/a/one"])?;
-    let refused = |arguments: &[&str]| {
+    let check_refused = |arguments: &[&str]| {
         let output = cluster.ashlar_raw(arguments);
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.code() == Some(1) && said.contains("/team: quota exceeded"), "{arguments:?}: {said}");
+        let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+        ensure!(output.status.code() == Some(1) && stderr.contains("/team: quota exceeded"), "{arguments:?}: {stderr}");
         Ok(())
     };
-    refused(&["fs", "put", local, "/team/a/two"])?;
+    check_refused(&["fs", "put", local, "/team/a/two"])?;
     ensure!(cluster.ashlar(&["fs", "ls", "/team/a"])? == "one\n");
     cluster.ashlar(&["fs", "touch", "/team/a/empty"])?;
-    refused(&["fs", "mkdir", "/team/b"])?;
+    check_refused(&["fs", "mkdir", "/team/b"])?;
     cluster.ashlar(&["fs", "put", local, "/elsewhere"])?;
-    refused(&["fs", "mv", "/elsewhere", "/team/a/"])?;
-    let shown = cluster.ashlar(&["fs", "quota", "--json", "/team"])?;
-    ensure!(shown.contains("\"raw_bytes\":1048576,\"raw_bytes_quota\":1048576,\"inodes\":3"), "{shown}");
+    check_refused(&["fs", "mv", "/elsewhere", "/team/a/"])?;
+    let usage = cluster.ashlar(&["fs", "quota", "--json", "/team"])?;
+    ensure!(usage.contains("\"raw_bytes\":1048576,\"raw_bytes_quota\":1048576,\"inodes\":3"), "{usage}");
     cluster.ashlar(&["fs", "quota", "--space", "none", "--inodes", "4", "/team"])?;
     cluster.ashlar(&["fs", "mv", "/elsewhere", "/team/a/"])?;
     ensure!(cluster.ashlar(&["fs", "du", "-s", "--bytes", "/team"])?.starts_with("2097152"));

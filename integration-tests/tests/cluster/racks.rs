@@ -1,4 +1,4 @@
-//! Datanodes in racks, told by a map: a rack is lost as a whole, and the map changes.
+//! Rack awareness with a rack map: the loss of a whole rack, and changes of the map.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,7 +11,7 @@ use types::{ByteSize, Path};
 
 const PIECE: usize = 1 << 20;
 const FILES: u64 = 8;
-/// Of each file: blocks of a piece.
+/// The number of blocks per file, each `PIECE` bytes long.
 const BLOCKS: usize = 4;
 
 fn path(name: &str) -> Path {
@@ -22,7 +22,7 @@ fn options() -> CreateOptions {
     CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() }
 }
 
-/// The rack of each datanode, as an operator sees it.
+/// Returns the rack of each datanode from `admin report`.
 fn racks(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let text = |datanode: &Value, key: &str| datanode[key].as_str().map(str::to_owned).context("a text");
@@ -30,13 +30,13 @@ fn racks(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
     datanodes.iter().map(|datanode| Ok((text(datanode, "host")?, text(datanode, "rack")?))).collect()
 }
 
-/// For each block, by the name of its file, the datanodes that have it.
+/// Returns the datanodes that store each block, by the block's file name.
 fn blocks(cluster: &Cluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let mut blocks: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for datanode in cluster.names().into_iter().filter(|name| name.starts_with("dn")) {
         for replica in cluster.replicas(&datanode)? {
             let name = replica.file_name().and_then(|name| name.to_str()).context("a plain name")?;
-            // Of all generations of a block.
+            // Strip the generation.
             let block = name.rsplit_once('-').map_or(name, |(block, _)| block);
             blocks.entry(block.to_owned()).or_default().insert(datanode.clone());
         }
@@ -45,20 +45,22 @@ fn blocks(cluster: &Cluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
 }
 
 fn is_spread(cluster: &Cluster, map: &BTreeMap<&str, &str>) -> Result<bool> {
-    let racks = |on: &BTreeSet<String>| on.iter().map(|datanode| map[datanode.as_str()]).collect::<BTreeSet<_>>().len();
-    Ok(blocks(cluster)?.values().all(|on| racks(on) > 1))
+    let racks = |holders: &BTreeSet<String>| {
+        holders.iter().map(|datanode| map[datanode.as_str()]).collect::<BTreeSet<_>>().len()
+    };
+    Ok(blocks(cluster)?.values().all(|holders| racks(holders) > 1))
 }
 
 fn write_map(path: &std::path::Path, map: &BTreeMap<&str, &str>) -> Result<()> {
     let lines: Vec<String> = map.iter().map(|(host, rack)| format!("{host} {rack}\n")).collect();
-    // In one step: a namenode may be reading.
+    // Replace the file atomically, because a namenode may be reading it.
     let new = path.with_extension("new");
     fs::write(&new, lines.concat())?;
     Ok(fs::rename(new, path)?)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lost_rack_loses_nothing_and_a_changed_map_moves_replicas() -> Result<()> {
+async fn rack_loss_and_map_change_keep_replicas_spread() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let rack_map = directory.path().join("racks");
     let mut map = BTreeMap::from([("dn1", "/a"), ("dn2", "/a"), ("dn3", "/b"), ("dn4", "/b"), ("dn5", "/c")]);
@@ -96,7 +98,7 @@ async fn a_lost_rack_loses_nothing_and_a_changed_map_moves_replicas() -> Result<
     }
     until("the blocks of the lost rack are made anew", async || cluster.is_redundant()).await?;
 
-    // It comes back; one machine is carried to another rack, and what has its replicas there only is spread anew.
+    // The rack returns, and dn5 moves to another rack. Blocks that are then in a single rack are spread again.
     cluster.spawn("dn3")?;
     cluster.spawn("dn4")?;
     map.insert("dn5", "/a");

@@ -27,7 +27,7 @@ type LibraryCall = for<'a> fn(&'a Client) -> LocalBoxFuture<'a, Result<(), clien
 
 /// A step that the superuser takes before the requests of a row.
 #[derive(Clone, Copy)]
-enum Step {
+enum RowStep {
     Command(&'static str),
     Library(LibraryCall),
 }
@@ -40,7 +40,7 @@ struct Row {
     /// The lowest cluster level that has the reason.
     since: u32,
     actor: Actor,
-    setup: &'static [Step],
+    setup: &'static [RowStep],
     /// A call, and the errno of its error.
     library: (LibraryCall, i32),
     /// Arguments, and a part of the message.
@@ -63,8 +63,8 @@ impl Row {
     async fn prepare(&self, cluster: &Cluster, client: &Client) -> Result<()> {
         for step in self.setup {
             match step {
-                Step::Command(line) => run(cluster, line).map(drop),
-                Step::Library(call) => call(client).await.map_err(Into::into),
+                RowStep::Command(line) => run(cluster, line).map(drop),
+                RowStep::Library(call) => call(client).await.map_err(Into::into),
             }
             .with_context(|| format!("preparing {:?}", self.reason))?;
         }

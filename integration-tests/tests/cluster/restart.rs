@@ -1,4 +1,4 @@
-//! Everything is killed at once, as by a power cut that spares the page cache.
+//! All processes are killed at once. Unlike a power loss, this keeps the page cache.
 
 use anyhow::Result;
 use client::CreateOptions;
@@ -6,14 +6,15 @@ use integration_tests::{Cluster, Options, Pattern, check_content};
 use types::Path;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_acknowledged_is_there_after_everything_was_killed() -> Result<()> {
+async fn acknowledged_changes_survive_full_restart() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let client = cluster.client().await?;
-    let lengths: Vec<usize> = (0..24).map(|at| [0, 10, 16 << 10, (16 << 10) + 1, 3 << 20][at % 5] + at).collect();
-    let path = |at: usize| Path::parse(format!("/d{}/f{at}", at % 3).as_bytes());
-    for (at, length) in lengths.iter().enumerate() {
+    let lengths: Vec<usize> =
+        (0..24).map(|index| [0, 10, 16 << 10, (16 << 10) + 1, 3 << 20][index % 5] + index).collect();
+    let path = |index: usize| Path::parse(format!("/d{}/f{index}", index % 3).as_bytes());
+    for (index, length) in lengths.iter().enumerate() {
         let options = CreateOptions { parents: true, ..CreateOptions::default() };
-        client.put(&path(at)?, Pattern(at as u64).bytes(0, *length), options).await?;
+        client.put(&path(index)?, Pattern(index as u64).bytes(0, *length), options).await?;
     }
     client.rename(&path(0)?, &Path::parse(b"/renamed")?, false).await?;
     client.delete(&path(1)?, false).await?;
@@ -24,9 +25,9 @@ async fn what_was_acknowledged_is_there_after_everything_was_killed() -> Result<
             cluster.spawn(&name)?;
         }
         cluster.until_healthy().await?;
-        // The same client as before: it finds the cluster again by itself.
-        for (at, length) in lengths.iter().enumerate().skip(2) {
-            check_content(&mut client.open(&path(at)?).await?, Pattern(at as u64), *length as u64).await?;
+        // The existing client reconnects by itself.
+        for (index, length) in lengths.iter().enumerate().skip(2) {
+            check_content(&mut client.open(&path(index)?).await?, Pattern(index as u64), *length as u64).await?;
         }
         assert!(client.stat(&path(1)?).await.is_err(), "a deleted file is back");
         check_content(&mut client.open(&Path::parse(b"/renamed")?).await?, Pattern(0), lengths[0] as u64).await?;

@@ -18,8 +18,9 @@ async fn ending_a_session_releases_its_files() -> Result<()> {
     let session = sessions.as_array().and_then(|sessions| sessions.last()).context("a session")?["session"].to_string();
     let refused = other.append(&path, AppendOptions::default()).await.map(drop);
     ensure!(refused.is_err_and(|error| error.code() == Code::LeaseHeld));
-    let asked = cluster.ashlar(&["admin", "session", "end", &session]).expect_err("its client is active").to_string();
-    ensure!(asked.contains("add --yes"), "{asked}");
+    let unconfirmed =
+        cluster.ashlar(&["admin", "session", "end", &session]).expect_err("its client is active").to_string();
+    ensure!(unconfirmed.contains("add --yes"), "{unconfirmed}");
     cluster.ashlar(&["admin", "session", "end", &session, "--yes"])?;
     other.append(&path, AppendOptions::default()).await?.close().await?;
     let unknown = cluster.ashlar(&["admin", "session", "end", &session]).expect_err("it has ended").to_string();

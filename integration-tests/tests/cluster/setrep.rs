@@ -1,4 +1,4 @@
-//! How many copies files have is changed later.
+//! Changing the replication of existing files.
 
 use anyhow::{Result, ensure};
 use client::CreateOptions;
@@ -8,14 +8,14 @@ use types::{ByteSize, Path};
 const PIECE: usize = 1 << 20;
 const BLOCKS: usize = 3;
 
-/// The replicas of all blocks on all disks.
+/// Returns the number of replicas on all disks.
 fn replicas(cluster: &Cluster) -> Result<usize> {
     let datanodes = cluster.names().into_iter().filter(|name| name.starts_with("dn"));
     datanodes.map(|name| Ok(cluster.replicas(&name)?.len())).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn copies_are_added_and_taken_away_and_the_bytes_stay() -> Result<()> {
+async fn setrep_adds_and_removes_replicas() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/d/f")?;
@@ -23,9 +23,9 @@ async fn copies_are_added_and_taken_away_and_the_bytes_stay() -> Result<()> {
     client.put(&path, Pattern(7).bytes(0, BLOCKS * PIECE), options).await?;
     ensure!(replicas(&cluster)? == 3 * BLOCKS);
     ensure!(!cluster.ashlar_raw(&["fs", "setrep", "2", "/d"]).status.success(), "a directory takes -R");
-    for (wanted, path) in [("4", "/d/f"), ("2", "/d"), ("1", "/d/f"), ("3", "/d")] {
-        cluster.ashlar(&["fs", "setrep", "-R", "-w", wanted, path])?;
-        let expected = wanted.parse::<usize>()? * BLOCKS;
+    for (replication, path) in [("4", "/d/f"), ("2", "/d"), ("1", "/d/f"), ("3", "/d")] {
+        cluster.ashlar(&["fs", "setrep", "-R", "-w", replication, path])?;
+        let expected = replication.parse::<usize>()? * BLOCKS;
         until("the disks have as many copies", async || Ok(replicas(&cluster)? == expected)).await?;
     }
     check_content(&mut client.open(&path).await?, Pattern(7), (BLOCKS * PIECE) as u64).await?;
@@ -34,14 +34,14 @@ async fn copies_are_added_and_taken_away_and_the_bytes_stay() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_adds_the_replicas_that_exceed_a_pipeline() -> Result<()> {
-    const WANTED: u8 = 17;
-    let options = Options { namenodes: 1, datanodes: WANTED.into(), ..Options::default() };
+    const REPLICATION: u8 = 17;
+    let options = Options { namenodes: 1, datanodes: REPLICATION.into(), ..Options::default() };
     let cluster = Cluster::start(options.fast_repair()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/f")?;
-    let options = CreateOptions { replication: Some(WANTED), ..CreateOptions::default() };
+    let options = CreateOptions { replication: Some(REPLICATION), ..CreateOptions::default() };
     client.put(&path, Pattern(7).bytes(0, PIECE), options).await?;
-    until("each datanode has a replica", async || Ok(replicas(&cluster)? == usize::from(WANTED))).await?;
+    until("each datanode has a replica", async || Ok(replicas(&cluster)? == usize::from(REPLICATION))).await?;
     check_content(&mut client.open(&path).await?, Pattern(7), PIECE as u64).await?;
     cluster.finish(&[]).await
 }

@@ -1,4 +1,4 @@
-//! A datanode is slow, or stopped for so long that its blocks are made anew.
+//! A datanode is slow, or is suspended for so long that its blocks are repaired.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -9,13 +9,13 @@ use integration_tests::{Cluster, Options, Pattern, Tampering, check_content, no_
 use types::{ByteSize, Path};
 
 const PIECE: usize = 1 << 20;
-/// A disk that takes so long for every write takes minutes for the whole file.
+/// The injected delay of each disk operation, with which the whole file would take minutes.
 const DELAY: &str = "delay_enter=3s";
-const SLOW: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 
-/// Reading goes on at once elsewhere, and writing ends in time: a disk that hangs is no reason to wait for it.
+/// Reads fail over to other replicas, and writes finish in time without the slow disk.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_slow_disk_holds_nobody_up_for_long() -> Result<()> {
+async fn slow_disk_does_not_stall_clients() -> Result<()> {
     if skipped("a_slow_disk_holds_nobody_up_for_long", &[no_strace_here()]) {
         return Ok(());
     }
@@ -27,17 +27,17 @@ async fn a_slow_disk_holds_nobody_up_for_long() -> Result<()> {
 
     let calls = "pwrite64,pwritev,fdatasync,sendfile,pread64";
     let tampering = Tampering::with(cluster.pid("dn2")?, calls, DELAY, None).await?;
-    let begun = Instant::now();
+    let started = Instant::now();
     check_content(&mut client.open(&path).await?, Pattern(1), 8 * PIECE as u64).await?;
-    ensure!(begun.elapsed() < SLOW, "reading took {:?}", begun.elapsed());
+    ensure!(started.elapsed() < TIME_LIMIT, "reading took {:?}", started.elapsed());
 
-    let begun = Instant::now();
+    let started = Instant::now();
     let mut writer = client.create(&path, options()).await?;
     for piece in 0..8 {
         writer.write(Pattern(2).bytes(piece * PIECE as u64, PIECE)).await?;
     }
     writer.close().await?;
-    ensure!(begun.elapsed() < SLOW, "writing took {:?}", begun.elapsed());
+    ensure!(started.elapsed() < TIME_LIMIT, "writing took {:?}", started.elapsed());
     drop(tampering);
     check_content(&mut client.open(&path).await?, Pattern(2), 8 * PIECE as u64).await?;
     until("every block has its copies", async || Ok(cluster.is_whole())).await?;
@@ -49,20 +49,20 @@ fn path(file: u64) -> Path {
     Path::parse(format!("/f{file}").as_bytes()).expect("a plain name")
 }
 
-/// How many replicas of each block are on the disks, by the names of their files.
-fn replicas(cluster: &Cluster, of: &[&str]) -> Result<BTreeMap<String, usize>> {
-    let mut found = BTreeMap::new();
-    for name in of {
+/// Returns the number of replicas on the given datanodes, by file name.
+fn replicas(cluster: &Cluster, datanodes: &[&str]) -> Result<BTreeMap<String, usize>> {
+    let mut counts = BTreeMap::new();
+    for name in datanodes {
         for replica in cluster.replicas(name)? {
             let name = replica.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            *found.entry(name).or_default() += 1;
+            *counts.entry(name).or_default() += 1;
         }
     }
-    Ok(found)
+    Ok(counts)
 }
 
-async fn changed(client: &Client) -> Result<()> {
-    // One file gets longer, one is replaced, one is removed, while the datanode does not see it.
+async fn modify_files(client: &Client) -> Result<()> {
+    // Append to one file, replace one and delete one while the datanode is suspended.
     let mut writer = client.append(&path(0), AppendOptions::default()).await?;
     writer.write(Pattern(0).bytes(PIECE as u64, PIECE)).await?;
     writer.close().await?;
@@ -77,10 +77,9 @@ async fn check(client: &Client) -> Result<()> {
     check_content(&mut client.open(&path(3)).await?, Pattern(3), PIECE as u64).await
 }
 
-/// With the settings of production that is ten minutes.
+/// With the default settings, this corresponds to an outage of ten minutes.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_datanode_that_was_stopped_until_it_was_made_up_for_serves_nothing_old_and_gives_up_what_is_too_much()
--> Result<()> {
+async fn resumed_datanode_drops_stale_and_surplus_replicas() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "2s")
@@ -91,12 +90,12 @@ async fn a_datanode_that_was_stopped_until_it_was_made_up_for_serves_nothing_old
         let options = CreateOptions { block_size: Some(ByteSize::kib(256)), ..CreateOptions::default() };
         client.put(&path(file), Pattern(file).bytes(0, PIECE), options).await?;
     }
-    // With a file of its own in the middle of a block.
+    // One file is open in the middle of a block when the datanode is suspended.
     let mut open = client.create(&path(4), CreateOptions::default()).await?;
     open.write(Pattern(4).bytes(0, PIECE)).await?;
     open.flush().await?;
     cluster.pause("dn2")?;
-    changed(&client).await?;
+    modify_files(&client).await?;
     open.write(Pattern(4).bytes(PIECE as u64, PIECE)).await?;
     open.close().await?;
     until("its blocks are made anew", async || {
@@ -106,11 +105,11 @@ async fn a_datanode_that_was_stopped_until_it_was_made_up_for_serves_nothing_old
     cluster.resume("dn2")?;
     check(&client).await?;
     until("every block has three copies on disks, and none is left over", async || {
-        let found = replicas(&cluster, &["dn1", "dn2", "dn3", "dn4"])?;
-        Ok(found.values().all(|copies| *copies == 3) && cluster.is_whole())
+        let counts = replicas(&cluster, &["dn1", "dn2", "dn3", "dn4"])?;
+        Ok(counts.values().all(|copies| *copies == 3) && cluster.is_whole())
     })
     .await?;
-    // What it has now is as good as any other's.
+    // The remaining replicas of the resumed datanode are current.
     cluster.kill("dn1")?;
     cluster.kill("dn3")?;
     check(&client).await?;

@@ -44,7 +44,7 @@ pub(crate) fn snapshot_bytes(cluster: &Cluster) -> Result<Option<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_keeps_removed_data_until_it_is_deleted() -> Result<()> {
+async fn snapshot_keeps_removed_data_until_deleted() -> Result<()> {
     const LENGTH: usize = 9 << 20;
     let mut cluster = start().await?;
     put(&cluster, "/data/sub/large", 1, LENGTH)?;
@@ -79,7 +79,7 @@ async fn a_snapshot_keeps_removed_data_until_it_is_deleted() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restore_undoes_the_difference_and_can_be_undone() -> Result<()> {
+async fn restore_undoes_changes_and_can_be_undone() -> Result<()> {
     let cluster = start().await?;
     for (pattern, path) in [(1, "/data/sub/moved"), (2, "/data/removed"), (3, "/data/changed")] {
         put(&cluster, path, pattern, 300_000)?;
@@ -139,7 +139,7 @@ async fn invalid_requests_name_their_cause() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_schedule_retains_its_newest_snapshots() -> Result<()> {
+async fn schedule_retains_its_newest_snapshots() -> Result<()> {
     let cluster = start().await?;
     cluster.shell("ashlar fs snapshot create /data manual && ashlar fs snapshot schedule /data --every 1s --keep 2")?;
     let mut seen = std::collections::BTreeSet::new();

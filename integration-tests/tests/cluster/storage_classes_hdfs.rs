@@ -14,12 +14,12 @@ impl WebHdfs {
     /// Sends an operation as the user who runs the test, and returns the status and the document.
     async fn call(&self, path: &str, operation: &str) -> Result<(u16, Value)> {
         let target = format!("/webhdfs/v1{path}?op={operation}");
-        let answer = match operation {
+        let response = match operation {
             "UNSETSTORAGEPOLICY" => http::post(self.0, &target, &[], b"").await?,
             _ if operation.starts_with('S') => http::put(self.0, &target, &[], b"").await?,
             _ => http::get(self.0, &target, &[]).await?,
         };
-        Ok((answer.status, serde_json::from_slice(&answer.body).unwrap_or_default()))
+        Ok((response.status, serde_json::from_slice(&response.body).unwrap_or_default()))
     }
 
     async fn succeed(&self, path: &str, operation: &str) -> Result<Value> {

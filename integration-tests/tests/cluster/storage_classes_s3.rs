@@ -63,9 +63,9 @@ impl S3Session {
     }
 
     async fn succeed(&self, request: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
-        let answer = self.send(request, headers, body).await?;
-        ensure!(answer.status == 200, "{request}: {} {}", answer.status, answer.text());
-        Ok(answer)
+        let response = self.send(request, headers, body).await?;
+        ensure!(response.status == 200, "{request}: {} {}", response.status, response.text());
+        Ok(response)
     }
 
     /// Returns the storage classes in a document, separated by spaces.

@@ -5,13 +5,13 @@ use std::fs;
 use anyhow::{Result, ensure};
 use integration_tests::Cluster;
 
-use crate::erasure_coding::{BLOCK, Files, define, options, path, until_coded};
+use crate::erasure_coding::{BLOCK, NumberedFiles, define, options, path, until_coded};
 use crate::operator::{admin, first_stripe, follow, until_finding, until_margin, until_no_finding};
 
 /// Returns a cluster whose backup precedes the coding of its files.
-async fn coded_after_a_backup() -> Result<(Cluster, Files)> {
+async fn coded_after_a_backup() -> Result<(Cluster, NumberedFiles)> {
     let cluster = Cluster::start(options(6)).await?;
-    let files = Files::write(&cluster, 12, BLOCK).await?;
+    let files = NumberedFiles::write(&cluster, 12, BLOCK).await?;
     cluster.shell(&format!("ashlar admin backup {}/backup", cluster.root().display()))?;
     // The stripes also get members that the backup does not know.
     cluster.shell("for name in 1 2 3 4; do head -c 1M /dev/urandom | ashlar fs put - /newer$name; done")?;

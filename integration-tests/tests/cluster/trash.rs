@@ -1,4 +1,4 @@
-//! What was removed can be had back, by whom it belongs to, until its time is over.
+//! The owner of a removed file can restore it until it expires.
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Options, until};
@@ -9,19 +9,19 @@ fn trash(cluster: &Cluster) -> Result<Vec<Value>> {
     Ok(listed.as_array().context("an array")?.clone())
 }
 
-fn refused(cluster: &Cluster, arguments: &[&str], says: &str) -> Result<()> {
+fn check_refused(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<()> {
     let output = cluster.ashlar_raw(arguments);
-    let said = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.code() == Some(1) && said.contains(says), "{arguments:?} said {said:?}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} said {stderr:?}");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_removed_is_had_back_byte_by_byte() -> Result<()> {
+async fn restore_preserves_content_and_attributes() -> Result<()> {
     let mut cluster =
         Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
     let file = cluster.root().join("local");
-    let content: Vec<u8> = (0..3_u32 << 20).map(|at| (at % 251) as u8).collect();
+    let content: Vec<u8> = (0..3_u32 << 20).map(|index| (index % 251) as u8).collect();
     std::fs::write(&file, &content)?;
     let local = file.to_str().expect("a plain name");
     cluster.ashlar(&["fs", "mkdir", "-p", "/a/b"])?;
@@ -32,15 +32,15 @@ async fn what_was_removed_is_had_back_byte_by_byte() -> Result<()> {
     let items = trash(&cluster)?;
     ensure!(items.len() == 1 && items[0]["path"] == "/a" && items[0]["bytes"] == content.len(), "{items:?}");
 
-    // It is still there after the namenode was.
+    // The trash survives a restart of the namenode.
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
     cluster.until_healthy().await?;
     cluster.ashlar(&["fs", "mkdir", "/a"])?;
-    refused(&cluster, &["fs", "trash", "restore", "/a"], "/a already exists")?;
-    refused(&cluster, &["fs", "trash", "restore", "/b"], "the trash has no item from this path")?;
-    refused(&cluster, &["fs", "trash", "restore", "999999"], "there is no trash_999999")?;
-    refused(&cluster, &["fs", "trash", "restore", "--to", "/x/y", "/a"], "/x: no such file")?;
+    check_refused(&cluster, &["fs", "trash", "restore", "/a"], "/a already exists")?;
+    check_refused(&cluster, &["fs", "trash", "restore", "/b"], "the trash has no item from this path")?;
+    check_refused(&cluster, &["fs", "trash", "restore", "999999"], "there is no trash_999999")?;
+    check_refused(&cluster, &["fs", "trash", "restore", "--to", "/x/y", "/a"], "/x: no such file")?;
     cluster.ashlar(&["fs", "rm", "-r", "--skip-trash", "/a"])?;
     cluster.ashlar(&["fs", "trash", "restore", "/a"])?;
     ensure!(trash(&cluster)?.is_empty());
@@ -61,33 +61,33 @@ async fn what_was_removed_is_had_back_byte_by_byte() -> Result<()> {
     cluster.ashlar(&["fs", "trash", "empty"])?;
     ensure!(trash(&cluster)?.is_empty());
 
-    // What was removed for good is root's to have back for a while.
+    // The superuser can undo a soft delete for a limited time.
     cluster.ashlar(&["fs", "put", local, "/gone"])?;
-    // As a rename does, it changes the time of the last change of the attributes.
+    // Ignore the ctime, which a restore changes like a rename.
     let stat = |cluster: &Cluster| -> Result<Value> {
-        let mut stated: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/gone"])?)?;
-        stated[0]["ctime"].take();
-        Ok(stated)
+        let mut attributes: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/gone"])?)?;
+        attributes[0]["ctime"].take();
+        Ok(attributes)
     };
     let before = stat(&cluster)?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/gone"])?;
     ensure!(trash(&cluster)?.is_empty(), "the user does not see it");
-    let buried: Vec<Value> = serde_json::from_str(&cluster.ashlar(&["admin", "undelete", "ls", "--json"])?)?;
-    ensure!(buried.iter().any(|item| item["path"] == "/gone"), "{buried:?}");
+    let soft_deleted: Vec<Value> = serde_json::from_str(&cluster.ashlar(&["admin", "undelete", "ls", "--json"])?)?;
+    ensure!(soft_deleted.iter().any(|item| item["path"] == "/gone"), "{soft_deleted:?}");
     let user = ["ASHLAR_CLIENT__USER__UID", "ASHLAR_CLIENT__USER__GID"].map(|name| (name, "1000"));
     let denied = cluster.command().envs(user).args(["admin", "undelete", "ls"]).output()?;
     ensure!(!denied.status.success(), "{denied:?}");
     cluster.ashlar(&["admin", "undelete", "restore", "/gone"])?;
     let after = stat(&cluster)?;
     ensure!(after == before, "the attributes differ: {before} and {after}");
-    let again = cluster.root().join("again");
-    cluster.ashlar(&["fs", "get", "/gone", again.to_str().expect("a plain name")])?;
-    ensure!(std::fs::read(again)? == content, "the bytes differ");
+    let undeleted = cluster.root().join("again");
+    cluster.ashlar(&["fs", "get", "/gone", undeleted.to_str().expect("a plain name")])?;
+    ensure!(std::fs::read(undeleted)? == content, "the bytes differ");
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_nobody_wants_back_goes_and_its_blocks_with_it() -> Result<()> {
+async fn expired_trash_frees_its_blocks() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 1, ..Options::default() }.fast_repair();
     let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__TRASH_EXPIRY", "1s")).await?;
     let file = cluster.root().join("local");
@@ -99,12 +99,12 @@ async fn what_nobody_wants_back_goes_and_its_blocks_with_it() -> Result<()> {
         Ok(trash(&cluster)?.is_empty() && status["blocks"] == 0)
     })
     .await?;
-    refused(&cluster, &["fs", "trash", "restore", "/f"], "the trash has no item from this path")?;
+    check_refused(&cluster, &["fs", "trash", "restore", "/f"], "the trash has no item from this path")?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_space_of_what_was_removed_just_now_is_counted() -> Result<()> {
+async fn reclaim_counts_recently_removed_files() -> Result<()> {
     let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
     let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")).await?;
     let file = cluster.root().join("local");
@@ -112,7 +112,7 @@ async fn the_space_of_what_was_removed_just_now_is_counted() -> Result<()> {
     let local = file.to_str().expect("a plain name");
     cluster.ashlar(&["fs", "put", local, "/emptied"])?;
     cluster.ashlar(&["fs", "rm", "/emptied"])?;
-    // A count that is repeated for a moment.
+    // This caches the space usage for a moment, which `reclaim` must not reuse.
     cluster.ashlar(&["admin", "status"])?;
     cluster.ashlar(&["fs", "trash", "empty", "--yes"])?;
     let freed = cluster.ashlar(&["admin", "reclaim", "--yes"])?;

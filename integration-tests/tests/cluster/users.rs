@@ -13,9 +13,9 @@ use integration_tests::{binary, until};
 use serde_json::Value;
 
 /// A cluster with an S3 gateway.
-struct Running(Child);
+struct QuickstartWithS3(Child);
 
-impl Running {
+impl QuickstartWithS3 {
     fn start(dir: &Path) -> Result<Self> {
         let mut command = Command::new(binary());
         command.args(["quickstart", "--s3", "127.0.0.1:0", "--dir"]).arg(dir);
@@ -27,34 +27,34 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for QuickstartWithS3 {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-fn raw(dir: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Output> {
+fn ashlar_raw(dir: &Path, arguments: &[&str], environment: &[(&str, &str)]) -> Result<Output> {
     let mut command = Command::new(binary());
     command.env("ASHLAR_CONFIG", dir.join("client.toml")).env_remove("ASHLAR_CLUSTER").args(arguments);
     Ok(command.envs(environment.iter().copied()).output()?)
 }
 
 fn ashlar(dir: &Path, arguments: &[&str]) -> Result<String> {
-    let output = raw(dir, arguments, &[])?;
+    let output = ashlar_raw(dir, arguments, &[])?;
     ensure!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
-/// What the gateway answers to a request of the bearer of a key.
-async fn ask(dir: &Path, endpoint: &str, key: &Value, object: &str) -> Result<Answer> {
+/// Gets an object from the gateway with a URL that is presigned with `key`.
+async fn presigned_get(dir: &Path, endpoint: &str, key: &Value, object: &str) -> Result<Answer> {
     let text = |name: &str| key[name].as_str().context("a text");
     let environment = [
         ("AWS_ENDPOINT_URL", endpoint),
         ("AWS_ACCESS_KEY_ID", text("access_key")?),
         ("AWS_SECRET_ACCESS_KEY", text("secret_key")?),
     ];
-    let output = raw(dir, &["object", "presign", object], &environment)?;
+    let output = ashlar_raw(dir, &["object", "presign", object], &environment)?;
     ensure!(output.status.success(), "{output:?}");
     let url = String::from_utf8(output.stdout)?;
     let address: SocketAddr = endpoint.strip_prefix("http://").context("plain HTTP")?.parse()?;
@@ -62,10 +62,10 @@ async fn ask(dir: &Path, endpoint: &str, key: &Value, object: &str) -> Result<An
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn keys_follow_their_user_and_sign_nothing_while_it_is_disabled() -> Result<()> {
+async fn access_keys_follow_changes_of_their_user() -> Result<()> {
     let base = tempfile::tempdir()?;
     let dir = base.path().join("q");
-    let _running = Running::start(&dir)?;
+    let _running = QuickstartWithS3::start(&dir)?;
     let s3: BTreeMap<String, String> = fs::read_to_string(dir.join("s3.env"))?
         .lines()
         .filter_map(|line| line.trim_start_matches("export ").split_once('='))
@@ -85,31 +85,31 @@ async fn keys_follow_their_user_and_sign_nothing_while_it_is_disabled() -> Resul
     let create = ["admin", "key", "create", "--user", "ann", "--json", "--secrets-key", secrets];
     let key: Value = serde_json::from_str(&ashlar(&dir, &create)?)?;
     ensure!(key["uid"] == 71001 && key["user"] == "ann", "{key}");
-    let answer = async || ask(&dir, endpoint, &key, "shared/object").await;
+    let get_object = async || presigned_get(&dir, endpoint, &key, "shared/object").await;
 
-    // Only a group may read; the user comes to be in it.
+    // Only one group may read the object, and the user then joins it.
     let bucket = "/s3/shared";
     let path = "/s3/shared/object";
     ashlar(&dir, &["fs", "chown", ":71009", bucket, path])?;
     ashlar(&dir, &["fs", "chmod", "0750", bucket])?;
     ashlar(&dir, &["fs", "chmod", "0640", path])?;
-    let refused = answer().await?;
+    let refused = get_object().await?;
     ensure!(refused.status == 403 && refused.text().contains("AccessDenied"), "{refused:?}");
     ashlar(&dir, &["admin", "user", "set", "ann", "--groups", "71007,71009"])?;
-    until("the new group counts", async || Ok(answer().await?.status == 200)).await?;
+    until("the new group counts", async || Ok(get_object().await?.status == 200)).await?;
 
     ashlar(&dir, &["admin", "user", "disable", "ann"])?;
     until("the key signs nothing", async || {
-        let refused = answer().await?;
+        let refused = get_object().await?;
         Ok(refused.status == 403 && refused.text().contains("InvalidAccessKeyId"))
     })
     .await?;
-    let shown: Value = serde_json::from_str(&ashlar(&dir, &["admin", "user", "show", "ann", "--json"])?)?;
-    ensure!(shown["disabled"] == true && shown["access_keys"] == serde_json::json!([key["access_key"]]), "{shown}");
+    let user: Value = serde_json::from_str(&ashlar(&dir, &["admin", "user", "show", "ann", "--json"])?)?;
+    ensure!(user["disabled"] == true && user["access_keys"] == serde_json::json!([key["access_key"]]), "{user}");
     ashlar(&dir, &["admin", "user", "enable", "ann"])?;
-    until("it signs again", async || Ok(answer().await?.status == 200)).await?;
+    until("it signs again", async || Ok(get_object().await?.status == 200)).await?;
 
-    // A name that no machine knows.
+    // The name exists only in the cluster, not on the host.
     ashlar(&dir, &["fs", "chown", "ann", path])?;
     let stat: Value = serde_json::from_str(&ashlar(&dir, &["fs", "stat", "--json", path])?)?;
     ensure!(stat[0]["uid"] == 71001, "{stat}");
@@ -126,10 +126,10 @@ async fn keys_follow_their_user_and_sign_nothing_while_it_is_disabled() -> Resul
         (&["user", "show", "bob"], 1),
     ];
     for (arguments, code) in refused {
-        let output = raw(&dir, &[&["admin"], arguments].concat(), &[])?;
+        let output = ashlar_raw(&dir, &[&["admin"], arguments].concat(), &[])?;
         ensure!(output.status.code() == Some(code), "{arguments:?}: {output:?}");
     }
-    ensure!(!raw(&dir, &["fs", "chown", "bob", path], &[])?.status.success(), "nobody knows bob");
+    ensure!(!ashlar_raw(&dir, &["fs", "chown", "bob", path], &[])?.status.success(), "nobody knows bob");
     ashlar(&dir, &["admin", "user", "rm", "ann", "--with-keys"])?;
-    until("its key is gone", async || Ok(answer().await?.text().contains("InvalidAccessKeyId"))).await
+    until("its key is gone", async || Ok(get_object().await?.text().contains("InvalidAccessKeyId"))).await
 }

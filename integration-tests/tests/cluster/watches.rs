@@ -1,4 +1,4 @@
-//! Changes are told across clients, and across leaders.
+//! Watches report the changes of other clients, also across a change of leader.
 
 use std::time::Duration;
 
@@ -17,27 +17,27 @@ async fn next(watcher: &Watcher) -> Result<Event> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watcher_hears_of_others_before_and_after_the_leader_died() -> Result<()> {
+async fn watch_survives_leader_crash() -> Result<()> {
     let mut cluster = Cluster::start(Options::default()).await?;
     let reader = cluster.client().await?;
     let writer = cluster.client().await?;
     let directory = writer.mkdir(&Path::parse(b"/d")?, MkdirOptions::default()).await?.inode;
     let watcher = reader.watcher();
     watcher.watch(directory).await?;
-    let named = |name: &str| {
+    let change_event = |name: &str| {
         let names = vec![name.as_bytes().to_vec()];
         Event::Changed(Changed { inode: directory, names, attributes: true, content: false, children: vec![] })
     };
 
-    // Its own changes are not told: the first that is told is of the other.
+    // A client is not notified of its own changes, so the first event is that of the other client.
     reader.put(&Path::parse(b"/d/own")?, "own".into(), CreateOptions::default()).await?;
     writer.put(&Path::parse(b"/d/first")?, "first".into(), CreateOptions::default()).await?;
-    assert_eq!(next(&watcher).await?, named("first"));
+    assert_eq!(next(&watcher).await?, change_event("first"));
     assert_eq!(reader.stat(&Path::parse(b"/d/first")?).await?.length.get(), 5, "what is told can be read");
 
     let leader = cluster.leader().await?;
     cluster.kill(&leader)?;
-    // Once when the stream was lost, and once when everything is watched again; or both at once.
+    // This event occurs when the stream is lost and when the watches are restored. The two may be merged.
     assert_eq!(next(&watcher).await?, Event::Everything);
     let mut written = 0;
     let changed = loop {
@@ -49,7 +49,7 @@ async fn a_watcher_hears_of_others_before_and_after_the_leader_died() -> Result<
             Event::Changed(changed) => break changed,
         }
     };
-    // The news may be of one before the last.
+    // The event may belong to an earlier write than the last.
     assert_eq!((changed.inode, changed.attributes, changed.content), (directory, true, false));
     assert!(changed.names.iter().all(|name| name.starts_with(b"after")), "{changed:?}");
     cluster.spawn(&leader)?;

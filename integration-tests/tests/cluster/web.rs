@@ -1,4 +1,4 @@
-//! What is told over HTTP, and done on the web page.
+//! The HTTP endpoints and the web page.
 
 use std::net::SocketAddr;
 
@@ -16,7 +16,7 @@ fn has_line(text: &str, line: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_role_tells_metrics_and_the_same_health_as_the_command_line() -> Result<()> {
+async fn nodes_serve_metrics_and_consistent_health() -> Result<()> {
     let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
     cluster.ashlar(&["fs", "mkdir", "/d"])?;
     let content = cluster.root().join("content");
@@ -47,13 +47,13 @@ async fn every_role_tells_metrics_and_the_same_health_as_the_command_line() -> R
     for name in ["nn1", "nn2", "nn3"] {
         let web = cluster.web_address(name)?;
         until(&format!("{name} says what the command line says"), async || {
-            let told = get(web, "/healthz", &[]).await?;
-            let known = status(&cluster)?;
-            let told: Value = serde_json::from_slice(&told.body)?;
-            let dead = known["reasons"]
+            let actual = get(web, "/healthz", &[]).await?;
+            let expected = status(&cluster)?;
+            let actual: Value = serde_json::from_slice(&actual.body)?;
+            let dead = expected["reasons"]
                 .as_array()
                 .is_some_and(|reasons| reasons.iter().any(|reason| reason.to_string().contains("(dn2) is dead")));
-            Ok(dead && told["health"] == "degraded" && told["reasons"] == known["reasons"])
+            Ok(dead && actual["health"] == "degraded" && actual["reasons"] == expected["reasons"])
         })
         .await?;
     }
@@ -67,9 +67,9 @@ pub(crate) struct Browser {
 
 impl Browser {
     pub(crate) async fn sign_in(web: SocketAddr, key: &Value) -> Result<Self> {
-        let answer = submit(web, text(key, "access_key")?, text(key, "secret_key")?).await?;
-        ensure!(answer.status == 303, "{answer:?}");
-        let cookie = answer.header("set-cookie").context("a cookie")?;
+        let response = submit(web, text(key, "access_key")?, text(key, "secret_key")?).await?;
+        ensure!(response.status == 303, "{response:?}");
+        let cookie = response.header("set-cookie").context("a cookie")?;
         Ok(Self { web, cookie: cookie.split(';').next().context("a pair")?.to_owned() })
     }
 
@@ -108,7 +108,7 @@ fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
 }
 
 async fn submit(web: SocketAddr, id: &str, secret: &str) -> Result<Answer> {
-    // Letters of both that are not plain are few: these.
+    // These are the only characters of a key or secret that need escaping.
     let encoded = |text: &str| text.replace('+', "%2B").replace('/', "%2F");
     let form = format!("access_key={}&secret_key={}&next=/files/", encoded(id), encoded(secret));
     post(web, "/sign-in", &[("content-type", "application/x-www-form-urlencoded")], form.as_bytes()).await
@@ -122,11 +122,11 @@ pub(crate) fn key(cluster: &Cluster, user: &str) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights() -> Result<()> {
+async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
     let cluster = Cluster::start(Options { superuser: true, ..Options::default() }).await?;
     let root = key(&cluster, "0")?;
     let ann = key(&cluster, "1000")?;
-    // Any namenode will do.
+    // Every namenode serves the page.
     let web = cluster.web_address("nn3")?;
     let wrong = submit(web, text(&root, "access_key")?, "wrong").await?;
     ensure!(wrong.status == 401 && wrong.header("set-cookie").is_none(), "{wrong:?}");
@@ -136,7 +136,8 @@ async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights()
     ensure!(browser.get("/datanodes").await?.text().contains("dn3"));
     ensure!(browser.get("/namenodes").await?.text().contains(">leader<"));
 
-    // A file of several blocks' worth of metadata: its name is markup, and its bytes come back.
+    // Upload a file that is too large to be inline. The markup in its name must be escaped, and its content must
+    // round-trip.
     let token = browser.token().await?;
     let content: Vec<u8> = (0..200_000_u32).flat_map(u32::to_le_bytes).collect();
     let name = "<script>alert(1)<\u{2215}script>'&.bin";
@@ -149,12 +150,12 @@ async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights()
     ensure!(page.contains("3 replicas") && page.contains("blk_"), "the block map: {page}");
     let file = browser.get(&href.replace("/files/", "/download/")).await?;
     ensure!(
-        file.body == content && file.header("content-disposition").is_some_and(|way| way.starts_with("attachment"))
+        file.body == content && file.header("content-disposition").is_some_and(|value| value.starts_with("attachment"))
     );
     let forged = browser.upload("00", "", b"forged", b"x").await?;
     ensure!(forged.status == 403 && !browser.get("/files/").await?.text().contains("forged"));
 
-    // An upload that is refused names the reason, and the runbook the way out.
+    // A rejected upload reports its reason, and the runbook's commands resolve it.
     cluster.ashlar(&["fs", "mkdir", "/team"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1KiB", "/team"])?;
     let refused = browser.upload(&token, "team", b"large", &content).await?;
@@ -165,25 +166,25 @@ async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights()
     let stored = browser.upload(&token, "team", b"large", &content).await?;
     ensure!(stored.status == 303 && cluster.ashlar_raw(&["fs", "cat", "/team/large"]).stdout == content, "{stored:?}");
 
-    // JSON says what the command line says.
+    // The JSON API agrees with the command line.
     let user = format!(
         "AWS_ACCESS_KEY_ID={}; AWS_SECRET_ACCESS_KEY={}",
         text(&root, "access_key")?,
         text(&root, "secret_key")?
     );
-    let [ask] = &manual::commands("web.md", "JSON", &[("127.0.0.1:8030", &web.to_string())])?[..] else {
+    let [command] = &manual::commands("web.md", "JSON", &[("127.0.0.1:8030", &web.to_string())])?[..] else {
         anyhow::bail!("one command is expected");
     };
-    // What is told may be some seconds old.
+    // The API may be a few seconds stale.
     until("the JSON says what the command line says", async || {
-        let told = cluster.shell(&format!("{user}; {ask}"))?;
-        let (told, known): (Value, Value) = (serde_json::from_str(&told)?, status(&cluster)?);
-        Ok(["health", "leader", "files", "blocks", "cluster"].iter().all(|key| told[key] == known[key]))
+        let actual = cluster.shell(&format!("{user}; {command}"))?;
+        let (actual, expected): (Value, Value) = (serde_json::from_str(&actual)?, status(&cluster)?);
+        Ok(["health", "leader", "files", "blocks", "cluster"].iter().all(|key| actual[key] == expected[key]))
     })
     .await?;
     ensure!(get(web, "/api/v1/status", &[]).await?.status == 401);
 
-    // Another user may not do this, and the audit log knows who tried.
+    // Another user's upload is denied, and the audit log records the attempt.
     let other = Browser::sign_in(web, &ann).await?;
     let token = other.token().await?;
     let denied = other.upload(&token, "", b"hers", b"x").await?;
@@ -200,7 +201,7 @@ async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights()
     let denied: Vec<Value> = denied.filter(|line| line["path"] == "/hers").collect();
     ensure!(denied.iter().all(|line| line["result"] == "Denied" && line["uid"] == 1000) && !denied.is_empty(), "{log}");
 
-    // Whoever guesses is slowed down, and the right key with it.
+    // Repeated wrong secrets throttle all sign-ins with that key.
     let mut last = 0;
     for _ in 0..12 {
         last = submit(web, text(&ann, "access_key")?, "guess").await?.status;
@@ -210,7 +211,7 @@ async fn whoever_signs_in_sees_the_cluster_and_moves_files_with_the_own_rights()
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_session_of_the_page_ends_with_its_key_and_its_user() -> Result<()> {
+async fn web_session_ends_when_key_or_user_is_revoked() -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
     cluster.ashlar(&["admin", "user", "add", "alice", "--uid", "1001"])?;
     for revoke in ["ashlar admin key rm ID", "ashlar admin user disable alice"] {

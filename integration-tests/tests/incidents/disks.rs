@@ -1,3 +1,5 @@
+//! Incidents of the disks and replicas of datanodes.
+
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
@@ -5,7 +7,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail, ensure};
 use integration_tests::{Cluster, Options, Pattern, no_disks_here, skipped, until};
 
-use crate::doctor::{diagnosis, well};
+use crate::doctor::{until_finding, until_no_findings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disks() -> Result<()> {
@@ -18,7 +20,7 @@ async fn disks() -> Result<()> {
     fs::write(&local, Pattern(1).bytes(0, 6 << 20))?;
     let local = local.to_str().context("a plain name")?;
     cluster.ashlar(&["fs", "put", "--block-size", "1MiB", local, "/file"])?;
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     damaged_replica(&cluster).await.context("damaged replica")?;
     missing_replica(&cluster).await.context("missing replica")?;
     empty_directory(&mut cluster).await.context("empty directory")?;
@@ -44,80 +46,76 @@ fn any_replica(cluster: &Cluster) -> Result<(String, PathBuf)> {
 async fn damaged_replica(cluster: &Cluster) -> Result<()> {
     let (datanode, replica) = any_replica(cluster)?;
     let file = File::options().read(true).write(true).open(replica)?;
-    let place = file.metadata()?.len() - 100;
+    let offset = file.metadata()?.len() - 100;
     let mut byte = [0];
-    file.read_exact_at(&mut byte, place)?;
-    file.write_all_at(&[byte[0] ^ 1], place)?;
+    file.read_exact_at(&mut byte, offset)?;
+    file.write_all_at(&[byte[0] ^ 1], offset)?;
     cluster.ashlar(&["admin", "scrub"])?;
-    let finding = diagnosis(cluster, "damaged-replicas").await?;
-    ensure!(finding.what.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.what);
+    let finding = until_finding(cluster, "damaged-replicas").await?;
+    ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
     let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
     until("a good replica is in its place", async || Ok(cluster.is_whole())).await?;
-    for command in finding.by_the_book("Damaged replicas", &[("NODE", &node)])? {
+    for command in finding.runbook_commands("Damaged replicas", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// It is replaced, and reported like a damaged one.
+/// A missing replica is replaced, and reported like a damaged one.
 async fn missing_replica(cluster: &Cluster) -> Result<()> {
     let (datanode, lost) = any_replica(cluster)?;
     fs::remove_file(&lost)?;
     cluster.ashlar(&["admin", "scrub"])?;
-    let finding = diagnosis(cluster, "damaged-replicas").await?;
-    ensure!(finding.what.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.what);
+    let finding = until_finding(cluster, "damaged-replicas").await?;
+    ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
     until("it is recorded", async || Ok(!cluster.client().await?.admin().incidents().await?.is_empty())).await?;
     until("it is made anew", async || Ok(cluster.is_redundant()? && cluster.is_whole())).await?;
     cluster.shell("ashlar admin scrub && ashlar admin acknowledge")?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// As when a disk was replaced, or is not mounted.
+/// The volume's directory is empty, as when its disk was replaced or is not mounted.
 async fn empty_directory(cluster: &mut Cluster) -> Result<()> {
     let disk = cluster.root().join("dn4");
     fs::rename(&disk, cluster.root().join("elsewhere"))?;
     fs::create_dir(&disk)?;
-    let finding = diagnosis(cluster, "dead-disk").await?;
+    let finding = until_finding(cluster, "dead-disk").await?;
     let disk = disk.to_str().context("a plain name")?;
-    ensure!(finding.what.contains(&format!("volume {disk} of")), "{}", finding.what);
+    ensure!(finding.summary.contains(&format!("volume {disk} of")), "{}", finding.summary);
     let config = cluster.root().join("node-dn4.toml");
     let values = [("FILE", config.to_str().context("a plain name")?), ("DIR", disk)];
     cluster.gone("dn4").await.context("a datanode without a volume ends")?;
-    for command in finding.by_the_book("Dead disk", &values)? {
+    for command in finding.runbook_commands("Dead disk", &values)? {
         cluster.shell(&command)?;
     }
     cluster.spawn("dn4")?;
-    // It had no other volume, so it is another datanode.
-    let finding = diagnosis(cluster, "lost-datanode").await?;
-    ensure!(finding.what.contains("runs in its place with new ones"), "{}", finding.what);
+    // It had no other volume, so it registers as a new datanode.
+    let finding = until_finding(cluster, "lost-datanode").await?;
+    ensure!(finding.summary.contains("runs in its place with new ones"), "{}", finding.summary);
     let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
-    for command in finding.by_the_book("Lost datanode", &[("NODE", &node)])? {
+    for command in finding.runbook_commands("Lost datanode", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// Other programs have filled it.
+/// Other programs have filled the disk.
 async fn full(cluster: &Cluster) -> Result<()> {
     cluster.disk("dn2")?.fill(1 << 20)?;
-    let finding = diagnosis(cluster, "full-volume").await?;
-    ensure!(finding.what.contains("(dn2) has") && finding.what.contains("left"), "{}", finding.what);
-    ensure!(finding.way_out == "remove the other files from that disk", "{}", finding.way_out);
+    let finding = until_finding(cluster, "full-volume").await?;
+    ensure!(finding.summary.contains("(dn2) has") && finding.summary.contains("left"), "{}", finding.summary);
+    ensure!(finding.remedy == "remove the other files from that disk", "{}", finding.remedy);
     cluster.disk("dn2")?.empty()?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
 async fn read_only(cluster: &mut Cluster) -> Result<()> {
     until("nobody writes", async || Ok(cluster.disk("dn2")?.make_read_only().is_ok())).await?;
-    let finding = diagnosis(cluster, "dead-disk").await?;
-    ensure!(finding.what.to_lowercase().contains("read-only"), "{}", finding.what);
-    ensure!(
-        finding.way_out.starts_with("if the disk is healthy, mount it writable and restart"),
-        "{}",
-        finding.way_out
-    );
+    let finding = until_finding(cluster, "dead-disk").await?;
+    ensure!(finding.summary.to_lowercase().contains("read-only"), "{}", finding.summary);
+    ensure!(finding.remedy.starts_with("if the disk is healthy, mount it writable and restart"), "{}", finding.remedy);
     cluster.gone("dn2").await?;
     cluster.disk("dn2")?.remount()?;
     cluster.spawn("dn2")?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }

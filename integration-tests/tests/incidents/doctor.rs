@@ -1,4 +1,4 @@
-//! Somebody who reads what the doctor says, and does it.
+//! Helpers that run `admin doctor` and extract its findings and remedies.
 
 use std::process::Output;
 
@@ -6,59 +6,59 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, manual, until, until_some};
 use serde_json::Value;
 
-/// The first finding.
+/// One finding of the doctor.
 #[derive(Debug)]
-pub(crate) struct Finding {
-    pub(crate) what: String,
-    pub(crate) way_out: String,
+pub(crate) struct DoctorFinding {
+    pub(crate) summary: String,
+    pub(crate) remedy: String,
     pub(crate) commands: Vec<String>,
 }
 
-/// Waits until a cause is the first that the doctor names.
-pub(crate) async fn diagnosis(cluster: &Cluster, cause: &str) -> Result<Finding> {
-    let mut said = String::new();
-    let named = format!("the doctor names {cause} first");
-    let found = until_some(&named, async || {
+/// Waits until the doctor's first finding has `cause`, and returns it.
+pub(crate) async fn until_finding(cluster: &Cluster, cause: &str) -> Result<DoctorFinding> {
+    let mut printed = String::new();
+    let description = format!("the doctor names {cause} first");
+    let finding = until_some(&description, async || {
         let output = cluster.ashlar_raw(&["admin", "doctor", "--json"]);
-        said = String::from_utf8_lossy(&output.stdout).into_owned();
-        first(&output, cause)
+        printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        first_finding(&output, cause)
     });
-    let found = found.await;
-    found.with_context(|| format!("the doctor says: {said}"))
+    let finding = finding.await;
+    finding.with_context(|| format!("the doctor says: {printed}"))
 }
 
-/// The first finding, if it is of this cause.
-pub(crate) fn first(output: &Output, cause: &str) -> Result<Option<Finding>> {
-    let found: Value =
+/// Returns the first finding in the doctor's output, or `None` if it has another cause or there is none.
+pub(crate) fn first_finding(output: &Output, cause: &str) -> Result<Option<DoctorFinding>> {
+    let findings: Value =
         serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
-    let found = found.as_array().context("an array")?;
-    ensure!(output.status.code() == Some(if found.is_empty() { 0 } else { 3 }), "{output:?}");
-    let Some(first) = found.first().filter(|first| first["cause"] == cause) else { return Ok(None) };
+    let findings = findings.as_array().context("an array")?;
+    ensure!(output.status.code() == Some(if findings.is_empty() { 0 } else { 3 }), "{output:?}");
+    let Some(first) = findings.first().filter(|first| first["cause"] == cause) else { return Ok(None) };
     let text = |key: &str| first[key].as_str().map(str::to_owned).with_context(|| format!("{key}: {first}"));
     let commands = first["commands"].as_array().context("a list of commands")?;
     let commands = commands.iter().filter_map(|command| command.as_str().map(str::to_owned)).collect();
-    Ok(Some(Finding { what: text("what")?, way_out: text("way_out")?, commands }))
+    Ok(Some(DoctorFinding { summary: text("what")?, remedy: text("way_out")?, commands }))
 }
 
-/// Waits until nothing is wrong.
-pub(crate) async fn well(cluster: &Cluster) -> Result<()> {
-    let mut said = String::new();
-    let well = until("the doctor finds nothing", async || {
+/// Waits until the doctor has no findings.
+pub(crate) async fn until_no_findings(cluster: &Cluster) -> Result<()> {
+    let mut printed = String::new();
+    let result = until("the doctor finds nothing", async || {
         let output = cluster.ashlar_raw(&["admin", "doctor"]);
-        said = String::from_utf8_lossy(&output.stdout).into_owned();
-        Ok(said == "nothing is wrong\n")
+        printed = String::from_utf8_lossy(&output.stdout).into_owned();
+        Ok(printed == "nothing is wrong\n")
     });
-    let well = well.await;
-    well.with_context(|| format!("the doctor says: {said}"))
+    let result = result.await;
+    result.with_context(|| format!("the doctor says: {printed}"))
 }
 
-impl Finding {
-    /// The commands that the doctor prints, after making sure that the runbook has the same under this heading. Words in capitals
-    /// that the doctor cannot know are replaced.
-    pub(crate) fn by_the_book(&self, heading: &str, values: &[(&str, &str)]) -> Result<Vec<String>> {
-        let known: Vec<String> = self.commands.iter().map(|command| manual::fill(command, values)).collect();
-        let book = manual::commands("runbook.md", heading, values)?;
-        ensure!(known == book, "the doctor says {known:?}, and the runbook {book:?}");
-        Ok(known)
+impl DoctorFinding {
+    /// Returns the suggested commands, with `values` substituted for their placeholders. Fails unless the runbook has
+    /// the same commands under `heading`.
+    pub(crate) fn runbook_commands(&self, heading: &str, values: &[(&str, &str)]) -> Result<Vec<String>> {
+        let suggested: Vec<String> = self.commands.iter().map(|command| manual::fill(command, values)).collect();
+        let documented = manual::commands("runbook.md", heading, values)?;
+        ensure!(suggested == documented, "the doctor says {suggested:?}, and the runbook {documented:?}");
+        Ok(suggested)
     }
 }

@@ -1,3 +1,5 @@
+//! Incidents of files, quotas and placement.
+
 use std::fs;
 use std::io::Write as _;
 use std::process::Stdio;
@@ -8,7 +10,7 @@ use integration_tests::{Cluster, Options, Pattern, manual, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use crate::doctor::{diagnosis, well};
+use crate::doctor::{until_finding, until_no_findings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files() -> Result<()> {
@@ -18,13 +20,13 @@ async fn files() -> Result<()> {
     let mut cluster = Cluster::start(options).await?;
     let local = cluster.root().join("local");
     fs::write(&local, Pattern(1).bytes(0, 2 << 20))?;
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     lost_writer(&cluster).await.context("lost writer")?;
     full_quota(&cluster).context("full quota")?;
     stuck_decommission(&cluster).await.context("stuck decommission")?;
     wrong_rack(&mut cluster).await.context("wrong rack")?;
     too_few_racks(&mut cluster).await.context("too few racks")?;
-    // Last: it is remembered for a minute.
+    // This runs last, because its finding persists for a minute.
     slow_datanode(&cluster).await.context("slow datanode")?;
     cluster.finish(&[]).await
 }
@@ -47,19 +49,19 @@ async fn lost_writer(cluster: &Cluster) -> Result<()> {
     .await?;
     let pid = Pid::from_raw(i32::try_from(writer.id())?).context("a process has an id")?;
     kill_process(pid, Signal::STOP)?;
-    let finding = diagnosis(cluster, "stuck-file").await;
+    let finding = until_finding(cluster, "stuck-file").await;
     writer.kill()?;
     writer.wait()?;
     let finding = finding?;
-    ensure!(finding.what.starts_with("/held is held by a writer that has been silent"), "{}", finding.what);
-    for command in finding.by_the_book("Stuck file", &[("PATH", "/held")])? {
+    ensure!(finding.summary.starts_with("/held is held by a writer that has been silent"), "{}", finding.summary);
+    for command in finding.runbook_commands("Stuck file", &[("PATH", "/held")])? {
         cluster.shell(&command)?;
     }
     cluster.shell("echo more | ashlar fs append - /held")?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// The error names the directory.
+/// A quota is exceeded, and the error names its directory.
 fn full_quota(cluster: &Cluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/team"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/team"])?;
@@ -71,16 +73,16 @@ fn full_quota(cluster: &Cluster) -> Result<()> {
     put(cluster, "/team/file").map(drop)
 }
 
-/// Three replicas, and three datanodes, of which one is to leave.
+/// One of three datanodes is decommissioned, although files need three replicas.
 async fn stuck_decommission(cluster: &Cluster) -> Result<()> {
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", "dn3"])?;
-    let finding = diagnosis(cluster, "stuck-decommission").await?;
-    ensure!(finding.what.contains("(dn3) cannot leave"), "{}", finding.what);
+    let finding = until_finding(cluster, "stuck-decommission").await?;
+    ensure!(finding.summary.contains("(dn3) cannot leave"), "{}", finding.summary);
     let node = finding.commands[1].rsplit(' ').next().context("a number")?.to_owned();
-    for command in finding.by_the_book("Stuck decommission", &[("NODE", &node)])? {
+    for command in finding.runbook_commands("Stuck decommission", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
 fn add_datanode(cluster: &mut Cluster, name: &str, rack: &str) -> Result<()> {
@@ -95,9 +97,9 @@ fn add_datanode(cluster: &mut Cluster, name: &str, rack: &str) -> Result<()> {
 async fn wrong_rack(cluster: &mut Cluster) -> Result<()> {
     let root = cluster.root();
     add_datanode(cluster, "dn4", "/r9")?;
-    let finding = diagnosis(cluster, "wrong-rack-map").await?;
-    ensure!(finding.what.contains("(dn3)") && finding.what.contains("stand in no rack"), "{}", finding.what);
-    ensure!(finding.way_out == "set `rack` in [datanode] on these datanodes", "{}", finding.way_out);
+    let finding = until_finding(cluster, "wrong-rack-map").await?;
+    ensure!(finding.summary.contains("(dn3)") && finding.summary.contains("stand in no rack"), "{}", finding.summary);
+    ensure!(finding.remedy == "set `rack` in [datanode] on these datanodes", "{}", finding.remedy);
     for name in ["dn1", "dn2", "dn3"] {
         let file = root.join(format!("node-{name}.toml"));
         let text = fs::read_to_string(&file)?;
@@ -105,31 +107,31 @@ async fn wrong_rack(cluster: &mut Cluster) -> Result<()> {
         cluster.stop(name).await?;
         cluster.spawn(name)?;
     }
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// Two racks, and three replicas that want one each.
+/// A policy requires three racks, but only two exist.
 async fn too_few_racks(cluster: &mut Cluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/precious"])?;
-    let said = cluster.ashlar(&["admin", "policy", "set", "spread", "spread", "--path", "/precious"])?;
-    ensure!(said.contains("note: only 2 racks have datanodes in service, and 3 are wanted"), "{said}");
+    let output = cluster.ashlar(&["admin", "policy", "set", "spread", "spread", "--path", "/precious"])?;
+    ensure!(output.contains("note: only 2 racks have datanodes in service, and 3 are wanted"), "{output}");
     put(cluster, "/precious/file")?;
-    let finding = diagnosis(cluster, "too-few-racks").await?;
-    for command in finding.by_the_book("Too few racks", &[("DIR", "/precious")])? {
+    let finding = until_finding(cluster, "too-few-racks").await?;
+    for command in finding.runbook_commands("Too few racks", &[("DIR", "/precious")])? {
         cluster.shell(&command)?;
     }
-    ensure!(finding.way_out.starts_with("add datanodes in other racks"), "{}", finding.way_out);
+    ensure!(finding.remedy.starts_with("add datanodes in other racks"), "{}", finding.remedy);
     add_datanode(cluster, "dn5", "/r5")?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
 async fn slow_datanode(cluster: &Cluster) -> Result<()> {
     let start = Instant::now();
     cluster.pause("dn1")?;
-    // Not so long that it is suspect: it hangs, as under a load that is too much for it.
+    // The pause is too short to make the datanode suspect, which simulates overload.
     until("some heartbeats are late", async || Ok(start.elapsed() > Duration::from_millis(3500))).await?;
     cluster.resume("dn1")?;
-    let finding = diagnosis(cluster, "slow-datanode").await?;
-    ensure!(finding.what.contains("(dn1) stops for up to"), "{}", finding.what);
+    let finding = until_finding(cluster, "slow-datanode").await?;
+    ensure!(finding.summary.contains("(dn1) stops for up to"), "{}", finding.summary);
     Ok(())
 }

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Options, skipped, until};
 
-use crate::doctor::well;
+use crate::doctor::until_no_findings;
 
 fn nft(rules: &str) -> Result<()> {
     ensure!(Command::new("nft").arg(rules).status()?.success(), "nft failed: {rules}");
@@ -31,6 +31,6 @@ async fn status_reports_blocked_port_of_idle_cluster() -> Result<()> {
     })
     .await?;
     nft("delete table inet incident")?;
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     cluster.finish(&[]).await
 }

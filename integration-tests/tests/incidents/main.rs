@@ -1,12 +1,12 @@
-//! Incidents, and the way out of each: a test breaks a cluster, reads the first finding of `ashlar admin doctor`, follows it
-//! word for word, and sees the cluster well again. There is one function for each incident, and one cluster for each file.
+//! Incidents and their remedies. Each test breaks a cluster, follows the first finding of `ashlar admin doctor`
+//! verbatim, and checks that the cluster recovers. There is one function per incident, and one cluster per file.
 //!
-//! The commands stand in `docs/operations/runbook.md`, too, under the name of the cause. They must be the ones that the doctor prints.
+//! `docs/operations/runbook.md` lists the commands for each cause. They must equal those that the doctor prints.
 //!
 //! | file | incidents |
 //! |---|---|
-//! | `namenodes` | wrong port, port of another server, leader killed, majority killed, full disk, wrong clock, directory deleted under a running one, removed namenode in client.toml, majority lost for good |
-//! | `datanodes` | killed, hanging, copied identity, wrong clock, other version, restarting again and again |
+//! | `namenodes` | wrong port, port of another server, leader killed, majority killed, full disk, wrong clock, directory deleted under a running one, removed namenode in client.toml, majority lost permanently |
+//! | `datanodes` | killed, hanging, copied identity, wrong clock, other version, flapping |
 //! | `disks` | full, read-only, replaced by an empty one; damaged and missing replicas |
 //! | `files` | lost writer, full quota, decommission without room, too few racks, wrong racks, slow datanode |
 //! | `firewall` | a blocked port of a datanode on an idle cluster |

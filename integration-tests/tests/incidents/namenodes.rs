@@ -1,3 +1,5 @@
+//! Incidents of namenodes and their Raft group.
+
 use std::fs;
 use std::io::Write as _;
 use std::time::{Duration, Instant};
@@ -9,7 +11,7 @@ use serde_json::Value;
 use types::Path;
 
 use crate::datanodes::clock_library;
-use crate::doctor::{diagnosis, first, well};
+use crate::doctor::{first_finding, until_finding, until_no_findings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn namenodes() -> Result<()> {
@@ -17,7 +19,7 @@ async fn namenodes() -> Result<()> {
     let options = Options { datanodes: 1, ..Options::default() }.fast_repair();
     let options = if has_disks { options.on_disk("nn3", 400) } else { options };
     let mut cluster = Cluster::start(options).await?;
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     wrong_port(&cluster).await.context("wrong port")?;
     leader_killed(&mut cluster).await.context("leader killed")?;
     majority_killed(&mut cluster).await.context("majority killed")?;
@@ -39,21 +41,22 @@ async fn namenodes() -> Result<()> {
     cluster.finish(&expected).await
 }
 
-/// Whoever mistook the port learns it at once, from any command.
+/// Every command reports a wrong port immediately.
 async fn wrong_port(cluster: &Cluster) -> Result<()> {
     let datanode: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanode = datanode["datanodes"][0]["address"].as_str().context("an address")?.to_owned();
     let web = cluster.web_address("nn1")?.to_string();
-    let begun = Instant::now();
+    let started = Instant::now();
     for (address, kind) in [(&datanode, "the port of a datanode"), (&web, "the HTTP port of a node")] {
         let refused = cluster.ashlar_raw(&["fs", "ls", "/", "--cluster", address]);
-        let said = String::from_utf8_lossy(&refused.stderr);
-        ensure!(refused.status.code() == Some(1) && said.contains(kind), "{said}");
-        let finding = first(&cluster.ashlar_raw(&["admin", "doctor", "--json", "--cluster", address]), "no-answer")?;
-        let what = finding.context("it is the first finding")?.what;
-        ensure!(what.contains(address) && what.contains(kind), "{what}");
+        let stderr = String::from_utf8_lossy(&refused.stderr);
+        ensure!(refused.status.code() == Some(1) && stderr.contains(kind), "{stderr}");
+        let finding =
+            first_finding(&cluster.ashlar_raw(&["admin", "doctor", "--json", "--cluster", address]), "no-answer")?;
+        let summary = finding.context("it is the first finding")?.summary;
+        ensure!(summary.contains(address) && summary.contains(kind), "{summary}");
     }
-    ensure!(begun.elapsed() < Duration::from_secs(30), "this needs no patience: {:?}", begun.elapsed());
+    ensure!(started.elapsed() < Duration::from_secs(30), "this needs no patience: {:?}", started.elapsed());
 
     let port = ReservedPort::new()?;
     let unused = port.address;
@@ -61,14 +64,14 @@ async fn wrong_port(cluster: &Cluster) -> Result<()> {
     fs::write(&file, format!("namenodes = [\"{unused}\"]\n[client]\nop_timeout = \"4s\"\n"))?;
     let file = file.to_str().context("a plain name")?;
     let refused = cluster.ashlar_raw(&["fs", "ls", "/", "--config", file]);
-    let said = String::from_utf8_lossy(&refused.stderr);
+    let stderr = String::from_utf8_lossy(&refused.stderr);
     ensure!(
-        said.starts_with("ashlar: no namenode answers:")
-            && said.contains(&format!("are the addresses in {file} right?"))
+        stderr.starts_with("ashlar: no namenode answers:")
+            && stderr.contains(&format!("are the addresses in {file} right?"))
     );
-    let finding = first(&cluster.ashlar_raw(&["admin", "doctor", "--json", "--config", file]), "no-answer")?;
-    let way_out = finding.context("it is the first finding")?.way_out;
-    ensure!(way_out.starts_with(&format!("compare the addresses in {file} with")), "{way_out}");
+    let finding = first_finding(&cluster.ashlar_raw(&["admin", "doctor", "--json", "--config", file]), "no-answer")?;
+    let remedy = finding.context("it is the first finding")?.remedy;
+    ensure!(remedy.starts_with(&format!("compare the addresses in {file} with")), "{remedy}");
     Ok(())
 }
 
@@ -76,33 +79,33 @@ async fn leader_killed(cluster: &mut Cluster) -> Result<()> {
     let leader = cluster.leader().await?;
     let address = cluster.address(&leader)?;
     cluster.kill(&leader)?;
-    let finding = diagnosis(cluster, "lost-namenode").await?;
-    ensure!(finding.what.contains(&address) && finding.what.contains("does not answer"), "{}", finding.what);
-    ensure!(finding.way_out.starts_with("start it again"), "{}", finding.way_out);
+    let finding = until_finding(cluster, "lost-namenode").await?;
+    ensure!(finding.summary.contains(&address) && finding.summary.contains("does not answer"), "{}", finding.summary);
+    ensure!(finding.remedy.starts_with("start it again"), "{}", finding.remedy);
     cluster.spawn(&leader)?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
 async fn majority_killed(cluster: &mut Cluster) -> Result<()> {
     cluster.kill("nn1")?;
     cluster.kill("nn2")?;
-    let finding = diagnosis(cluster, "no-majority").await?;
-    ensure!(finding.way_out.starts_with("start the others"), "{}", finding.way_out);
+    let finding = until_finding(cluster, "no-majority").await?;
+    ensure!(finding.remedy.starts_with("start the others"), "{}", finding.remedy);
     let status = cluster.ashlar_raw(&["admin", "raft", "status"]);
     let status = String::from_utf8_lossy(&status.stdout);
     ensure!(status.starts_with("no namenode leads") && !status.contains("learner"), "{status}");
     cluster.spawn("nn1")?;
     cluster.spawn("nn2")?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// The others know why it stopped, when it cannot say so any more.
+/// A namenode stops on a full disk, and the other members report the reason.
 async fn full_disk(cluster: &mut Cluster) -> Result<()> {
     cluster.disk("nn3")?.fill(8 << 20)?;
-    let finding = diagnosis(cluster, "full-namenode").await?;
-    ensure!(finding.way_out.starts_with("remove other files from it"), "{}", finding.way_out);
-    let rest = cluster.root().join("nn3/rest");
-    let mut file = fs::File::create(&rest)?;
+    let finding = until_finding(cluster, "full-namenode").await?;
+    ensure!(finding.remedy.starts_with("remove other files from it"), "{}", finding.remedy);
+    let filler = cluster.root().join("nn3/rest");
+    let mut file = fs::File::create(&filler)?;
     let mut number = 0;
     until("it stops", async || {
         while file.write_all(&[7; 4096]).is_ok() {}
@@ -114,18 +117,18 @@ async fn full_disk(cluster: &mut Cluster) -> Result<()> {
     })
     .await?;
     cluster.gone("nn3").await?;
-    let finding = diagnosis(cluster, "lost-namenode").await?;
-    ensure!(finding.what.contains("it stopped") && finding.what.contains("No space left"), "{}", finding.what);
+    let finding = until_finding(cluster, "lost-namenode").await?;
+    ensure!(finding.summary.contains("it stopped") && finding.summary.contains("No space left"), "{}", finding.summary);
     let status = cluster.ashlar_raw(&["admin", "status"]);
     let status = String::from_utf8_lossy(&status.stdout);
     ensure!(status.contains("No space left"), "{status}");
-    fs::remove_file(&rest)?;
+    fs::remove_file(&filler)?;
     cluster.disk("nn3")?.empty()?;
     cluster.spawn("nn3")?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// The time of the cluster never runs backwards. Writers keep their files all the same.
+/// The cluster's time never runs backwards after a leader's clock was ahead. Leases must remain valid regardless.
 async fn wrong_clock(cluster: &mut Cluster) -> Result<()> {
     cluster.shell("echo first | ashlar fs put - /held")?;
     cluster.stop("nn2").await?;
@@ -133,11 +136,11 @@ async fn wrong_clock(cluster: &mut Cluster) -> Result<()> {
     cluster.spawn_with("nn2", binary(), &[("LD_PRELOAD", library)])?;
     until("it leads", async || Ok(cluster.shell("ashlar admin raft transfer 2").is_ok())).await?;
     cluster.shell("ashlar fs mkdir /future")?;
-    let finding = diagnosis(cluster, "clock-skew").await?;
-    ensure!(finding.what.contains("ahead of the others"), "{}", finding.what);
+    let finding = until_finding(cluster, "clock-skew").await?;
+    ensure!(finding.summary.contains("ahead of the others"), "{}", finding.summary);
     cluster.stop("nn2").await?;
     cluster.spawn("nn2")?;
-    well(cluster).await?;
+    until_no_findings(cluster).await?;
     let client = cluster.client().await?;
     let writer = client.append(&Path::parse(b"/held")?, AppendOptions::default()).await?;
     let refused = cluster.shell("ashlar fs recover /held").expect_err("somebody writes it").to_string();
@@ -146,27 +149,28 @@ async fn wrong_clock(cluster: &mut Cluster) -> Result<()> {
     Ok(client.close().await?)
 }
 
-/// Another one takes its place, with all that the first ones have: settings, the web page, the history of the audit log.
+/// A namenode loses its directory. Its replacement has the same settings, web page and audit history as the original
+/// members.
 async fn lost_directory(cluster: &mut Cluster) -> Result<()> {
     cluster.shell("ashlar admin raft transfer 1")?;
     cluster.ashlar(&["fs", "mkdir", "/before"])?;
-    // It runs on, and acknowledges nothing more.
+    // The process is still running, but must not acknowledge further writes.
     fs::rename(cluster.root().join("nn2"), cluster.root().join("lost"))?;
     cluster.ashlar(&["fs", "mkdir", "/meanwhile"])?;
     cluster.gone("nn2").await?;
-    let finding = diagnosis(cluster, "lost-namenode").await?;
-    ensure!(finding.what.contains("was deleted, moved or unmounted while it was in use"), "{}", finding.what);
+    let finding = until_finding(cluster, "lost-namenode").await?;
+    ensure!(finding.summary.contains("was deleted, moved or unmounted while it was in use"), "{}", finding.summary);
     let home = cluster.root().join("nn4");
     let home = home.to_str().context("a plain name")?;
     let seed = finding.commands[0].rsplit(' ').next().context("an address")?.to_owned();
     let values = [("NEWDIR", home), ("ADDRESS", &seed), ("NODE", "2")];
-    let commands = finding.by_the_book("Lost namenode", &values)?;
-    let [make, remove] = &commands[..] else { anyhow::bail!("{commands:?}") };
+    let commands = finding.runbook_commands("Lost namenode", &values)?;
+    let [init, remove] = &commands[..] else { anyhow::bail!("{commands:?}") };
     let key = cluster.root().join("secrets.key");
-    let said = cluster.shell(&format!("{make} --secrets-key {}", key.display()))?;
-    ensure!(said.contains("web page, metrics and health: http://"), "{said}");
+    let output = cluster.shell(&format!("{init} --secrets-key {}", key.display()))?;
+    ensure!(output.contains("web page, metrics and health: http://"), "{output}");
     cluster.spawn("nn4")?;
-    let add = said.lines().find(|line| line.contains("raft add")).context("it says how to add it")?;
+    let add = output.lines().find(|line| line.contains("raft add")).context("it says how to add it")?;
     let added = cluster.shell(add.trim())?;
     ensure!(added.contains("namenode 4 votes"), "{added}");
     cluster.shell(remove)?;
@@ -176,46 +180,47 @@ async fn lost_directory(cluster: &mut Cluster) -> Result<()> {
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
     cluster.until_healthy().await?;
-    // The configuration of the first one knows nothing of the fourth.
+    // nn1 is not configured with the address of nn4.
     let config = client::Config { namenodes: vec![cluster.address("nn1")?], ..client::Config::default() };
     let entries = client::Admin::unconnected(&config).recent_audit(1000).await?;
-    let made = |path: &str| entries.iter().any(|entry| entry.operation == "Mkdir" && entry.path == path.as_bytes());
-    ensure!(made("/after"), "what the new one did: {entries:?}");
-    ensure!(made("/before"), "what was done before a restart: {entries:?}");
+    let has_mkdir =
+        |path: &str| entries.iter().any(|entry| entry.operation == "Mkdir" && entry.path == path.as_bytes());
+    ensure!(has_mkdir("/after"), "what the new one did: {entries:?}");
+    ensure!(has_mkdir("/before"), "what was done before a restart: {entries:?}");
     Ok(())
 }
 
-/// `client.toml` names the removed namenode still.
+/// `client.toml` still lists a removed namenode.
 async fn removed_address(cluster: &Cluster) -> Result<()> {
-    let finding = diagnosis(cluster, "wrong-address").await?;
-    let setting = finding.way_out.strip_prefix("replace it with: ").context(finding.way_out.clone())?;
+    let finding = until_finding(cluster, "wrong-address").await?;
+    let setting = finding.remedy.strip_prefix("replace it with: ").context(finding.remedy.clone())?;
     let file = cluster.root().join("client.toml");
     let text = fs::read_to_string(&file)?;
     let lines = text.lines().map(|line| if line.starts_with("namenodes = ") { setting } else { line });
     fs::write(&file, lines.collect::<Vec<_>>().join("\n"))?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
-/// Two of three are lost for good. The third one has the metadata, and cannot lead alone.
+/// Two of three namenodes are lost permanently. The third has the metadata, but cannot lead alone.
 async fn majority_lost(cluster: &mut Cluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/kept"])?;
     for name in ["nn1", "nn4"] {
         cluster.kill(name)?;
         fs::remove_dir_all(cluster.root().join(name))?;
     }
-    let finding = diagnosis(cluster, "no-majority").await?;
+    let finding = until_finding(cluster, "no-majority").await?;
     let backup = cluster.root().join("backup");
     let config = cluster.root().join("node-nn1.toml");
     let [backup, config] = [&backup, &config].map(|path| path.to_str().expect("a plain name"));
-    let mut said = String::new();
-    for command in finding.by_the_book("No majority", &[("BACKUP", backup), ("FILE", config)])? {
-        said = cluster.shell(&command)?;
+    let mut output = String::new();
+    for command in finding.runbook_commands("No majority", &[("BACKUP", backup), ("FILE", config)])? {
+        output = cluster.shell(&command)?;
     }
     cluster.spawn("nn1")?;
-    // It belongs to the old cluster.
+    // nn3 exits because it belongs to the old cluster.
     cluster.gone("nn3").await?;
     until("the datanode is back", async || Ok(cluster.shell("ashlar admin report")?.contains("alive"))).await?;
-    for command in said.lines().filter(|line| line.starts_with("  ashlar admin")) {
+    for command in output.lines().filter(|line| line.starts_with("  ashlar admin")) {
         cluster.shell(command)?;
     }
     removed_address(cluster).await?;
@@ -223,7 +228,7 @@ async fn majority_lost(cluster: &mut Cluster) -> Result<()> {
     grow(cluster).await
 }
 
-/// As the page says.
+/// Adds and removes a namenode as `namenodes.md` describes.
 async fn grow(cluster: &mut Cluster) -> Result<()> {
     let home = cluster.root().join("nn5");
     let key = cluster.root().join("secrets.key");
@@ -249,5 +254,5 @@ async fn grow(cluster: &mut Cluster) -> Result<()> {
         cluster.shell(&command)?;
     }
     cluster.gone("nn5").await?;
-    well(cluster).await
+    until_no_findings(cluster).await
 }

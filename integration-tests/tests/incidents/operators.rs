@@ -5,13 +5,13 @@ use std::fs;
 use anyhow::{Context, Result, bail, ensure};
 use integration_tests::{Cluster, Options, binary, host_address, manual, until};
 
-use crate::doctor::{Finding, diagnosis, well};
+use crate::doctor::{DoctorFinding, until_finding, until_no_findings};
 
-async fn follow(cluster: &Cluster, finding: &Finding, heading: &str, values: &[(&str, &str)]) -> Result<()> {
-    for command in finding.by_the_book(heading, values)? {
+async fn follow(cluster: &Cluster, finding: &DoctorFinding, heading: &str, values: &[(&str, &str)]) -> Result<()> {
+    for command in finding.runbook_commands(heading, values)? {
         cluster.shell(&command)?;
     }
-    well(cluster).await
+    until_no_findings(cluster).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -28,7 +28,7 @@ async fn operators() -> Result<()> {
 
 async fn too_few_datanodes(cluster: &Cluster) -> Result<()> {
     cluster.ashlar(&["admin", "maintenance", "dn2", "--for", "1h"])?;
-    let finding = diagnosis(cluster, "too-few-datanodes").await?;
+    let finding = until_finding(cluster, "too-few-datanodes").await?;
     let node = finding.commands[0].rsplit(' ').next().context("a number")?;
     follow(cluster, &finding, "Too few datanodes", &[("NODE", node)]).await
 }
@@ -37,8 +37,8 @@ async fn lost_writes(cluster: &Cluster) -> Result<()> {
     let client = cluster.client().await?;
     let file = client.stat(&types::Path::parse(b"/file")?).await?;
     client.admin().report_lost_writes("the mount on h:/mnt", 2, &[file.inode]).await?;
-    let finding = diagnosis(cluster, "lost-writes").await?;
-    ensure!(finding.what.contains("/file"), "{}", finding.what);
+    let finding = until_finding(cluster, "lost-writes").await?;
+    ensure!(finding.summary.contains("/file"), "{}", finding.summary);
     follow(cluster, &finding, "Lost writes", &[]).await
 }
 
@@ -47,11 +47,11 @@ async fn broken_gateway(cluster: &mut Cluster) -> Result<()> {
     let wrong = cluster.root().join("wrong.key");
     cluster.shell(&format!("umask 77; printf %064d 7 >{}", wrong.display()))?;
     cluster.spawn_with("s3", binary(), &[("ASHLAR_S3__SECRETS_KEY", wrong.display().to_string())])?;
-    diagnosis(cluster, "broken-gateway").await?;
+    until_finding(cluster, "broken-gateway").await?;
     ensure!(cluster.ashlar(&["admin", "status"]).is_err(), "the cluster is degraded");
     cluster.stop("s3").await?;
     cluster.spawn("s3")?;
-    well(cluster).await?;
+    until_no_findings(cluster).await?;
     cluster.stop("s3").await
 }
 
@@ -63,12 +63,12 @@ async fn restored(cluster: &mut Cluster) -> Result<()> {
     fs::remove_dir_all(cluster.root().join("nn1"))?;
     cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
     cluster.spawn("nn1")?;
-    for command in diagnosis(cluster, "safe-mode").await?.by_the_book("Safe mode", &[])? {
+    for command in until_finding(cluster, "safe-mode").await?.runbook_commands("Safe mode", &[])? {
         cluster.shell(&command)?;
     }
-    let is_compared = async || Ok(diagnosis(cluster, "restored").await?.what.contains("from a backup of"));
+    let is_compared = async || Ok(until_finding(cluster, "restored").await?.summary.contains("from a backup of"));
     until("the volumes are compared with the restored state", is_compared).await?;
-    follow(cluster, &diagnosis(cluster, "restored").await?, "Restored", &[]).await
+    follow(cluster, &until_finding(cluster, "restored").await?, "Restored", &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -80,7 +80,7 @@ async fn expelled_datanode_is_admitted_again() -> Result<()> {
     let seed = cluster.address("nn1")?;
     let expelled = cluster.ashlar(&["admin", "expel", "dn3"])?;
     ensure!(cluster.ashlar(&["admin", "expel", "dn3"])? == expelled, "it can be repeated");
-    diagnosis(&cluster, "refused-datanode").await?;
+    until_finding(&cluster, "refused-datanode").await?;
 
     cluster.stop("dn3").await?;
     fs::remove_file(cluster.config("dn3"))?;

@@ -8,7 +8,7 @@ use client::{Mirror, MirrorOptions, TransferProgress};
 use integration_tests::{Cluster, Options, ShiftedClock, manual};
 use types::{Path, Timestamp};
 
-use crate::doctor::{diagnosis, well};
+use crate::doctor::{until_finding, until_no_findings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots() -> Result<()> {
@@ -24,19 +24,19 @@ async fn snapshots() -> Result<()> {
     let mirror = Mirror::new((&client, &Path::parse(b"/data")?), (&client, &Path::parse(b"/copy")?)).await?;
     mirror.round(every_minute, &TransferProgress::default()).await?;
     client.close().await?;
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     cluster.shell("ashlar fs snapshot create /full manual && ashlar fs snapshot schedule /full --every 1d --keep 1")?;
     clock.set_ahead(Duration::from_secs(3600))?;
 
-    let finding = diagnosis(&cluster, "late-snapshot").await?;
-    ensure!(finding.what.contains("/full") && finding.way_out.contains("reached its limit"), "{finding:?}");
-    ensure!(cluster.shell(&finding.by_the_book("Late snapshot", &[("DIR", "/full")])?[0])?.contains("manual"));
+    let finding = until_finding(&cluster, "late-snapshot").await?;
+    ensure!(finding.summary.contains("/full") && finding.remedy.contains("reached its limit"), "{finding:?}");
+    ensure!(cluster.shell(&finding.runbook_commands("Late snapshot", &[("DIR", "/full")])?[0])?.contains("manual"));
     cluster.shell("ashlar fs snapshot allow /full --limit 3")?;
 
-    let finding = diagnosis(&cluster, "late-mirror").await?;
-    ensure!(finding.what.contains("the mirror into /copy is 1h"), "{finding:?}");
+    let finding = until_finding(&cluster, "late-mirror").await?;
+    ensure!(finding.summary.contains("the mirror into /copy is 1h"), "{finding:?}");
     cluster.shell(&format!("ashlar mirror /data --to {}:/copy", cluster.root().join("client.toml").display()))?;
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     cluster.finish(&[]).await
 }
 
@@ -53,14 +53,14 @@ async fn stuck_lifecycle() -> Result<()> {
     (rule.id, rule.is_enabled, rule.expiration) = ("all".to_owned(), true, Some(Expiration::Date(Timestamp::EPOCH)));
     cluster.client().await?.objects().set_lifecycle("logs", &[rule]).await?;
 
-    let finding = diagnosis(&cluster, "stuck-lifecycle").await?;
-    ensure!(finding.what.ends_with("buckets: logs"), "{finding:?}");
+    let finding = until_finding(&cluster, "stuck-lifecycle").await?;
+    ensure!(finding.summary.ends_with("buckets: logs"), "{finding:?}");
     for command in
         manual::commands("runbook.md", "Stuck lifecycle", &[("u:OWNER:rwx", "u:1000:rwx"), ("DIR", "/s3/logs")])?
     {
         cluster.shell(&command)?;
     }
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     ensure!(cluster.ashlar(&["object", "ls", "-r", "logs"])?.is_empty());
     cluster.finish(&[]).await
 }

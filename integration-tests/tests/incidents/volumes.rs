@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Options, Pattern, manual, until};
 
-use crate::doctor::{diagnosis, well};
+use crate::doctor::{until_finding, until_no_findings};
 
 const LENGTH: usize = 24 << 20;
 
@@ -43,17 +43,17 @@ async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
 
     let drain = manual::commands("first-cluster.md", "Remove one disk", &[("/srv/disk2", text(&second)?)])?.concat();
     ensure!(cluster.shell(&drain)?.contains("is drained"));
-    let finding = diagnosis(&cluster, "drained-volume").await?;
+    let finding = until_finding(&cluster, "drained-volume").await?;
     let node = finding.commands[0].split(' ').nth(3).context("a number")?.to_owned();
-    for command in finding.by_the_book("Drained volume", &[("NODE", &node), ("DIR", text(&second)?)])? {
+    for command in finding.runbook_commands("Drained volume", &[("NODE", &node), ("DIR", text(&second)?)])? {
         cluster.shell(&command)?;
     }
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
 
     cluster.shell(&drain)?;
     cluster.set_volumes("dn1", &[&first]).await?;
     fs::remove_dir_all(&second)?;
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     cluster.kill("dn2")?;
     cluster.kill("dn3")?;
     ensure!(is_readable(&cluster), "the remaining disk has all blocks");
@@ -82,7 +82,7 @@ async fn disk_of_a_dead_host_brings_back_the_only_replicas() -> Result<()> {
     for command in manual::commands("runbook.md", "Lost datanode", &[("NODE", "dn2")])? {
         cluster.shell(&command)?;
     }
-    well(&cluster).await?;
+    until_no_findings(&cluster).await?;
     ensure!(is_readable(&cluster));
     cluster.finish(&[]).await
 }

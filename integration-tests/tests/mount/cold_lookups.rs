@@ -10,7 +10,7 @@ use integration_tests::{Cluster, Mounted, Options, until};
 use crate::requests::{caused, make_files};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_cold_lookups_make_few_requests() -> Result<()> {
+async fn cold_lookups_make_few_requests() -> Result<()> {
     if crate::skipped("a_thousand_cold_lookups_make_few_requests") {
         return Ok(());
     }

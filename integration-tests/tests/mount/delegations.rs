@@ -1,4 +1,4 @@
-//! `-o durability=fsync`: what others see of deferred changes, and what is left of them after a fault.
+//! `-o durability=fsync`: the visibility of deferred changes to other clients, and their fate after a fault.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -17,7 +17,7 @@ use crate::requests::caused;
 
 const DEFERRING: &[&str] = &["-o", "durability=fsync"];
 
-/// What a program does in a new directory. Each step is one change.
+/// A workload in a new directory. Each step is one change.
 const STEPS: [fn(&Path) -> io::Result<()>; 11] = [
     |root| fs::create_dir(root.join("a")),
     |root| File::create(root.join("a/new")).map(drop),
@@ -36,8 +36,8 @@ fn fill(path: &Path, length: usize) -> io::Result<()> {
     File::options().write(true).open(path)?.write_all(&Pattern(1).bytes(0, length))
 }
 
-/// Does the first steps in a new directory, whose name is their number.
-fn begin(parent: &Path, steps: usize) -> Result<PathBuf> {
+/// Runs the first `steps` steps in a new directory that is named after that number, and returns its path.
+fn run_steps(parent: &Path, steps: usize) -> Result<PathBuf> {
     let root = parent.join(steps.to_string());
     fs::create_dir(&root)?;
     STEPS[..steps].iter().try_for_each(|step| step(&root))?;
@@ -45,10 +45,10 @@ fn begin(parent: &Path, steps: usize) -> Result<PathBuf> {
 }
 
 fn expected(steps: usize) -> Result<Snapshot> {
-    snapshot(&begin(tempfile::tempdir()?.path(), steps)?)
+    snapshot(&run_steps(tempfile::tempdir()?.path(), steps)?)
 }
 
-fn seen(mount: &Mounted, steps: usize) -> Result<Snapshot> {
+fn observed(mount: &Mounted, steps: usize) -> Result<Snapshot> {
     snapshot(&mount.path().join(steps.to_string()))
 }
 
@@ -57,21 +57,21 @@ async fn small_cluster() -> Result<Cluster> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_mount_sees_every_change_at_every_point() -> Result<()> {
+async fn second_mount_sees_every_deferred_change() -> Result<()> {
     if crate::skipped("a_second_mount_sees_every_change_at_every_point") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
     let reader = Mounted::start(&cluster, &[])?;
     for point in 1..=STEPS.len() {
-        // One whose delegation was just recalled would not get the next.
+        // Use a new mount, because a session whose delegation was just recalled would not get another.
         let writer = Mounted::start(&cluster, DEFERRING)?;
-        let here = writer.path().to_owned();
-        let there = reader.path().join(point.to_string());
-        let work = move || Ok((begin(&here, point)?, snapshot(&there)?));
+        let writer_root = writer.path().to_owned();
+        let reader_dir = reader.path().join(point.to_string());
+        let work = move || Ok((run_steps(&writer_root, point)?, snapshot(&reader_dir)?));
         let (commits, (root, found)) = caused(&cluster, &["CommitDeferred"], work).await?;
         ensure!(commits[0] > 0 && found == expected(point)?, "after {point} steps: {:?}", found.keys());
-        // The writer has watched what it created.
+        // The writer watches the inodes that it created.
         STEPS[point..].iter().try_for_each(|step| step(&reader.path().join(point.to_string())))?;
         let end = expected(STEPS.len())?;
         until("the first mount sees the rest", async || Ok(snapshot(&root).is_ok_and(|found| found == end))).await?;
@@ -82,24 +82,24 @@ async fn a_second_mount_sees_every_change_at_every_point() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mount_that_is_killed_at_any_point_leaves_a_prefix_with_all_that_was_synced() -> Result<()> {
+async fn killed_mount_leaves_prefix_with_all_synced_changes() -> Result<()> {
     if crate::skipped("a_mount_that_is_killed_at_any_point_leaves_a_prefix_with_all_that_was_synced") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
     for synced in 0..=STEPS.len() {
         let mut mount = Mounted::start(&cluster, DEFERRING)?;
-        let root = begin(mount.path(), synced)?;
+        let root = run_steps(mount.path(), synced)?;
         File::open(&root)?.sync_all()?;
         STEPS[synced..].iter().take(3).try_for_each(|step| step(&root))?;
         mount.kill()?;
     }
-    // Waits until all of the delegations are revoked.
+    // This command blocks until all delegations are revoked.
     cluster.ashlar(&["fs", "ls", "/"])?;
     let mount = Mounted::start(&cluster, &[])?;
     for synced in 0..=STEPS.len() {
         let prefixes = (synced..=STEPS.len()).take(4).map(expected).collect::<Result<Vec<_>>>()?;
-        ensure!(prefixes.contains(&seen(&mount, synced)?), "with {synced} synced steps");
+        ensure!(prefixes.contains(&observed(&mount, synced)?), "with {synced} synced steps");
     }
     cluster.ashlar(&["admin", "fsck", "/"])?;
     mount.finish().await?;
@@ -107,7 +107,7 @@ async fn a_mount_that_is_killed_at_any_point_leaves_a_prefix_with_all_that_was_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_synchronous_write_survives_the_death_of_the_mount() -> Result<()> {
+async fn synchronous_write_survives_mount_crash() -> Result<()> {
     if crate::skipped("a_synchronous_write_survives_the_death_of_the_mount") {
         return Ok(());
     }
@@ -116,7 +116,7 @@ async fn a_synchronous_write_survives_the_death_of_the_mount() -> Result<()> {
     for (steps, flags) in [OFlags::empty(), OFlags::APPEND, OFlags::DIRECT].into_iter().enumerate() {
         let mut mount = Mounted::start(&cluster, DEFERRING)?;
         let flags = flags | OFlags::CREATE | OFlags::WRONLY | OFlags::DSYNC | OFlags::CLOEXEC;
-        let mut file = File::from(rustix::fs::open(begin(mount.path(), steps)?.join("log"), flags, Mode::RWXU)?);
+        let mut file = File::from(rustix::fs::open(run_steps(mount.path(), steps)?.join("log"), flags, Mode::RWXU)?);
         file.write_all(b"record")?;
         mount.kill()?;
         ensure!(cluster.ashlar(&["fs", "cat", &format!("/{steps}/log")])? == "record", "{flags:?}");
@@ -125,14 +125,14 @@ async fn a_synchronous_write_survives_the_death_of_the_mount() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_idle_mount_gives_up_a_directory_and_keeps_nothing_stale() -> Result<()> {
+async fn idle_mount_yields_directory_and_drops_its_cache() -> Result<()> {
     if crate::skipped("an_idle_mount_gives_up_a_directory_and_keeps_nothing_stale") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
-    // Its kernel would keep what it has seen for longer than the test waits.
+    // The cache timeout of this mount exceeds the duration of the test.
     let idle = Mounted::start(&cluster, &["-o", "attr_timeout=1h"])?;
-    ensure!(snapshot(&begin(idle.path(), 4)?)? == expected(4)?);
+    ensure!(snapshot(&run_steps(idle.path(), 4)?)? == expected(4)?);
     let busy = Mounted::start(&cluster, DEFERRING)?;
     let root = busy.path().join("4");
     until("changes are deferred", async || {
@@ -146,13 +146,13 @@ async fn an_idle_mount_gives_up_a_directory_and_keeps_nothing_stale() -> Result<
     })
     .await?;
     fs::rename(root.join("file"), root.join("renamed"))?;
-    ensure!(!idle.path().join("4/file").try_exists()? && seen(&idle, 4)? == seen(&busy, 4)?);
+    ensure!(!idle.path().join("4/file").try_exists()? && observed(&idle, 4)? == observed(&busy, 4)?);
     tokio::try_join!(idle.finish(), busy.finish())?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_that_is_killed_at_any_point_costs_no_change() -> Result<()> {
+async fn leader_crash_loses_no_deferred_change() -> Result<()> {
     if crate::skipped("a_leader_that_is_killed_at_any_point_costs_no_change") {
         return Ok(());
     }
@@ -160,7 +160,7 @@ async fn a_leader_that_is_killed_at_any_point_costs_no_change() -> Result<()> {
     let mount = Mounted::start(&cluster, DEFERRING)?;
     for point in 1..=STEPS.len() {
         let leader = cluster.leader().await?;
-        let root = begin(mount.path(), point)?;
+        let root = run_steps(mount.path(), point)?;
         cluster.kill(&leader)?;
         cluster.spawn(&leader)?;
         STEPS[point..].iter().try_for_each(|step| step(&root))?;
@@ -168,20 +168,20 @@ async fn a_leader_that_is_killed_at_any_point_costs_no_change() -> Result<()> {
     }
     let other = Mounted::start(&cluster, &[])?;
     for point in 1..=STEPS.len() {
-        ensure!(seen(&other, point)? == expected(STEPS.len())?, "killed after {point} steps");
+        ensure!(observed(&other, point)? == expected(STEPS.len())?, "killed after {point} steps");
     }
     tokio::try_join!(mount.finish(), other.finish())?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_synced_survives_a_power_cut() -> Result<()> {
+async fn synced_changes_survive_power_cut() -> Result<()> {
     if skipped("what_was_synced_survives_a_power_cut", &[no_mounts_here(), no_disks_here()]) {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.on_disk("nn1", 192)).await?;
     let mut mount = Mounted::start(&cluster, DEFERRING)?;
-    File::open(begin(mount.path(), 9)?.join("file"))?.sync_data()?;
+    File::open(run_steps(mount.path(), 9)?.join("file"))?.sync_data()?;
     mount.kill()?;
     cluster.pause("nn1")?;
     cluster.disk("nn1")?.cut_power()?;
@@ -189,23 +189,23 @@ async fn what_was_synced_survives_a_power_cut() -> Result<()> {
     cluster.disk("nn1")?.remount()?;
     cluster.spawn("nn1")?;
     mount.restart(&cluster, &[])?;
-    ensure!(seen(&mount, 9)? == expected(9)?);
+    ensure!(observed(&mount, 9)? == expected(9)?);
     mount.finish().await?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mount_that_sleeps_through_a_recall_overwrites_nothing_and_reports_its_loss() -> Result<()> {
+async fn revoked_mount_overwrites_nothing_and_reports_loss() -> Result<()> {
     if crate::skipped("a_mount_that_sleeps_through_a_recall_overwrites_nothing_and_reports_its_loss") {
         return Ok(());
     }
     let mut cluster = small_cluster().await?;
     let mut mount = Mounted::start(&cluster, DEFERRING)?;
-    let root = begin(mount.path(), 1)?.join("a");
-    // The path to it may need the namenode.
+    let root = run_steps(mount.path(), 1)?.join("a");
+    // Open the directory now, because resolving its path may need the namenode.
     let directory = File::open(&root)?;
     directory.sync_all()?;
-    // So that the change cannot be committed before the mount sleeps.
+    // Suspend the namenode, so that the change cannot be committed before the mount is suspended.
     cluster.pause("nn1")?;
     rustix::fs::symlinkat("late", &directory, "name")?;
     mount.pause()?;
@@ -217,7 +217,7 @@ async fn a_mount_that_sleeps_through_a_recall_overwrites_nothing_and_reports_its
     drop(directory);
     ensure!(error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error()), "{error}");
     until("the mount shows what the cluster has", async || Ok(root.join("name").is_dir())).await?;
-    File::open(begin(mount.path(), STEPS.len())?)?.sync_all()?;
+    File::open(run_steps(mount.path(), STEPS.len())?)?.sync_all()?;
     ensure!(mount.stop().await?.code() == Some(1), "the exit code reports the loss");
     cluster.finish(&[]).await
 }
@@ -233,7 +233,7 @@ async fn defer_in(cluster: &Cluster, name: &str) -> Result<Client> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_objects_and_the_released_program_see_deferred_changes() -> Result<()> {
+async fn deferred_changes_are_visible_to_all_readers() -> Result<()> {
     let cluster = Cluster::start(Options::default()).await?;
     let mut holders = Vec::new();
     for member in ["nn1", "nn2", "nn3"] {
@@ -258,43 +258,43 @@ async fn followers_objects_and_the_released_program_see_deferred_changes() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_time_to_live_and_safe_mode_reach_a_mount_that_never_pauses() -> Result<()> {
+async fn ttl_and_safe_mode_apply_to_busy_mount() -> Result<()> {
     if crate::skipped("a_time_to_live_and_safe_mode_reach_a_mount_that_never_pauses") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
     let mount = Mounted::start(&cluster, DEFERRING)?;
     let churn = |root: &Path| fs::write(root.join("busy"), "x").and_then(|()| fs::remove_file(root.join("busy")));
-    let root = begin(mount.path(), 0)?;
+    let root = run_steps(mount.path(), 0)?;
     cluster.client().await?.set_ttl(client::Path::parse(b"/0")?, Some(Duration::from_secs(2))).await?;
     fs::write(root.join("old"), "x")?;
     until("the file expires", async || Ok(churn(&root).is_ok() && !root.join("old").exists())).await?;
     mount.finish().await?;
 
     let mount = Mounted::start(&cluster, DEFERRING)?;
-    let root = begin(mount.path(), 4)?;
+    let root = run_steps(mount.path(), 4)?;
     cluster.ashlar(&["admin", "safemode", "enter"])?;
     let flip = || fs::rename(root.join("a"), root.join("b")).and_then(|()| fs::rename(root.join("b"), root.join("a")));
     until("changes are refused", async || Ok(flip().is_err())).await?;
-    // Nothing that it has acknowledged is lost.
+    // A clean exit shows that no acknowledged change was lost.
     mount.finish().await?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_mounts_that_create_the_same_names_one_wins_each() -> Result<()> {
+async fn concurrent_exclusive_creates_have_one_winner() -> Result<()> {
     if crate::skipped("of_two_mounts_that_create_the_same_names_one_wins_each") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
     let mounts = [Mounted::start(&cluster, DEFERRING)?, Mounted::start(&cluster, DEFERRING)?];
-    // Each begins in a directory of its own and goes on in that of the other, so they recall each other.
-    let race = |own: usize| {
-        let root = mounts[own].path().to_owned();
+    // Each mount alternates between the two directories, so that they recall each other's delegations.
+    let race = |index: usize| {
+        let root = mounts[index].path().to_owned();
         tokio::task::spawn_blocking(move || {
             let mut won = 0;
             for number in 0..200 {
-                let directory = root.join(((own + number / 25) % 2).to_string());
+                let directory = root.join(((index + number / 25) % 2).to_string());
                 match File::create_new(directory.join(format!("{}-{}", number / 50, number % 25))) {
                     Ok(_) => won += 1,
                     Err(error) => ensure!(error.kind() == io::ErrorKind::AlreadyExists, error),
@@ -311,23 +311,23 @@ async fn of_two_mounts_that_create_the_same_names_one_wins_each() -> Result<()> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_tree_is_made_and_removed_in_few_commits() -> Result<()> {
+async fn tree_is_created_and_removed_in_few_commits() -> Result<()> {
     if crate::skipped("a_tree_is_made_and_removed_in_few_commits") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
     let mount = Mounted::start(&cluster, DEFERRING)?;
-    let root = begin(mount.path(), 1)?;
+    let root = run_steps(mount.path(), 1)?;
     let write = move || {
         (0..1500).try_for_each(|number| fs::write(root.join(format!("a/{number}")), "content"))?;
         Ok(File::open(root)?.sync_all()?)
     };
     let (counts, ()) = caused(&cluster, &["WriteExtents", "CommitDeferred", "Stat"], write).await?;
     ensure!(matches!(counts[..], [1500, 1..750, 0..150]), "{counts:?}");
-    begin(&mount.path().join("1"), 7)?;
+    run_steps(&mount.path().join("1"), 7)?;
     mount.finish().await?;
 
-    // For another session it is an older tree, whose directories are delegated one by one.
+    // A new session did not create the tree, so its directories are delegated one by one.
     let mount = Mounted::start(&cluster, DEFERRING)?;
     let root = mount.path().join("1");
     let (counts, ()) =

@@ -1,4 +1,4 @@
-//! The same random operations on the mount and on a local file system: a program must not be able to tell them apart.
+//! Runs the same random operations on a mount and on a local file system, and compares all results.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -7,13 +7,13 @@ use anyhow::Result;
 use integration_tests::{Cluster, Mounted, Options};
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
-use crate::posix::{Step, World, steps};
+use crate::posix::{PosixSandbox, PosixStep, steps};
 
-/// How long random sequences are tried, unless `ASHLAR_DIFFERENTIAL_SECONDS` says otherwise.
+/// The default duration of the search. `ASHLAR_DIFFERENTIAL_SECONDS` overrides it.
 const SECONDS: u64 = 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_program_cannot_tell_the_mount_from_a_local_file_system() -> Result<()> {
+async fn mount_behaves_like_local_file_system() -> Result<()> {
     if crate::skipped("a_program_cannot_tell_the_mount_from_a_local_file_system") {
         return Ok(());
     }
@@ -24,22 +24,22 @@ async fn try_sequences(option: &'static str) -> Result<()> {
     let seconds = std::env::var("ASHLAR_DIFFERENTIAL_SECONDS").ok().and_then(|text| text.parse().ok());
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
     let mount = Mounted::start(&cluster, &["-o", option])?;
-    // The default directory for temporary files may be in memory, which is another file system again.
+    // The default temporary directory may be a tmpfs, which behaves differently from a disk.
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(SECONDS));
-    let there = mount.path().to_owned();
-    let here = local.path().to_owned();
+    let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(SECONDS));
+    let mount_root = mount.path().to_owned();
+    let local_root = local.path().to_owned();
     tokio::task::spawn_blocking(move || {
         let runs = AtomicU64::new(0);
-        // A failing sequence is shrunk, and printed: it belongs into the list below.
+        // A failing sequence is shrunk and printed, and should become a regression test.
         let mut runner = TestRunner::new(Config { cases: u32::MAX, failure_persistence: None, ..Config::default() });
         let outcome = runner.run(&steps(1..60), |steps| {
             let run = runs.fetch_add(1, Ordering::Relaxed);
-            if Instant::now() > until {
-                // Time is over: what is left passes.
+            if Instant::now() > deadline {
+                // Reject all further cases, which aborts the runner without a failure.
                 return Err(TestCaseError::reject("time is over"));
             }
-            compare(&there.join(run.to_string()), &here.join(run.to_string()), &steps)
+            compare(&mount_root.join(run.to_string()), &local_root.join(run.to_string()), &steps)
         });
         match outcome {
             Err(proptest::test_runner::TestError::Abort(_)) => Ok(()),
@@ -51,26 +51,32 @@ async fn try_sequences(option: &'static str) -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn compare(there: &std::path::Path, here: &std::path::Path, steps: &[Step]) -> Result<(), TestCaseError> {
-    for root in [there, here] {
+fn compare(
+    mount_root: &std::path::Path,
+    local_root: &std::path::Path,
+    steps: &[PosixStep],
+) -> Result<(), TestCaseError> {
+    for root in [mount_root, local_root] {
         std::fs::create_dir(root).map_err(|error| TestCaseError::fail(error.to_string()))?;
     }
-    let mut mounted = World::new(there);
-    let mut local = World::new(here);
-    for (at, step) in steps.iter().enumerate() {
-        let seen = mounted.step(step);
-        let wanted = local.step(step);
-        if seen != wanted {
-            return Err(TestCaseError::fail(format!("step {at}, {step:?}: {seen:?} on the mount, {wanted:?} locally")));
+    let mut mounted = PosixSandbox::new(mount_root);
+    let mut local = PosixSandbox::new(local_root);
+    for (index, step) in steps.iter().enumerate() {
+        let actual = mounted.step(step);
+        let expected = local.step(step);
+        if actual != expected {
+            return Err(TestCaseError::fail(format!(
+                "step {index}, {step:?}: {actual:?} on the mount, {expected:?} locally"
+            )));
         }
     }
-    let seen = mounted.everything();
-    let wanted = local.everything();
-    if seen != wanted {
-        return Err(TestCaseError::fail(format!("in the end: {seen:?} on the mount, {wanted:?} locally")));
+    let actual = mounted.snapshot();
+    let expected = local.snapshot();
+    if actual != expected {
+        return Err(TestCaseError::fail(format!("in the end: {actual:?} on the mount, {expected:?} locally")));
     }
-    for root in [there, here] {
-        // Best effort: the whole tree goes with the test anyway.
+    for root in [mount_root, local_root] {
+        // Errors are ignored, because the whole tree is removed after the test.
         let _ = std::fs::remove_dir_all(root);
     }
     Ok(())

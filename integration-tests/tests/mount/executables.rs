@@ -9,7 +9,7 @@ use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_truncation_leaves_a_running_program_intact() -> Result<()> {
+async fn refused_truncation_leaves_running_program_intact() -> Result<()> {
     if crate::skipped("a_refused_truncation_leaves_a_running_program_intact") {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! How a mount begins and ends, and what programs on it see when parts of the cluster are lost.
+//! Mounting and unmounting, and the behavior of a mount when nodes fail.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -14,35 +14,35 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, DEADLINE, Mounted, Options, binary, until};
 use rustix::process::{Pid, Signal, kill_process};
 
-/// What a program writes at a time while parts of the cluster are lost.
+/// The size of each file that the workload writes during faults.
 const PIECE: usize = 64 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn quickstart_mounts_and_takes_it_away_again() -> Result<()> {
+async fn quickstart_mounts_and_unmounts() -> Result<()> {
     if crate::skipped("quickstart_mounts_and_takes_it_away_again") {
         return Ok(());
     }
     let base = tempfile::tempdir()?;
-    // The mount point is made.
+    // `quickstart` creates the mount point.
     let dir = base.path().join("q");
     let point = base.path().join("some/where");
     for run in 0..2 {
         let mut command = Command::new(binary());
         command.args(["quickstart", "--namenodes", "1", "--datanodes", "1", "--dir"]).arg(&dir);
         if run > 0 {
-            // What is there decides.
+            // An existing directory determines the number of nodes.
             command = Command::new(binary());
             command.args(["quickstart", "--dir"]).arg(&dir);
         }
-        let mut quickstart = Killed(command.arg("--mount").arg(&point).stdout(Stdio::piped()).spawn()?);
+        let mut quickstart = ChildGuard(command.arg("--mount").arg(&point).stdout(Stdio::piped()).spawn()?);
         let stdout = quickstart.0.stdout.take().context("it is piped")?;
         let lines: Vec<String> =
             BufReader::new(stdout).lines().map_while(Result::ok).take_while(|line| line != "ashlar is ready").collect();
-        let says = format!("its files are in {}", point.display());
-        ensure!(lines.contains(&says), "{lines:?}");
+        let expected = format!("its files are in {}", point.display());
+        ensure!(lines.contains(&expected), "{lines:?}");
         ensure!(fs::read_dir(&point)?.count() == run, "what was written is found again");
         fs::write(point.join(run.to_string()), b"through the mount")?;
-        // Not closed: it is written all the same.
+        // Overwrite the file without a sync just before the shutdown.
         let mut open = OpenOptions::new().write(true).open(point.join("0"))?;
         open.write_all(b"THROUGH")?;
         drop(open);
@@ -55,7 +55,7 @@ async fn quickstart_mounts_and_takes_it_away_again() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mount_point_may_be_spelled_in_any_way() -> Result<()> {
+async fn mount_point_path_is_normalized() -> Result<()> {
     if crate::skipped("a_mount_point_may_be_spelled_in_any_way") {
         return Ok(());
     }
@@ -64,17 +64,17 @@ async fn a_mount_point_may_be_spelled_in_any_way() -> Result<()> {
     let point = base.path().join("point");
     fs::create_dir_all(point.join("below"))?;
     symlink("point", base.path().join("link"))?;
-    let _detached = Detached(&point);
+    let _guard = UnmountGuard(&point);
     let absolute = format!("{}/", point.display());
-    for spelled in [&absolute, "point/", "./point/.", "point//", "link", "point/below/..", "link/", "point/"] {
-        let mounted = cluster.command().args(["mount", spelled]).current_dir(base.path()).output()?;
-        ensure!(mounted.status.success(), "{spelled}: {mounted:?}");
-        fs::write(point.join("file"), spelled)?;
-        ensure!(cluster.ashlar(&["fs", "cat", "/file"])? == *spelled);
-        if spelled == "link/" {
-            // The next one finds a mount that answers nothing.
+    for spelling in [&absolute, "point/", "./point/.", "point//", "link", "point/below/..", "link/", "point/"] {
+        let mounted = cluster.command().args(["mount", spelling]).current_dir(base.path()).output()?;
+        ensure!(mounted.status.success(), "{spelling}: {mounted:?}");
+        fs::write(point.join("file"), spelling)?;
+        ensure!(cluster.ashlar(&["fs", "cat", "/file"])? == *spelling);
+        if spelling == "link/" {
+            // Leave a disconnected mount behind for the next iteration.
             kill_process(
-                Pid::from_raw(i32::try_from(daemon_of(spelled)?)?).context("a process has an id")?,
+                Pid::from_raw(i32::try_from(daemon_of(spelling)?)?).context("a process has an id")?,
                 Signal::KILL,
             )?;
             until("nobody serves it", async || Ok(fs::metadata(&point).is_err())).await?;
@@ -98,19 +98,19 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
     let point = base.path().join("point");
     symlink(binary(), &helper)?;
     fs::create_dir(&point)?;
-    let _detached = Detached(&point);
+    let _guard = UnmountGuard(&point);
     let run = |options: &str| {
         let mut command = Command::new(&helper);
         command.arg0(&helper).arg(&address).arg(&point).args(["-o", options]).current_dir(base.path());
-        // It ends although the mount goes on: what it inherited, the mount has let go of.
+        // This returns while the mount runs only if the daemon has closed its inherited pipes.
         command.output()
     };
     let fake = Command::new(&helper).arg(&address).arg(&point).args(["-f", "-o", "rw"]).output()?;
     ensure!(fake.status.success() && fs::read_dir(&point)?.count() == 0, "{fake:?}");
-    let wrong = run("rw,allow_others")?;
-    ensure!(String::from_utf8_lossy(&wrong.stderr).contains("did you mean allow_other?"), "{wrong:?}");
-    let wrong = run("config=absent.toml")?;
-    ensure!(String::from_utf8_lossy(&wrong.stderr).contains("absent.toml"), "{wrong:?}");
+    let rejected = run("rw,allow_others")?;
+    ensure!(String::from_utf8_lossy(&rejected.stderr).contains("did you mean allow_other?"), "{rejected:?}");
+    let rejected = run("config=absent.toml")?;
+    ensure!(String::from_utf8_lossy(&rejected.stderr).contains("absent.toml"), "{rejected:?}");
     let mounted = run("rw,nosuid,nodev,noatime,_netdev,allow_other,log_file=mount.log")?;
     ensure!(mounted.status.success() && base.path().join("mount.log").exists(), "{mounted:?}");
     fs::write(point.join("file"), b"text")?;
@@ -158,18 +158,18 @@ async fn background_mount_writes_to_the_system_log() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mount_that_is_given_up_leaves_no_process() -> Result<()> {
+async fn interrupted_mount_leaves_no_process() -> Result<()> {
     if crate::skipped("a_mount_that_is_given_up_leaves_no_process") {
         return Ok(());
     }
-    // Connections wait there for an answer.
+    // This listener never responds, so the mount keeps waiting.
     let silent = TcpListener::bind("127.0.0.1:0")?;
     let point = tempfile::tempdir()?;
     let name = point.path().to_str().context("a plain name")?;
     for signal in [Signal::INT, Signal::KILL] {
         let mut command = Command::new(binary());
         command.args(["mount", name, "--cluster", &silent.local_addr()?.to_string()]).stderr(Stdio::null());
-        let mut waiting = Killed(command.spawn()?);
+        let mut waiting = ChildGuard(command.spawn()?);
         until("the process in the background searches", async || Ok(daemon_of(name).is_ok())).await?;
         waiting.signal(signal)?;
         ensure!(!waiting.0.wait()?.success());
@@ -178,15 +178,15 @@ async fn a_mount_that_is_given_up_leaves_no_process() -> Result<()> {
     Ok(())
 }
 
-/// The process that serves a mount point, as its command line spells that.
+/// Returns the pid of the background daemon that has `point` on its command line.
 fn daemon_of(point: &str) -> Result<u32> {
     for entry in fs::read_dir("/proc")? {
         let name = entry?.file_name();
         let Some(pid) = name.to_str().and_then(|name| name.parse::<u32>().ok()) else { continue };
-        // It may have ended meanwhile.
+        // The process may have exited.
         let line = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-        let is_there = |word: &str| line.split(|byte| *byte == 0).any(|there| there == word.as_bytes());
-        if is_there("--detached") && is_there(point) {
+        let has_argument = |word: &str| line.split(|byte| *byte == 0).any(|argument| argument == word.as_bytes());
+        if has_argument("--detached") && has_argument(point) {
             return Ok(pid);
         }
     }
@@ -194,7 +194,7 @@ fn daemon_of(point: &str) -> Result<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_mount_that_is_taken_away_leaves_nothing_unwritten() -> Result<()> {
+async fn unmount_flushes_open_files() -> Result<()> {
     if crate::skipped("a_mount_that_is_taken_away_leaves_nothing_unwritten") {
         return Ok(());
     }
@@ -203,48 +203,48 @@ async fn a_mount_that_is_taken_away_leaves_nothing_unwritten() -> Result<()> {
     let mut file = File::create(mount.path().join("open"))?;
     file.write_all(&[5; 300_000])?;
     let point = mount.path().to_owned();
-    let (ended, used) = tokio::join!(mount.finish(), async {
-        // The name goes at once, and by then everything is in the cluster; the program still has its file.
+    let (unmounted, written) = tokio::join!(mount.finish(), async {
+        // The mount is detached once all data is in the cluster. The open file remains usable.
         until("the name is gone", async || Ok(!point.join("open").exists())).await?;
         ensure!(cluster.ashlar(&["fs", "cat", "/open"])?.len() == 300_000);
         file.write_all(b"more")?;
         drop(file);
         anyhow::Ok(())
     });
-    used?;
-    ended?;
+    written?;
+    unmounted?;
     ensure!(cluster.ashlar(&["fs", "cat", "/open"])?.ends_with("more"));
     cluster.finish(&[]).await
 }
 
-/// Writes, appends, syncs and reads all the time, until it is told to stop. Every error is one too many.
+/// Writes, appends, syncs and reads in a loop until `stop` is set. Returns the number of rounds, or the first error.
 fn worker(root: &Path, stop: Arc<AtomicBool>, progress: mpsc::Sender<u64>) -> Result<u64> {
     let directory = root.join("work");
     fs::create_dir(&directory)?;
     let mut log = OpenOptions::new().create(true).append(true).open(directory.join("log"))?;
-    let mut turn = 0_u64;
+    let mut round = 0_u64;
     while !stop.load(Ordering::Relaxed) {
-        let path = directory.join(format!("file{}", turn % 7));
-        let bytes = vec![(turn % 251) as u8; PIECE];
+        let path = directory.join(format!("file{}", round % 7));
+        let bytes = vec![(round % 251) as u8; PIECE];
         let file = File::options().create(true).truncate(true).read(true).write(true).open(&path)?;
         file.write_all_at(&bytes, 0)?;
         file.sync_all()?;
         drop(file);
         fs::rename(&path, directory.join("renamed"))?;
-        ensure!(fs::read(directory.join("renamed"))? == bytes, "turn {turn}");
-        writeln!(log, "{turn}")?;
-        turn += 1;
-        // Nobody may listen any more.
-        let _ = progress.send(turn);
+        ensure!(fs::read(directory.join("renamed"))? == bytes, "turn {round}");
+        writeln!(log, "{round}")?;
+        round += 1;
+        // The receiver may have been dropped.
+        let _ = progress.send(round);
     }
     drop(log);
     let lines = fs::read_to_string(directory.join("log"))?;
-    ensure!(lines.lines().filter_map(|line| line.parse::<u64>().ok()).eq(0..turn), "every line is there once");
-    Ok(turn)
+    ensure!(lines.lines().filter_map(|line| line.parse::<u64>().ok()).eq(0..round), "every line is there once");
+    Ok(round)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn programs_notice_nothing_of_a_lost_leader_and_a_lost_datanode() -> Result<()> {
+async fn node_failures_are_transparent_to_programs() -> Result<()> {
     if crate::skipped("programs_notice_nothing_of_a_lost_leader_and_a_lost_datanode") {
         return Ok(());
     }
@@ -255,26 +255,26 @@ async fn programs_notice_nothing_of_a_lost_leader_and_a_lost_datanode() -> Resul
     let (sender, progress) = mpsc::channel();
     let stopped = stop.clone();
     let worker = std::thread::spawn(move || worker(&root, stopped, sender));
-    // Some turns of the work that began after now.
-    let goes_on = |what: &str| -> Result<()> {
+    // Waits for several further rounds of the workload.
+    let check_progress = |event: &str| -> Result<()> {
         progress.try_iter().for_each(drop);
         for _ in 0..5 {
-            progress.recv_timeout(DEADLINE).with_context(|| format!("the program goes on after {what}"))?;
+            progress.recv_timeout(DEADLINE).with_context(|| format!("the program goes on after {event}"))?;
         }
         Ok(())
     };
-    goes_on("the beginning")?;
+    check_progress("the beginning")?;
     let leader = cluster.leader().await?;
     cluster.kill(&leader)?;
-    goes_on("the loss of the leader")?;
+    check_progress("the loss of the leader")?;
     cluster.spawn(&leader)?;
     cluster.kill("dn2")?;
-    goes_on("the loss of a datanode")?;
+    check_progress("the loss of a datanode")?;
     cluster.spawn("dn2")?;
-    goes_on("its return")?;
+    check_progress("its return")?;
     let leader = cluster.leader().await?;
     cluster.pause(&leader)?;
-    goes_on("a leader that hangs")?;
+    check_progress("a leader that hangs")?;
     cluster.resume(&leader)?;
     stop.store(true, Ordering::Relaxed);
     worker.join().expect("it does not panic").context("the program")?;
@@ -283,7 +283,7 @@ async fn programs_notice_nothing_of_a_lost_leader_and_a_lost_datanode() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_synced_outlives_a_killed_daemon_and_a_killed_cluster() -> Result<()> {
+async fn synced_data_survives_daemon_and_cluster_crash() -> Result<()> {
     if crate::skipped("what_was_synced_outlives_a_killed_daemon_and_a_killed_cluster") {
         return Ok(());
     }
@@ -293,7 +293,7 @@ async fn what_was_synced_outlives_a_killed_daemon_and_a_killed_cluster() -> Resu
     let file = File::create(&path)?;
     file.write_all_at(&[1; 100_000], 0)?;
     file.sync_all()?;
-    // On its way, and nobody was told that it is safe.
+    // This write is not synced, so it may be lost.
     file.write_all_at(&[2; 50_000], 20_000)?;
     mount.kill()?;
     cluster.kill_all()?;
@@ -313,26 +313,26 @@ async fn what_was_synced_outlives_a_killed_daemon_and_a_killed_cluster() -> Resu
     cluster.finish(&[]).await
 }
 
-/// What is mounted here does not outlive its test: a directory whose cluster is gone could not be removed.
-struct Detached<'a>(&'a Path);
+/// Detaches a mount on drop, because a mount point whose cluster has stopped could not be removed.
+struct UnmountGuard<'a>(&'a Path);
 
-impl Drop for Detached<'_> {
+impl Drop for UnmountGuard<'_> {
     fn drop(&mut self) {
         let _ = rustix::mount::unmount(self.0, rustix::mount::UnmountFlags::DETACH);
     }
 }
 
-/// A process that does not outlive its test.
-struct Killed(Child);
+/// A child process that is killed on drop.
+struct ChildGuard(Child);
 
-impl Killed {
+impl ChildGuard {
     fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_raw(i32::try_from(self.0.id())?).context("a process has an id")?;
         Ok(kill_process(pid, signal)?)
     }
 }
 
-impl Drop for Killed {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();

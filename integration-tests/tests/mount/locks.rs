@@ -1,4 +1,4 @@
-//! Locks of a machine that cannot be reached for longer than its session lives, and of programs that a mount cannot see.
+//! File locks of a mount whose session expires, and of programs outside the daemon's pid namespace.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
@@ -15,7 +15,7 @@ fn open(path: &Path) -> std::io::Result<File> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_lost_a_lock_cannot_write_beside_its_new_holder() -> Result<()> {
+async fn holder_of_expired_lock_is_fenced() -> Result<()> {
     if crate::skipped("who_lost_a_lock_cannot_write_beside_its_new_holder") {
         return Ok(());
     }
@@ -28,19 +28,21 @@ async fn who_lost_a_lock_cannot_write_beside_its_new_holder() -> Result<()> {
     let free = open(&one.join("free"))?;
     flock(&locked, FlockOperation::LockExclusive)?;
     locked.write_all_at(b"1", 0)?;
-    // What is written under a lock is there for whoever has it next.
+    // Data written under a lock is visible to the next holder.
     flock(&locked, FlockOperation::Unlock)?;
     ensure!(fs::read(other.join("file"))? == b"1000000000");
     flock(&locked, FlockOperation::LockExclusive)?;
     locked.write_all_at(b"22", 0)?;
     free.write_all_at(b"goes on", 0)?;
-    // As a machine that sleeps.
+    // Simulate a suspended machine.
     mounts[0].pause()?;
-    let there = open(&other.join("file"))?;
-    until("another machine has the lock", async || Ok(flock(&there, FlockOperation::NonBlockingLockExclusive).is_ok()))
-        .await?;
-    there.write_all_at(b"333", 0)?;
-    there.sync_all()?;
+    let new_holder = open(&other.join("file"))?;
+    until("another machine has the lock", async || {
+        Ok(flock(&new_holder, FlockOperation::NonBlockingLockExclusive).is_ok())
+    })
+    .await?;
+    new_holder.write_all_at(b"333", 0)?;
+    new_holder.sync_all()?;
     mounts[0].resume()?;
     let refused = locked.write_at(b"4444", 0).expect_err("the lock is lost");
     ensure!(refused.raw_os_error() == EIO, "{refused}");
@@ -50,9 +52,9 @@ async fn who_lost_a_lock_cannot_write_beside_its_new_holder() -> Result<()> {
     free.sync_all()?;
     ensure!(fs::read(other.join("free"))? == b"goes on!");
     ensure!(fs::read(other.join("file"))? == b"3330000000", "nothing of the old holder came later");
-    // Having unlocked it, the program may begin again.
+    // After unlocking, the program can use the file again.
     flock(&locked, FlockOperation::Unlock)?;
-    drop(there);
+    drop(new_holder);
     flock(&locked, FlockOperation::LockExclusive)?;
     locked.write_all_at(b"55", 0)?;
     drop(locked);
@@ -67,9 +69,9 @@ async fn who_lost_a_lock_cannot_write_beside_its_new_holder() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-/// The daemon of a container does not know which system call a program of another container is in.
+/// A daemon in another pid namespace cannot inspect its caller to distinguish `flock` from `fcntl`.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_daemon_that_cannot_see_its_callers_excludes_them_all_the_same() -> Result<()> {
+async fn locks_work_across_pid_namespaces() -> Result<()> {
     if crate::skipped("a_daemon_that_cannot_see_its_callers_excludes_them_all_the_same") {
         return Ok(());
     }
@@ -81,21 +83,21 @@ async fn a_daemon_that_cannot_see_its_callers_excludes_them_all_the_same() -> Re
         format!("#!/bin/sh\nexec unshare --pid --fork --kill-child '{}' \"$@\"\n", binary().display()),
     )?;
     fs::set_permissions(&contained, fs::Permissions::from_mode(0o700))?;
-    let unseeing = Mounted::start_with(&cluster, &contained, &[])?;
-    let seeing = Mounted::start(&cluster, &[])?;
-    fs::write(seeing.path().join("file"), b"")?;
+    let isolated = Mounted::start_with(&cluster, &contained, &[])?;
+    let regular = Mounted::start(&cluster, &[])?;
+    fs::write(regular.path().join("file"), b"")?;
     type Lock = fn(&File, FlockOperation) -> rustix::io::Result<()>;
     let locks: [(&str, Lock); 2] =
         [("flock", |file, operation| flock(file, operation)), ("fcntl", |file, operation| fcntl_lock(file, operation))];
     for (name, lock) in locks {
-        for (holder, other) in [(&unseeing, &seeing), (&seeing, &unseeing)] {
+        for (holder, other) in [(&isolated, &regular), (&regular, &isolated)] {
             let holder = open(&holder.path().join("file"))?;
             let other = open(&other.path().join("file"))?;
             lock(&holder, FlockOperation::NonBlockingLockExclusive)?;
             let refused = lock(&other, FlockOperation::NonBlockingLockExclusive);
             ensure!(refused == Err(rustix::io::Errno::AGAIN), "{name}: {refused:?}");
             lock(&holder, FlockOperation::Unlock)?;
-            // Nothing of a refused or released lock is left.
+            // A refused or released lock leaves no state behind.
             lock(&other, FlockOperation::NonBlockingLockExclusive)?;
             lock(&other, FlockOperation::Unlock)?;
             lock(&holder, FlockOperation::NonBlockingLockShared)?;
@@ -105,10 +107,10 @@ async fn a_daemon_that_cannot_see_its_callers_excludes_them_all_the_same() -> Re
             lock(&other, FlockOperation::Unlock)?;
         }
     }
-    // The daemon ends with its mount: signals do not reach it.
-    rustix::mount::unmount(unseeing.path(), rustix::mount::UnmountFlags::empty())?;
-    unseeing.finish().await?;
-    seeing.finish().await?;
+    // Signals do not reach this daemon, so stop it by unmounting.
+    rustix::mount::unmount(isolated.path(), rustix::mount::UnmountFlags::empty())?;
+    isolated.finish().await?;
+    regular.finish().await?;
     cluster.finish(&[]).await
 }
 

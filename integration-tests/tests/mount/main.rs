@@ -1,4 +1,4 @@
-//! The mount, as programs use it. One binary, so that it links once.
+//! Tests of the FUSE mount through system calls. They share one binary to save link time.
 
 mod block_map;
 mod coherence;
@@ -24,7 +24,7 @@ mod snapshots;
 mod two_mounts;
 mod writers;
 
-/// Says loudly that a test does not run, and why.
+/// Returns whether mounts are unavailable on this machine, and if so reports the skipped test.
 #[allow(clippy::print_stderr, reason = "a skipped test must not look like a passed one")]
 fn skipped(test: &str) -> bool {
     match integration_tests::no_mounts_here() {

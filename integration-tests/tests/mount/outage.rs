@@ -1,4 +1,4 @@
-//! Programs on a mount, and their data, while no namenode answers and afterwards.
+//! The behavior of a mount and its data during and after an outage of all namenodes.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
@@ -11,13 +11,13 @@ use integration_tests::{Cluster, Mounted, Options, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The longest time for operations that do not wait for a namenode.
-const SOON: Duration = Duration::from_secs(5);
+const PROMPT_LIMIT: Duration = Duration::from_secs(5);
 /// The longest time that a mount with a timeout of 2 s takes to declare an outage.
-const NOTICED: Duration = Duration::from_secs(8);
+const DETECTION_TIME: Duration = Duration::from_secs(8);
 const EIO: Option<i32> = Some(5);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_was_written_before_and_during_an_outage_is_stored_after_it() -> Result<()> {
+async fn writes_during_outage_are_stored_afterwards() -> Result<()> {
     if crate::skipped("what_was_written_before_and_during_an_outage_is_stored_after_it") {
         return Ok(());
     }
@@ -31,21 +31,21 @@ async fn what_was_written_before_and_during_an_outage_is_stored_after_it() -> Re
     cluster.kill_all()?;
     log.write_all(b"second\n")?;
     file.write_all_at(&[2; 100], 200_000)?;
-    // It is not reported as safe, and the timeout holds.
-    for (what, synced) in [("the file", file.sync_all()), ("the log", log.sync_all()), ("again", file.sync_all())] {
-        let told = synced.expect_err("it cannot be stored");
-        ensure!(told.raw_os_error() == EIO, "{what}: {told}");
+    // `fsync` fails after the timeout instead of reporting the data as durable.
+    for (label, synced) in [("the file", file.sync_all()), ("the log", log.sync_all()), ("again", file.sync_all())] {
+        let error = synced.expect_err("it cannot be stored");
+        ensure!(error.raw_os_error() == EIO, "{label}: {error}");
     }
     log.write_all(b"third\n")?;
-    // Closing it loses nothing either.
+    // Closing the file does not discard its data.
     drop(log);
     for name in cluster.names() {
         cluster.spawn(&name)?;
     }
     until("the file can be synced", async || Ok(file.sync_all().is_ok())).await?;
-    let mut wanted = vec![1; 300_000];
-    wanted[200_000..200_100].fill(2);
-    ensure!(fs::read(root.join("file"))? == wanted);
+    let mut expected = vec![1; 300_000];
+    expected[200_000..200_100].fill(2);
+    ensure!(fs::read(root.join("file"))? == expected);
     until("the log is stored", async || Ok(cluster.ashlar(&["fs", "cat", "/log"])? == "first\nsecond\nthird\n"))
         .await?;
     drop(file);
@@ -53,9 +53,9 @@ async fn what_was_written_before_and_during_an_outage_is_stored_after_it() -> Re
     cluster.finish(&[]).await
 }
 
-/// Its data is kept, so a program that was told of a failure would write it twice.
+/// The mount keeps the data of a write, so a program that retried after an error would write it twice.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_write_fails_while_an_outage_is_noticed() -> Result<()> {
+async fn no_write_fails_while_outage_is_detected() -> Result<()> {
     if crate::skipped("no_write_fails_while_an_outage_is_noticed") {
         return Ok(());
     }
@@ -64,9 +64,9 @@ async fn no_write_fails_while_an_outage_is_noticed() -> Result<()> {
     let mut log = File::options().append(true).create(true).open(mount.path().join("log"))?;
     let mut text = String::new();
     cluster.kill_all()?;
-    // Nothing else tells from outside when the mount has noticed it, so the writes go on for longer than that takes.
-    let began = Instant::now();
-    while began.elapsed() < NOTICED {
+    // The detection of the outage is not observable, so keep writing for longer than it takes.
+    let started = Instant::now();
+    while started.elapsed() < DETECTION_TIME {
         let line = format!("line {}\n", text.len());
         log.write_all(line.as_bytes())?;
         text.push_str(&line);
@@ -82,7 +82,7 @@ async fn no_write_fails_while_an_outage_is_noticed() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_outage_stops_nobody_for_long() -> Result<()> {
+async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
     if crate::skipped("an_outage_stops_nobody_for_long") {
         return Ok(());
     }
@@ -91,7 +91,7 @@ async fn an_outage_stops_nobody_for_long() -> Result<()> {
     let mount = Mounted::start(&cluster, &["-o", "timeout=20s,attr_timeout=0s"])?;
     let root = mount.path().to_owned();
     fs::write(root.join("file"), b"text")?;
-    let room = rustix::fs::statvfs(&root)?.f_blocks;
+    let total_blocks = rustix::fs::statvfs(&root)?.f_blocks;
     cluster.kill_all()?;
     // A program can be killed while its request has no reply.
     for program in [["cat", "file"], ["ls", "."]] {
@@ -99,26 +99,26 @@ async fn an_outage_stops_nobody_for_long() -> Result<()> {
         let mut reader = reader.arg(root.join(program[1])).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
         let stat = format!("/proc/{}/wchan", reader.id());
         until("it waits for the mount", async || Ok(fs::read_to_string(&stat)?.contains("request_wait"))).await?;
-        let began = Instant::now();
+        let started = Instant::now();
         reader.kill()?;
         reader.wait()?;
-        ensure!(began.elapsed() < SOON, "{program:?} was killed after {:?}", began.elapsed());
+        ensure!(started.elapsed() < PROMPT_LIMIT, "{program:?} was killed after {:?}", started.elapsed());
     }
-    // From outside, the last known values are visible.
-    let began = Instant::now();
-    ensure!(fs::symlink_metadata(&root)?.is_dir() && rustix::fs::statvfs(&root)?.f_blocks == room);
+    // The mount point still reports its last known attributes.
+    let started = Instant::now();
+    ensure!(fs::symlink_metadata(&root)?.is_dir() && rustix::fs::statvfs(&root)?.f_blocks == total_blocks);
     let listed = Command::new("ls").arg("-ld").arg(&root).output()?;
     ensure!(listed.status.success() && listed.stderr.is_empty(), "{listed:?}");
-    ensure!(began.elapsed() < SOON, "answered after {:?}", began.elapsed());
+    ensure!(started.elapsed() < PROMPT_LIMIT, "answered after {:?}", started.elapsed());
     // After the first timeout, requests fail at once.
     let refused = fs::read(root.join("file")).expect_err("nobody answers");
     ensure!(refused.raw_os_error() == EIO, "{refused}");
-    let began = Instant::now();
+    let started = Instant::now();
     for _ in 0..100 {
         ensure!(fs::read(root.join("file")).is_err_and(|error| error.raw_os_error() == EIO));
         ensure!(fs::create_dir(root.join("new")).is_err_and(|error| error.raw_os_error() == EIO));
     }
-    ensure!(began.elapsed() < SOON, "refused after {:?}", began.elapsed());
+    ensure!(started.elapsed() < PROMPT_LIMIT, "refused after {:?}", started.elapsed());
     for name in cluster.names() {
         cluster.spawn(&name)?;
     }
@@ -129,7 +129,7 @@ async fn an_outage_stops_nobody_for_long() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_working_directory_outlives_the_loss_of_the_namenode() -> Result<()> {
+async fn working_directory_survives_namenode_restart() -> Result<()> {
     if crate::skipped("a_working_directory_outlives_the_loss_of_the_namenode") {
         return Ok(());
     }
@@ -146,14 +146,14 @@ async fn a_working_directory_outlives_the_loss_of_the_namenode() -> Result<()> {
     until("the mount is served again", async || Ok(fs::write(inside.join("file"), b"").is_ok())).await?;
     program.stdin.take().context("it is piped")?.write_all(b"go\n")?;
     let output = program.wait_with_output()?;
-    let wanted = format!("{}\n../b\n", inside.display());
-    ensure!(String::from_utf8_lossy(&output.stdout) == wanted, "{output:?}");
+    let expected = format!("{}\n../b\n", inside.display());
+    ensure!(String::from_utf8_lossy(&output.stdout) == expected, "{output:?}");
     ensure!(fs::metadata(&inside)?.nlink() == 2, "and it is a directory as before");
     mount.finish().await?;
     cluster.finish(&[]).await
 }
 
-/// Calls libc as the first argument says, with a handler for SIGTERM, and prints what the call returns.
+/// A script that handles SIGTERM, makes the libc call named by its first argument, and prints the result.
 const CALLER: &str = "import ctypes, os, signal, sys
 signal.signal(signal.SIGTERM, lambda *_: None)
 libc = ctypes.CDLL(None, use_errno=True)

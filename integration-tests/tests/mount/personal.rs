@@ -1,4 +1,4 @@
-//! A mount with the configuration file of one user, who has another number in the cluster than on this machine.
+//! A mount with the client file of a user whose uid in the cluster differs from the local one.
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
@@ -7,7 +7,7 @@ use anyhow::{Result, ensure};
 use integration_tests::{Cluster, Mounted, Options};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_mounts_with_the_file_of_a_user_is_that_user() -> Result<()> {
+async fn mount_acts_as_owner_of_client_key() -> Result<()> {
     if crate::skipped("who_mounts_with_the_file_of_a_user_is_that_user") {
         return Ok(());
     }
@@ -17,23 +17,25 @@ async fn who_mounts_with_the_file_of_a_user_is_that_user() -> Result<()> {
         cluster.ashlar(&["fs", "chown", owner, directory])?;
     }
     let file = cluster.root().join("ann.toml");
-    let known = fs::read_to_string(cluster.root().join("client.toml"))?;
-    fs::write(&file, format!("{known}\n[client.user]\nuid = 4242\ngid = 4243\n"))?;
+    let base_config = fs::read_to_string(cluster.root().join("client.toml"))?;
+    fs::write(&file, format!("{base_config}\n[client.user]\nuid = 4242\ngid = 4243\n"))?;
     let mounted = Mounted::start(&cluster, &["--config", file.to_str().expect("a plain name")])?;
 
-    let own = fs::metadata("/proc/self")?;
+    let local = fs::metadata("/proc/self")?;
     let home = mounted.path().join("home");
     let owner = |path: &std::path::Path| fs::metadata(path).map(|metadata| (metadata.uid(), metadata.gid()));
-    ensure!(owner(&home)? == (own.uid(), own.gid()), "{:?}", owner(&home)?);
+    ensure!(owner(&home)? == (local.uid(), local.gid()), "{:?}", owner(&home)?);
     ensure!(owner(&mounted.path().join("others"))? == (5000, 5000));
 
     let letter = home.join("letter");
     fs::write(&letter, "dear cluster")?;
     fs::set_permissions(&letter, fs::Permissions::from_mode(0o600))?;
-    // Which changes nothing.
-    chown(&letter, Some(own.uid()), Some(own.gid()))?;
+    // Changing the owner to the local user is a no-op.
+    chown(&letter, Some(local.uid()), Some(local.gid()))?;
     fs::create_dir(home.join("drawer"))?;
-    ensure!(owner(&letter)? == (own.uid(), own.gid()) && owner(&home.join("drawer"))? == (own.uid(), own.gid()));
+    ensure!(
+        owner(&letter)? == (local.uid(), local.gid()) && owner(&home.join("drawer"))? == (local.uid(), local.gid())
+    );
     ensure!(fs::read_to_string(&letter)? == "dear cluster");
     ensure!(fs::write(mounted.path().join("others/letter"), "").is_err(), "the cluster knows who it is");
     mounted.finish().await?;

@@ -1,4 +1,4 @@
-//! Quotas on a mount: what does not fit is refused where programs look, and takes nothing with it.
+//! Quotas on a mount: the error comes from a call that programs check, and no other data is lost.
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
@@ -13,7 +13,7 @@ const EDQUOT: Option<i32> = Some(122);
 const MIB: usize = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_quota_refuses_writes_and_moves() -> Result<()> {
+async fn full_quota_rejects_writes_and_moves() -> Result<()> {
     if crate::skipped("a_full_quota_refuses_writes_and_moves") {
         return Ok(());
     }
@@ -31,14 +31,14 @@ async fn check_full_quota(option: &str) -> Result<()> {
     fs::create_dir_all(small.join("below"))?;
     fs::write(small.join("full"), vec![1; MIB])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/small"])?;
-    // A shell looks at what write(2) returns, and not at what close(2) does.
+    // A shell checks the result of write(2), but not that of close(2).
     let append = Command::new("bash").args(["-c", "echo more >>full"]).current_dir(&small).output()?;
     ensure!(!append.status.success(), "{append:?}");
     ensure!(String::from_utf8_lossy(&append.stderr).contains("Disk quota exceeded"), "{append:?}");
     let create = Command::new("bash").args(["-c", "echo more >new"]).current_dir(small.join("below")).output()?;
     ensure!(!create.status.success(), "{create:?}");
     ensure!(fs::metadata(small.join("full"))?.len() == MIB as u64);
-    // What is being written counts where it is moved to.
+    // Unflushed data counts against the quota of a rename's destination.
     let file = File::create(root.join("file"))?;
     file.write_all_at(&[2; 3 * MIB], 0)?;
     let refused = fs::rename(root.join("file"), small.join("file")).expect_err("there is no room");
@@ -51,19 +51,19 @@ async fn check_full_quota(option: &str) -> Result<()> {
     file.sync_all()?;
     drop((file, below));
     ensure!(fs::read(root.join("file"))? == vec![2; 3 * MIB] && fs::read(root.join("tree/file"))? == [3; 10]);
-    // More than the disks have, which the kernel of a local file system takes all the same before it refuses.
-    let room = rustix::fs::statvfs(&root)?;
+    // Allocating more than the capacity fails without effect. A local file system would fill up before it fails.
+    let capacity = rustix::fs::statvfs(&root)?;
     let file = File::create(root.join("huge"))?;
-    let refused = fallocate(&file, FallocateFlags::empty(), 0, (room.f_blocks + 1) * room.f_frsize);
+    let refused = fallocate(&file, FallocateFlags::empty(), 0, (capacity.f_blocks + 1) * capacity.f_frsize);
     ensure!(refused == Err(rustix::io::Errno::NOSPC) && file.metadata()?.len() == 0, "{refused:?}");
     fallocate(&file, FallocateFlags::KEEP_SIZE, 0, 1 << 20)?;
     drop(file);
-    let shown = rustix::fs::statvfs(&small)?;
+    let stats = rustix::fs::statvfs(&small)?;
     ensure!(
-        shown.f_blocks * shown.f_frsize == MIB as u64 && shown.f_bavail == 0,
+        stats.f_blocks * stats.f_frsize == MIB as u64 && stats.f_bavail == 0,
         "{} of {} blocks are free",
-        shown.f_bavail,
-        shown.f_blocks
+        stats.f_bavail,
+        stats.f_blocks
     );
     // Each refusal reached its writer, so nothing was lost.
     mount.finish().await?;
@@ -71,7 +71,7 @@ async fn check_full_quota(option: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_space_of_each_directory_stays_known_in_an_outage() -> Result<()> {
+async fn statfs_keeps_last_values_during_outage() -> Result<()> {
     if crate::skipped("the_space_of_each_directory_stays_known_in_an_outage") {
         return Ok(());
     }
@@ -88,10 +88,10 @@ async fn the_space_of_each_directory_stays_known_in_an_outage() -> Result<()> {
     let before = blocks()?;
     ensure!(before[1] == MIB as u64 / 4096 && before[0] > before[1], "{before:?}");
     cluster.kill_all()?;
-    // Longer than the mount caches them.
-    let begun = Instant::now();
-    while begun.elapsed() < Duration::from_secs(7) {
-        ensure!(blocks()? == before, "after {:?}", begun.elapsed());
+    // Poll for longer than the mount caches these values.
+    let started = Instant::now();
+    while started.elapsed() < Duration::from_secs(7) {
+        ensure!(blocks()? == before, "after {:?}", started.elapsed());
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     for name in cluster.names() {

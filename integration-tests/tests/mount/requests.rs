@@ -1,4 +1,4 @@
-//! What a mount asks the namenode: what the kernel or the mount knows costs no request.
+//! The number of namenode requests that a mount sends. Cached information must cause none.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -11,7 +11,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use integration_tests::http::get;
 use integration_tests::{Cluster, Mounted, Options, until};
 
-/// Requests to a namenode by operation, whatever their result was.
+/// The number of requests to a namenode by operation, regardless of their result.
 type Requests = BTreeMap<String, u64>;
 
 async fn requests(cluster: &Cluster) -> Result<Requests> {
@@ -26,32 +26,32 @@ async fn requests(cluster: &Cluster) -> Result<Requests> {
     Ok(requests)
 }
 
-/// How many requests of some kinds `work` causes until it returns.
+/// Runs `work`, and returns the number of requests that it caused for each of `operations`, along with its result.
 pub(crate) async fn caused<T: Send + 'static>(
     cluster: &Cluster,
     operations: &[&str],
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<(Vec<u64>, T)> {
     let before = requests(cluster).await?;
-    let done = tokio::task::spawn_blocking(work).await??;
+    let result = tokio::task::spawn_blocking(work).await??;
     let after = requests(cluster).await?;
     let count = |requests: &Requests, operation: &&str| requests.get(*operation).copied().unwrap_or(0);
     let counts = operations.iter().map(|operation| count(&after, operation) - count(&before, operation));
-    Ok((counts.collect(), done))
+    Ok((counts.collect(), result))
 }
 
 pub(crate) async fn make_files(client: &Client, directory: &str, count: u64) -> Result<()> {
     client.mkdir(Path::parse(directory.as_bytes())?, MkdirOptions::default()).await?;
-    let make = |number: u64| async move {
+    let create = |number: u64| async move {
         let path = Path::parse(format!("{directory}/{number}").as_bytes())?;
         let content = vec![b'x'; usize::try_from(number % 7)?];
         client.put(path, content.into(), CreateOptions::default()).await?;
         anyhow::Ok(())
     };
-    stream::iter(0..count).map(make).buffer_unordered(256).try_collect().await
+    stream::iter(0..count).map(create).buffer_unordered(256).try_collect().await
 }
 
-/// The length of each file, asked for when all names are known, as `find`, `du` and `rsync` do.
+/// Returns the length of each file. Like `find`, `du` and `rsync`, it lists all names before it calls stat.
 fn lengths(directory: &std::path::Path) -> Result<BTreeMap<u64, u64>> {
     let names: Vec<_> = fs::read_dir(directory)?.collect::<std::io::Result<_>>()?;
     let length = |entry: &fs::DirEntry| {
@@ -62,7 +62,7 @@ fn lengths(directory: &std::path::Path) -> Result<BTreeMap<u64, u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_attributes_of_a_large_directory_cost_a_request_for_each_thousand() -> Result<()> {
+async fn directory_scan_takes_one_request_per_thousand_files() -> Result<()> {
     if crate::skipped("the_attributes_of_a_large_directory_cost_a_request_for_each_thousand") {
         return Ok(());
     }
@@ -77,10 +77,10 @@ async fn the_attributes_of_a_large_directory_cost_a_request_for_each_thousand() 
         let directory = directory.clone();
         let (counts, found) = caused(&cluster, &["List", "Stat"], move || lengths(&directory)).await?;
         ensure!(found == expected);
-        // The kernel may ask for the directories on the way again.
+        // The kernel may look up the parent directories again.
         ensure!(counts[0] == lists && counts[1] < 10, "{lists} pages: {counts:?}");
     }
-    // A file that is removed while its directory is read does not come back with the list.
+    // A listing in progress must not resurrect a file that was removed.
     make_files(&cluster.client().await?, "/read", 900).await?;
     let directory = mount.path().join("read");
     tokio::task::spawn_blocking(move || {
@@ -95,13 +95,14 @@ async fn the_attributes_of_a_large_directory_cost_a_request_for_each_thousand() 
     cluster.finish(&[]).await
 }
 
-/// Everything but what goes on in the background. That a file is open, nobody waits to be told; if it is closed soon, it is told later.
+/// Runs `work`, and returns the requests that it caused, along with its result. Background requests are excluded, as
+/// are opens and closes, which the mount reports asynchronously and may delay.
 async fn requests_of<T: Send + 'static>(
     cluster: &Cluster,
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<(Requests, T)> {
     let before = requests(cluster).await?;
-    let done = tokio::task::spawn_blocking(work).await??;
+    let result = tokio::task::spawn_blocking(work).await??;
     let mut caused = requests(cluster).await?;
     for (operation, count) in before {
         caused.entry(operation).and_modify(|after| *after -= count);
@@ -109,11 +110,11 @@ async fn requests_of<T: Send + 'static>(
     caused.retain(|operation, count| {
         *count > 0 && !["KeepAlive", "NoteReads", "OpenHandle", "CloseHandles"].contains(&operation.as_str())
     });
-    Ok((caused, done))
+    Ok((caused, result))
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_file_that_was_read_is_opened_again_without_a_request() -> Result<()> {
+async fn cached_file_is_reopened_without_requests() -> Result<()> {
     if crate::skipped("a_file_that_was_read_is_opened_again_without_a_request") {
         return Ok(());
     }
@@ -122,28 +123,28 @@ async fn a_file_that_was_read_is_opened_again_without_a_request() -> Result<()> 
     let mount = Mounted::start(&cluster, &hour)?;
     let other = Mounted::start(&cluster, &hour)?;
     fs::create_dir(other.path().join("d"))?;
-    let here = mount.path().join("d/file");
-    let there = other.path().join("d/file");
+    let reader_path = mount.path().join("d/file");
+    let writer_path = other.path().join("d/file");
     for content in ["short".to_owned(), "long".repeat(100_000)] {
-        fs::write(&there, &content)?;
+        fs::write(&writer_path, &content)?;
         // The directory is watched, and the other mount has closed the file.
         until("reading it needs no request", async || {
-            let path = here.clone();
+            let path = reader_path.clone();
             let (caused, read) = requests_of(&cluster, move || Ok(fs::read(path).unwrap_or_default())).await?;
             Ok(caused.is_empty() && read == content.as_bytes())
         })
         .await?;
-        let path = here.clone();
+        let path = reader_path.clone();
         let read = move || (0..100).map(|_| Ok(fs::read(&path)?.len())).collect::<Result<Vec<_>>>();
         let (caused, lengths) = requests_of(&cluster, read).await?;
         ensure!(caused.is_empty() && lengths == [content.len(); 100], "{caused:?}");
     }
-    // The bytes stay although opening it needed no request.
-    let path = here.clone();
+    // A file that was opened without a request stays readable after its removal.
+    let path = reader_path.clone();
     let (caused, mut open) = requests_of(&cluster, move || Ok(File::open(path)?)).await?;
     ensure!(caused.is_empty(), "{caused:?}");
-    fs::remove_file(&there)?;
-    until("it is removed", async || Ok(!here.exists() && open.metadata()?.nlink() == 0)).await?;
+    fs::remove_file(&writer_path)?;
+    until("it is removed", async || Ok(!reader_path.exists() && open.metadata()?.nlink() == 0)).await?;
     let mut content = String::new();
     open.read_to_string(&mut content)?;
     ensure!(content == "long".repeat(100_000));

@@ -1,4 +1,4 @@
-//! Scripts whose every command must answer on the mount what it answers on a local file system.
+//! Scripts that must print the same output on a mount and on a local file system.
 
 use std::path::Path;
 use std::process::Command;
@@ -6,13 +6,14 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Mounted, Options};
 
-/// Run by bash in an empty directory. What they print is compared. Each says something that it prints where the tools work.
+/// The name and source of each bash script, and a marker that it prints if its tools work. Each runs in an empty
+/// directory.
 const SCRIPTS: [(&str, &str, &str); 2] = [
     ("acl", include_str!("scripts/acl.sh"), "user:1002:rw-"),
     ("privileges", include_str!("scripts/privileges.sh"), "6777"),
 ];
 
-/// Programs in `probes`, compared in the same way.
+/// The name and marker of each Python program in `probes`.
 const PROBES: [(&str, &str); 8] = [
     ("opening", "'link' nofollow: ELOOP"),
     ("space", "punched: [(262144, 278528), (294912, 327680)"),
@@ -25,7 +26,7 @@ const PROBES: [(&str, &str); 8] = [
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn scripts_print_the_same_on_the_mount_and_on_a_local_file_system() -> Result<()> {
+async fn script_output_matches_local_file_system() -> Result<()> {
     if crate::skipped("scripts_print_the_same_on_the_mount_and_on_a_local_file_system") {
         return Ok(());
     }
@@ -39,21 +40,21 @@ async fn run_all(options: &str) -> Result<()> {
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
     let mount = Mounted::start(&cluster, &["-o", options])?;
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
-    let there = mount.path().to_owned();
-    let here = local.path().to_owned();
+    let mount_root = mount.path().to_owned();
+    let local_root = local.path().to_owned();
     tokio::task::spawn_blocking(move || {
-        let same = |name: &str, command: &[&str], prints: &str| {
+        let check = |name: &str, command: &[&str], marker: &str| {
             let run = |root: &Path| transcript(&root.join(name), command);
-            let seen = run(&there)?;
-            let wanted = run(&here)?;
-            ensure!(wanted.contains(prints), "{name} does not do what it should anywhere:\n{wanted}");
-            compare(&seen, &wanted).context(name.to_owned())
+            let actual = run(&mount_root)?;
+            let expected = run(&local_root)?;
+            ensure!(expected.contains(marker), "{name} does not do what it should anywhere:\n{expected}");
+            compare(&actual, &expected).context(name.to_owned())
         };
-        SCRIPTS.iter().try_for_each(|(name, script, prints)| same(name, &["bash", "-c", script], prints))?;
-        PROBES.iter().try_for_each(|(name, prints)| {
+        SCRIPTS.iter().try_for_each(|(name, script, marker)| check(name, &["bash", "-c", script], marker))?;
+        PROBES.iter().try_for_each(|(name, marker)| {
             let probe = format!("{}/tests/mount/probes/{name}.py", env!("CARGO_MANIFEST_DIR"));
             // -B: leaves no compiled modules beside the sources.
-            same(name, &["python3", "-B", &probe], prints)
+            check(name, &["python3", "-B", &probe], marker)
         })
     })
     .await??;
@@ -61,11 +62,15 @@ async fn run_all(options: &str) -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn compare(seen: &str, wanted: &str) -> Result<()> {
-    for (line, (seen, locally)) in seen.lines().zip(wanted.lines()).enumerate() {
-        ensure!(seen == locally, "line {}: {seen:?} on the mount, {locally:?} locally; all of it:\n{wanted}", line + 1);
+fn compare(actual: &str, expected: &str) -> Result<()> {
+    for (line, (actual, locally)) in actual.lines().zip(expected.lines()).enumerate() {
+        ensure!(
+            actual == locally,
+            "line {}: {actual:?} on the mount, {locally:?} locally; all of it:\n{expected}",
+            line + 1
+        );
     }
-    ensure!(seen.len() == wanted.len(), "the mount printed\n{seen}\nlocally\n{wanted}");
+    ensure!(actual.len() == expected.len(), "the mount printed\n{actual}\nlocally\n{expected}");
     Ok(())
 }
 

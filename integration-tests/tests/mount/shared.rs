@@ -8,7 +8,7 @@ use integration_tests::{Cluster, Mounted, Options, manual};
 
 const ANN: u32 = 1001;
 const BOB: u32 = 1002;
-/// The key does not act for this user.
+/// A uid for which the host's key may not act.
 const DAEMON: u32 = 500;
 
 /// Runs a script in the mount, and returns all that it prints.
@@ -28,7 +28,7 @@ fn assert_cannot_change(uid: u32, mounted: &Mounted, file: &str) -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn users_of_a_host_are_themselves_and_its_root_is_nobody() -> Result<()> {
+async fn shared_mount_keeps_user_ids_and_squashes_root() -> Result<()> {
     if crate::skipped("users_of_a_host_are_themselves_and_its_root_is_nobody") {
         return Ok(());
     }
@@ -57,7 +57,7 @@ async fn users_of_a_host_are_themselves_and_its_root_is_nobody() -> Result<()> {
     let audit = std::fs::read_to_string(cluster.root().join("nn1/audit.log"))?;
     ensure!(audit.contains("\"key\":") && !audit.contains("\"Watch\""), "private directories are watched: {audit}");
 
-    // The same holds where the mount itself has all rights.
+    // `root_squash` has the same effect on a mount with a superuser's key.
     let mounted = Mounted::start(&cluster, &["-o", "root_squash"])?;
     assert_cannot_change(0, &mounted, "public")?;
     mounted.finish().await?;

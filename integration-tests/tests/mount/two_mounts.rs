@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Mounted, Options, until};
 use rustix::fs::{FlockOperation, flock};
 
-/// Lines that each of two writers appends.
+/// The number of lines that each of the two writers appends.
 const LINES: usize = 200;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -18,16 +18,16 @@ async fn two_mounts_are_one_file_system() -> Result<()> {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
-    // Nothing is kept: what one changes, the other sees when it asks.
+    // Disable caching, so that each mount sees the other's changes immediately.
     let mounts =
         [Mounted::start(&cluster, &["-o", "attr_timeout=0s"])?, Mounted::start(&cluster, &["-o", "attr_timeout=0s"])?];
-    let [one, other] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
+    let [first, second] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
     tokio::task::spawn_blocking(move || {
-        appends_lose_no_line(&one, &other).context("appends")?;
-        a_long_append_is_in_one_piece(&one, &other).context("long appends")?;
-        what_is_closed_is_seen(&one, &other).context("close to open")?;
-        a_removed_file_lives_while_it_is_open(&one, &other).context("removed while open")?;
-        locks_hold_across_mounts(&one, &other).context("locks")
+        appends_lose_no_line(&first, &second).context("appends")?;
+        long_append_is_atomic(&first, &second).context("long appends")?;
+        closed_file_is_visible(&first, &second).context("close to open")?;
+        unlinked_file_stays_usable(&first, &second).context("removed while open")?;
+        locks_hold_across_mounts(&first, &second).context("locks")
     })
     .await??;
     for mount in mounts {
@@ -36,32 +36,32 @@ async fn two_mounts_are_one_file_system() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn appends_lose_no_line(one: &Path, other: &Path) -> Result<()> {
-    let append = |root: &Path, who: &'static str| {
+fn appends_lose_no_line(first: &Path, second: &Path) -> Result<()> {
+    let append = |root: &Path, label: &'static str| {
         let path = root.join("log");
         std::thread::spawn(move || -> Result<()> {
             let mut file = OpenOptions::new().create(true).append(true).open(path)?;
             for line in 0..LINES {
-                file.write_all(format!("{who} {line}\n").as_bytes())?;
+                file.write_all(format!("{label} {line}\n").as_bytes())?;
             }
             Ok(())
         })
     };
-    let writers = [append(one, "one"), append(other, "other")];
+    let writers = [append(first, "one"), append(second, "other")];
     for writer in writers {
         writer.join().expect("a writer does not panic")?;
     }
-    let text = fs::read_to_string(one.join("log"))?;
-    ensure!(text == fs::read_to_string(other.join("log"))?, "both read the same");
-    for who in ["one", "other"] {
-        let lines = text.lines().filter_map(|line| line.strip_prefix(who)?.trim().parse::<usize>().ok());
-        ensure!(lines.eq(0..LINES), "{who} finds its lines, in their order: {text}");
+    let text = fs::read_to_string(first.join("log"))?;
+    ensure!(text == fs::read_to_string(second.join("log"))?, "both read the same");
+    for label in ["one", "other"] {
+        let lines = text.lines().filter_map(|line| line.strip_prefix(label)?.trim().parse::<usize>().ok());
+        ensure!(lines.eq(0..LINES), "{label} finds its lines, in their order: {text}");
     }
     Ok(())
 }
 
-/// Longer than the kernel hands over at a time.
-fn a_long_append_is_in_one_piece(one: &Path, other: &Path) -> Result<()> {
+/// Checks that an append stays contiguous even if the kernel splits it into several requests.
+fn long_append_is_atomic(first: &Path, second: &Path) -> Result<()> {
     const LONG: usize = (5 << 20) + 7;
     let append = |root: &Path, byte: u8| {
         let path = root.join("long");
@@ -73,10 +73,10 @@ fn a_long_append_is_in_one_piece(one: &Path, other: &Path) -> Result<()> {
             Ok(())
         })
     };
-    for writer in [append(one, b'1'), append(other, b'2')] {
+    for writer in [append(first, b'1'), append(second, b'2')] {
         writer.join().expect("a writer does not panic")?;
     }
-    let content = fs::read(one.join("long"))?;
+    let content = fs::read(first.join("long"))?;
     ensure!(content.len() == 8 * LONG);
     for (index, piece) in content.chunks(LONG).enumerate() {
         ensure!(piece.iter().all(|byte| *byte == piece[0]), "piece {index} is torn");
@@ -84,29 +84,29 @@ fn a_long_append_is_in_one_piece(one: &Path, other: &Path) -> Result<()> {
     Ok(())
 }
 
-fn what_is_closed_is_seen(one: &Path, other: &Path) -> Result<()> {
-    let bytes: Vec<u8> = (0..300_000_u32).map(|at| (at % 249) as u8).collect();
-    fs::write(one.join("file"), &bytes)?;
-    ensure!(fs::read(other.join("file"))? == bytes);
-    // Overwritten in the middle, shortened and renamed there; seen here.
-    let mut file = OpenOptions::new().write(true).open(other.join("file"))?;
+fn closed_file_is_visible(first: &Path, second: &Path) -> Result<()> {
+    let bytes: Vec<u8> = (0..300_000_u32).map(|index| (index % 249) as u8).collect();
+    fs::write(first.join("file"), &bytes)?;
+    ensure!(fs::read(second.join("file"))? == bytes);
+    // Overwrite, truncate and rename through the second mount, and check through the first.
+    let mut file = OpenOptions::new().write(true).open(second.join("file"))?;
     file.seek(SeekFrom::Start(100_000))?;
     file.write_all(b"changed")?;
     file.set_len(200_000)?;
     drop(file);
-    let mut wanted = bytes[..200_000].to_vec();
-    wanted[100_000..100_007].copy_from_slice(b"changed");
-    ensure!(fs::read(one.join("file"))? == wanted);
-    fs::rename(other.join("file"), other.join("renamed"))?;
-    ensure!(!one.join("file").exists() && fs::metadata(one.join("renamed"))?.size() == 200_000);
+    let mut expected = bytes[..200_000].to_vec();
+    expected[100_000..100_007].copy_from_slice(b"changed");
+    ensure!(fs::read(first.join("file"))? == expected);
+    fs::rename(second.join("file"), second.join("renamed"))?;
+    ensure!(!first.join("file").exists() && fs::metadata(first.join("renamed"))?.size() == 200_000);
     Ok(())
 }
 
-fn a_removed_file_lives_while_it_is_open(one: &Path, other: &Path) -> Result<()> {
-    fs::write(one.join("gone"), b"still here")?;
-    let mut open = File::options().read(true).write(true).open(one.join("gone"))?;
-    fs::remove_file(other.join("gone"))?;
-    ensure!(!one.join("gone").exists(), "its name is gone");
+fn unlinked_file_stays_usable(first: &Path, second: &Path) -> Result<()> {
+    fs::write(first.join("gone"), b"still here")?;
+    let mut open = File::options().read(true).write(true).open(first.join("gone"))?;
+    fs::remove_file(second.join("gone"))?;
+    ensure!(!first.join("gone").exists(), "its name is gone");
     let mut text = String::new();
     open.read_to_string(&mut text)?;
     ensure!(text == "still here" && open.metadata()?.nlink() == 0);
@@ -119,25 +119,25 @@ fn a_removed_file_lives_while_it_is_open(one: &Path, other: &Path) -> Result<()>
     Ok(())
 }
 
-fn locks_hold_across_mounts(one: &Path, other: &Path) -> Result<()> {
+fn locks_hold_across_mounts(first: &Path, second: &Path) -> Result<()> {
     let open = |root: &Path| File::options().create(true).truncate(false).write(true).open(root.join("lock"));
-    let here = open(one)?;
-    let there = open(other)?;
-    flock(&here, FlockOperation::LockExclusive)?;
-    let refused = flock(&there, FlockOperation::NonBlockingLockExclusive);
+    let holder = open(first)?;
+    let waiter = open(second)?;
+    flock(&holder, FlockOperation::LockExclusive)?;
+    let refused = flock(&waiter, FlockOperation::NonBlockingLockExclusive);
     ensure!(refused == Err(rustix::io::Errno::WOULDBLOCK), "{refused:?}");
-    let waiting = std::thread::spawn(move || flock(&there, FlockOperation::LockExclusive).map(|()| there));
-    // Closing the file releases it.
-    drop(here);
-    let there = waiting.join().expect("it does not panic")?;
-    let again = open(one)?;
+    let waiting = std::thread::spawn(move || flock(&waiter, FlockOperation::LockExclusive).map(|()| waiter));
+    // Closing the file releases the lock.
+    drop(holder);
+    let waiter = waiting.join().expect("it does not panic")?;
+    let again = open(first)?;
     ensure!(flock(&again, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK));
-    drop(there);
+    drop(waiter);
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_new_daemon_takes_the_place_of_one_that_was_killed() -> Result<()> {
+async fn new_daemon_replaces_killed_one() -> Result<()> {
     if crate::skipped("a_new_daemon_takes_the_place_of_one_that_was_killed") {
         return Ok(());
     }
@@ -148,8 +148,8 @@ async fn a_new_daemon_takes_the_place_of_one_that_was_killed() -> Result<()> {
     file.write_all(&[7; 100_000])?;
     file.sync_all()?;
     mount.kill()?;
-    let gone = fs::read(&path);
-    ensure!(gone.is_err(), "nobody answers");
+    let read = fs::read(&path);
+    ensure!(read.is_err(), "nobody answers");
     mount.restart(&cluster, &[])?;
     ensure!(fs::read(&path)? == [7; 100_000], "what was synced is there");
     until("the file can be written again", async || Ok(fs::write(&path, b"again").is_ok())).await?;

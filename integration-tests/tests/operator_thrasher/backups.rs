@@ -10,7 +10,7 @@ use integration_tests::manual;
 use crate::checks::{any_finding, cure, first_finding, items, settled};
 use crate::margin;
 use crate::operations::is_usable;
-use crate::world::World;
+use crate::world::OperatorState;
 
 pub(crate) struct Backup {
     file: PathBuf,
@@ -18,7 +18,7 @@ pub(crate) struct Backup {
     paths: BTreeSet<String>,
 }
 
-pub(crate) fn take(world: &mut World) -> Result<()> {
+pub(crate) fn take(world: &mut OperatorState) -> Result<()> {
     let file = world.cluster.root().join(format!("backup-{}", world.backups.len()));
     world.cluster.shell(&format!("ashlar admin backup {}", file.display()))?;
     world.backups.push(Backup { file, paths: world.stored.keys().cloned().collect() });
@@ -26,7 +26,7 @@ pub(crate) fn take(world: &mut World) -> Result<()> {
 }
 
 /// One of the lasting files is replaced, and a backup is taken before the new one is coded. The first file stays, so all backups have it.
-pub(crate) async fn back_up(world: &mut World) -> Result<()> {
+pub(crate) async fn back_up(world: &mut OperatorState) -> Result<()> {
     let paths: Vec<String> = world.stored.keys().skip(1).cloned().collect();
     let old = world.rng.pick(&paths).context("there are several files")?.clone();
     world.remove(&old)?;
@@ -37,7 +37,7 @@ pub(crate) async fn back_up(world: &mut World) -> Result<()> {
 }
 
 /// All namenodes are lost, and one is restored: from a new backup in every other round, and then from an older one.
-pub(crate) async fn restore(world: &mut World) -> Result<()> {
+pub(crate) async fn restore(world: &mut OperatorState) -> Result<()> {
     let older = world.rng.roll(world.backups.len() as u64) as usize;
     let is_fresh = world.rng.roll(2) == 0;
     if is_fresh {
@@ -50,7 +50,7 @@ pub(crate) async fn restore(world: &mut World) -> Result<()> {
     restore_from(world, older).await.with_context(|| format!("from backup {older}"))
 }
 
-async fn restore_from(world: &mut World, index: usize) -> Result<()> {
+async fn restore_from(world: &mut OperatorState, index: usize) -> Result<()> {
     let Backup { file, paths } = &world.backups[index];
     world.stored.retain(|path, _| paths.contains(path));
     world.cluster.kill("nn1")?;

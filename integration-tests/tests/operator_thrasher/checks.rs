@@ -8,19 +8,19 @@ use integration_tests::thrasher::{check_space, parity_names, stripes_in};
 pub(crate) use integration_tests::until_ok as settled;
 use serde_json::Value;
 
-use crate::world::World;
+use crate::world::OperatorState;
 
 pub(crate) fn items(array: &Value) -> &[Value] {
     array.as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Checks 1 and 2.
-pub(crate) async fn statements_hold(world: &World) -> Result<()> {
+pub(crate) async fn statements_hold(world: &OperatorState) -> Result<()> {
     settled("check 1: health is true", async || health_is_true(world)).await?;
     settled("check 2: all views agree", async || views_agree(world).await).await
 }
 
-fn health_is_true(world: &World) -> Result<()> {
+fn health_is_true(world: &OperatorState) -> Result<()> {
     let works = world.try_write().and_then(|()| world.try_read_all());
     if world.admin(&["status"])?["health"] == "healthy" {
         works.context("status is healthy")?;
@@ -32,7 +32,7 @@ fn health_is_true(world: &World) -> Result<()> {
     Ok(())
 }
 
-fn survives_one_more_failure(world: &World) -> Result<()> {
+fn survives_one_more_failure(world: &OperatorState) -> Result<()> {
     ensure!(!world.out.iter().any(|node| node.starts_with("nn")), "a namenode is out");
     let report = world.admin(&["report"])?;
     let is_out = |datanode: &&Value| datanode["host"].as_str().is_some_and(|host| world.out.contains(host));
@@ -51,7 +51,7 @@ fn survives_one_more_failure(world: &World) -> Result<()> {
 }
 
 /// Counts the columns that depend on the datanodes in `out`. It finds their parity blocks on their disks.
-fn stripes_survive_one_more_failure(world: &World, lines: &[Value], out: &BTreeSet<u64>) -> Result<()> {
+fn stripes_survive_one_more_failure(world: &OperatorState, lines: &[Value], out: &BTreeSet<u64>) -> Result<()> {
     let replicas = world.out.iter().map(|datanode| world.cluster.replicas(datanode)).collect::<Result<Vec<_>>>()?;
     let is_out = |block: &String| replicas.iter().flatten().any(|replica| replica.to_string_lossy().contains(block));
     for (id, stripe) in stripes_in(lines)? {
@@ -63,7 +63,7 @@ fn stripes_survive_one_more_failure(world: &World, lines: &[Value], out: &BTreeS
     Ok(())
 }
 
-async fn views_agree(world: &World) -> Result<()> {
+async fn views_agree(world: &OperatorState) -> Result<()> {
     let status = world.admin(&["status"])?;
     let findings = world.admin(&["doctor"])?;
     let health = status["health"].as_str().context("a word")?;
@@ -84,7 +84,7 @@ async fn views_agree(world: &World) -> Result<()> {
 }
 
 /// Check 3: returns the commands of the first finding, once it has this cause and names the culprit.
-pub(crate) async fn first_finding(world: &World, cause: &str, culprit: &str) -> Result<Vec<String>> {
+pub(crate) async fn first_finding(world: &OperatorState, cause: &str, culprit: &str) -> Result<Vec<String>> {
     settled(&format!("check 3: the first finding is {cause}, of {culprit}"), async || {
         let findings = world.admin(&["doctor"])?;
         // Notices of earlier episodes may remain, such as that of a datanode which was killed several times.
@@ -100,7 +100,7 @@ pub(crate) async fn first_finding(world: &World, cause: &str, culprit: &str) -> 
 }
 
 /// Check 3: some finding has this cause and names the culprit.
-pub(crate) async fn any_finding(world: &World, cause: &str, culprit: &str) -> Result<()> {
+pub(crate) async fn any_finding(world: &OperatorState, cause: &str, culprit: &str) -> Result<()> {
     settled(&format!("check 3: a finding is {cause}, of {culprit}"), async || {
         let findings = world.admin(&["doctor"])?;
         let names_it = |finding: &Value| finding["cause"] == cause && finding["what"].to_string().contains(culprit);
@@ -111,7 +111,7 @@ pub(crate) async fn any_finding(world: &World, cause: &str, culprit: &str) -> Re
 }
 
 /// Check 3: the printed commands end a finding.
-pub(crate) async fn cure(world: &World, cause: &str, commands: &[String]) -> Result<()> {
+pub(crate) async fn cure(world: &OperatorState, cause: &str, commands: &[String]) -> Result<()> {
     for command in commands {
         world.cluster.shell(command).context("check 3: a printed command works")?;
     }
@@ -124,7 +124,7 @@ pub(crate) async fn cure(world: &World, cause: &str, commands: &[String]) -> Res
 }
 
 /// Check 7: no job runs, or each one names one of these reasons.
-pub(crate) async fn jobs_end_or_explain(world: &World, reasons: &[&str]) -> Result<()> {
+pub(crate) async fn jobs_end_or_explain(world: &OperatorState, reasons: &[&str]) -> Result<()> {
     settled("check 7: each job ends, or names what it waits for", async || {
         for job in items(&world.admin(&["job", "ls"])?).iter().filter(|job| job["state"] == "running") {
             let job = world.admin(&["job", "show", &job["id"].to_string()])?.to_string();
@@ -136,7 +136,7 @@ pub(crate) async fn jobs_end_or_explain(world: &World, reasons: &[&str]) -> Resu
 }
 
 /// All checks of a cluster whose faults are over.
-pub(crate) async fn recovered(world: &World) -> Result<()> {
+pub(crate) async fn recovered(world: &OperatorState) -> Result<()> {
     world.cluster.until_healthy().await.context("check 3: the remedy ends the finding")?;
     jobs_end_or_explain(world, &[]).await?;
     settled("check 5: acknowledged data is stored", async || world.try_read_all()).await?;

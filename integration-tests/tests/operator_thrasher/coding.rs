@@ -10,13 +10,13 @@ use integration_tests::thrasher::{Stripes, stripes_in};
 use serde_json::Value;
 
 use crate::checks::{first_finding, settled, statements_hold};
-use crate::world::World;
+use crate::world::OperatorState;
 
 /// Enough blocks for a stripe, wherever their replicas are.
 const LENGTH: usize = 4 << 20;
 
 /// Pauses coding, and waits until stripes neither free nor take space.
-pub(crate) async fn pause(world: &World) -> Result<()> {
+pub(crate) async fn pause(world: &OperatorState) -> Result<()> {
     world.cluster.ashlar(&["admin", "job", "pause", "coding"])?;
     world.cluster.ashlar(&["admin", "reclaim", "--keep-trash", "--yes"])?;
     settled("the stripes are at rest", async || {
@@ -27,16 +27,16 @@ pub(crate) async fn pause(world: &World) -> Result<()> {
     .await
 }
 
-pub(crate) fn resume(world: &World) -> Result<()> {
+pub(crate) fn resume(world: &OperatorState) -> Result<()> {
     world.cluster.ashlar(&["admin", "job", "resume", "coding"]).map(drop)
 }
 
-fn stripes_of(world: &World, path: &str) -> Result<Stripes> {
+fn stripes_of(world: &OperatorState, path: &str) -> Result<Stripes> {
     stripes_in(world.admin(&["fsck", "--blocks", path])?.as_array().context("an array")?)
 }
 
 /// Stores a file, and pauses coding when a block of it has one replica. Returns the path, and the host and name of that replica.
-async fn put_coded(world: &mut World) -> Result<(String, &'static str, String)> {
+async fn put_coded(world: &mut OperatorState) -> Result<(String, &'static str, String)> {
     // The stripe must not have dead blocks, or it would be retired during the episode.
     pause(world).await?;
     resume(world)?;
@@ -59,7 +59,7 @@ async fn put_coded(world: &mut World) -> Result<(String, &'static str, String)> 
 }
 
 /// The default class loses its code and gets it back, so all stripes are replaced.
-pub(crate) async fn recode(world: &mut World) -> Result<()> {
+pub(crate) async fn recode(world: &mut OperatorState) -> Result<()> {
     if !world.is_coded {
         return Ok(());
     }
@@ -74,7 +74,7 @@ pub(crate) async fn recode(world: &mut World) -> Result<()> {
 }
 
 /// The only replica of a coded block is damaged.
-pub(crate) async fn damage_column(world: &mut World) -> Result<()> {
+pub(crate) async fn damage_column(world: &mut OperatorState) -> Result<()> {
     if !world.is_coded {
         return Ok(());
     }
@@ -95,7 +95,7 @@ pub(crate) async fn damage_column(world: &mut World) -> Result<()> {
 }
 
 /// Checks that `fsck` finds nothing. If the running hosts are in too few racks for a stripe, only the margin in hosts must be back.
-fn is_repaired(world: &World) -> Result<()> {
+fn is_repaired(world: &OperatorState) -> Result<()> {
     let parity = world.replication - 1;
     let mut hosts: BTreeMap<u8, u64> = BTreeMap::new();
     for (datanode, rack) in &world.racks {
@@ -111,7 +111,7 @@ fn is_repaired(world: &World) -> Result<()> {
 }
 
 /// The host of a data column is lost while repair is paused.
-pub(crate) async fn lose_column(world: &mut World) -> Result<()> {
+pub(crate) async fn lose_column(world: &mut OperatorState) -> Result<()> {
     if !world.is_coded {
         return Ok(());
     }

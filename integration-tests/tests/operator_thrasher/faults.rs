@@ -8,11 +8,11 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{FrozenDisk, Release, binary};
 
 use crate::checks::{any_finding, cure, first_finding, statements_hold};
-use crate::world::World;
+use crate::world::OperatorState;
 use crate::{coding, margin};
 
 /// A datanode is killed, stopped in order, or frozen.
-pub(crate) async fn lose_datanode(world: &mut World) -> Result<()> {
+pub(crate) async fn lose_datanode(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     let way = world.rng.roll(3);
     match way {
@@ -27,7 +27,7 @@ pub(crate) async fn lose_datanode(world: &mut World) -> Result<()> {
     if way == 2 { world.cluster.resume(datanode) } else { world.cluster.spawn(datanode) }
 }
 
-pub(crate) async fn lose_namenode(world: &mut World) -> Result<()> {
+pub(crate) async fn lose_namenode(world: &mut OperatorState) -> Result<()> {
     let namenode = ["nn1", "nn2", "nn3"][world.rng.roll(3) as usize];
     let address = world.cluster.address(namenode)?;
     world.cluster.kill(namenode)?;
@@ -39,7 +39,7 @@ pub(crate) async fn lose_namenode(world: &mut World) -> Result<()> {
 }
 
 /// Other files take the space of a disk.
-pub(crate) async fn fill_disk(world: &mut World) -> Result<()> {
+pub(crate) async fn fill_disk(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     // Replicas that are deleted meanwhile make room again.
     crate::checks::settled("the disk is full", async || {
@@ -54,7 +54,7 @@ pub(crate) async fn fill_disk(world: &mut World) -> Result<()> {
 }
 
 /// Other files take the inodes of all disks but one.
-pub(crate) async fn exhaust_inodes(world: &mut World) -> Result<()> {
+pub(crate) async fn exhaust_inodes(world: &mut OperatorState) -> Result<()> {
     let victims = world.shuffled_datanodes().split_off(1);
     let directories: Vec<PathBuf> = victims.iter().map(|name| world.cluster.root().join(name).join("others")).collect();
     for directory in &directories {
@@ -66,7 +66,7 @@ pub(crate) async fn exhaust_inodes(world: &mut World) -> Result<()> {
     Ok(directories.iter().try_for_each(fs::remove_dir_all)?)
 }
 
-pub(crate) async fn freeze_disk(world: &mut World) -> Result<()> {
+pub(crate) async fn freeze_disk(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     let _frozen = FrozenDisk::of(&world.cluster, datanode)?;
     first_finding(world, "stuck-disk", &format!("({datanode})")).await?;
@@ -82,7 +82,7 @@ enum Fault {
 }
 
 /// Two faults overlap. `doctor` must name both, and the margin that is left must be true.
-pub(crate) async fn two_faults(world: &mut World) -> Result<()> {
+pub(crate) async fn two_faults(world: &mut OperatorState) -> Result<()> {
     let mut datanodes = world.shuffled_datanodes();
     // The last fault costs no margin, so two replicas allow it as the second.
     let kinds = [Fault::LostDatanode, Fault::FrozenDisk, Fault::Maintenance, Fault::LostNamenode];
@@ -126,7 +126,7 @@ pub(crate) async fn two_faults(world: &mut World) -> Result<()> {
     in_maintenance.try_for_each(|(_, node)| world.cluster.ashlar(&["admin", "recommission", node]).map(drop))
 }
 
-pub(crate) async fn damage_replica(world: &mut World) -> Result<()> {
+pub(crate) async fn damage_replica(world: &mut OperatorState) -> Result<()> {
     // Coding could remove the damaged replicas before the scrub finds them.
     coding::pause(world).await?;
     let (path, datanode) = world.put_damaged()?;
@@ -151,8 +151,8 @@ impl Drop for BlockedPort {
     }
 }
 
-/// A datanode sends heartbeats, and nobody reaches it.
-pub(crate) async fn block_port(world: &mut World) -> Result<()> {
+/// A datanode sends heartbeats, but accepts no connections.
+pub(crate) async fn block_port(world: &mut OperatorState) -> Result<()> {
     // The firewall of the machine is not ours.
     if std::env::var_os("ASHLAR_ISOLATED").is_none() {
         return Ok(());
@@ -174,7 +174,7 @@ pub(crate) async fn block_port(world: &mut World) -> Result<()> {
 }
 
 /// A datanode is started with a program that does not support the level of the cluster.
-pub(crate) async fn old_program(world: &mut World) -> Result<()> {
+pub(crate) async fn old_program(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     let program = Release::NEWEST.binary()?;
     world.cluster.stop(datanode).await?;
@@ -188,7 +188,7 @@ pub(crate) async fn old_program(world: &mut World) -> Result<()> {
 }
 
 /// A gateway is started with the `secrets.key` of another cluster.
-pub(crate) async fn wrong_secrets_key(world: &mut World) -> Result<()> {
+pub(crate) async fn wrong_secrets_key(world: &mut OperatorState) -> Result<()> {
     let wrong = world.cluster.root().join("wrong.key").display().to_string();
     world.cluster.shell(&format!("umask 77; printf %064d 7 >{wrong}"))?;
     world.cluster.spawn_with("s3", binary(), &[("ASHLAR_S3__SECRETS_KEY", wrong)])?;

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail};
 use integration_tests::{no_disks_here, no_mounts_here, skipped};
 
-use world::World;
+use world::OperatorState;
 
 const SEED: u64 = 1;
 const DURATION: Duration = Duration::from_secs(60);
@@ -27,7 +27,7 @@ macro_rules! episodes {
     ($($module:ident::$name:ident,)+) => {
         const EPISODES: &[&str] = &[$(stringify!($name),)+];
 
-        async fn play(episode: &str, world: &mut World) -> Result<()> {
+        async fn play(episode: &str, world: &mut OperatorState) -> Result<()> {
             match episode {
                 $(stringify!($name) => Box::pin($module::$name(world)).await,)+
                 _ => bail!("there is no episode {episode}; there are {EPISODES:?}"),
@@ -95,7 +95,7 @@ async fn statements_stay_true_under_faults_and_operations() -> Result<()> {
 
 #[expect(clippy::print_stdout, reason = "the seed and the episodes are needed to repeat a failure")]
 async fn play_round(seed: u64, duration: Duration, episodes: &[&str]) -> Result<()> {
-    let mut world = World::start(seed).await?;
+    let mut world = OperatorState::start(seed).await?;
     println!("ASHLAR_THRASHER_SEED={seed}: {world}");
     let start = Instant::now();
     let mut deck = Vec::new();

@@ -7,7 +7,7 @@ use integration_tests::thrasher::{name_on_disk, parity_names, stripes_in};
 use serde_json::Value;
 
 use crate::checks::{items, settled};
-use crate::world::World;
+use crate::world::OperatorState;
 
 type Hosts = BTreeSet<&'static str>;
 
@@ -16,17 +16,17 @@ struct Survey {
     /// The least margins of the blocks.
     hosts: i64,
     racks: i64,
-    blocks: Vec<Block>,
+    blocks: Vec<BlockLayout>,
 }
 
-struct Block {
+struct BlockLayout {
     holders: Hosts,
     /// The number of parity columns of its stripe, and the holders of each block of that stripe.
     stripe: Option<(usize, BTreeSet<Hosts>)>,
 }
 
 impl Survey {
-    fn take(world: &World) -> Result<Self> {
+    fn take(world: &OperatorState) -> Result<Self> {
         let mut on_disk: BTreeMap<String, Hosts> = BTreeMap::new();
         for (datanode, _) in &world.datanodes {
             for replica in world.cluster.replicas(datanode)? {
@@ -50,7 +50,7 @@ impl Survey {
                 let names = stripe.members.keys().cloned().chain(parity_names(id, stripe));
                 (stripe.parity, names.map(|name| holders(&name)).collect())
             });
-            survey.blocks.push(Block { holders: holders(&name_on_disk(block)?), stripe });
+            survey.blocks.push(BlockLayout { holders: holders(&name_on_disk(block)?), stripe });
         }
         ensure!(!survey.blocks.is_empty(), "fsck lists no block of {:?}: {lines}", world.stored.keys());
         Ok(survey)
@@ -58,13 +58,13 @@ impl Survey {
 
     /// Returns the number of blocks that the disks cannot provide without `lost`, and the number that have no replica then.
     fn harm(&self, lost: &Hosts) -> (usize, usize) {
-        let is_undecodable = |block: &&&Block| {
+        let is_undecodable = |block: &&&BlockLayout| {
             let has_lost_too_much = |(parity, columns): &(usize, BTreeSet<Hosts>)| {
                 columns.iter().filter(|holders| holders.is_subset(lost)).count() > *parity
             };
             block.stripe.as_ref().is_none_or(has_lost_too_much)
         };
-        let absent: Vec<&Block> = self.blocks.iter().filter(|block| block.holders.is_subset(lost)).collect();
+        let absent: Vec<&BlockLayout> = self.blocks.iter().filter(|block| block.holders.is_subset(lost)).collect();
         (absent.iter().filter(is_undecodable).count(), absent.len())
     }
 }
@@ -80,7 +80,7 @@ fn unions(groups: &[Hosts], count: i64) -> impl Iterator<Item = Hosts> {
 /// Waits until the margin is at least `least` hosts, kills the worst set of datanodes that it allows, reads all files, and starts them again.
 ///
 /// The datanodes in `faulty` are left alone: the margin has counted them as lost.
-pub(crate) async fn holds(world: &mut World, least: u64, faulty: &[&'static str]) -> Result<()> {
+pub(crate) async fn holds(world: &mut OperatorState, least: u64, faulty: &[&'static str]) -> Result<()> {
     settled(&format!("check 8: the margin is at least {least}"), async || {
         let hosts = Survey::take(world)?.hosts;
         ensure!(hosts >= least as i64, "it is {hosts}");
@@ -118,6 +118,6 @@ pub(crate) async fn holds(world: &mut World, least: u64, faulty: &[&'static str]
 }
 
 /// The margin of a healthy cluster is used up.
-pub(crate) async fn spend_margin(world: &mut World) -> Result<()> {
+pub(crate) async fn spend_margin(world: &mut OperatorState) -> Result<()> {
     holds(world, world.replication - 1, &[]).await
 }

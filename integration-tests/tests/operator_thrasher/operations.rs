@@ -9,16 +9,16 @@ use types::Path;
 
 use crate::checks::{cure, first_finding, jobs_end_or_explain, settled, statements_hold};
 use crate::coding;
-use crate::world::{SECOND_VOLUME, World};
+use crate::world::{OperatorState, SECOND_VOLUME};
 
 const HARMLESS: &str = "check 6: a command without --yes keeps files readable and writes possible";
 
-pub(crate) async fn is_usable(world: &World) -> Result<()> {
+pub(crate) async fn is_usable(world: &OperatorState) -> Result<()> {
     settled(HARMLESS, async || world.try_write().and_then(|()| world.try_read_all())).await
 }
 
 /// Datanodes are put into maintenance, and stopped, for as long as the command does not object.
-pub(crate) async fn maintenance(world: &mut World) -> Result<()> {
+pub(crate) async fn maintenance(world: &mut OperatorState) -> Result<()> {
     for datanode in world.shuffled_datanodes() {
         if world.cluster.ashlar(&["admin", "maintenance", datanode, "--for", "1h"]).is_ok() {
             world.out.insert(datanode);
@@ -40,7 +40,7 @@ pub(crate) async fn maintenance(world: &mut World) -> Result<()> {
 }
 
 /// All datanodes but one are put into maintenance, which stops writes.
-pub(crate) async fn forced_maintenance(world: &mut World) -> Result<()> {
+pub(crate) async fn forced_maintenance(world: &mut OperatorState) -> Result<()> {
     let victims = world.shuffled_datanodes().split_off(1);
     for datanode in &victims {
         world.cluster.ashlar(&["admin", "maintenance", datanode, "--for", "1h", "--yes"])?;
@@ -60,7 +60,7 @@ pub(crate) async fn forced_maintenance(world: &mut World) -> Result<()> {
 }
 
 /// Datanodes leave for as long as the command does not object, and return.
-pub(crate) async fn decommission(world: &mut World) -> Result<()> {
+pub(crate) async fn decommission(world: &mut OperatorState) -> Result<()> {
     let mut leaving = world.shuffled_datanodes();
     leaving.retain(|datanode| world.cluster.ashlar(&["admin", "decommission", datanode, "--no-wait"]).is_ok());
     is_usable(world).await?;
@@ -70,7 +70,7 @@ pub(crate) async fn decommission(world: &mut World) -> Result<()> {
 }
 
 /// A file keeps one replica, while some have damage that no one has read yet.
-pub(crate) async fn lower_replication(world: &mut World) -> Result<()> {
+pub(crate) async fn lower_replication(world: &mut OperatorState) -> Result<()> {
     coding::pause(world).await?;
     let (path, _) = world.put_damaged()?;
     world.cluster.ashlar(&["fs", "setrep", "1", &path])?;
@@ -89,7 +89,7 @@ pub(crate) async fn lower_replication(world: &mut World) -> Result<()> {
 }
 
 /// A balance runs while other files take most of a disk.
-pub(crate) async fn balance(world: &mut World) -> Result<()> {
+pub(crate) async fn balance(world: &mut OperatorState) -> Result<()> {
     let datanode = world.any_datanode();
     world.cluster.disk(datanode)?.fill(9 << 20)?;
     world.cluster.ashlar(&["admin", "balance", "--threshold", "1%", "--no-wait"])?;
@@ -99,7 +99,7 @@ pub(crate) async fn balance(world: &mut World) -> Result<()> {
     world.cluster.disk(datanode)?.empty()
 }
 
-pub(crate) async fn drain_volume(world: &mut World) -> Result<()> {
+pub(crate) async fn drain_volume(world: &mut OperatorState) -> Result<()> {
     let volume = world.cluster.root().join(if world.rng.roll(2) == 0 { "dn1" } else { SECOND_VOLUME });
     world.cluster.shell(&format!("ashlar admin decommission dn1 --volume {} --no-wait", volume.display()))?;
     is_usable(world).await?;
@@ -109,7 +109,7 @@ pub(crate) async fn drain_volume(world: &mut World) -> Result<()> {
 }
 
 /// New files want more replicas than there are hosts.
-pub(crate) async fn excessive_policy(world: &mut World) -> Result<()> {
+pub(crate) async fn excessive_policy(world: &mut OperatorState) -> Result<()> {
     let replication = world.datanodes.len() + 1;
     world.cluster.shell(&format!("ashlar admin policy set replication {replication}"))?;
     is_usable(world).await?;
@@ -121,7 +121,7 @@ pub(crate) async fn excessive_policy(world: &mut World) -> Result<()> {
 }
 
 /// A file that only a snapshot holds survives a reclaim and a stopped datanode, and is restored and mirrored.
-pub(crate) async fn restore_snapshot(world: &mut World) -> Result<()> {
+pub(crate) async fn restore_snapshot(world: &mut OperatorState) -> Result<()> {
     let directory = world.new_path();
     let mirror = world.new_path();
     let content = Pattern(world.rng.next()).bytes(0, 1_500_000).to_vec();
@@ -160,7 +160,7 @@ pub(crate) async fn restore_snapshot(world: &mut World) -> Result<()> {
 }
 
 /// A replaced version with a legal hold outlives all attempts to remove it, and the reclaiming of space.
-pub(crate) async fn hold_version(world: &mut World) -> Result<()> {
+pub(crate) async fn hold_version(world: &mut OperatorState) -> Result<()> {
     let directory = world.new_path();
     let content = Pattern(world.rng.next()).bytes(0, 1_500_000);
     let client = world.cluster.client().await?;

@@ -22,7 +22,7 @@ pub(crate) const SECOND_VOLUME: &str = "dn1/second";
 const FILES: u64 = 4;
 const LENGTH: usize = 2_500_000;
 
-pub(crate) struct World {
+pub(crate) struct OperatorState {
     /// With `durability=close`, and with `durability=fsync`. Dropped before the cluster.
     pub(crate) mounts: [Mounted; 2],
     pub(crate) cluster: Cluster,
@@ -42,7 +42,7 @@ pub(crate) struct World {
     names: u64,
 }
 
-impl World {
+impl OperatorState {
     pub(crate) async fn start(seed: u64) -> Result<Self> {
         let mut rng = SeededRng::new(seed);
         let count = rng.between(4, 5) as usize;
@@ -193,7 +193,7 @@ impl World {
     }
 }
 
-impl fmt::Display for World {
+impl fmt::Display for OperatorState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { replication, datanodes, racks, has_keys, .. } = self;
         write!(f, "replication {replication}, disks in MiB {datanodes:?}, racks {:?}, keys {has_keys}", racks.values())

@@ -10,12 +10,12 @@ use integration_tests::{Pattern, SyncedFile, manual};
 
 use crate::checks::{cure, first_finding, items, jobs_end_or_explain, recovered, settled, statements_hold};
 use crate::coding;
-use crate::world::World;
+use crate::world::OperatorState;
 
 const MIB: u64 = 1 << 20;
 
 /// Appends as a shell does, which ignores the result of close(2). Returns whether it reported success, and then expects the text to be stored.
-fn redirect(world: &mut World, mount: usize, path: &str, length: usize) -> Result<bool> {
+fn redirect(world: &mut OperatorState, mount: usize, path: &str, length: usize) -> Result<bool> {
     let text = "x".repeat(length);
     let mut shell = Command::new("bash");
     let succeeded = shell
@@ -31,7 +31,7 @@ fn redirect(world: &mut World, mount: usize, path: &str, length: usize) -> Resul
     Ok(succeeded)
 }
 
-pub(crate) async fn safe_mode(world: &mut World) -> Result<()> {
+pub(crate) async fn safe_mode(world: &mut OperatorState) -> Result<()> {
     let paths = [world.new_path(), world.new_path()];
     for (mount, path) in paths.iter().enumerate() {
         ensure!(redirect(world, mount, path, 10)?, "a healthy cluster takes a line");
@@ -49,7 +49,7 @@ pub(crate) async fn safe_mode(world: &mut World) -> Result<()> {
     paths.iter().try_for_each(|path| world.remove(path))
 }
 
-pub(crate) async fn fill_quota(world: &mut World) -> Result<()> {
+pub(crate) async fn fill_quota(world: &mut OperatorState) -> Result<()> {
     let directory = world.new_path();
     let mount = world.rng.roll(2) as usize;
     world.cluster.ashlar(&["fs", "mkdir", &directory])?;
@@ -66,7 +66,7 @@ pub(crate) async fn fill_quota(world: &mut World) -> Result<()> {
 }
 
 /// Files are written until the cluster is full.
-pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
+pub(crate) async fn fill_cluster(world: &mut OperatorState) -> Result<()> {
     // Coding would free space while the files are written.
     coding::pause(world).await?;
     settled("removed files are deleted", async || {
@@ -102,7 +102,7 @@ pub(crate) async fn fill_cluster(world: &mut World) -> Result<()> {
 }
 
 /// A file is overwritten, trimmed and truncated at random, with several times its length. Check 9 then bounds its space.
-pub(crate) async fn overwrite_file(world: &mut World) -> Result<()> {
+pub(crate) async fn overwrite_file(world: &mut OperatorState) -> Result<()> {
     const LENGTH: u64 = 4 * MIB;
     let path = world.new_path();
     let client = world.cluster.client().await?;
@@ -141,7 +141,7 @@ pub(crate) async fn overwrite_file(world: &mut World) -> Result<()> {
 }
 
 /// A mount sleeps through the recall of its delegation.
-pub(crate) async fn suspend_mount(world: &mut World) -> Result<()> {
+pub(crate) async fn suspend_mount(world: &mut OperatorState) -> Result<()> {
     let tree = world.new_path();
     let below = format!("{tree}/below");
     let local = world.on_mount(1, &tree);
@@ -167,7 +167,7 @@ pub(crate) async fn suspend_mount(world: &mut World) -> Result<()> {
 }
 
 /// A mount sleeps while its synced writes are in a journal.
-pub(crate) async fn suspend_journal(world: &mut World) -> Result<()> {
+pub(crate) async fn suspend_journal(world: &mut OperatorState) -> Result<()> {
     let path = world.new_path();
     let mount = world.rng.roll(2) as usize;
     let mut file = SyncedFile::create(&world.on_mount(mount, &path))?;
@@ -187,7 +187,7 @@ pub(crate) async fn suspend_journal(world: &mut World) -> Result<()> {
 }
 
 /// The parts of an upload fill the cluster.
-pub(crate) async fn abandon_upload(world: &mut World) -> Result<()> {
+pub(crate) async fn abandon_upload(world: &mut OperatorState) -> Result<()> {
     coding::pause(world).await?;
     let bucket = format!("bucket{}", world.new_path().replace('/', "-"));
     world.cluster.shell(&format!("ashlar fs mkdir -p /s3 && ashlar object mb {bucket}"))?;
@@ -228,7 +228,7 @@ print(flush=True)
 sys.stdin.read()";
 
 /// A program writes through a mapping, and still has it when others read.
-pub(crate) async fn map_file(world: &mut World) -> Result<()> {
+pub(crate) async fn map_file(world: &mut OperatorState) -> Result<()> {
     let path = world.new_path();
     let mount = world.rng.roll(2) as usize;
     let length = world.rng.between(1, 3 * MIB) as usize;
@@ -249,7 +249,7 @@ pub(crate) async fn map_file(world: &mut World) -> Result<()> {
 }
 
 /// The stream of an HDFS client continues at another gateway while a datanode is lost.
-pub(crate) async fn relay_stream(world: &mut World) -> Result<()> {
+pub(crate) async fn relay_stream(world: &mut OperatorState) -> Result<()> {
     let path = world.new_path();
     let content = Pattern(11).bytes(0, 600_000);
     let gateways = [world.cluster.client().await?, world.cluster.client().await?];

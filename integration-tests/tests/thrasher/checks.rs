@@ -1,4 +1,4 @@
-//! What must hold when everything runs again and nobody does anything.
+//! The final checks, which run when all nodes are up and the cluster is idle.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -10,18 +10,18 @@ use integration_tests::{Cluster, DEADLINE, Pattern, until_ok};
 use serde_json::Value;
 use types::Path;
 
-use crate::disks::{self, OnDisk};
+use crate::disks::{self, DiskListing};
 use crate::worker::{path, read_whole};
-use crate::world::World;
+use crate::world::ThrasherState;
 
 /// Waits until the cluster has healed (I7), and compares everything with the ledger (I1).
-pub(crate) async fn healed(cluster: &Cluster, world: &World, is_coded: bool) -> Result<()> {
+pub(crate) async fn check_healed(cluster: &Cluster, world: &ThrasherState, is_coded: bool) -> Result<()> {
     cluster.until_healthy().await?;
-    // Damage that nobody read is found now. What is found is made up for while the next check waits.
+    // The scrub finds damage that no read has hit. The next step waits for its repair.
     cluster.ashlar(&["admin", "scrub"])?;
-    settled(cluster, &cluster.client().await?).await?;
-    let again: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
-    ensure!(again["bad"] == 0, "damage was left: {again}");
+    until_consistent(cluster, &cluster.client().await?).await?;
+    let second_scrub: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
+    ensure!(second_scrub["bad"] == 0, "damage was left: {second_scrub}");
     let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
     let summary = &status["erasure_coding"];
     ensure!(summary["mismatches"] == 0 && (summary["live_bytes"] != 0) == is_coded, "{summary}");
@@ -34,8 +34,8 @@ pub(crate) async fn healed(cluster: &Cluster, world: &World, is_coded: bool) -> 
         let bytes = read_whole(&client, &name).await.with_context(|| format!("reading {name} at the end"))?;
         found.insert(name, bytes.context("it was listed")?);
     }
-    let wrong = world.ledger().check_all(&found);
-    ensure!(wrong.is_empty(), "{}", wrong.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
+    let mismatches = world.ledger().check_all(&found);
+    ensure!(mismatches.is_empty(), "{}", mismatches.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"));
 
     client.put(&path("/fresh"), Pattern(1).bytes(0, 1 << 20), CreateOptions::default()).await?;
     let fresh = read_whole(&client, "/fresh").await?;
@@ -52,53 +52,57 @@ async fn names(client: &Client) -> Result<Vec<String>> {
     Ok(names)
 }
 
-/// Waits until the disks hold what the namespace says, and nothing else, and nobody has a file open.
-async fn settled(cluster: &Cluster, client: &Client) -> Result<()> {
-    let begun = Instant::now();
+/// Waits until the disks hold exactly the replicas that the namespace lists, and no file is being written.
+async fn until_consistent(cluster: &Cluster, client: &Client) -> Result<()> {
+    let started = Instant::now();
     loop {
-        let left = differences(cluster, client).await?;
-        if left.is_empty() {
+        let problems = differences(cluster, client).await?;
+        if problems.is_empty() {
             return Ok(());
         }
-        let few = left.iter().take(20).cloned().collect::<Vec<_>>().join("\n");
-        ensure!(begun.elapsed() < DEADLINE, "after {DEADLINE:?} there are still {} differences:\n{few}", left.len());
+        let sample = problems.iter().take(20).cloned().collect::<Vec<_>>().join("\n");
+        ensure!(
+            started.elapsed() < DEADLINE,
+            "after {DEADLINE:?} there are still {} differences:\n{sample}",
+            problems.len()
+        );
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
     }
 }
 
 async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> {
-    let OnDisk { complete, unfinished } = disks::look(&cluster.root())?;
-    let mut left: Vec<String> = unfinished.iter().map(|path| format!("unfinished: {}", path.display())).collect();
+    let DiskListing { complete, unfinished } = disks::scan(&cluster.root())?;
+    let mut problems: Vec<String> = unfinished.iter().map(|path| format!("unfinished: {}", path.display())).collect();
     for name in names(client).await? {
         match client.stat(&path(&name)).await {
-            Ok(attributes) if attributes.writing => left.push(format!("{name} is still being written")),
+            Ok(attributes) if attributes.writing => problems.push(format!("{name} is still being written")),
             Ok(_) => {}
-            Err(error) => left.push(error.to_string()),
+            Err(error) => problems.push(error.to_string()),
         }
     }
     let (mut expected, stripes) = match expected(cluster)? {
         Ok(listed) => listed,
-        Err(unwell) => {
-            left.push(unwell);
-            return Ok(left);
+        Err(problem) => {
+            problems.push(problem);
+            return Ok(problems);
         }
     };
-    let there: BTreeSet<Replica> = complete.into_keys().collect();
-    left.extend(add_parity(&stripes, &there, &mut expected));
+    let present: BTreeSet<Replica> = complete.into_keys().collect();
+    problems.extend(add_parity(&stripes, &present, &mut expected));
     let name = |replica: &Replica| {
         let Replica { block, generation, datanode } = replica;
         format!("{block} of generation {generation} on {}", disks::name(*datanode))
     };
-    left.extend(expected.difference(&there).map(|replica| format!("not on the disk: {}", name(replica))));
-    left.extend(there.difference(&expected).map(|replica| format!("nobody knows of: {}", name(replica))));
-    Ok(left)
+    problems.extend(expected.difference(&present).map(|replica| format!("not on the disk: {}", name(replica))));
+    problems.extend(present.difference(&expected).map(|replica| format!("nobody knows of: {}", name(replica))));
+    Ok(problems)
 }
 
 /// Adds one replica of each parity block to `expected`, and describes the stripes that lack a host for each column.
-fn add_parity(stripes: &Stripes, there: &BTreeSet<Replica>, expected: &mut BTreeSet<Replica>) -> Vec<String> {
+fn add_parity(stripes: &Stripes, present: &BTreeSet<Replica>, expected: &mut BTreeSet<Replica>) -> Vec<String> {
     let mut incomplete = Vec::new();
     for (id, stripe) in stripes {
-        let on_disk = |block: String| there.iter().find(|replica| replica.block == block).cloned();
+        let on_disk = |block: String| present.iter().find(|replica| replica.block == block).cloned();
         let parity: Vec<Replica> = parity_names(*id, stripe).filter_map(on_disk).collect();
         let members = expected.iter().filter(|replica| stripe.members.contains_key(&replica.block));
         let hosts: BTreeSet<usize> = members.chain(&parity).map(|replica| replica.datanode).collect();
@@ -127,9 +131,9 @@ fn expected(cluster: &Cluster) -> Result<Result<(BTreeSet<Replica>, Stripes), St
     let findings: Vec<Value> = serde_json::from_slice(&checked.stdout)?;
     let mut expected = BTreeSet::new();
     for block in findings.iter().map(|finding| &finding["block"]).filter(|block| !block.is_null()) {
-        let wanted = block["wanted"].as_u64();
+        let replication = block["wanted"].as_u64();
         let replicas = block["replicas"].as_array().context("an array")?;
-        if block["writing"] == true || wanted != Some(replicas.len() as u64) {
+        if block["writing"] == true || replication != Some(replicas.len() as u64) {
             return Ok(Err(format!("{block}")));
         }
         for node in replicas {

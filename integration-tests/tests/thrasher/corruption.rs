@@ -14,7 +14,7 @@ use integration_tests::thrasher::{Damage, Replicas, SeededRng, Step, Stripes, st
 use serde_json::Value;
 
 use crate::disks;
-use crate::world::World;
+use crate::world::ThrasherState;
 
 /// After a check, the next one waits this many times as long as it took.
 const REST: u32 = 2;
@@ -36,7 +36,7 @@ impl Corruption {
     }
 
     /// Runs the steps. Those that become due during a check share it.
-    pub(crate) fn run(mut self, world: &World, steps: Vec<(Duration, Step)>) -> Result<()> {
+    pub(crate) fn run(mut self, world: &ThrasherState, steps: Vec<(Duration, Step)>) -> Result<()> {
         let mut steps = steps.into_iter().peekable();
         let mut rest = Duration::ZERO;
         while let Some((next, _)) = steps.peek().filter(|_| !world.is_over()) {
@@ -58,7 +58,7 @@ impl Corruption {
         if let Ok(findings) = serde_json::from_slice::<Vec<Value>>(&self.fsck.output()?.stdout) {
             self.stripes = stripes_in(&findings)?;
         }
-        Ok(disks::look(&self.root)?.complete)
+        Ok(disks::scan(&self.root)?.complete)
     }
 
     /// Returns whether a replica was damaged.

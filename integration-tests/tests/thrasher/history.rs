@@ -12,7 +12,7 @@ use client::{Client, Error, Mirror, MirrorOptions, Snapshot, TransferProgress};
 use types::Path;
 
 use crate::worker::{path, read_whole};
-use crate::world::World;
+use crate::world::ThrasherState;
 
 /// The number of snapshots that exist at a time, beside that of the mirror.
 const KEPT: usize = 3;
@@ -22,16 +22,16 @@ const PACE: Duration = Duration::from_secs(5);
 /// A hash of each file of a snapshot.
 type Digests = BTreeMap<String, u64>;
 
-pub(crate) struct History {
+pub(crate) struct SnapshotHistory {
     client: Client,
     mirror: Mirror,
-    world: Arc<World>,
+    world: Arc<ThrasherState>,
     kept: VecDeque<(Snapshot, Digests)>,
     taken: u64,
 }
 
-impl History {
-    pub(crate) async fn new(client: Client, standby: &Client, world: Arc<World>) -> Result<Self> {
+impl SnapshotHistory {
+    pub(crate) async fn new(client: Client, standby: &Client, world: Arc<ThrasherState>) -> Result<Self> {
         client.allow_snapshots(Path::root(), 1024).await?;
         let mirror = Mirror::new((&client, &Path::root()), (standby, &path("/copy"))).await?;
         Ok(Self { client, mirror, world, kept: VecDeque::new(), taken: 0 })

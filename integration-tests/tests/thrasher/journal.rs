@@ -10,7 +10,7 @@ use integration_tests::thrasher::SeededRng;
 use types::Timestamp;
 
 use crate::worker::{path, read_whole};
-use crate::world::World;
+use crate::world::ThrasherState;
 
 const NAME: &str = "/journaled";
 const LENGTH: u64 = 256 << 10;
@@ -18,15 +18,15 @@ const MAX_RECORD: u64 = 6000;
 /// Leaves most of the processor time to the workers.
 const PACE: Duration = Duration::from_secs(2);
 
-pub(crate) struct JournalWriter {
+pub(crate) struct JournalWorker {
     client: Client,
-    world: Arc<World>,
+    world: Arc<ThrasherState>,
     rng: SeededRng,
     content: Vec<u8>,
 }
 
-impl JournalWriter {
-    pub(crate) async fn new(client: Client, world: Arc<World>, rng: SeededRng) -> Result<Self> {
+impl JournalWorker {
+    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: SeededRng) -> Result<Self> {
         let content = Pattern(0).bytes(0, LENGTH as usize);
         client.put(&path(NAME), content.clone(), CreateOptions::default()).await?;
         Ok(Self { client, world, rng, content: content.to_vec() })

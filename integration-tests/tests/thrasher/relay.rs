@@ -9,7 +9,7 @@ use integration_tests::Pattern;
 use integration_tests::thrasher::SeededRng;
 
 use crate::worker::{path, read_whole};
-use crate::world::World;
+use crate::world::ThrasherState;
 
 const NAME: &str = "/relayed";
 const WRITER: &str = "thrasher";
@@ -20,14 +20,14 @@ const PACE: Duration = Duration::from_secs(3);
 
 pub(crate) struct RelayedWriter {
     gateways: [Relay; 2],
-    world: Arc<World>,
+    world: Arc<ThrasherState>,
     rng: SeededRng,
     calls: u32,
     verified: u64,
 }
 
 impl RelayedWriter {
-    pub(crate) async fn new([one, other]: [Client; 2], world: Arc<World>, rng: SeededRng) -> Result<Self> {
+    pub(crate) async fn new([one, other]: [Client; 2], world: Arc<ThrasherState>, rng: SeededRng) -> Result<Self> {
         Ok(Self { gateways: [one.relay().await?, other.relay().await?], world, rng, calls: 0, verified: 0 })
     }
 

@@ -1,4 +1,4 @@
-//! Carries the plan out.
+//! Executes the fault plan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,43 +9,43 @@ use integration_tests::thrasher::{SeededRng, Step};
 
 use crate::corruption::Corruption;
 use crate::disks;
-use crate::world::World;
+use crate::world::ThrasherState;
 
-/// How the namenode that led is out.
-enum Out {
+/// The current outage of a former leader, with its name.
+enum LeaderOutage {
     Dead(String),
     Stopped(String),
 }
 
-struct Trouble<'a> {
+struct OutageInjector<'a> {
     cluster: &'a mut Cluster,
-    leader: Option<Out>,
+    leader: Option<LeaderOutage>,
 }
 
-/// Does every step at its time, or as soon after as those before it are done.
-pub(crate) async fn make(
+/// Executes the steps at their planned times. A step is delayed if earlier ones overrun.
+pub(crate) async fn inject_faults(
     cluster: &mut Cluster,
-    world: &Arc<World>,
+    world: &Arc<ThrasherState>,
     steps: Vec<(Duration, Step)>,
-    dice: SeededRng,
+    rng: SeededRng,
 ) -> Result<()> {
     let (damages, outages): (Vec<_>, Vec<_>) = steps.into_iter().partition(|(_, step)| step.damage_seed().is_some());
-    let corruption = Corruption::new(cluster, dice);
+    let corruption = Corruption::new(cluster, rng);
     let shared = Arc::clone(world);
     let corruption = tokio::task::spawn_blocking(move || corruption.run(&shared, damages));
-    let mut trouble = Trouble { cluster, leader: None };
-    for (at, step) in outages {
-        // As the plan has it: what is to happen here is that time passes.
-        tokio::time::sleep(at.saturating_sub(world.elapsed())).await;
-        if trouble.step(step).await.with_context(|| format!("{step:?} at {at:?}"))? {
+    let mut injector = OutageInjector { cluster, leader: None };
+    for (time, step) in outages {
+        // The plan is a schedule, so this waits for a time and not for a condition.
+        tokio::time::sleep(time.saturating_sub(world.elapsed())).await;
+        if injector.step(step).await.with_context(|| format!("{step:?} at {time:?}"))? {
             world.fault(step.name());
         }
     }
     corruption.await?
 }
 
-impl Trouble<'_> {
-    /// False: there was nothing that it could be done to.
+impl OutageInjector<'_> {
+    /// Executes one step. Returns `false` if it had no effect.
     async fn step(&mut self, step: Step) -> Result<bool> {
         match step {
             Step::Kill(node) => self.cluster.kill(&disks::name(node))?,
@@ -59,12 +59,12 @@ impl Trouble<'_> {
             Step::KillLeader => {
                 let leader = self.cluster.leader().await?;
                 self.cluster.kill(&leader)?;
-                self.leader = Some(Out::Dead(leader));
+                self.leader = Some(LeaderOutage::Dead(leader));
             }
             Step::PauseLeader => {
                 let leader = self.cluster.leader().await?;
                 self.cluster.pause(&leader)?;
-                self.leader = Some(Out::Stopped(leader));
+                self.leader = Some(LeaderOutage::Stopped(leader));
             }
             Step::RestartLeader => {
                 let leader = self.cluster.leader().await?;
@@ -72,10 +72,10 @@ impl Trouble<'_> {
                 self.cluster.spawn(&leader)?;
             }
             Step::LeaderBack => match self.leader.take().context("it is out")? {
-                Out::Dead(leader) => self.cluster.spawn(&leader)?,
-                Out::Stopped(leader) => self.cluster.resume(&leader)?,
+                LeaderOutage::Dead(leader) => self.cluster.spawn(&leader)?,
+                LeaderOutage::Stopped(leader) => self.cluster.resume(&leader)?,
             },
-            // Who would follow may have just come back, and not be ready: then the leader goes on.
+            // The transfer fails harmlessly if its target has just returned and is not ready.
             Step::HandOver => return Ok(self.cluster.ashlar_raw(&["admin", "raft", "transfer"]).status.success()),
             Step::Flip(_) | Step::Lose(_) => bail!("the step is not an outage"),
         }

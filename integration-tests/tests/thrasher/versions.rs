@@ -12,7 +12,7 @@ use integration_tests::thrasher::SeededRng;
 use types::{Code, VersionId};
 
 use crate::worker::path;
-use crate::world::World;
+use crate::world::ThrasherState;
 
 const BUCKET: &str = "versions";
 const DIRECTORY: &str = "/versions";
@@ -25,14 +25,14 @@ const PACE: Duration = Duration::from_secs(3);
 
 pub(crate) struct VersionWriter {
     client: Client,
-    world: Arc<World>,
+    world: Arc<ThrasherState>,
     rng: SeededRng,
     /// The acknowledged versions that have a legal hold, oldest first.
     held: VecDeque<(VersionId, Vec<u8>)>,
 }
 
 impl VersionWriter {
-    pub(crate) async fn new(client: Client, world: Arc<World>, rng: SeededRng) -> Result<Self> {
+    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: SeededRng) -> Result<Self> {
         client.objects().create_bucket(BUCKET, &path(DIRECTORY), 0o755).await?;
         client.objects().set_versioning(BUCKET, Versioning::Enabled).await?;
         client.objects().set_versioning(BUCKET, Versioning::Locking { default: None }).await?;

@@ -1,4 +1,4 @@
-//! One who works on files of its own, one thing after the other; and one who reads what the others write.
+//! The workers. A writer runs one operation at a time on its own files, and a reader verifies the files of all writers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,32 +9,32 @@ use client::{Client, Config, ContentOptions, CreateOptions, Durability, Error};
 use integration_tests::thrasher::{Content, SeededRng, State, Task, Ticket, choose};
 use types::{ByteSize, Code, Path};
 
-use crate::world::World;
+use crate::world::ThrasherState;
 
-/// No operation takes so long, whatever happens; more than all that a client waits for by itself.
-const HANG: Duration = Duration::from_secs(200);
+/// The time after which an operation is considered hung. It exceeds all timeouts of the client.
+const HANG_TIMEOUT: Duration = Duration::from_secs(200);
 /// Bounds the search for a kind of task, which the files of a worker may not allow.
 const MAX_DRAWS: usize = 200;
 
-pub(crate) struct Worker {
+pub(crate) struct FileWorker {
     pub(crate) number: u64,
-    /// Whether every answer is waited for, and none may be an error.
-    patient: bool,
+    /// Whether the worker has the default timeout, so that a failed change is a violation.
+    must_succeed: bool,
     pub(crate) client: Client,
     pub(crate) config: Config,
-    pub(crate) world: Arc<World>,
-    pub(crate) dice: SeededRng,
-    /// Files whose state is known.
+    pub(crate) world: Arc<ThrasherState>,
+    pub(crate) rng: SeededRng,
+    /// The worker's files whose state is known.
     files: Vec<String>,
-    named: u64,
+    name_counter: u64,
 }
 
-/// The path of a name, which is plain.
+/// Parses the path of a generated file name.
 pub(crate) fn path(name: &str) -> Path {
     Path::parse(name.as_bytes()).expect("names are plain")
 }
 
-/// What is at a path; none if nothing is.
+/// Returns the content of a file, or `None` if it does not exist.
 pub(crate) async fn read_whole(client: &Client, name: &str) -> Result<Option<Vec<u8>>, Error> {
     let mut reader = match client.open(&path(name)).await {
         Err(error) if error.code() == Code::NotFound => return Ok(None),
@@ -47,28 +47,28 @@ pub(crate) async fn read_whole(client: &Client, name: &str) -> Result<Option<Vec
     Ok(Some(bytes))
 }
 
-impl Worker {
+impl FileWorker {
     pub(crate) fn new(
         number: u64,
-        patient: bool,
+        must_succeed: bool,
         client: Client,
         config: Config,
-        world: Arc<World>,
-        dice: SeededRng,
+        world: Arc<ThrasherState>,
+        rng: SeededRng,
     ) -> Self {
-        Self { number, patient, client, config, world, dice, files: Vec::new(), named: 0 }
+        Self { number, must_succeed, client, config, world, rng, files: Vec::new(), name_counter: 0 }
     }
 
-    /// Until the time is over.
+    /// Executes random tasks until the run ends.
     pub(crate) async fn work(mut self) -> Result<()> {
         while !self.world.is_over() {
             let task = self.next_task();
-            let Ok(answer) = tokio::time::timeout(HANG, self.act(task)).await else {
+            let Ok(result) = tokio::time::timeout(HANG_TIMEOUT, self.execute(task)).await else {
                 bail!("worker {}: {task:?} does not end", self.number);
             };
-            self.world.count(task.name(), &answer);
-            if let Err(error) = answer {
-                self.failed(task, &error);
+            self.world.count(task.name(), &result);
+            if let Err(error) = result {
+                self.record_failure(task, &error);
             }
         }
         Ok(self.client.close().await?)
@@ -78,40 +78,42 @@ impl Worker {
     fn next_task(&mut self) -> Task {
         let lengths: Vec<u64> = self.files.iter().map(|name| self.content(name).length()).collect();
         let lagging = self.world.lagging_tasks();
-        let first = choose(&mut self.dice, &lengths);
+        let first = choose(&mut self.rng, &lengths);
         if lagging.is_empty() {
             return first;
         }
-        let mut draws = (0..MAX_DRAWS).map(|_| choose(&mut self.dice, &lengths));
+        let mut draws = (0..MAX_DRAWS).map(|_| choose(&mut self.rng, &lengths));
         draws.find(|task| lagging.contains(&task.name())).unwrap_or(first)
     }
 
-    /// Reads whatever is there, until the time is over.
+    /// Reads and verifies random files until the run ends.
     pub(crate) async fn read(mut self) -> Result<()> {
         while !self.world.is_over() {
             let paths = self.world.ledger().paths();
-            let Some(name) = self.dice.pick(&paths).cloned() else {
+            let Some(name) = self.rng.pick(&paths).cloned() else {
                 tokio::task::yield_now().await;
                 continue;
             };
-            let Ok(answer) = tokio::time::timeout(HANG, self.look(&name)).await else {
+            let Ok(result) = tokio::time::timeout(HANG_TIMEOUT, self.read_and_check(&name)).await else {
                 bail!("reader {}: {name} does not end", self.number);
             };
-            self.world.count("read by others", &answer);
+            self.world.count("read by others", &result);
         }
         Ok(self.client.close().await?)
     }
 
     #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
-    fn failed(&self, task: Task, error: &Error) {
+    fn record_failure(&self, task: Task, error: &Error) {
         println!("{:.1}s: worker {}: {task:?}: {error}", self.world.elapsed().as_secs_f64(), self.number);
-        // A read needs a replica that somebody serves, and all of a block's may be out for a while.
-        if self.patient && !matches!(task, Task::Read { .. }) {
+        // A read may fail, because all replicas of a block can be temporarily unavailable.
+        if self.must_succeed && !matches!(task, Task::Read { .. }) {
             self.world.violation(format_args!("worker {} is told of a fault: {task:?}: {error}", self.number));
         }
     }
 
-    async fn act(&mut self, task: Task) -> Result<(), Error> {
+    /// Executes a task. Its file leaves `files` first and returns only on success, so that a path in an unknown state
+    /// is never modified again.
+    async fn execute(&mut self, task: Task) -> Result<(), Error> {
         match task {
             Task::Put { length } => {
                 let name = self.new_name();
@@ -146,8 +148,8 @@ impl Worker {
                 let data = Bytes::from(content.bytes(offset, length as usize));
                 let ticket = self.begin(vec![(name.clone(), State::whole(content))]);
                 let options = ContentOptions { durability: self.durability(), ..ContentOptions::default() };
-                let answer = self.client.write_at(&path(&name), offset, data, options).await;
-                self.settle(ticket, answer)?;
+                let result = self.client.write_at(&path(&name), offset, data, options).await;
+                self.record_outcome(ticket, result)?;
                 self.files.push(name);
             }
             Task::Truncate { file, length } => {
@@ -155,20 +157,20 @@ impl Worker {
                 let mut content = self.content(&name);
                 content.truncate(length);
                 let ticket = self.begin(vec![(name.clone(), State::whole(content))]);
-                let answer = self.client.truncate(&path(&name), length, ContentOptions::default()).await;
-                self.settle(ticket, answer)?;
+                let result = self.client.truncate(&path(&name), length, ContentOptions::default()).await;
+                self.record_outcome(ticket, result)?;
                 self.files.push(name);
             }
             Task::Rename { file, over } => self.rename(file, over).await?,
             Task::Delete { file } => {
                 let name = self.files.swap_remove(file);
                 let ticket = self.begin(vec![(name.clone(), State::Absent)]);
-                let answer = self.client.delete(&path(&name), false).await;
-                self.settle(ticket, answer)?;
+                let result = self.client.delete(&path(&name), false).await;
+                self.record_outcome(ticket, result)?;
             }
             Task::Read { file } => {
                 let name = self.files[file].clone();
-                self.look(&name).await?;
+                self.read_and_check(&name).await?;
             }
         }
         Ok(())
@@ -180,8 +182,8 @@ impl Worker {
         let data = Bytes::from(content.bytes(0, length as usize));
         let ticket = self.begin(vec![(name.clone(), State::whole(content))]);
         let options = CreateOptions { overwrite, ..self.create_options() };
-        let answer = self.client.put(&path(&name), data, options).await;
-        self.settle(ticket, answer)
+        let result = self.client.put(&path(&name), data, options).await;
+        self.record_outcome(ticket, result)
     }
 
     async fn rename(&mut self, file: usize, over: Option<usize>) -> Result<(), Error> {
@@ -191,14 +193,14 @@ impl Worker {
         let to = over.unwrap_or_else(|| self.new_name());
         let moved = State::whole(self.content(&from));
         let ticket = self.begin(vec![(from.clone(), State::Absent), (to.clone(), moved)]);
-        let answer = self.client.rename(&path(&from), &path(&to), true).await;
-        self.settle(ticket, answer)?;
+        let result = self.client.rename(&path(&from), &path(&to), true).await;
+        self.record_outcome(ticket, result)?;
         self.files.push(to);
         Ok(())
     }
 
-    /// Reads a file, and compares it with what may be there.
-    async fn look(&mut self, name: &str) -> Result<(), Error> {
+    /// Reads a file, and checks the result against the ledger.
+    async fn read_and_check(&mut self, name: &str) -> Result<(), Error> {
         let since = self.world.ledger().clock();
         let found = read_whole(&self.client, name).await?;
         let checked = self.world.ledger().check_read(name, since, found.as_deref());
@@ -212,16 +214,16 @@ impl Worker {
         self.world.ledger().begin(after)
     }
 
-    fn settle<T>(&self, ticket: Ticket, answer: Result<T, Error>) -> Result<(), Error> {
+    fn record_outcome<T>(&self, ticket: Ticket, result: Result<T, Error>) -> Result<(), Error> {
         let mut ledger = self.world.ledger();
-        match answer {
+        match result {
             Ok(_) => ledger.done(ticket),
             Err(_) => ledger.unknown(ticket),
         }
-        answer.map(drop)
+        result.map(drop)
     }
 
-    /// What is in a file of ours that is closed.
+    /// Returns the expected content of one of the worker's closed files.
     pub(crate) fn content(&self, name: &str) -> Content {
         match self.world.ledger().state(name) {
             State::File { content, .. } => content,
@@ -230,16 +232,16 @@ impl Worker {
     }
 
     fn new_name(&mut self) -> String {
-        self.named += 1;
-        format!("/w{}-{}", self.number, self.named)
+        self.name_counter += 1;
+        format!("/w{}-{}", self.number, self.name_counter)
     }
 
     pub(crate) fn create_options(&mut self) -> CreateOptions {
-        let block_size = self.dice.pick(&[256, 512, 1024]).map(|kib| ByteSize::kib(*kib));
+        let block_size = self.rng.pick(&[256, 512, 1024]).map(|kib| ByteSize::kib(*kib));
         CreateOptions { block_size, durability: self.durability(), ..CreateOptions::default() }
     }
 
     pub(crate) fn durability(&mut self) -> Option<Durability> {
-        self.dice.pick(&[Durability::Memory, Durability::Close, Durability::Close, Durability::Always]).copied()
+        self.rng.pick(&[Durability::Memory, Durability::Close, Durability::Close, Durability::Always]).copied()
     }
 }

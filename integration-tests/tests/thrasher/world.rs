@@ -1,4 +1,4 @@
-//! What workers, readers and the one who makes the trouble share.
+//! The state that the workers and the fault injector share.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -10,41 +10,42 @@ use client::Error;
 use integration_tests::thrasher::{Ledger, Task};
 use nonpoison::{Mutex, MutexGuard};
 
-/// Done of each kind in every minute, at least. One file takes some ten milliseconds when all is well.
-const LEAST: u64 = 4;
+/// The minimum number of successful tasks of each kind per minute. On a healthy cluster, one takes about ten
+/// milliseconds.
+const MIN_TASKS_PER_MINUTE: u64 = 4;
 
 #[derive(Debug)]
-pub(crate) struct World {
-    begun: Instant,
+pub(crate) struct ThrasherState {
+    started: Instant,
     over: AtomicBool,
     ledger: Mutex<Ledger>,
-    told: Mutex<Tally>,
+    stats: Mutex<ThrasherStats>,
 }
 
 #[derive(Debug, Default)]
-struct Tally {
-    /// Done and failed, of each kind.
+struct ThrasherStats {
+    /// The numbers of successful and of failed tasks, by kind.
     done: BTreeMap<&'static str, (u64, u64)>,
     faults: BTreeMap<&'static str, u64>,
     violations: Vec<String>,
 }
 
-impl Default for World {
+impl Default for ThrasherState {
     fn default() -> Self {
         let over = AtomicBool::new(false);
         let ledger = Mutex::default();
-        let told = Mutex::default();
-        Self { begun: Instant::now(), over, ledger, told }
+        let stats = Mutex::default();
+        Self { started: Instant::now(), over, ledger, stats }
     }
 }
 
-impl World {
+impl ThrasherState {
     pub(crate) fn ledger(&self) -> MutexGuard<'_, Ledger> {
         self.ledger.lock()
     }
 
-    fn told(&self) -> MutexGuard<'_, Tally> {
-        self.told.lock()
+    fn stats(&self) -> MutexGuard<'_, ThrasherStats> {
+        self.stats.lock()
     }
 
     pub(crate) fn is_over(&self) -> bool {
@@ -56,38 +57,38 @@ impl World {
     }
 
     pub(crate) fn elapsed(&self) -> Duration {
-        self.begun.elapsed()
+        self.started.elapsed()
     }
 
-    /// Counts what became of a task.
-    pub(crate) fn count<T>(&self, task: &'static str, answer: &Result<T, Error>) {
-        let mut told = self.told();
-        let (done, failed) = told.done.entry(task).or_default();
-        *if answer.is_ok() { done } else { failed } += 1;
+    /// Counts the result of a task.
+    pub(crate) fn count<T>(&self, task: &'static str, result: &Result<T, Error>) {
+        let mut stats = self.stats();
+        let (done, failed) = stats.done.entry(task).or_default();
+        *if result.is_ok() { done } else { failed } += 1;
     }
 
     pub(crate) fn fault(&self, name: &'static str) {
-        *self.told().faults.entry(name).or_default() += 1;
+        *self.stats().faults.entry(name).or_default() += 1;
     }
 
-    /// Something that must never be. The run goes on, so that more is seen.
+    /// Records a violated guarantee. The run continues, so that it can reveal further ones.
     #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
-    pub(crate) fn violation(&self, what: impl fmt::Display) {
-        let line = format!("{:.1}s: {what}", self.elapsed().as_secs_f64());
+    pub(crate) fn violation(&self, description: impl fmt::Display) {
+        let line = format!("{:.1}s: {description}", self.elapsed().as_secs_f64());
         println!("VIOLATION {line}");
-        self.told().violations.push(line);
+        self.stats().violations.push(line);
     }
 
     pub(crate) fn violations(&self) -> Vec<String> {
-        self.told().violations.clone()
+        self.stats().violations.clone()
     }
 
     /// Returns the kinds of task that have succeeded less often than a run of some duration requires.
     fn tasks_below_minimum(&self, duration: Duration) -> Vec<&'static str> {
-        let least = LEAST * duration.as_secs() / 60;
-        let told = self.told();
-        let done = |name: &str| told.done.get(name).map_or(0, |(done, _)| *done);
-        Task::NAMES.into_iter().filter(|name| done(name) < least).collect()
+        let minimum = MIN_TASKS_PER_MINUTE * duration.as_secs() / 60;
+        let stats = self.stats();
+        let done = |name: &str| stats.done.get(name).map_or(0, |(done, _)| *done);
+        Task::NAMES.into_iter().filter(|name| done(name) < minimum).collect()
     }
 
     /// Returns the kinds of task that are less than half ahead of their minimum rate.
@@ -96,17 +97,17 @@ impl World {
     }
 
     pub(crate) fn ensure_progress(&self, duration: Duration) -> Result<()> {
-        let few = self.tasks_below_minimum(duration);
-        ensure!(few.is_empty(), "fewer than {LEAST} a minute were done of {few:?}");
+        let lagging = self.tasks_below_minimum(duration);
+        ensure!(lagging.is_empty(), "fewer than {MIN_TASKS_PER_MINUTE} a minute were done of {lagging:?}");
         Ok(())
     }
 }
 
-impl fmt::Display for World {
+impl fmt::Display for ThrasherState {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let told = self.told();
+        let stats = self.stats();
         write!(f, "{:.0}s, done:", self.elapsed().as_secs_f64())?;
-        for (name, (done, failed)) in &told.done {
+        for (name, (done, failed)) in &stats.done {
             write!(f, " {name} {done}")?;
             if *failed > 0 {
                 write!(f, " ({failed} failed)")?;
@@ -114,9 +115,9 @@ impl fmt::Display for World {
             write!(f, ",")?;
         }
         write!(f, " faults:")?;
-        for (name, count) in &told.faults {
+        for (name, count) in &stats.faults {
             write!(f, " {name} {count},")?;
         }
-        write!(f, " violations: {}", told.violations.len())
+        write!(f, " violations: {}", stats.violations.len())
     }
 }

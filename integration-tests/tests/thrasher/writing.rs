@@ -8,73 +8,74 @@ use client::{AppendOptions, Client, Error, FileWriter};
 use integration_tests::thrasher::{Content, SeededRng, State};
 use types::{Code, Path};
 
-use crate::worker::{Worker, path};
-use crate::world::World;
+use crate::worker::{FileWorker, path};
+use crate::world::ThrasherState;
 
-/// Longer than the lease of a writer that is gone, and the recovery of its file.
-const RECOVERY: Duration = Duration::from_secs(90);
-const LOOK: Duration = Duration::from_millis(250);
+/// The time limit for a lost writer's lease to expire and its file to be recovered.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A file that is being written, and what may be seen of it.
-struct Growing {
-    world: Arc<World>,
+/// A file that is being written, and its expected content.
+struct GrowingFile {
+    world: Arc<ThrasherState>,
     name: String,
     content: Content,
-    /// What was acknowledged to be visible.
-    least: u64,
+    /// The length that is acknowledged as visible.
+    acknowledged: u64,
 }
 
-impl Growing {
-    fn tell(&self) {
-        self.world.ledger().set(&self.name, State::File { content: self.content.clone(), least: self.least });
+impl GrowingFile {
+    fn update_ledger(&self) {
+        self.world.ledger().set(&self.name, State::File { content: self.content.clone(), least: self.acknowledged });
     }
 
     async fn write(&mut self, writer: &mut FileWriter, length: u64) -> Result<(), Error> {
         let seed = self.world.ledger().seed();
         let start = self.content.length();
         self.content.append(seed, length);
-        self.tell();
+        // The ledger must allow the new bytes before they are sent.
+        self.update_ledger();
         writer.write(Bytes::from(self.content.bytes(start, length as usize))).await
     }
 
-    /// Some pieces, of which some are flushed and some synced.
-    async fn pieces(
+    /// Writes `pieces` pieces of `piece` bytes, and randomly flushes or syncs after each.
+    async fn write_pieces(
         &mut self,
         writer: &mut FileWriter,
         pieces: u64,
         piece: u64,
-        dice: &mut SeededRng,
+        rng: &mut SeededRng,
     ) -> Result<(), Error> {
         for _ in 0..pieces {
             self.write(writer, piece).await?;
-            match dice.roll(4) {
+            match rng.roll(4) {
                 0 => writer.flush().await?,
                 1 => writer.sync().await?,
                 _ => continue,
             }
-            self.least = self.content.length();
-            self.tell();
+            self.acknowledged = self.content.length();
+            self.update_ledger();
         }
         Ok(())
     }
 
     async fn close(mut self, writer: FileWriter) -> Result<(), Error> {
         writer.close().await?;
-        self.least = self.content.length();
-        self.tell();
+        self.acknowledged = self.content.length();
+        self.update_ledger();
         Ok(())
     }
 }
 
-impl Worker {
-    fn growing(&self, name: &str, content: Content) -> Growing {
+impl FileWorker {
+    fn growing(&self, name: &str, content: Content) -> GrowingFile {
         let world = Arc::clone(&self.world);
         let name = name.to_owned();
-        let least = content.length();
-        Growing { world, name, content, least }
+        let acknowledged = content.length();
+        GrowingFile { world, name, content, acknowledged }
     }
 
-    /// A new file. One in eight is given up before it is closed.
+    /// Streams a new file. One in eight is aborted instead of closed.
     pub(crate) async fn stream(&mut self, name: &str, pieces: u64, piece: u64) -> Result<(), Error> {
         let mut growing = self.growing(name, Content::default());
         let options = self.create_options();
@@ -89,8 +90,8 @@ impl Worker {
                 return Err(error);
             }
         };
-        growing.pieces(&mut writer, pieces, piece, &mut self.dice).await?;
-        if self.dice.roll(8) > 0 {
+        growing.write_pieces(&mut writer, pieces, piece, &mut self.rng).await?;
+        if self.rng.roll(8) > 0 {
             return growing.close(writer).await;
         }
         writer.abort().await?;
@@ -101,43 +102,43 @@ impl Worker {
         let mut growing = self.growing(name, self.content(name));
         let options = AppendOptions { durability: self.durability() };
         let mut writer = self.client.append(&path(name), options).await?;
-        growing.pieces(&mut writer, pieces, piece, &mut self.dice).await?;
+        growing.write_pieces(&mut writer, pieces, piece, &mut self.rng).await?;
         growing.close(writer).await
     }
 
-    /// Appends as a client that is gone from one moment to the next, and takes the file from it.
+    /// Appends with a client that disappears abruptly, and then recovers the lease.
     pub(crate) async fn vanish(&mut self, name: &str, pieces: u64, piece: u64) -> Result<(), Error> {
         let mut growing = self.growing(name, self.content(name));
         let config = self.config.clone();
         let durability = self.durability();
-        let place = path(name);
-        let mut dice = self.dice.child(pieces);
-        let gone = tokio::task::spawn_blocking(move || {
-            // Its tasks end where they are, and its sockets are closed: so they would by kill -9.
+        let file = path(name);
+        let mut rng = self.rng.child(pieces);
+        let task = tokio::task::spawn_blocking(move || {
+            // Shutting down a separate runtime stops the client's tasks and closes its sockets, like SIGKILL.
             let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
             let runtime = runtime.expect("there is room for a thread");
             let written = runtime.block_on(async {
                 let client = Client::connect(config).await?;
-                let mut writer = client.append(&place, AppendOptions { durability }).await?;
-                growing.pieces(&mut writer, pieces, piece, &mut dice).await?;
-                // Neither closed nor given up.
+                let mut writer = client.append(&file, AppendOptions { durability }).await?;
+                growing.write_pieces(&mut writer, pieces, piece, &mut rng).await?;
+                // Leak the writer, so that it neither closes nor aborts.
                 std::mem::forget(writer);
                 Ok(())
             });
             runtime.shutdown_background();
             written
         });
-        let written: Result<(), Error> = gone.await.expect("it does not panic");
-        let force = self.dice.roll(2) == 0;
+        let written: Result<(), Error> = task.await.expect("it does not panic");
+        let force = self.rng.roll(2) == 0;
         self.recover(name, force).await?;
         written
     }
 
-    /// Has the file closed, whoever wrote it, and notes how long it became.
+    /// Recovers the lease of a file, and records the resulting length in the ledger.
     async fn recover(&mut self, name: &str, force: bool) -> Result<(), Error> {
-        let place = path(name);
-        self.take(&place, force).await?;
-        let length = self.client.stat(&place).await?.length.get();
+        let file = path(name);
+        self.recover_lease(&file, force).await?;
+        let length = self.client.stat(&file).await?.length.get();
         let narrowed = self.world.ledger().narrow(name, length);
         if let Err(mismatch) = narrowed {
             self.world.violation(format_args!("worker {}, after a recovery: {mismatch}", self.number));
@@ -145,14 +146,14 @@ impl Worker {
         Ok(())
     }
 
-    async fn take(&self, place: &Path, force: bool) -> Result<(), Error> {
-        let begun = Instant::now();
+    async fn recover_lease(&self, file: &Path, force: bool) -> Result<(), Error> {
+        let started = Instant::now();
         loop {
-            match self.client.recover_lease(place, force).await {
-                Err(error) if error.code() == Code::LeaseHeld && begun.elapsed() < RECOVERY => {
-                    tokio::time::sleep(LOOK).await;
+            match self.client.recover_lease(file, force).await {
+                Err(error) if error.code() == Code::LeaseHeld && started.elapsed() < RECOVERY_TIMEOUT => {
+                    tokio::time::sleep(POLL_INTERVAL).await;
                 }
-                answer => return answer,
+                result => return result,
             }
         }
     }

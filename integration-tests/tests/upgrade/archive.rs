@@ -94,7 +94,7 @@ impl Archive {
     /// Opens it with this version, and raises it to the highest level.
     pub(crate) async fn open_finalized(&self) -> Result<Cluster> {
         let cluster = self.open(binary(), binary()).await?;
-        // The leader refuses until it has heard from every node.
+        // The leader refuses until every node has reported to it.
         until("the upgrade is finalized", async || Ok(cluster.ashlar(&["admin", "upgrade", "finalize"]).is_ok()))
             .await?;
         Ok(cluster)

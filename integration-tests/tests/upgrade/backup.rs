@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use integration_tests::{Cluster, Release, binary};
 
 use crate::archive::{Archive, NAMENODES};
-use crate::inventory::Observer;
+use crate::inventory::ClusterObserver;
 use crate::manifest::{Manifest, compare, ensure_same, ensure_unchanged, released};
 use crate::{level_2, level_3};
 
@@ -33,7 +33,7 @@ async fn restore(archive: &Archive) -> Result<Cluster> {
     Ok(cluster)
 }
 
-fn inventory(observer: &Observer<'_>) -> Result<Manifest> {
+fn inventory(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let mut found = observer.files("/")?;
     found.extend(observer.administration()?);
     found.extend(observer.level_and_tasks()?);
@@ -41,7 +41,7 @@ fn inventory(observer: &Observer<'_>) -> Result<Manifest> {
 }
 
 async fn write_and_finish(cluster: Cluster) -> Result<()> {
-    let observer = Observer::new(&cluster, binary());
+    let observer = ClusterObserver::new(&cluster, binary());
     observer.run(&["admin", "safemode", "leave"])?;
     observer.store_and_read("/new")?;
     cluster.finish(&[]).await
@@ -50,7 +50,7 @@ async fn write_and_finish(cluster: Cluster) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backup_of_0_2_is_restored() -> Result<()> {
     let cluster = restore(&Archive::new(Release::V0_2, 106)).await?;
-    let observer = Observer::new(&cluster, binary());
+    let observer = ClusterObserver::new(&cluster, binary());
     let mut found = inventory(&observer)?;
     found.extend(level_2::client_files(&observer)?);
     ensure_unchanged(Release::V0_2, &[&RESTORED[..], &["client file"]].concat(), found)?;
@@ -62,18 +62,18 @@ async fn backup_of_0_3_is_restored() -> Result<()> {
     let archive = Archive::new(Release::V0_3, 111);
     let mut cluster = restore(&archive).await?;
     cluster.spawn("s3")?;
-    let observer = Observer::new(&cluster, binary());
+    let observer = ClusterObserver::new(&cluster, binary());
     let s3 = archive.s3_client()?;
     let mut found = inventory(&observer)?;
     found.extend(s3.objects(&observer).await?);
     found.extend(level_3::inventory(&observer, &s3).await?);
 
     let kinds = [&RESTORED[..], &RESTORED_OF_0_3, &level_3::CONTENT].concat();
-    let mut wanted = released(Release::V0_3)?;
-    for manifest in [&mut wanted, &mut found] {
+    let mut expected = released(Release::V0_3)?;
+    for manifest in [&mut expected, &mut found] {
         manifest.retain(|(what, name), _| kinds.contains(&what.as_str()) && !changed_after_the_backup(what, name));
     }
-    ensure_same(&compare(wanted, &found))?;
+    ensure_same(&compare(expected, &found))?;
     observer.run(&["fs", "cat", "/journal/file"])?;
     write_and_finish(cluster).await
 }

@@ -1,4 +1,4 @@
-//! Each command, option, argument and possible value in the help of a release is accepted, and means the same.
+//! Every command, option, argument and value in the help of a release is still accepted with the same meaning.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -9,28 +9,28 @@ use integration_tests::{Release, binary};
 
 /// The interface of one command that scripts may use.
 #[derive(Debug, Default)]
-struct Interface {
-    options: Vec<Entry>,
-    arguments: Vec<Entry>,
+struct CommandInterface {
+    options: Vec<HelpEntry>,
+    arguments: Vec<HelpEntry>,
     /// Options that must be given.
     required: BTreeSet<String>,
 }
 
 /// An option with all its names, or an argument.
 #[derive(Debug, Default, PartialEq)]
-struct Entry {
+struct HelpEntry {
     names: BTreeSet<String>,
     takes_value: bool,
     is_required: bool,
     is_repeatable: bool,
     values: BTreeSet<String>,
-    /// The variable that sets it.
+    /// The environment variable that sets the option.
     variable: Option<String>,
-    /// Absent where the help describes the default in several words.
+    /// The default value. `None` if there is none, or if the help describes it in prose.
     default: Option<String>,
 }
 
-impl Entry {
+impl HelpEntry {
     /// Parses the lines of one option or argument: its names and values, at least two blanks, its description.
     fn parse(lines: &[&str]) -> Self {
         let (first, rest) = lines.split_first().expect("an entry has a line");
@@ -55,7 +55,8 @@ impl Entry {
         self.names.iter().next().map_or("an argument", String::as_str)
     }
 
-    /// Differences that break a script, but for names and values, which may be aliases.
+    /// Lists the differences that would break a script. Names and values are checked separately, because they may be
+    /// hidden aliases.
     fn changes(&self, found: &Self) -> Vec<String> {
         let mut changes = Vec::new();
         if self.takes_value != found.takes_value {
@@ -77,7 +78,7 @@ impl Entry {
     }
 }
 
-impl Interface {
+impl CommandInterface {
     fn parse(help: &str) -> Self {
         let mut found = Self::default();
         let usage = help.split("Usage:").nth(1).and_then(|text| text.split("\n\n").next()).unwrap_or_default();
@@ -106,95 +107,98 @@ impl Interface {
     fn add(&mut self, lines: &[&str], is_argument: bool) {
         if !lines.is_empty() {
             let entries = if is_argument { &mut self.arguments } else { &mut self.options };
-            entries.push(Entry::parse(lines));
+            entries.push(HelpEntry::parse(lines));
         }
     }
 }
 
 /// One command of this version.
-struct Checked<'a> {
+struct CommandUnderTest<'a> {
     program: &'a Path,
     words: &'a [&'a str],
 }
 
-impl Checked<'_> {
+impl CommandUnderTest<'_> {
     fn help(&self, before: &[&str]) -> Result<Output> {
-        // As wide as when the help of the release was written.
+        // Use the terminal width with which the release's help was recorded.
         Ok(Command::new(self.program).args(self.words).args(before).arg("--help").env("COLUMNS", "110").output()?)
     }
 
-    /// Whether the parser refuses these words. The help has no aliases, but they are accepted.
+    /// Returns whether the parser rejects `words` with `reason`. This detects aliases, which the help does not list.
     fn refuses(&self, words: &[&str], reason: &str) -> Result<bool> {
         Ok(String::from_utf8(self.help(words)?.stderr)?.contains(reason))
     }
 
-    /// Lists what the release had and this version has not.
-    fn gone(&self, released: &Interface) -> Result<Vec<String>> {
-        let shown = self.help(&[])?;
-        if !shown.status.success() {
+    /// Lists the parts of the released interface that this version no longer supports.
+    fn removed_features(&self, released: &CommandInterface) -> Result<Vec<String>> {
+        let output = self.help(&[])?;
+        if !output.status.success() {
             return Ok(vec!["the command".to_owned()]);
         }
-        let found = Interface::parse(&String::from_utf8(shown.stdout)?);
-        let mut gone = Vec::new();
-        for wanted in &released.options {
-            for name in &wanted.names {
+        let found = CommandInterface::parse(&String::from_utf8(output.stdout)?);
+        let mut removed = Vec::new();
+        for expected in &released.options {
+            for name in &expected.names {
                 if !found.options.iter().any(|option| option.names.contains(name))
                     && self.refuses(&[name.as_str()], "unexpected argument")?
                 {
-                    gone.push(name.clone());
+                    removed.push(name.clone());
                 }
             }
-            let mut same = found.options.iter().filter(|option| !option.names.is_disjoint(&wanted.names));
-            let Some(option) = same.next() else { continue };
-            if same.next().is_some() {
-                gone.push(format!("that {:?} are one option", wanted.names));
+            let mut matching = found.options.iter().filter(|option| !option.names.is_disjoint(&expected.names));
+            let Some(option) = matching.next() else { continue };
+            if matching.next().is_some() {
+                removed.push(format!("that {:?} are one option", expected.names));
             }
-            gone.extend(wanted.changes(option));
-            for value in wanted.values.difference(&option.values) {
+            removed.extend(expected.changes(option));
+            for value in expected.values.difference(&option.values) {
                 if self.refuses(&[option.name(), value.as_str()], "invalid value")? {
-                    gone.push(format!("the value {value} of {}", wanted.name()));
+                    removed.push(format!("the value {value} of {}", expected.name()));
                 }
             }
         }
-        for (at, wanted) in released.arguments.iter().enumerate() {
-            let Some(argument) = found.arguments.get(at) else {
-                gone.push(format!("argument {}", at + 1));
+        for (index, expected) in released.arguments.iter().enumerate() {
+            let Some(argument) = found.arguments.get(index) else {
+                removed.push(format!("argument {}", index + 1));
                 continue;
             };
-            gone.extend(wanted.changes(argument));
-            gone.extend(wanted.values.difference(&argument.values).map(|value| format!("the value {value}")));
+            removed.extend(expected.changes(argument));
+            removed.extend(expected.values.difference(&argument.values).map(|value| format!("the value {value}")));
         }
-        let more = found.arguments.iter().skip(released.arguments.len()).filter(|argument| argument.is_required);
-        gone.extend(more.map(|_| format!("that {} arguments are enough", released.arguments.len())));
-        gone.extend(found.required.difference(&released.required).map(|name| format!("that {name} can be left out")));
-        Ok(gone)
+        let added = found.arguments.iter().skip(released.arguments.len()).filter(|argument| argument.is_required);
+        removed.extend(added.map(|_| format!("that {} arguments are enough", released.arguments.len())));
+        removed
+            .extend(found.required.difference(&released.required).map(|name| format!("that {name} can be left out")));
+        Ok(removed)
     }
 }
 
 #[test]
-fn commands_options_arguments_and_values_of_all_releases_are_accepted() -> Result<()> {
+fn command_lines_of_all_releases_are_accepted() -> Result<()> {
     Release::ALL.into_iter().try_for_each(|release| compare_help(release).context(release.commit))
 }
 
 fn compare_help(release: Release) -> Result<()> {
     let released = std::fs::read_to_string(release.file("help.txt"))?;
     let mut commands = 0;
-    let mut different = Vec::new();
+    let mut differences = Vec::new();
     for page in released.split("#### ").skip(1) {
         let (command, help) = page.split_once('\n').context("the command, and its help")?;
         let words: Vec<&str> = command.split(' ').skip(1).collect();
-        for gone in (Checked { program: binary(), words: &words }).gone(&Interface::parse(help))? {
-            different.push(format!("{command}: {gone} is gone"));
+        for removed in
+            (CommandUnderTest { program: binary(), words: &words }).removed_features(&CommandInterface::parse(help))?
+        {
+            differences.push(format!("{command}: {removed} is gone"));
         }
         commands += 1;
     }
-    ensure!(different.is_empty(), "of {commands} commands:\n{}", different.join("\n"));
+    ensure!(differences.is_empty(), "of {commands} commands:\n{}", differences.join("\n"));
     ensure!(commands > 100, "only {commands} commands were compared");
     Ok(())
 }
 
 #[test]
-fn the_interface_is_read_from_a_help_text() {
+fn interface_is_parsed_from_help_text() {
     let help = "\
 Usage: ashlar x [OPTIONS] --kind <KIND>
               <FROM> [TO]...
@@ -218,22 +222,22 @@ Options:
 
 Exit codes: 0
 ";
-    let Interface { options, arguments, required } = Interface::parse(help);
+    let CommandInterface { options, arguments, required } = CommandInterface::parse(help);
     let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect::<BTreeSet<_>>();
     let text = |text: &str| Some(text.to_owned());
     let expected = [
-        Entry {
+        HelpEntry {
             names: texts(&["--long", "-l"]),
             takes_value: true,
             variable: text("LONG"),
             default: text("7"),
-            ..Entry::default()
+            ..HelpEntry::default()
         },
-        Entry { names: texts(&["--kind"]), takes_value: true, values: texts(&["quick"]), ..Entry::default() },
-        Entry { names: texts(&["-r"]), ..Entry::default() },
+        HelpEntry { names: texts(&["--kind"]), takes_value: true, values: texts(&["quick"]), ..HelpEntry::default() },
+        HelpEntry { names: texts(&["-r"]), ..HelpEntry::default() },
     ];
     assert_eq!(options, expected);
-    let from = Entry { is_required: true, values: texts(&["here", "there"]), ..Entry::default() };
-    assert_eq!(arguments, [from, Entry { is_repeatable: true, ..Entry::default() }]);
+    let from = HelpEntry { is_required: true, values: texts(&["here", "there"]), ..HelpEntry::default() };
+    assert_eq!(arguments, [from, HelpEntry { is_repeatable: true, ..HelpEntry::default() }]);
     assert_eq!(required, texts(&["--kind"]));
 }

@@ -1,4 +1,4 @@
-//! Each setting of a release's configuration files is read, and its value means the same.
+//! Every setting in the configuration files of a release is still accepted with the same value.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -12,7 +12,7 @@ use crate::archive::Archive;
 
 type Settings = BTreeMap<String, Value>;
 
-/// The values of settings that have a choice.
+/// The role, key and possible values of each enumerated setting.
 const CHOICES: [(&str, &str, &[&str]); 6] = [
     ("namenode", "client.read_from", &["leader", "any"]),
     ("namenode", "log.format", &["auto", "human", "json"]),
@@ -40,7 +40,7 @@ fn write(settings: &Settings, role: &str, root: &Path) -> Result<PathBuf> {
     Ok(file)
 }
 
-/// The settings of a file, with one of them replaced.
+/// Returns the effective settings of a file, with an optional `--set` override.
 fn read(file: &Path, replaced: Option<&str>) -> Result<Settings> {
     let mut command = Command::new(binary());
     command
@@ -67,7 +67,7 @@ fn compare_settings(release: Release) -> Result<()> {
         let settings = released(release, role, &root)?;
         let found = read(&write(&settings, role, &root)?, None)?;
         for (key, value) in &settings {
-            // One with a better name is shown by that, and accepted by the old one.
+            // A renamed setting is accepted under its old key, but listed only under the new one.
             ensure!(
                 found.get(key).is_none_or(|found| found == value),
                 "{role}: {key} was {value} and is {}",

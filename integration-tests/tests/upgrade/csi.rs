@@ -9,8 +9,8 @@ use tonic::{Code, Request, Status};
 use tonic_prost::ProstCodec;
 
 use crate::archive::Archive;
-use crate::inventory::Observer;
-use crate::server::Server;
+use crate::inventory::ClusterObserver;
+use crate::server::ServerProcess;
 
 const ROOT: &str = "/kubernetes";
 /// The capacity of the volume `first` in the archive.
@@ -84,13 +84,13 @@ struct CreateResponse {
 /// A running controller service, and a connection to it.
 struct Driver {
     channel: Channel,
-    _server: Server,
+    _server: ServerProcess,
 }
 
 impl Driver {
-    async fn start(observer: &Observer<'_>, name: &str) -> Result<Self> {
+    async fn start(observer: &ClusterObserver<'_>, name: &str) -> Result<Self> {
         let socket = observer.cluster.root().join(name).display().to_string();
-        let server = Server::start(observer, &["csi", "--endpoint", &socket, "--controller", ROOT]).await?;
+        let server = ServerProcess::start(observer, &["csi", "--endpoint", &socket, "--controller", ROOT]).await?;
         let channel = Endpoint::from_shared(format!("unix://{socket}"))?.connect().await?;
         Ok(Self { channel, _server: server })
     }
@@ -127,7 +127,7 @@ fn file_of(volume: &str) -> String {
     format!("{ROOT}/volumes/{volume}/data/file")
 }
 
-async fn use_archived_volumes(driver: &Driver, observer: &Observer<'_>) -> Result<()> {
+async fn use_archived_volumes(driver: &Driver, observer: &ClusterObserver<'_>) -> Result<()> {
     let read = |volume| observer.run(&["fs", "cat", &file_of(volume)]);
     let content = read("first")?;
     let larger = driver.volume("first", 3 * CAPACITY, None).await;
@@ -150,7 +150,7 @@ async fn use_archived_volumes(driver: &Driver, observer: &Observer<'_>) -> Resul
 }
 
 /// One driver creates a volume and a snapshot whose ids are hashes, and the other one uses and deletes them.
-async fn hand_over(from: &Driver, to: &Driver, observer: &Observer<'_>) -> Result<()> {
+async fn hand_over(from: &Driver, to: &Driver, observer: &ClusterObserver<'_>) -> Result<()> {
     let volume = from.volume("a claim", CAPACITY, None).await?;
     observer.store_and_read(&file_of(&volume.id))?;
     let snapshot = from.snapshot(&volume.id, "a snapshot").await?;
@@ -169,9 +169,9 @@ async fn hand_over(from: &Driver, to: &Driver, observer: &Observer<'_>) -> Resul
 async fn volumes_and_snapshots_pass_between_versions() -> Result<()> {
     let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
     let cluster = Archive::new(Release::V0_3, 117).open_finalized().await?;
-    let observer = Observer::new(&cluster, binary());
+    let observer = ClusterObserver::new(&cluster, binary());
     let new = Driver::start(&observer, "new.sock").await?;
-    let old = Driver::start(&Observer::new(&cluster, &released), "old.sock").await?;
+    let old = Driver::start(&ClusterObserver::new(&cluster, &released), "old.sock").await?;
     let name = async |driver: &Driver| driver.call::<Id>("Identity/GetPluginInfo", ()).await;
     ensure!(name(&new).await? == name(&old).await?, "persistent volumes name another driver");
 

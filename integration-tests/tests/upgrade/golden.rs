@@ -9,13 +9,13 @@ use integration_tests::{Cluster, Mounted, Release, binary, no_mounts_here, skipp
 use serde_json::Value;
 
 use crate::archive::{Archive, NAMENODES};
-use crate::inventory::Observer;
+use crate::inventory::ClusterObserver;
 use crate::manifest::{Manifest, compare, ensure_same, lines, released};
 use crate::web_routes::routes;
 use crate::{hdfs, level_2, level_3, rows};
 
-async fn everything(archive: &Archive, cluster: &Cluster, program: &Path) -> Result<Manifest> {
-    let observer = Observer::new(cluster, program);
+async fn full_inventory(archive: &Archive, cluster: &Cluster, program: &Path) -> Result<Manifest> {
+    let observer = ClusterObserver::new(cluster, program);
     let client = archive.s3_client()?;
     let mut found = observer.files("/")?;
     if archive.release.level >= 2 {
@@ -44,30 +44,32 @@ async fn everything(archive: &Archive, cluster: &Cluster, program: &Path) -> Res
     Ok(found)
 }
 
-/// Opens the data with two programs, and compares all of it as both and as each namenode show it.
-async fn nothing_differs(archive: &Archive, first: &Path, second: &Path) -> Result<()> {
+/// Opens an archive with a mix of two binaries, and compares the view of each binary and of each namenode with the
+/// manifest.
+async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result<()> {
     let mut cluster = archive.open(first, second).await?;
-    let wanted = released(archive.release)?;
-    let mut different = Vec::new();
+    let expected = released(archive.release)?;
+    let mut differences = Vec::new();
     let programs = if first == second { vec![first] } else { vec![first, second] };
     for program in &programs {
-        let found = everything(archive, &cluster, program).await?;
-        different.extend(compare(wanted.clone(), &found).iter().map(|line| format!("{}: {line}", program.display())));
+        let found = full_inventory(archive, &cluster, program).await?;
+        differences
+            .extend(compare(expected.clone(), &found).iter().map(|line| format!("{}: {line}", program.display())));
     }
-    // The third has nothing but its log when it starts: it applies every command again, and must come to the same.
-    let mut names = wanted;
-    names.retain(|(what, _), _| what == "path");
+    // The third namenode starts with only its log, and must reach the same state by replaying it.
+    let mut names = expected;
+    names.retain(|(kind, _), _| kind == "path");
     for entry in names.values_mut().filter_map(Value::as_object_mut) {
         entry.retain(|key, _| !["xattrs", "access", "sha256"].contains(&key.as_str()));
     }
     for (name, index) in NAMENODES.into_iter().zip(0..) {
         let member = archive.namenode(index);
-        let found = Observer { cluster: &cluster, program: first, member: Some(&member) }.names("/")?;
-        different.extend(compare(names.clone(), &found).into_iter().map(|line| format!("{name}: {line}")));
+        let found = ClusterObserver { cluster: &cluster, program: first, member: Some(&member) }.names("/")?;
+        differences.extend(compare(names.clone(), &found).into_iter().map(|line| format!("{name}: {line}")));
     }
-    ensure_same(&different)?;
+    ensure_same(&differences)?;
     for program in programs {
-        let observer = Observer::new(&cluster, program);
+        let observer = ClusterObserver::new(&cluster, program);
         match archive.release {
             Release::V0_1 => resume_abandoned_files(&observer).await?,
             Release::V0_2 => {
@@ -86,8 +88,8 @@ async fn nothing_differs(archive: &Archive, first: &Path, second: &Path) -> Resu
     cluster.finish(&[]).await
 }
 
-/// Locks of clients that are gone hold, and a file that was being written can be closed.
-async fn resume_abandoned_files(observer: &Observer<'_>) -> Result<()> {
+/// Checks that the locks of former clients still hold, and that a file left open can be recovered.
+async fn resume_abandoned_files(observer: &ClusterObserver<'_>) -> Result<()> {
     if !skipped("mounting the released data", &[no_mounts_here()]) {
         let mount = Mounted::start_with(observer.cluster, observer.program, &[])?;
         let locked = mount.path().join("posix/locked");
@@ -103,25 +105,25 @@ async fn resume_abandoned_files(observer: &Observer<'_>) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_0_1_is_unchanged() -> Result<()> {
-    nothing_differs(&Archive::new(Release::V0_1, 101), binary(), binary()).await
+    check_archive(&Archive::new(Release::V0_1, 101), binary(), binary()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_0_2_is_unchanged() -> Result<()> {
-    nothing_differs(&Archive::new(Release::V0_2, 102), binary(), binary()).await
+    check_archive(&Archive::new(Release::V0_2, 102), binary(), binary()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_0_3_is_unchanged() -> Result<()> {
-    nothing_differs(&Archive::new(Release::V0_3, 103), binary(), binary()).await
+    check_archive(&Archive::new(Release::V0_3, 103), binary(), binary()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn mixed_cluster_shows_the_same_data() -> Result<()> {
     let archive = Archive::new(Release::under_test()?, 104);
     let released = archive.release.binary()?;
-    nothing_differs(&archive, binary(), &released).await.context("most nodes run this version")?;
-    nothing_differs(&archive, &released, binary()).await.context("most nodes run the release")
+    check_archive(&archive, binary(), &released).await.context("most nodes run this version")?;
+    check_archive(&archive, &released, binary()).await.context("most nodes run the release")
 }
 
 /// Writes `manifest.jsonl` of the newest release, with the program of that release.
@@ -132,6 +134,6 @@ async fn write_the_manifest() -> Result<()> {
     let archive = Archive::new(newest, 105);
     let program = newest.binary()?;
     let cluster = archive.open(&program, &program).await?;
-    std::fs::write(newest.file("manifest.jsonl"), lines(&everything(&archive, &cluster, &program).await?)?)?;
+    std::fs::write(newest.file("manifest.jsonl"), lines(&full_inventory(&archive, &cluster, &program).await?)?)?;
     cluster.finish(&[]).await
 }

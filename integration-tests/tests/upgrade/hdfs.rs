@@ -9,9 +9,9 @@ use serde_json::Value;
 
 use crate::archive::Archive;
 use crate::hdfs_client::{Fields, HdfsClient, NumberReply};
-use crate::inventory::{Observer, insert};
+use crate::inventory::{ClusterObserver, insert};
 use crate::manifest::Manifest;
-use crate::server::Server;
+use crate::server::ServerProcess;
 use crate::web_routes::hdfs_routes;
 
 /// Files whose status and checksum are in the manifest. DistCp compares them to skip files that it has already copied.
@@ -19,19 +19,19 @@ const FILES: [&str; 3] = ["/blocks/plain", "/coded/large/1", "/snap/inline"];
 /// The bytes of `/hdfs/flushed` that its gateway had acknowledged.
 const FLUSHED: usize = 204_800;
 
-async fn start_gateway(observer: &Observer<'_>, address: SocketAddr) -> Result<Server> {
-    Server::start(observer, &["hdfs", "-c", "node-hdfs.toml", "--set", &format!("hdfs.listen={address}")]).await
+async fn start_gateway(observer: &ClusterObserver<'_>, address: SocketAddr) -> Result<ServerProcess> {
+    ServerProcess::start(observer, &["hdfs", "-c", "node-hdfs.toml", "--set", &format!("hdfs.listen={address}")]).await
 }
 
 /// Starts a gateway, and returns its routes and what it reports about some files.
-pub(crate) async fn inventory(archive: &Archive, observer: &Observer<'_>) -> Result<Manifest> {
+pub(crate) async fn inventory(archive: &Archive, observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let address = archive.hdfs_gateway()?;
     let _gateway = start_gateway(observer, address).await?;
     let mut found = hdfs_routes(address).await?;
     for path in FILES {
         for (operation, key) in [("GETFILESTATUS", "FileStatus"), ("GETFILECHECKSUM", "FileChecksum")] {
-            let answer = get(address, &format!("/webhdfs/v1{path}?op={operation}&user.name=root"), &[]).await?;
-            let document: Value = serde_json::from_slice(&answer.body)?;
+            let response = get(address, &format!("/webhdfs/v1{path}?op={operation}&user.name=root"), &[]).await?;
+            let document: Value = serde_json::from_slice(&response.body)?;
             let entry = document[key].as_object().with_context(|| format!("{operation} {path}: {document}"))?;
             insert(&mut found, "hdfs", &format!("{key} of {path}").into(), entry.clone());
         }
@@ -53,7 +53,7 @@ async fn continue_lease(client: HdfsClient) -> Result<()> {
 }
 
 /// The recovery must keep the bytes that were acknowledged and never committed.
-async fn recover_lease(client: HdfsClient, observer: &Observer<'_>) -> Result<()> {
+async fn recover_lease(client: HdfsClient, observer: &ClusterObserver<'_>) -> Result<()> {
     let request = Fields::default().text(1, "/hdfs/flushed").text(2, "another-writer");
     until("the file is recovered", async || Ok(client.call::<NumberReply>("recoverLease", &request)?.value == 1))
         .await?;
@@ -64,7 +64,7 @@ async fn recover_lease(client: HdfsClient, observer: &Observer<'_>) -> Result<()
 }
 
 /// A client starts each operation at one gateway, and ends it at the other.
-fn fail_over(from: HdfsClient, to: HdfsClient, observer: &Observer<'_>, name: &str) -> Result<()> {
+fn fail_over(from: HdfsClient, to: HdfsClient, observer: &ClusterObserver<'_>, name: &str) -> Result<()> {
     let content = observer.run(&["fs", "cat", "/blocks/plain"])?;
     ensure!(to.read(&from.first_block("/blocks/plain")?, 512)? == content[..512], "the block differs");
 
@@ -89,11 +89,13 @@ async fn leases_tokens_and_calls_pass_between_versions() -> Result<()> {
     let archive = Archive::new(Release::V0_3, 115);
     let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
     let cluster = archive.open_finalized().await?;
-    let observer = Observer::new(&cluster, binary());
+    let observer = ClusterObserver::new(&cluster, binary());
     let new = HdfsClient(archive.hdfs_gateway()?);
     let old = HdfsClient(format!("{}:9820", host_address(116)).parse()?);
-    let gateways =
-        [start_gateway(&observer, new.0).await?, start_gateway(&Observer::new(&cluster, &released), old.0).await?];
+    let gateways = [
+        start_gateway(&observer, new.0).await?,
+        start_gateway(&ClusterObserver::new(&cluster, &released), old.0).await?,
+    ];
 
     continue_lease(new).await?;
     recover_lease(new, &observer).await?;

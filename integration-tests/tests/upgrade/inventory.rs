@@ -1,4 +1,4 @@
-//! Everything that a cluster holds, as a program shows it.
+//! Collects the content of a cluster through the command line.
 
 use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
@@ -13,16 +13,16 @@ use sha2::{Digest as _, Sha256};
 
 use crate::manifest::{Manifest, keys};
 
-/// Asks a cluster with one program, as root.
+/// Queries a cluster as the superuser, with a given binary.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Observer<'a> {
+pub(crate) struct ClusterObserver<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) program: &'a Path,
-    /// The address of the only namenode that is asked; else whichever leads.
+    /// The address of the only namenode to query, or `None` for the leader.
     pub(crate) member: Option<&'a str>,
 }
 
-/// Commands whose JSON scripts read: here by its keys alone, because the values are of the moment.
+/// The commands whose JSON output scripts rely on. Only the keys are compared, because the values vary.
 const OUTPUTS: [&[&str]; 10] = [
     &["fs", "du", "/"],
     &["object", "ls"],
@@ -35,14 +35,14 @@ const OUTPUTS: [&[&str]; 10] = [
     &["admin", "raft", "status"],
     &["admin", "user", "show", "alice"],
 ];
-/// Further ones, about what only the archive of 0.1.0 holds.
+/// Additional commands for the content of the 0.1.0 archive.
 const OUTPUTS_OF_0_1: [&[&str]; 4] = [
     &["object", "ls", "golden"],
     &["fs", "quota", "/bounded"],
     &["fs", "ttl", "get", "/aging"],
     &["object", "stat", "golden/plain.txt"],
 ];
-/// Further ones, which are new in 0.2.0 or about what only its archive holds.
+/// Additional commands that are new in 0.2.0, or that need the content of its archive.
 const OUTPUTS_OF_0_2: [&[&str]; 7] = [
     &["object", "ls", "golden"],
     &["fs", "quota", "/"],
@@ -52,7 +52,7 @@ const OUTPUTS_OF_0_2: [&[&str]; 7] = [
     &["admin", "supergroup"],
     &["admin", "upgrade", "status"],
 ];
-/// Further ones, which are new or have more keys in 0.3.0.
+/// Additional commands that are new or have more keys in 0.3.0.
 const OUTPUTS_OF_0_3: [&[&str]; 13] = [
     &["fs", "df"],
     &["fs", "du", "--snapshots", "/snap"],
@@ -69,7 +69,7 @@ const OUTPUTS_OF_0_3: [&[&str]; 13] = [
     &["admin", "upgrade", "status"],
 ];
 
-impl<'a> Observer<'a> {
+impl<'a> ClusterObserver<'a> {
     pub(crate) const fn new(cluster: &'a Cluster, program: &'a Path) -> Self {
         Self { cluster, program, member: None }
     }
@@ -81,7 +81,7 @@ impl<'a> Observer<'a> {
         command
     }
 
-    /// Runs a command; its output. That something in the cluster is not well is no failure.
+    /// Runs a command and returns its stdout. Exit code 3, for an unhealthy cluster, is not a failure.
     pub(crate) fn run<S: AsRef<OsStr>>(&self, arguments: &[S]) -> Result<Vec<u8>> {
         let mut command = self.command();
         command.args(arguments);
@@ -89,8 +89,8 @@ impl<'a> Observer<'a> {
             command.args(["--cluster", member, "--read-from", "any"]);
         }
         let output = command.output()?;
-        let said = || format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr));
-        ensure!(matches!(output.status.code(), Some(0 | 3)), said());
+        let message = || format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr));
+        ensure!(matches!(output.status.code(), Some(0 | 3)), message());
         Ok(output.stdout)
     }
 
@@ -112,27 +112,27 @@ impl<'a> Observer<'a> {
         objects.iter().map(|object| object.as_object().cloned().context("of objects")).collect()
     }
 
-    /// Lines of a text that begins with a head, without it and without blank ones.
+    /// Runs a command, and returns its nonempty output lines after the first `head` lines.
     fn body(&self, arguments: &[&OsStr], head: usize) -> Result<Vec<String>> {
         let text = self.run(arguments)?;
         let lines = String::from_utf8_lossy(&text).lines().map(str::to_owned).collect::<Vec<_>>();
         Ok(lines.into_iter().skip(head).filter(|line| !line.is_empty()).collect())
     }
 
-    /// Each name in a tree with its attributes.
+    /// Returns the paths and attributes of all files in a tree.
     pub(crate) fn names(&self, top: &str) -> Result<Manifest> {
-        let mut found = Manifest::new();
+        let mut manifest = Manifest::new();
         for mut entry in [self.list(&["fs", "stat", top])?, self.list(&["fs", "ls", "-R", top])?].concat() {
             let path = entry.remove("path").context("an entry has a path")?;
-            insert(&mut found, "path", &path, entry);
+            insert(&mut manifest, "path", &path, entry);
         }
-        Ok(found)
+        Ok(manifest)
     }
 
-    /// The same with contents, extended attributes and access control lists.
+    /// Returns the entries of [`Self::names`], with content hashes, extended attributes and ACLs.
     pub(crate) fn files(&self, top: &str) -> Result<Manifest> {
-        let mut found = self.names(top)?;
-        for ((_, name), entry) in &mut found {
+        let mut manifest = self.names(top)?;
+        for ((_, name), entry) in &mut manifest {
             let path = match entry["path_hex"].as_str() {
                 Some(bytes) => OsString::from_vec(hex::decode(bytes)?),
                 None => OsString::from(name),
@@ -149,12 +149,12 @@ impl<'a> Observer<'a> {
                 entry["access"] = self.body(&words(&["fs", "getfacl"]), 3)?.into();
             }
         }
-        Ok(found)
+        Ok(manifest)
     }
 
-    /// What is not in the tree: users, keys, policies, jobs, nodes, trash and what was removed.
+    /// Returns the state outside the tree: users, keys, policies, jobs, nodes, trash and soft-deleted files.
     pub(crate) fn administration(&self) -> Result<Manifest> {
-        let mut found = Manifest::new();
+        let mut manifest = Manifest::new();
         let lists: [(&str, &str, &[&str]); 6] = [
             ("trash", "item", &["fs", "trash", "ls", "--all"]),
             ("removed", "item", &["admin", "undelete", "ls"]),
@@ -163,49 +163,55 @@ impl<'a> Observer<'a> {
             ("policy", "name", &["admin", "policy", "ls"]),
             ("job", "id", &["admin", "job", "ls"]),
         ];
-        for (what, key, arguments) in lists {
+        for (kind, key, arguments) in lists {
             for mut entry in self.list(arguments)? {
-                let name = entry.remove(key).with_context(|| format!("a {what} has its {key}"))?;
-                insert(&mut found, what, &name, entry);
+                let name = entry.remove(key).with_context(|| format!("a {kind} has its {key}"))?;
+                insert(&mut manifest, kind, &name, entry);
             }
         }
         for node in self.json(&["admin", "report"])?["datanodes"].as_array().context("a list")? {
-            insert(&mut found, "datanode", &node["host"], select(node, &["node", "rack", "replicas", "service"]));
+            insert(&mut manifest, "datanode", &node["host"], select(node, &["node", "rack", "replicas", "service"]));
         }
         for member in self.json(&["admin", "raft", "status"])?["members"].as_array().context("a list")? {
-            insert(&mut found, "namenode", &member["node"], select(member, &["voter"]));
+            insert(&mut manifest, "namenode", &member["node"], select(member, &["voter"]));
         }
         let status = self.json(&["admin", "status"])?;
         insert(
-            &mut found,
+            &mut manifest,
             "cluster",
             &status["cluster"],
             select(&status, &["files", "directories", "bytes", "blocks"]),
         );
         let group = String::from_utf8(self.run(&["admin", "supergroup"])?)?;
-        insert(&mut found, "setting", &"supergroup".into(), Map::from_iter([("says".to_owned(), group.trim().into())]));
-        insert(&mut found, "fsck", &"/".into(), self.damage()?);
-        Ok(found)
+        insert(
+            &mut manifest,
+            "setting",
+            &"supergroup".into(),
+            Map::from_iter([("says".to_owned(), group.trim().into())]),
+        );
+        insert(&mut manifest, "fsck", &"/".into(), self.damage()?);
+        Ok(manifest)
     }
 
     /// Returns the cluster level and the paused tasks, which programs report from 0.2.0 on.
     pub(crate) fn level_and_tasks(&self) -> Result<Manifest> {
-        let mut found = Manifest::new();
+        let mut manifest = Manifest::new();
         insert(
-            &mut found,
+            &mut manifest,
             "setting",
             &"level".into(),
             select(&self.json(&["admin", "upgrade", "status"])?, &["level"]),
         );
         for task in self.list(&["admin", "job", "tasks"])? {
             if let Some(Value::Object(pause)) = task.get("pause") {
-                insert(&mut found, "paused task", &task["name"], pause.clone());
+                insert(&mut manifest, "paused task", &task["name"], pause.clone());
             }
         }
-        Ok(found)
+        Ok(manifest)
     }
 
-    /// Reads every replica, because a reader hides a bad one by taking another. Only these files may be damaged.
+    /// Verifies every replica, because a normal read would fail over from a bad one. Exactly the `expected` files must
+    /// be damaged.
     pub(crate) fn verify_replicas(&self, expected: &[&str]) -> Result<()> {
         let report = String::from_utf8(self.run(&["admin", "fsck", "--verify"])?)?;
         let damaged = report.lines().filter(|line| line.starts_with('/')).filter_map(|line| line.split(':').next());
@@ -213,31 +219,33 @@ impl<'a> Observer<'a> {
         Ok(())
     }
 
-    /// Which files are damaged and how. The sentences around it are for people, and may change.
+    /// Returns the damaged files and the kinds of damage from `admin fsck`. The rest of its text is not a stable
+    /// interface.
     fn damage(&self) -> Result<Map<String, Value>> {
         let text = String::from_utf8(self.run(&["admin", "fsck"])?)?;
         let files: BTreeSet<&str> =
             text.lines().filter(|line| line.starts_with('/')).filter_map(|line| line.split(": ").next()).collect();
-        let words = text.split(|letter: char| !letter.is_ascii_alphanumeric());
-        let wrong: BTreeSet<&str> =
-            words.filter(|word| word.len() > 4 && word.bytes().all(|letter| letter.is_ascii_uppercase())).collect();
-        let found = json!({"files": files, "wrong": wrong});
-        found.as_object().cloned().context("an object")
+        let words = text.split(|character: char| !character.is_ascii_alphanumeric());
+        let problems: BTreeSet<&str> = words
+            .filter(|word| word.len() > 4 && word.bytes().all(|character| character.is_ascii_uppercase()))
+            .collect();
+        let summary = json!({"files": files, "wrong": problems});
+        summary.as_object().cloned().context("an object")
     }
 
-    /// The keys of what commands print with `--json`.
+    /// Returns the keys in the `--json` output of commands.
     pub(crate) fn outputs(&self, release: Release) -> Result<Manifest> {
-        let mut found = Manifest::new();
-        let further: &[_] = match release {
+        let mut manifest = Manifest::new();
+        let additional: &[_] = match release {
             Release::V0_1 => &OUTPUTS_OF_0_1,
             Release::V0_2 => &OUTPUTS_OF_0_2,
             _ => &OUTPUTS_OF_0_3,
         };
-        for arguments in OUTPUTS.iter().chain(further) {
+        for arguments in OUTPUTS.iter().chain(additional) {
             let keys = keys(&self.json(arguments)?);
-            insert(&mut found, "output", &arguments.join(" ").into(), Map::from_iter([("keys".to_owned(), keys)]));
+            insert(&mut manifest, "output", &arguments.join(" ").into(), Map::from_iter([("keys".to_owned(), keys)]));
         }
-        Ok(found)
+        Ok(manifest)
     }
 }
 
@@ -250,7 +258,7 @@ pub(crate) fn hash(bytes: &[u8]) -> String {
     hex::encode(Sha256::digest(bytes))
 }
 
-pub(crate) fn insert(manifest: &mut Manifest, what: &str, name: &Value, entry: Map<String, Value>) {
+pub(crate) fn insert(manifest: &mut Manifest, kind: &str, name: &Value, entry: Map<String, Value>) {
     let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
-    manifest.insert((what.to_owned(), name), Value::Object(entry));
+    manifest.insert((kind.to_owned(), name), Value::Object(entry));
 }

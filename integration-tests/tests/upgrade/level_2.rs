@@ -7,7 +7,7 @@ use integration_tests::{Cluster, Mounted, Release, no_mounts_here, skipped, unti
 use serde_json::Map;
 
 use crate::archive::Archive;
-use crate::inventory::{Observer, insert};
+use crate::inventory::{ClusterObserver, insert};
 use crate::manifest::{Manifest, ensure_unchanged};
 
 /// Client files in the archive, and the user for which each acts, if not for its own.
@@ -22,7 +22,7 @@ const CLIENT_FILES: [(&str, Option<&str>); 5] = [
 const PROTECTED_FILES: [&str; 3] = ["everybody", "alice", "root"];
 
 /// Returns the files that each client key may read.
-pub(crate) fn client_files(observer: &Observer<'_>) -> Result<Manifest> {
+pub(crate) fn client_files(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let mut found = Manifest::new();
     for (file, uid) in CLIENT_FILES {
         let mut readable = Map::new();
@@ -41,7 +41,7 @@ pub(crate) fn client_files(observer: &Observer<'_>) -> Result<Manifest> {
 }
 
 /// Mounts as alice with deferred changes, and writes in the directory that her killed mount had delegated.
-pub(crate) async fn write_through_delegation(observer: &Observer<'_>) -> Result<()> {
+pub(crate) async fn write_through_delegation(observer: &ClusterObserver<'_>) -> Result<()> {
     if skipped("deferring changes in the released data", &[no_mounts_here()]) {
         return Ok(());
     }
@@ -70,7 +70,7 @@ async fn finalized_cluster_with_keys_serves_released_clients() -> Result<()> {
     cluster.stop("s3").await?;
     cluster.spawn_with("s3", &old, &[])?;
 
-    let observer = Observer::new(&cluster, &old);
+    let observer = ClusterObserver::new(&cluster, &old);
     let mut found = observer.files("/")?;
     found.extend(archive.s3_client()?.objects(&observer).await?);
     found.extend(observer.level_and_tasks()?);

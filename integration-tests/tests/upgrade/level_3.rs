@@ -8,7 +8,7 @@ mod versions;
 use anyhow::{Context, Result};
 use serde_json::{Map, Value};
 
-use crate::inventory::{Observer, insert, select};
+use crate::inventory::{ClusterObserver, insert, select};
 use crate::manifest::Manifest;
 use crate::object_gateway::S3Client;
 
@@ -27,7 +27,7 @@ pub(crate) const CONTENT: [&str; 9] = [
 /// The causes of findings that the cluster stores. Others are derived from its present condition.
 const STORED_CAUSES: [&str; 4] = ["damaged-replicas", "drained-volume", "lost-writes", "restored"];
 
-pub(crate) async fn inventory(observer: &Observer<'_>, s3: &S3Client) -> Result<Manifest> {
+pub(crate) async fn inventory(observer: &ClusterObserver<'_>, s3: &S3Client) -> Result<Manifest> {
     let mut found = snapshots(observer)?;
     found.extend(s3.versions().await?);
     found.extend(classes(observer)?);
@@ -50,7 +50,7 @@ pub(crate) fn remove_unstable(found: &mut Manifest) {
 }
 
 /// Returns the settings of each directory with snapshots, and each snapshot with its files and the changes since.
-fn snapshots(observer: &Observer<'_>) -> Result<Manifest> {
+fn snapshots(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let mut found = Manifest::new();
     for mut directory in observer.list(&["fs", "snapshot", "ls"])? {
         let top = directory.remove("path").context("a directory has a path")?;
@@ -73,7 +73,7 @@ fn snapshots(observer: &Observer<'_>) -> Result<Manifest> {
 }
 
 /// Returns the storage classes, and the class of each file with the number of its coded bytes.
-fn classes(observer: &Observer<'_>) -> Result<Manifest> {
+fn classes(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let mut found = Manifest::new();
     for class in observer.list(&["admin", "class", "ls"])?.into_iter().map(Value::Object) {
         let stages = class["stages"].as_array().context("a class has stages")?;
@@ -94,7 +94,7 @@ fn classes(observer: &Observer<'_>) -> Result<Manifest> {
 }
 
 /// Returns each block that is a member of a stripe.
-fn coded_blocks(observer: &Observer<'_>) -> Result<Manifest> {
+fn coded_blocks(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let mut found = Manifest::new();
     for line in observer.list(&["admin", "fsck", "--blocks"])?.into_iter().map(Value::Object) {
         let block = &line["block"];
@@ -108,7 +108,7 @@ fn coded_blocks(observer: &Observer<'_>) -> Result<Manifest> {
 }
 
 /// Returns the volumes, the space of stripes and snapshots, and the open incidents.
-fn health(observer: &Observer<'_>) -> Result<Manifest> {
+fn health(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     let mut found = Manifest::new();
     let report = observer.json(&["admin", "report"])?;
     for datanode in report["datanodes"].as_array().context("a list")? {
@@ -128,7 +128,7 @@ fn health(observer: &Observer<'_>) -> Result<Manifest> {
     Ok(found)
 }
 
-fn stored_causes(observer: &Observer<'_>) -> Result<Vec<&'static str>> {
+fn stored_causes(observer: &ClusterObserver<'_>) -> Result<Vec<&'static str>> {
     let status = observer.json(&["admin", "status"])?;
     let findings = status["findings"].as_array().context("a list")?;
     Ok(STORED_CAUSES.into_iter().filter(|cause| findings.iter().any(|finding| finding["cause"] == *cause)).collect())

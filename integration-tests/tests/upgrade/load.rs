@@ -1,5 +1,5 @@
-//! Programs of both versions that write and read without a pause while nodes are replaced under them. None may see an error,
-//! and all that was acknowledged must be there, whoever reads it.
+//! A continuous workload by clients of both versions while the nodes are upgraded. No client may see an error, and
+//! every client must be able to read all acknowledged data.
 
 use std::fs;
 use std::io::Write as _;
@@ -16,22 +16,22 @@ use nonpoison::Mutex;
 use tokio::task::JoinSet;
 
 const DIRECTORY: &str = "/load";
-/// With the inode, in a block, in several.
+/// The file sizes, which cover inline content, one block and several blocks.
 const SIZES: [usize; 4] = [1000, 40_000, 700, 1_500_000];
 const BLOCK: &str = "1MiB";
-/// Each worker begins so many operations a second at most: it is to notice trouble, not to make it.
+/// The interval between the operations of a worker. The load should detect failures, not cause them.
 const PACE: Duration = Duration::from_millis(200);
-/// What every worker must have done before the next node is replaced.
+/// The number of operations that every worker must complete before the next node is replaced.
 const PROGRESS: u64 = 2;
 
-/// A way to the files of the cluster.
-enum Access {
+/// An interface through which a worker accesses files.
+enum FileInterface {
     Library(Client),
     CommandLine { program: PathBuf, config: PathBuf },
     Mount(Mounted),
 }
 
-impl Access {
+impl FileInterface {
     /// Stores the beginning of a new file, and appends the rest.
     async fn write(&self, name: &str, content: &[u8]) -> Result<()> {
         let (first, rest) = content.split_at(content.len() / 2);
@@ -83,7 +83,7 @@ fn run(program: &Path, config: &Path, arguments: &[&str], input: &[u8]) -> Resul
     command.args(arguments).env("ASHLAR_CONFIG", config).env_remove("ASHLAR_CLUSTER");
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let mut stdin = child.stdin.take().context("it is piped")?;
-    // One that fails does not read to the end; its own words say why.
+    // A failing command closes its stdin early. Report its error message before the broken pipe.
     let written = stdin.write_all(input);
     drop(stdin);
     let output = child.wait_with_output()?;
@@ -102,7 +102,7 @@ struct StoredFile {
 
 #[derive(Debug, Default)]
 struct LoadState {
-    over: AtomicBool,
+    stop: AtomicBool,
     stored: Mutex<Vec<StoredFile>>,
 }
 
@@ -112,26 +112,26 @@ impl LoadState {
     }
 }
 
-struct Worker {
+struct LoadWorker {
     name: &'static str,
-    access: Access,
+    interface: FileInterface,
     shared: Arc<LoadState>,
-    done: Arc<AtomicU64>,
+    completed: Arc<AtomicU64>,
 }
 
-impl Worker {
+impl LoadWorker {
     async fn work(self) -> Result<()> {
         let mut pace = tokio::time::interval(PACE);
-        while !self.shared.over.load(Ordering::Relaxed) {
+        while !self.shared.stop.load(Ordering::Relaxed) {
             pace.tick().await;
-            let number = self.done.load(Ordering::Relaxed);
+            let number = self.completed.load(Ordering::Relaxed);
             self.step(number).await.with_context(|| format!("{}, operation {number}", self.name))?;
-            self.done.fetch_add(1, Ordering::Relaxed);
+            self.completed.fetch_add(1, Ordering::Relaxed);
         }
-        match self.access {
-            Access::Library(client) => client.close().await?,
-            Access::CommandLine { .. } => {}
-            Access::Mount(mount) => mount.finish().await?,
+        match self.interface {
+            FileInterface::Library(client) => client.close().await?,
+            FileInterface::CommandLine { .. } => {}
+            FileInterface::Mount(mount) => mount.finish().await?,
         }
         Ok(())
     }
@@ -141,19 +141,19 @@ impl Worker {
         let name = format!("{DIRECTORY}/{}-{number}", self.name);
         let pattern = Pattern(number);
         let length = SIZES[number as usize % SIZES.len()];
-        self.access.write(&name, &pattern.bytes(0, length)).await.with_context(|| format!("writing {name}"))?;
+        self.interface.write(&name, &pattern.bytes(0, length)).await.with_context(|| format!("writing {name}"))?;
         let other = {
             let mut stored = self.shared.stored.lock();
             stored.push(StoredFile { name, pattern, length });
-            // Another one every time, new and old.
+            // Vary the file, to read both recent and older ones.
             stored[(number as usize).wrapping_mul(7919) % stored.len()].clone()
         };
-        check(&self.access, &other).await
+        check(&self.interface, &other).await
     }
 }
 
-async fn check(access: &Access, StoredFile { name, pattern, length }: &StoredFile) -> Result<()> {
-    let content = access.read(name).await.with_context(|| format!("reading {name}"))?;
+async fn check(interface: &FileInterface, StoredFile { name, pattern, length }: &StoredFile) -> Result<()> {
+    let content = interface.read(name).await.with_context(|| format!("reading {name}"))?;
     ensure!(
         content == pattern.bytes(0, *length),
         "{name} is not what was acknowledged: {} bytes of {length}",
@@ -163,69 +163,75 @@ async fn check(access: &Access, StoredFile { name, pattern, length }: &StoredFil
 }
 
 /// Workers of several kinds and versions.
-pub(crate) struct Load {
+pub(crate) struct UpgradeLoad {
     shared: Arc<LoadState>,
-    done: Vec<(&'static str, Arc<AtomicU64>)>,
+    completed: Vec<(&'static str, Arc<AtomicU64>)>,
     workers: JoinSet<Result<()>>,
 }
 
-impl Load {
+impl UpgradeLoad {
     /// Starts the library of this version, and the command line and a mount of both.
     pub(crate) async fn start(cluster: &Cluster, old: &Path, new: &Path) -> Result<Self> {
         cluster.ashlar(&["fs", "mkdir", DIRECTORY])?;
         let command_line = |program: &Path| {
             let config = cluster.root().join("client.toml");
-            Access::CommandLine { program: program.to_owned(), config }
+            FileInterface::CommandLine { program: program.to_owned(), config }
         };
-        let mut ways = vec![
-            ("library", Access::Library(cluster.client().await?)),
+        let mut interfaces = vec![
+            ("library", FileInterface::Library(cluster.client().await?)),
             ("old-command-line", command_line(old)),
             ("new-command-line", command_line(new)),
         ];
         if no_mounts_here().is_none() {
-            ways.push(("old-mount", Access::Mount(Mounted::start_with(cluster, old, &[])?)));
-            ways.push(("new-mount", Access::Mount(Mounted::start_with(cluster, new, &[])?)));
+            interfaces.push(("old-mount", FileInterface::Mount(Mounted::start_with(cluster, old, &[])?)));
+            interfaces.push(("new-mount", FileInterface::Mount(Mounted::start_with(cluster, new, &[])?)));
         }
-        let mut load = Self { shared: Arc::default(), done: Vec::new(), workers: JoinSet::new() };
-        for (name, access) in ways {
+        let mut load = Self { shared: Arc::default(), completed: Vec::new(), workers: JoinSet::new() };
+        for (name, interface) in interfaces {
             let shared = Arc::clone(&load.shared);
-            let done = Arc::<AtomicU64>::default();
-            load.done.push((name, Arc::clone(&done)));
+            let completed = Arc::<AtomicU64>::default();
+            load.completed.push((name, Arc::clone(&completed)));
             let runtime = tokio::runtime::Handle::current();
-            // Most of what they do blocks.
-            load.workers.spawn_blocking(move || runtime.block_on(Worker { name, access, shared, done }.work()));
+            // Most operations of a worker block their thread.
+            load.workers
+                .spawn_blocking(move || runtime.block_on(LoadWorker { name, interface, shared, completed }.work()));
         }
         Ok(load)
     }
 
-    /// Waits until every worker has done something since now; fails with the first that failed.
+    /// Waits until every worker has completed [`PROGRESS`] more operations. Fails if a worker does.
     pub(crate) async fn progress(&mut self) -> Result<()> {
-        let goals: Vec<u64> = self.done.iter().map(|(_, done)| done.load(Ordering::Relaxed) + PROGRESS).collect();
+        let goals: Vec<u64> =
+            self.completed.iter().map(|(_, completed)| completed.load(Ordering::Relaxed) + PROGRESS).collect();
         until("every client has done something", async || {
-            if let Some(ended) = self.workers.try_join_next() {
-                ended??;
+            if let Some(result) = self.workers.try_join_next() {
+                result??;
                 anyhow::bail!("a client ended by itself");
             }
-            Ok(self.done.iter().zip(&goals).all(|((_, done), goal)| done.load(Ordering::Relaxed) >= *goal))
+            Ok(self
+                .completed
+                .iter()
+                .zip(&goals)
+                .all(|((_, completed), goal)| completed.load(Ordering::Relaxed) >= *goal))
         })
         .await
-        .with_context(|| format!("done: {:?}", self.done))
+        .with_context(|| format!("done: {:?}", self.completed))
     }
 
-    /// Ends the workers, and reads all that was acknowledged.
+    /// Stops the workers, and verifies all acknowledged files.
     pub(crate) async fn finish(mut self, cluster: &Cluster) -> Result<()> {
-        self.shared.over.store(true, Ordering::Relaxed);
-        while let Some(ended) = self.workers.join_next().await {
-            ended??;
+        self.shared.stop.store(true, Ordering::Relaxed);
+        while let Some(result) = self.workers.join_next().await {
+            result??;
         }
-        let library = Access::Library(cluster.client().await?);
+        let library = FileInterface::Library(cluster.client().await?);
         let stored = self.shared.stored();
         for file in &stored {
             check(&library, file).await?;
         }
         let listed = cluster.ashlar(&["fs", "ls", DIRECTORY])?.lines().count();
         ensure!(listed == stored.len(), "{listed} files are there, and {} were acknowledged", stored.len());
-        let Access::Library(client) = library else { unreachable!("it was made above") };
+        let FileInterface::Library(client) = library else { unreachable!("it was made above") };
         Ok(client.close().await?)
     }
 }

@@ -1,4 +1,4 @@
-//! What versions promise each other: stored data opens, programs and clients work together, interfaces stay.
+//! Compatibility between versions: of stored data, of mixed clusters and clients, and of public interfaces.
 
 mod archive;
 mod backup;

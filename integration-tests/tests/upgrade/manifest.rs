@@ -1,4 +1,4 @@
-//! The list of what the released cluster holds, and how what a later version finds there differs from it.
+//! The manifest of a released cluster's content, and its comparison with the view of a later version.
 
 use std::collections::BTreeMap;
 
@@ -6,13 +6,13 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::Release;
 use serde_json::{Map, Value};
 
-/// Each thing in a cluster, by its kind and its name.
+/// The items in a cluster, by kind and name.
 pub(crate) type Manifest = BTreeMap<(String, String), Value>;
 
-/// Kinds of which a later version may have more.
-const OPEN: [&str; 3] = ["policy", "route", "output"];
+/// The kinds to which a later version may add items.
+const EXTENSIBLE_KINDS: [&str; 3] = ["policy", "route", "output"];
 
-/// Keys whose values are of the moment and not of the state: that they are there is all that a manifest has of them.
+/// The keys whose values vary at run time. A manifest records only their presence.
 const TRANSIENT: [&str; 28] = [
     "address",
     "applied",
@@ -56,33 +56,34 @@ pub(crate) fn released(release: Release) -> Result<Manifest> {
     text.lines().map(entry).collect()
 }
 
-/// The lines of a manifest.
+/// Serializes a manifest as JSON lines.
 pub(crate) fn lines(manifest: &Manifest) -> Result<String> {
     let mut text = String::new();
-    for ((what, name), value) in manifest {
+    for ((kind, name), value) in manifest {
         let mut object =
-            Map::from_iter([("what".to_owned(), what.as_str().into()), ("name".to_owned(), name.as_str().into())]);
-        object.extend(lasting(value).as_object().context("an object")?.clone());
+            Map::from_iter([("what".to_owned(), kind.as_str().into()), ("name".to_owned(), name.as_str().into())]);
+        object.extend(without_transient(value).as_object().context("an object")?.clone());
         text += &serde_json::to_string(&object)?;
         text.push('\n');
     }
     Ok(text)
 }
 
-fn lasting(value: &Value) -> Value {
-    let of = |(key, value): (&String, &Value)| {
-        let value = if TRANSIENT.contains(&key.as_str()) { Value::Object(Map::new()) } else { lasting(value) };
+fn without_transient(value: &Value) -> Value {
+    let strip = |(key, value): (&String, &Value)| {
+        let value =
+            if TRANSIENT.contains(&key.as_str()) { Value::Object(Map::new()) } else { without_transient(value) };
         (key.clone(), value)
     };
     match value {
-        Value::Object(object) => Value::Object(object.iter().map(of).collect()),
-        Value::Array(array) => Value::Array(array.iter().map(lasting).collect()),
+        Value::Object(object) => Value::Object(object.iter().map(strip).collect()),
+        Value::Array(array) => Value::Array(array.iter().map(without_transient).collect()),
         other => other.clone(),
     }
 }
 
-/// The keys of a JSON document at any depth, each with those inside it. A list has those of all its elements: what one
-/// leaves empty, another may have.
+/// Returns the nested keys of a JSON value, without the values. An array yields the union of its elements' keys,
+/// because each may omit some.
 pub(crate) fn keys(value: &Value) -> Value {
     let mut found = Map::new();
     match value {
@@ -96,73 +97,74 @@ pub(crate) fn keys(value: &Value) -> Value {
 fn merge(into: &mut Map<String, Value>, more: Value) {
     let Value::Object(more) = more else { return };
     for (key, value) in more {
-        if let Value::Object(known) = into.entry(key).or_insert_with(|| Value::Object(Map::new())) {
-            merge(known, value);
+        if let Value::Object(existing) = into.entry(key).or_insert_with(|| Value::Object(Map::new())) {
+            merge(existing, value);
         }
     }
 }
 
-/// What `wanted` has and `found` has not, or otherwise, a line for each.
-pub(crate) fn compare(mut wanted: Manifest, found: &Manifest) -> Vec<String> {
-    let mut different = Vec::new();
-    for (key, value) in found {
-        let (what, name) = key;
-        match wanted.remove(key) {
-            Some(wanted) => differences(&wanted, value, &format!("{what} {name}:"), &mut different),
-            None if OPEN.contains(&what.as_str()) => {}
-            None => different.push(format!("{what} {name}: was not there before")),
+/// Returns one line for each difference between the manifests.
+pub(crate) fn compare(mut expected: Manifest, actual: &Manifest) -> Vec<String> {
+    let mut report = Vec::new();
+    for (key, value) in actual {
+        let (kind, name) = key;
+        match expected.remove(key) {
+            Some(expected) => differences(&expected, value, &format!("{kind} {name}:"), &mut report),
+            None if EXTENSIBLE_KINDS.contains(&kind.as_str()) => {}
+            None => report.push(format!("{kind} {name}: was not there before")),
         }
     }
-    different.extend(wanted.into_keys().map(|(what, name)| format!("{what} {name}: is gone")));
-    different
+    report.extend(expected.into_keys().map(|(kind, name)| format!("{kind} {name}: is gone")));
+    report
 }
 
-/// Fails unless `found` has exactly the entries of these kinds that the release had. Other kinds are ignored.
-pub(crate) fn ensure_unchanged(release: Release, kinds: &[&str], mut found: Manifest) -> Result<()> {
-    let mut wanted = released(release)?;
-    for manifest in [&mut wanted, &mut found] {
-        manifest.retain(|(what, _), _| kinds.contains(&what.as_str()));
+/// Fails unless `actual` has exactly the entries of these kinds that the release had. Other kinds are ignored.
+pub(crate) fn ensure_unchanged(release: Release, kinds: &[&str], mut actual: Manifest) -> Result<()> {
+    let mut expected = released(release)?;
+    for manifest in [&mut expected, &mut actual] {
+        manifest.retain(|(kind, _), _| kinds.contains(&kind.as_str()));
     }
-    ensure_same(&compare(wanted, &found))
+    ensure_same(&compare(expected, &actual))
 }
 
 /// Fails with the lines of [`compare`], if there are any.
-pub(crate) fn ensure_same(different: &[String]) -> Result<()> {
-    ensure!(different.is_empty(), "{} differences:\n{}", different.len(), different.join("\n"));
+pub(crate) fn ensure_same(report: &[String]) -> Result<()> {
+    ensure!(report.is_empty(), "{} differences:\n{}", report.len(), report.join("\n"));
     Ok(())
 }
 
-/// Keys may have been added; an empty object stands for any value.
-fn differences(wanted: &Value, found: &Value, at: &str, different: &mut Vec<String>) {
-    match (wanted, found) {
-        (Value::Object(wanted), _) if wanted.is_empty() => {}
-        (Value::Object(wanted), Value::Object(found)) => {
-            for (key, value) in wanted {
-                let at = format!("{at} {key}");
-                match found.get(key) {
-                    Some(found) => differences(value, found, &at, different),
-                    None => different.push(format!("{at} is missing")),
+/// Appends the differences between two values to `report`. Added keys are allowed, and an expected empty object matches
+/// any value.
+fn differences(expected: &Value, actual: &Value, location: &str, report: &mut Vec<String>) {
+    match (expected, actual) {
+        (Value::Object(expected), _) if expected.is_empty() => {}
+        (Value::Object(expected), Value::Object(actual)) => {
+            for (key, value) in expected {
+                let location = format!("{location} {key}");
+                match actual.get(key) {
+                    Some(actual) => differences(value, actual, &location, report),
+                    None => report.push(format!("{location} is missing")),
                 }
             }
         }
-        (Value::Array(wanted), Value::Array(found)) if wanted.len() == found.len() => {
-            wanted.iter().zip(found).for_each(|(wanted, found)| differences(wanted, found, at, different));
+        (Value::Array(expected), Value::Array(actual)) if expected.len() == actual.len() => {
+            expected.iter().zip(actual).for_each(|(expected, actual)| differences(expected, actual, location, report));
         }
-        _ if wanted == found => {}
-        _ => different.push(format!("{at} was {wanted} and is {found}")),
+        _ if expected == actual => {}
+        _ => report.push(format!("{location} was {expected} and is {actual}")),
     }
 }
 
 #[test]
-fn what_is_added_is_no_difference_and_what_is_gone_or_changed_is() {
-    let of = |value| Manifest::from([(("file".to_owned(), "/a".to_owned()), value)]);
-    let wanted = serde_json::json!({"length": 1, "free": {}, "parts": [{"number": 1}]});
-    let compared = |found| compare(of(wanted.clone()), &of(found));
+fn only_removed_and_changed_keys_are_differences() {
+    let manifest_of = |value| Manifest::from([(("file".to_owned(), "/a".to_owned()), value)]);
+    let baseline = serde_json::json!({"length": 1, "free": {}, "parts": [{"number": 1}]});
+    let compared = |found| compare(manifest_of(baseline.clone()), &manifest_of(found));
     let same = serde_json::json!({"length": 1, "free": 77, "parts": [{"number": 1, "new": 2}], "new": 3});
     assert_eq!(compared(same), Vec::<String>::new());
     let other = serde_json::json!({"length": 2, "parts": []});
     let expected =
         ["file /a: free is missing", "file /a: length was 1 and is 2", "file /a: parts was [{\"number\":1}] and is []"];
     assert_eq!(compared(other), expected);
-    assert_eq!(compare(of(wanted), &Manifest::new()), ["file /a: is gone"]);
+    assert_eq!(compare(manifest_of(baseline), &Manifest::new()), ["file /a: is gone"]);
 }

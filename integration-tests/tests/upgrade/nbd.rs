@@ -6,8 +6,8 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
 
-use crate::inventory::Observer;
-use crate::server::Server;
+use crate::inventory::ClusterObserver;
+use crate::server::ServerProcess;
 
 const PATH: &str = "/disk";
 const SIZE: usize = 4 << 20;
@@ -23,17 +23,17 @@ const FLUSH: u32 = 3;
 const WRITE_ZEROES: u32 = 6;
 
 /// A running server, and a connection to its export.
-struct Disk {
+struct NbdTestDisk {
     stream: UnixStream,
     /// The transmission flags: the commands that a client may use.
     features: u16,
-    _server: Server,
+    _server: ServerProcess,
 }
 
-impl Disk {
-    async fn serve(observer: &Observer<'_>, name: &str) -> Result<Self> {
+impl NbdTestDisk {
+    async fn serve(observer: &ClusterObserver<'_>, name: &str) -> Result<Self> {
         let socket = observer.cluster.root().join(name).display().to_string();
-        let server = Server::start(observer, &["nbd", PATH, "--listen", &socket]).await?;
+        let server = ServerProcess::start(observer, &["nbd", PATH, "--listen", &socket]).await?;
         let mut stream = UnixStream::connect(socket).await?;
         let mut greeting = [0; 18];
         stream.read_exact(&mut greeting).await?;
@@ -89,7 +89,7 @@ impl Disk {
 }
 
 /// Releases the lock of a killed server, as an operator would.
-fn end_locking_session(observer: &Observer<'_>) -> Result<()> {
+fn end_locking_session(observer: &ClusterObserver<'_>) -> Result<()> {
     let sessions = observer.list(&["admin", "session", "ls"])?;
     let holder = sessions.iter().find(|session| session["locked"][0] == PATH).context("the disk is locked")?;
     observer.run(&["admin", "session", "end", "--yes", &holder["session"].to_string()]).map(drop)
@@ -100,22 +100,22 @@ async fn disk_of_a_killed_server_passes_between_versions() -> Result<()> {
     let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
     let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
     cluster.ashlar(&["fs", "truncate", "--size", &SIZE.to_string(), PATH])?;
-    let old = Observer::new(&cluster, &released);
-    let new = Observer::new(&cluster, binary());
+    let old = ClusterObserver::new(&cluster, &released);
+    let new = ClusterObserver::new(&cluster, binary());
     let mut model = vec![0; SIZE];
 
-    let mut disk = Disk::serve(&old, "first.sock").await?;
+    let mut disk = NbdTestDisk::serve(&old, "first.sock").await?;
     let released_features = disk.features;
     for (successor, round) in [new, old].iter().zip(0..) {
         ensure!(disk.features & released_features == released_features, "features are gone: {:#x}", disk.features);
         let socket = format!("{round}.sock");
-        let refusal = Disk::serve(successor, &socket).await.err().context("two servers write one disk")?;
+        let refusal = NbdTestDisk::serve(successor, &socket).await.err().context("two servers write one disk")?;
         ensure!(refusal.root_cause().to_string().contains("lock"), "{refusal:?}");
 
         disk.change(&cluster, &mut model, Pattern(round)).await?;
         drop(disk);
         end_locking_session(&new)?;
-        disk = Disk::serve(successor, &socket).await?;
+        disk = NbdTestDisk::serve(successor, &socket).await?;
         ensure!(disk.content().await? == model, "flushed writes are lost in round {round}");
     }
     drop(disk);

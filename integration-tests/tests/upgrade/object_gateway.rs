@@ -10,10 +10,10 @@ use quick_xml::events::Event;
 use s3s_sigv4::{AmzDate, Payload, calculate_signature, create_canonical_request, create_string_to_sign};
 use serde_json::{Map, Value, json};
 
-use crate::inventory::{Observer, hash, insert};
+use crate::inventory::{ClusterObserver, hash, insert};
 use crate::manifest::Manifest;
 
-/// What S3 keeps with a bucket.
+/// The subresources of a bucket that are compared.
 const SETTINGS: [&str; 9] = [
     "acl",
     "cors",
@@ -26,7 +26,7 @@ const SETTINGS: [&str; 9] = [
     "versioning",
 ];
 
-/// Headers that were given with an object, or follow from it.
+/// The response headers of an object that are compared.
 const HEADERS: [&str; 14] = [
     "cache-control",
     "content-disposition",
@@ -54,74 +54,77 @@ pub(crate) struct S3Client {
 }
 
 impl S3Client {
-    /// Everything that the gateway serves; the command line lists the uploads.
-    pub(crate) async fn objects(&self, observer: &Observer<'_>) -> Result<Manifest> {
-        let mut found = Manifest::new();
+    /// Returns all buckets, objects and uploads. Uploads are listed with the command line.
+    pub(crate) async fn objects(&self, observer: &ClusterObserver<'_>) -> Result<Manifest> {
+        let mut manifest = Manifest::new();
         for bucket in self.buckets().await? {
             let bucket = bucket.as_str();
             let mut settings = Map::new();
             for setting in SETTINGS {
                 settings.insert(setting.to_owned(), self.setting(&format!("/{bucket}"), &[(setting, "")]).await?);
             }
-            insert(&mut found, "bucket", &bucket.into(), settings);
-            for upload in listed(&observer.json(&["object", "multipart", "ls", bucket])?) {
+            insert(&mut manifest, "bucket", &bucket.into(), settings);
+            for upload in as_list(&observer.json(&["object", "multipart", "ls", bucket])?) {
                 let key = upload["key"].as_str().context("a key")?;
                 let id = upload["id"].as_str().context("an id")?;
                 let name = format!("{bucket}/{key}");
                 let mut upload = upload.as_object().context("an object")?.clone();
                 upload.insert("parts".to_owned(), observer.json(&["object", "multipart", "parts", &name, id])?);
-                insert(&mut found, "upload", &name.into(), upload);
+                insert(&mut manifest, "upload", &name.into(), upload);
             }
             let objects = document(&self.get(&format!("/{bucket}"), &[("list-type", "2")]).await?.text())?;
-            for object in listed(&objects["Contents"]) {
+            for object in as_list(&objects["Contents"]) {
                 let path = format!("/{bucket}/{}", object["Key"].as_str().context("an object has a key")?);
                 let object = self.object(&path, &[]).await?;
-                insert(&mut found, "object", &path.into(), object);
+                insert(&mut manifest, "object", &path.into(), object);
             }
         }
-        Ok(found)
+        Ok(manifest)
     }
 
     /// Returns the versions and delete markers of all buckets, and the rules that retain or expire them.
     pub(crate) async fn versions(&self) -> Result<Manifest> {
-        let mut found = Manifest::new();
+        let mut manifest = Manifest::new();
         for bucket in self.buckets().await? {
             let path = format!("/{bucket}");
             let mut rules = Map::new();
             for setting in ["lifecycle", "object-lock"] {
                 rules.insert(setting.to_owned(), self.setting(&path, &[(setting, "")]).await?);
             }
-            insert(&mut found, "bucket rules", &bucket.into(), rules);
+            insert(&mut manifest, "bucket rules", &bucket.into(), rules);
             let listing = document(&self.get(&path, &[("versions", "")]).await?.text())?;
-            for (what, element) in [("version", "Version"), ("delete marker", "DeleteMarker")] {
-                for version in listed(&listing[element]) {
+            for (kind, element) in [("version", "Version"), ("delete marker", "DeleteMarker")] {
+                for version in as_list(&listing[element]) {
                     let path = format!("{path}/{}", version["Key"].as_str().context("a version has a key")?);
                     let id = version["VersionId"].as_str().context("a version has an id")?;
                     let mut entry = version.as_object().context("an object")?.clone();
-                    if what == "version" {
+                    if kind == "version" {
                         entry.extend(self.object(&path, &[("versionId", id)]).await?);
                     }
-                    insert(&mut found, what, &format!("{path}?versionId={id}").into(), entry);
+                    insert(&mut manifest, kind, &format!("{path}?versionId={id}").into(), entry);
                 }
             }
         }
-        Ok(found)
+        Ok(manifest)
     }
 
     async fn buckets(&self) -> Result<Vec<String>> {
         let listing = document(&self.get("/", &[]).await?.text())?;
         let name = |bucket: &Value| Some(bucket["Name"].as_str()?.to_owned());
-        listed(&listing["Buckets"]["Bucket"]).iter().map(|bucket| name(bucket).context("a bucket has a name")).collect()
+        as_list(&listing["Buckets"]["Bucket"])
+            .iter()
+            .map(|bucket| name(bucket).context("a bucket has a name"))
+            .collect()
     }
 
     /// Returns the headers, content and tags of an object, or of the version that `query` selects.
     async fn object(&self, path: &str, query: &[(&str, &str)]) -> Result<Map<String, Value>> {
         let head = self.send("HEAD", path, query, b"").await?;
-        let kept =
+        let is_compared =
             |name: &str| HEADERS.contains(&name) || HEADER_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         let headers: Map<_, _> = head
             .headers()
-            .filter(|(name, _)| kept(name))
+            .filter(|(name, _)| is_compared(name))
             .map(|(name, value)| (name.to_owned(), value.into()))
             .collect();
         let content = hash(&self.get(path, query).await?.body);
@@ -130,13 +133,13 @@ impl S3Client {
         object.as_object().cloned().context("an object")
     }
 
-    /// A document that belongs to a bucket or an object; its error code if there is none.
+    /// Returns the status and parsed document of a subresource, or its error code if the request fails.
     async fn setting(&self, path: &str, query: &[(&str, &str)]) -> Result<Value> {
-        let answer = self.get(path, query).await?;
-        let text = answer.text();
-        let says = if text.starts_with('{') { serde_json::from_str(&text)? } else { document(&text)? };
-        let says = if answer.status == 200 { says } else { says["Code"].clone() };
-        Ok(json!({"status": answer.status, "says": says}))
+        let response = self.get(path, query).await?;
+        let text = response.text();
+        let body = if text.starts_with('{') { serde_json::from_str(&text)? } else { document(&text)? };
+        let body = if response.status == 200 { body } else { body["Code"].clone() };
+        Ok(json!({"status": response.status, "says": body}))
     }
 
     /// Stores an object, and reads it back.
@@ -175,7 +178,7 @@ impl S3Client {
         );
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let target = format!("{path}?{}", query.join("&"));
-        // The first is sent with every request.
+        // The HTTP client adds the `host` header itself.
         let headers: Vec<_> = headers[1..].iter().copied().chain([("authorization", authorization.as_str())]).collect();
         match method {
             "HEAD" => head(self.gateway, &target, &headers).await,
@@ -186,8 +189,8 @@ impl S3Client {
     }
 }
 
-/// The content of an XML document: an element with others inside is an object, one with text a string, and those that come
-/// more than once are a list.
+/// Converts XML to JSON. An element with children becomes an object, one with text a string, and repeated elements an
+/// array.
 fn document(xml: &str) -> Result<Value> {
     let mut reader = Reader::from_str(xml);
     loop {
@@ -213,7 +216,7 @@ fn element(reader: &mut Reader<&[u8]>) -> Result<Value> {
             }
             Event::GeneralRef(reference) => {
                 match reference.resolve_char_ref()? {
-                    Some(letter) => text.push(letter),
+                    Some(character) => text.push(character),
                     None => text += resolve_predefined_entity(&reference).context("an entity of XML")?,
                 }
                 continue;
@@ -226,24 +229,24 @@ fn element(reader: &mut Reader<&[u8]>) -> Result<Value> {
             None => {
                 children.insert(name, child);
             }
-            Some(Value::Array(several)) => several.push(child),
-            Some(one) => *one = vec![one.take(), child].into(),
+            Some(Value::Array(items)) => items.push(child),
+            Some(item) => *item = vec![item.take(), child].into(),
         }
     }
     Ok(if children.is_empty() { text.into() } else { children.into() })
 }
 
-fn listed(value: &Value) -> Vec<Value> {
+fn as_list(value: &Value) -> Vec<Value> {
     match value {
-        Value::Array(several) => several.clone(),
+        Value::Array(items) => items.clone(),
         Value::Null => Vec::new(),
         Value::String(text) if text.is_empty() => Vec::new(),
-        one => vec![one.clone()],
+        item => vec![item.clone()],
     }
 }
 
 #[test]
-fn an_xml_document_is_read() -> Result<()> {
+fn xml_is_converted_to_json() -> Result<()> {
     let xml = r#"<?xml version="1.0"?><a xmlns="x"><b>1 &amp; &#50;</b><c><d/><d>e</d></c></a>"#;
     ensure!(document(xml)? == json!({"b": "1 & 2", "c": {"d": ["", "e"]}}), "{}", document(xml)?);
     ensure!(document("<a><b>").is_err() && document("").is_err());

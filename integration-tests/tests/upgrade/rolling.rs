@@ -1,5 +1,5 @@
-//! A cluster of a release is upgraded, taken back, upgraded again and finalized, by the commands of `docs/operations/upgrade.md`
-//! and with clients of both versions at work.
+//! A released cluster is upgraded, rolled back, upgraded again and finalized with the commands of
+//! `docs/operations/upgrade.md`, under load from clients of both versions.
 
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
@@ -14,37 +14,37 @@ use proto::v1::StatusRequest;
 use proto::v1::admin_client::AdminClient;
 use tonic::transport::Endpoint;
 
-use crate::load::Load;
+use crate::load::UpgradeLoad;
 use crate::rows;
 
 const NAMENODES: [&str; 3] = ["nn1", "nn2", "nn3"];
 
-/// The commands of one section of the page.
+/// Returns the commands of one section of `upgrade.md`.
 fn commands(section: &str) -> Result<Vec<String>> {
     manual::commands("upgrade.md", section, &[])
 }
 
-/// A cluster, the clients that work with it, and the program that its nodes are to get.
+/// One rolling change of a cluster to `program`, under load.
 struct Upgrade<'a> {
     cluster: &'a mut Cluster,
     /// The RPC address of each namenode.
     addresses: &'a [(&'a str, String)],
-    load: &'a mut Load,
+    load: &'a mut UpgradeLoad,
     program: &'a Path,
     /// The release that created the cluster.
     release: Release,
 }
 
 impl Upgrade<'_> {
-    /// Has every node run the program, as the page says. It begins with nn1 as the leader.
+    /// Restarts every node with the program as documented, beginning with nn1 as the leader.
     async fn run(&mut self, faults: bool) -> Result<()> {
         self.cluster.lead("nn1").await?;
         for command in commands("Namenodes")? {
-            self.follow(&command).await?;
+            self.run_step(&command).await?;
             if !faults {
                 continue;
             }
-            // Where a follower has another version than the leader, in either direction, each must read the state of the other.
+            // Each version must be able to install a Raft snapshot of the other.
             match command.as_str() {
                 "systemctl restart ashlar-namenode@nn2" => self.install_snapshot("nn2").await?,
                 "systemctl restart ashlar-namenode@nn3" => {
@@ -63,19 +63,19 @@ impl Upgrade<'_> {
         let datanodes = commands("Datanodes")?;
         for name in ["dn1", "dn2", "dn3"] {
             for command in &datanodes {
-                self.follow(&command.replace("dn1", name)).await?;
+                self.run_step(&command.replace("dn1", name)).await?;
             }
             if faults && name == "dn1" {
                 self.crash("dn2").await?;
             }
         }
         for command in commands("Gateways and clients")? {
-            self.follow(&command).await?;
+            self.run_step(&command).await?;
         }
         Ok(())
     }
 
-    async fn follow(&mut self, command: &str) -> Result<()> {
+    async fn run_step(&mut self, command: &str) -> Result<()> {
         match command.strip_prefix("systemctl restart ashlar-") {
             Some(unit) => {
                 let name = unit.rsplit('@').next().unwrap_or(unit);
@@ -83,13 +83,13 @@ impl Upgrade<'_> {
                 self.cluster.install(name, self.program);
                 self.cluster.spawn(name)?;
             }
-            // The page has the commands of this version, also for going back.
-            None => succeeds(self.cluster, binary(), command)?,
+            // The documented commands are those of this version, even for a rollback.
+            None => run_ok(self.cluster, binary(), command)?,
         }
         self.load.progress().await.with_context(|| format!("after: {command}"))
     }
 
-    /// kill -9 of a node, which starts again with the program that it had.
+    /// Kills a node, and restarts it with the same binary.
     async fn crash(&mut self, name: &str) -> Result<()> {
         self.cluster.kill(name)?;
         self.load.progress().await.with_context(|| format!("without {name}"))?;
@@ -97,8 +97,9 @@ impl Upgrade<'_> {
         self.cluster.until_healthy().await
     }
 
-    /// Adds more to the log than is kept for a namenode that is away; its length is known to 64 KiB.
-    async fn fill_the_log(&self) -> Result<()> {
+    /// Appends more to the Raft log than is retained for an absent member. The log's size is tracked in steps of 64
+    /// KiB.
+    async fn fill_log(&self) -> Result<()> {
         let client = self.cluster.client().await?;
         let path = types::Path::parse(b"/inline")?;
         for _ in 0..20 {
@@ -108,7 +109,8 @@ impl Upgrade<'_> {
         Ok(client.close().await?)
     }
 
-    /// Stops a namenode until the others have cut the log that it lacks: it gets the state from the leader.
+    /// Stops a namenode until the others have truncated the entries that it lacks, so that it must install a Raft
+    /// snapshot.
     async fn install_snapshot(&mut self, name: &str) -> Result<()> {
         let web = self.cluster.web_address(name)?;
         let others: Vec<_> =
@@ -121,7 +123,7 @@ impl Upgrade<'_> {
         for other in &others {
             // A leader that has served a snapshot keeps its log until that snapshot expires.
             until(&format!("{other} has cut its log beyond {end}"), async || {
-                self.fill_the_log().await?;
+                self.fill_log().await?;
                 // It fails because one member does not answer.
                 self.cluster.ashlar_raw(&["admin", "raft", "snapshot"]);
                 Ok(*log_range(other).await?.start() > end + 1)
@@ -145,15 +147,15 @@ async fn log_range(address: &str) -> Result<RangeInclusive<u64>> {
     Ok(status.first_index..=status.last_index)
 }
 
-/// A number that a namenode reports; 0 while it does not answer.
+/// Returns the value of a namenode's metric, or 0 while it is unreachable.
 async fn metric(web: SocketAddr, name: &str) -> Result<u64> {
-    let Ok(answer) = get(web, "/metrics", &[]).await else { return Ok(0) };
-    let text = answer.text();
+    let Ok(response) = get(web, "/metrics", &[]).await else { return Ok(0) };
+    let text = response.text();
     let line = text.lines().find_map(|line| line.strip_prefix(&format!("ashlar_namenode_{name} ")));
     Ok(line.with_context(|| format!("no metric {name}"))?.parse()?)
 }
 
-/// Runs a line of the page in a shell that has this program as `ashlar`.
+/// Runs a documented command in a shell in which `ashlar` is `program`.
 fn shell(cluster: &Cluster, program: &Path, line: &str) -> Result<Output> {
     let directory = program.parent().context("the program is in a directory")?;
     let path = format!("{}:{}", directory.display(), std::env::var("PATH")?);
@@ -162,15 +164,15 @@ fn shell(cluster: &Cluster, program: &Path, line: &str) -> Result<Output> {
     Ok(command.args(["90", "sh", "-c", line]).env("PATH", path).env("ASHLAR_CONFIG", config).output()?)
 }
 
-fn succeeds(cluster: &Cluster, program: &Path, line: &str) -> Result<()> {
+fn run_ok(cluster: &Cluster, program: &Path, line: &str) -> Result<()> {
     let output = shell(cluster, program, line)?;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     ensure!(output.status.success(), "{line}\n{}{}", text(&output.stdout), text(&output.stderr));
     Ok(())
 }
 
-/// A finalized cluster refuses a namenode of the release, without harm to its directory.
-async fn the_old_program_is_refused(cluster: &mut Cluster, old: &Path) -> Result<()> {
+/// Checks that a namenode of the release cannot start in a finalized cluster, and does not damage its directory.
+async fn check_old_program_refused(cluster: &mut Cluster, old: &Path) -> Result<()> {
     cluster.stop("nn3").await?;
     ensure!(cluster.spawn_with("nn3", old, &[]).is_err(), "the old program reads the state of a finalized cluster");
     cluster.gone("nn3").await?;
@@ -184,7 +186,7 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
     let old = &*release.binary()?;
     let new = binary();
     let options = Options { program: Some(old.to_owned()), ..Options::default() };
-    // A namenode that was away for a moment has missed more than the others keep of the log.
+    // Retain so little of the log that even a short absence requires a Raft snapshot.
     let options = options
         .fast_repair()
         .with("ASHLAR_NAMENODE__LOG_KEEP", "4KiB")
@@ -197,18 +199,18 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
         until(&command, async || Ok(shell(&cluster, old, &command)?.status.success())).await?;
     }
     let addresses = NAMENODES.iter().map(|name| Ok((*name, cluster.address(name)?))).collect::<Result<Vec<_>>>()?;
-    let mut load = Load::start(&cluster, old, new).await?;
+    let mut load = UpgradeLoad::start(&cluster, old, new).await?;
     for (program, faults) in [(new, true), (old, true), (new, false)] {
         Upgrade { cluster: &mut cluster, addresses: &addresses, load: &mut load, program, release }.run(faults).await?;
     }
     for command in commands("Finish")? {
-        succeeds(&cluster, new, &command)?;
+        run_ok(&cluster, new, &command)?;
     }
     until("the leader has indexed the old replicas", async || {
         Ok(metric(cluster.web_address("nn1")?, "replica_index_complete").await? == 1)
     })
     .await?;
-    the_old_program_is_refused(&mut cluster, old).await?;
+    check_old_program_refused(&mut cluster, old).await?;
     load.progress().await.context("clients of both versions with a finalized cluster")?;
     load.finish(&cluster).await?;
     rows::are_equal_on_all_namenodes(&mut cluster, &NAMENODES).await?;

@@ -1,4 +1,4 @@
-//! The states of all namenodes, row by row.
+//! Compares the replicated state of all namenodes, row by row.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -7,14 +7,14 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, until};
 use rocksdb::{DB, IteratorMode, Options};
 
-/// Column families of the state: the rows of the namespace, and how far it has come. No row in them is a member's own: what is,
-/// such as its identity, its vote and its log, lies in other files. `docs/formats/namenode.md` has them all.
+/// The column families of the state: the namespace rows and the applied position. They are equal on all members, whose
+/// identity, vote and log are in other files. See `docs/formats/namenode.md`.
 const FAMILIES: [&str; 2] = ["default", "raft"];
 
-/// Column family and key of each row, and its value.
+/// The value of each row, by column family and key.
 type Rows = BTreeMap<(&'static str, Box<[u8]>), Box<[u8]>>;
 
-/// The rows of a namenode that does not run, each under the name of its column family.
+/// Reads all rows of a stopped namenode.
 fn read(directory: &Path) -> Result<Rows> {
     let database = DB::open_cf_for_read_only(&Options::default(), directory.join("state"), FAMILIES, false)?;
     let mut rows = BTreeMap::new();
@@ -31,8 +31,8 @@ fn read(directory: &Path) -> Result<Rows> {
 /// Kills the namenodes of an idle cluster when all have the same state on disk, and compares every byte of it.
 pub(crate) async fn are_equal_on_all_namenodes(cluster: &mut Cluster, namenodes: &[&str]) -> Result<()> {
     until("all namenodes have the same state on disk", async || {
-        let said = cluster.ashlar(&["admin", "raft", "snapshot"])?;
-        let mut indexes = said.lines().filter_map(|line| line.rsplit(' ').next());
+        let output = cluster.ashlar(&["admin", "raft", "snapshot"])?;
+        let mut indexes = output.lines().filter_map(|line| line.rsplit(' ').next());
         let first = indexes.next().context("a line for each namenode")?;
         Ok(indexes.all(|index| index == first))
     })
@@ -44,9 +44,9 @@ pub(crate) async fn are_equal_on_all_namenodes(cluster: &mut Cluster, namenodes:
     ensure!(expected.len() > 100, "{first} has only {} rows", expected.len());
     for (name, rows) in states {
         let missing = expected.iter().filter(|(key, value)| rows.get(*key) != Some(value)).map(|(key, _)| key);
-        let more = rows.keys().filter(|key| !expected.contains_key(*key));
-        let different: Vec<String> = missing
-            .chain(more)
+        let extra = rows.keys().filter(|key| !expected.contains_key(*key));
+        let differences: Vec<String> = missing
+            .chain(extra)
             .take(20)
             .map(|key| {
                 let show = |row: Option<&Box<[u8]>>| {
@@ -61,7 +61,7 @@ pub(crate) async fn are_equal_on_all_namenodes(cluster: &mut Cluster, namenodes:
                 )
             })
             .collect();
-        ensure!(different.is_empty(), "rows differ:\n{}", different.join("\n"));
+        ensure!(differences.is_empty(), "rows differ:\n{}", differences.join("\n"));
     }
     Ok(())
 }

@@ -7,17 +7,17 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::until;
 use tempfile::NamedTempFile;
 
-use crate::inventory::Observer;
+use crate::inventory::ClusterObserver;
 
 /// A running process. It is killed when this is dropped.
-pub(crate) struct Server {
+pub(crate) struct ServerProcess {
     process: Child,
     log: NamedTempFile,
 }
 
-impl Server {
+impl ServerProcess {
     /// Starts the program of the observer, and waits until it is ready. Fails with its output if it ends first.
-    pub(crate) async fn start(observer: &Observer<'_>, arguments: &[&str]) -> Result<Self> {
+    pub(crate) async fn start(observer: &ClusterObserver<'_>, arguments: &[&str]) -> Result<Self> {
         let log = NamedTempFile::new()?;
         let mut command = observer.command();
         command.args(arguments).current_dir(observer.cluster.root());
@@ -35,7 +35,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for ServerProcess {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();

@@ -41,8 +41,8 @@ async fn released_gateways_work_beside_snapshots_and_versions() -> Result<()> {
     let mut cluster = archive.open_finalized().await?;
     let s3 = archive.s3_client()?;
     for (query, body) in [(&[][..], &b""[..]), (&[("versioning", "")], VERSIONING)] {
-        let answer = s3.send("PUT", "/history", query, body).await?;
-        ensure!(answer.status == 200, "{query:?}: {}", answer.text());
+        let response = s3.send("PUT", "/history", query, body).await?;
+        ensure!(response.status == 200, "{query:?}: {}", response.text());
     }
     s3.put("/history/key", b"first").await?;
     cluster.shell(
@@ -73,8 +73,8 @@ async fn versioning_and_snapshots_are_refused_below_level_3() -> Result<()> {
     let s3 = archive.s3_client()?;
     ensure!(s3.send("PUT", "/plain", &[], b"").await?.status == 200);
     for (setting, document) in [("versioning", VERSIONING), ("object-lock", LOCK), ("lifecycle", LIFECYCLE)] {
-        let answer = s3.send("PUT", "/plain", &[(setting, "")], document).await?;
-        ensure!(answer.status == 501 && answer.text().contains("finalized"), "{setting}: {}", answer.text());
+        let response = s3.send("PUT", "/plain", &[(setting, "")], document).await?;
+        ensure!(response.status == 501 && response.text().contains("finalized"), "{setting}: {}", response.text());
     }
     s3.put("/plain/key", b"first").await?;
     s3.put("/plain/key", b"second").await?;

@@ -1,4 +1,4 @@
-//! The HTTP interfaces of nodes: which routes answer, with which status, type and keys.
+//! The HTTP routes of the nodes, with the status, content type and keys of their responses.
 
 use std::net::SocketAddr;
 
@@ -14,7 +14,7 @@ use crate::manifest::{Manifest, keys};
 const PROBES: [&str; 3] = ["/healthz", "/livez", "/metrics"];
 const GATEWAY: [&str; 2] = ["/-/health", "/-/metrics"];
 
-/// Of a namenode, beside its probes.
+/// The routes of a namenode, in addition to its probes.
 const SITE: [&str; 19] = [
     "/",
     "/api/v1/audit",
@@ -51,10 +51,10 @@ const WEBHDFS: [&str; 11] = [
     "/snap?op=LISTSTATUS",
 ];
 
-/// Forms, which are refused when they are empty.
+/// The routes of forms, which reject an empty body.
 const FORMS: [&str; 4] = ["/jobs", "/make-directory", "/upload", "/sign-out"];
 
-/// Where each role serves HTTP.
+/// The HTTP address of each role.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Servers {
     pub(crate) namenode: SocketAddr,
@@ -72,52 +72,53 @@ pub(crate) async fn routes(servers: Servers, access_key: &str, secret_key: &str)
     let cookie = cookie.split(';').next().unwrap_or_default().to_owned();
     let basic = format!("Basic {}", BASE64_STANDARD.encode(format!("{access_key}:{secret_key}")));
 
-    let mut found = Manifest::new();
+    let mut manifest = Manifest::new();
     for (role, server, paths) in [("datanode", datanode, &PROBES[..]), ("gateway", gateway, &GATEWAY)] {
         for path in paths {
-            add(&mut found, &format!("{role} GET {path}"), &get(server, path, &[]).await?)?;
+            add(&mut manifest, &format!("{role} GET {path}"), &get(server, path, &[]).await?)?;
         }
     }
     for path in PROBES.into_iter().chain(SITE) {
         // Programs send their key with each request, browsers have a cookie.
         let credentials =
             if path.starts_with("/api/") { ("authorization", basic.as_str()) } else { ("cookie", cookie.as_str()) };
-        add(&mut found, &format!("namenode GET {path}"), &get(namenode, path, &[credentials]).await?)?;
+        add(&mut manifest, &format!("namenode GET {path}"), &get(namenode, path, &[credentials]).await?)?;
     }
     for path in FORMS {
-        let answer = post(namenode, path, &[form[0], ("cookie", &cookie)], b"").await?;
-        add(&mut found, &format!("namenode POST {path}"), &answer)?;
+        let response = post(namenode, path, &[form[0], ("cookie", &cookie)], b"").await?;
+        add(&mut manifest, &format!("namenode POST {path}"), &response)?;
     }
-    Ok(found)
+    Ok(manifest)
 }
 
 /// Requests the routes of an HDFS gateway.
 pub(crate) async fn hdfs_routes(gateway: SocketAddr) -> Result<Manifest> {
-    let mut found = Manifest::new();
+    let mut manifest = Manifest::new();
     for path in GATEWAY {
-        add(&mut found, &format!("hdfs GET {path}"), &get(gateway, path, &[]).await?)?;
+        add(&mut manifest, &format!("hdfs GET {path}"), &get(gateway, path, &[]).await?)?;
     }
     for operation in WEBHDFS {
         let path = format!("/webhdfs/v1{operation}");
-        let answer = get(gateway, &format!("{path}&user.name=root"), &[]).await?;
-        add(&mut found, &format!("hdfs GET {path}"), &answer)?;
+        let response = get(gateway, &format!("{path}&user.name=root"), &[]).await?;
+        add(&mut manifest, &format!("hdfs GET {path}"), &response)?;
     }
-    Ok(found)
+    Ok(manifest)
 }
 
-fn add(found: &mut Manifest, route: &str, answer: &Answer) -> Result<()> {
-    let kind = answer.header("content-type").unwrap_or_default();
-    let mut entry = Map::from_iter([("status".to_owned(), answer.status.into()), ("type".to_owned(), kind.into())]);
-    if kind.starts_with("application/json") {
-        entry.insert("keys".to_owned(), keys(&serde_json::from_slice(&answer.body)?));
-    } else if kind.starts_with("application/openmetrics-text") {
-        entry.insert("keys".to_owned(), metrics(&answer.text()));
+fn add(manifest: &mut Manifest, route: &str, response: &Answer) -> Result<()> {
+    let content_type = response.header("content-type").unwrap_or_default();
+    let mut entry =
+        Map::from_iter([("status".to_owned(), response.status.into()), ("type".to_owned(), content_type.into())]);
+    if content_type.starts_with("application/json") {
+        entry.insert("keys".to_owned(), keys(&serde_json::from_slice(&response.body)?));
+    } else if content_type.starts_with("application/openmetrics-text") {
+        entry.insert("keys".to_owned(), metrics(&response.text()));
     }
-    insert(found, "route", &route.into(), entry);
+    insert(manifest, "route", &route.into(), entry);
     Ok(())
 }
 
-/// The names of the metrics. Those with labels are there only once something was counted.
+/// Returns the names of the metrics without labels. Labeled ones appear only after their first event.
 fn metrics(text: &str) -> Value {
     let names = text.lines().filter_map(|line| line.split_once(' ').map(|(name, _)| name));
     let names = names.filter(|name| !name.contains(['{', '#']));

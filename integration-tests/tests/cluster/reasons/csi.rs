@@ -7,7 +7,7 @@ use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use super::server::Server;
+use super::server::GatewayProcess;
 use crate::storage_classes::run;
 
 /// A `VolumeCapability` with `mount` and the access mode `MULTI_NODE_MULTI_WRITER`.
@@ -26,13 +26,14 @@ struct VolumeRequest {
 
 pub(super) struct CsiDriver {
     channel: Channel,
-    _server: Server,
+    _server: GatewayProcess,
 }
 
 impl CsiDriver {
     pub(super) async fn start(cluster: &Cluster) -> Result<Self> {
         let socket = cluster.root().join("csi.sock");
-        let server = Server::start(cluster.command().args(["csi", "--controller", "/csi", "--endpoint"]).arg(&socket))?;
+        let server =
+            GatewayProcess::start(cluster.command().args(["csi", "--controller", "/csi", "--endpoint"]).arg(&socket))?;
         let channel = Endpoint::from_shared(format!("unix://{}", socket.display()))?.connect().await?;
         Ok(Self { channel, _server: server })
     }

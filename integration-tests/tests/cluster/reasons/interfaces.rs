@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::csi::CsiDriver;
 use super::nbd::NbdDisk;
 use super::{Actor, Row};
-use crate::local_users::Public;
+use crate::local_users::SharedBinary;
 use crate::storage_classes::options;
 use crate::storage_classes_s3::{S3Session, elements};
 
@@ -25,7 +25,7 @@ pub(super) struct Interfaces {
     // The clients come first, because fields are dropped in order.
     mount: Mounted,
     csi: CsiDriver,
-    program: Public,
+    program: SharedBinary,
     python: Option<PythonPackage>,
     s3_root: S3Session,
     s3_daemon: S3Session,
@@ -46,7 +46,7 @@ impl Interfaces {
         Ok(Self {
             mount: Mounted::start(&cluster, &["-o", "allow_other"])?,
             csi: CsiDriver::start(&cluster).await?,
-            program: Public::new()?,
+            program: SharedBinary::new()?,
             python: PythonPackage::install(&cluster.root().join("site"))?,
             s3_root,
             s3_daemon,
@@ -107,17 +107,18 @@ impl Interfaces {
         let (request, header) = request.split_once('\n').unwrap_or((request, ""));
         // The body of a request for a bucket would be its configuration.
         let body = if request.starts_with("PUT") && request.matches('/').count() > 1 { &CONTENT[..] } else { &[] };
-        let answer = session.send(request, header.split_once(": ").as_slice(), body).await?;
-        Ok(format!("{} {}", answer.status, elements(&answer.text(), "Code").concat()))
+        let response = session.send(request, header.split_once(": ").as_slice(), body).await?;
+        Ok(format!("{} {}", response.status, elements(&response.text(), "Code").concat()))
     }
 
     async fn hdfs(&self, request: &str, actor: Actor) -> Result<String> {
         let (method, target) = request.split_once(' ').context("a method")?;
         let user = if actor == Actor::Root { "root" } else { "daemon" };
         let body = if target.contains("data=true") { &CONTENT[..] } else { &[] };
-        let answer = http::send(self.hdfs, method, &format!("/webhdfs/v1{target}&user.name={user}"), &[], body).await?;
-        let document: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-        Ok(document["RemoteException"]["exception"].as_str().map_or_else(|| answer.text(), str::to_owned))
+        let response =
+            http::send(self.hdfs, method, &format!("/webhdfs/v1{target}&user.name={user}"), &[], body).await?;
+        let document: Value = serde_json::from_slice(&response.body).unwrap_or_default();
+        Ok(document["RemoteException"]["exception"].as_str().map_or_else(|| response.text(), str::to_owned))
     }
 }
 

@@ -6,7 +6,7 @@ use std::os::unix::net::UnixStream;
 use anyhow::Result;
 use integration_tests::{Cluster, DEADLINE};
 
-use super::server::Server;
+use super::server::GatewayProcess;
 use crate::storage_classes::run;
 
 const FIXED_NEWSTYLE_WITHOUT_ZEROES: u32 = 3;
@@ -17,7 +17,7 @@ const COMMAND_FLUSH: u16 = 3;
 
 pub(super) struct NbdDisk {
     stream: UnixStream,
-    _server: Server,
+    _server: GatewayProcess,
 }
 
 impl NbdDisk {
@@ -27,7 +27,8 @@ impl NbdDisk {
         let path = steps.next().unwrap_or_default();
         let socket = cluster.root().join(format!("nbd{}", path.replace('/', "-")));
         // The server waits for the end of a refusal until its timeout.
-        let server = Server::start(cluster.command().args(["nbd", path, "--timeout=4s", "--listen"]).arg(&socket))?;
+        let server =
+            GatewayProcess::start(cluster.command().args(["nbd", path, "--timeout=4s", "--listen"]).arg(&socket))?;
         let mut stream = UnixStream::connect(socket)?;
         stream.set_read_timeout(Some(DEADLINE))?;
         stream.read_exact(&mut [0; 18])?;

@@ -6,9 +6,9 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 
 /// A running server. It is killed when it is dropped.
-pub(super) struct Server(Child);
+pub(super) struct GatewayProcess(Child);
 
-impl Server {
+impl GatewayProcess {
     /// Starts a server, and waits for its ready line.
     pub(super) fn start(command: &mut Command) -> Result<Self> {
         let mut server = Self(command.args(["--log-level", "error"]).stdout(Stdio::piped()).spawn()?);
@@ -18,7 +18,7 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for GatewayProcess {
     fn drop(&mut self) {
         // It may have ended already.
         let _ = self.0.kill();

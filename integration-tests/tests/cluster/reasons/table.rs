@@ -7,7 +7,7 @@ use tonic::Code::{Internal, PermissionDenied, ResourceExhausted, Unavailable};
 use types::versioning::Versioning;
 
 use super::Actor::{Daemon, Root};
-use super::Step::{Command, Library};
+use super::RowStep::{Command, Library};
 use super::{LibraryCall, Row};
 
 const NBD_EPERM: u32 = 1;

@@ -1,7 +1,7 @@
-//! Operations on files as programs make them, with everything that a program can see of the result.
+//! Random POSIX operations and their observable results, for differential tests.
 
 mod step;
 mod world;
 
-pub(crate) use step::{Step, steps};
-pub(crate) use world::World;
+pub(crate) use step::{PosixStep, steps};
+pub(crate) use world::PosixSandbox;

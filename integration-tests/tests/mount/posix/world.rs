@@ -1,4 +1,4 @@
-//! A directory in which steps are made, through the same system calls wherever it is.
+//! A directory in which steps are executed, with the same system calls on every file system.
 
 use std::collections::HashMap;
 use std::fs::{self, File, OpenOptions};
@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, FallocateFlags, FileType, Mode, RenameFlags, Timespec, Timestamps, XattrFlags};
 
-use super::step::{Name, Slot, Step};
+use super::step::{Name, PosixStep, Slot};
 
-/// What a program sees of a step.
+/// The observable result of a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub(crate) enum StepOutput {
     Done,
     Number(usize),
-    /// Their number and a checksum: shorter to look at than the bytes.
+    /// The length and checksum of some bytes, which are more readable in a failure than the bytes.
     Bytes(usize, u32),
-    Attributes(Attributes),
+    Attributes(ComparedAttributes),
     Names(Vec<String>),
     Path(PathBuf),
     Error(String),
@@ -26,83 +26,85 @@ pub(crate) enum Seen {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Attributes {
+pub(crate) struct ComparedAttributes {
     kind: String,
     mode: u32,
     links: u64,
     owner: (u32, u32),
-    /// Not of directories: each file system has its own idea.
+    /// The length, or `None` for a directory, whose size depends on the file system.
     length: Option<u64>,
-    /// Only if a program set it.
+    /// The mtime in seconds, or `None` unless a step set it.
     modified: Option<i64>,
 }
 
-/// Whatever is later was not set by a step.
-const SET_BY_PROGRAMS: i64 = 1_500_000_000;
+/// A Unix time that is above all times that steps set, and below the current time.
+const MAX_EXPLICIT_TIME: i64 = 1_500_000_000;
 
 #[derive(Debug)]
-pub(crate) struct World {
+pub(crate) struct PosixSandbox {
     root: PathBuf,
     open: HashMap<Slot, File>,
 }
 
-impl World {
+impl PosixSandbox {
     pub(crate) fn new(root: &Path) -> Self {
         Self { root: root.to_owned(), open: HashMap::new() }
     }
 
-    /// Names lie in the root and in two directories, one inside the other, which may or may not be there.
+    /// Returns the path of a name. It is in the root or in one of two nested directories, which may not exist.
     fn path(&self, name: Name) -> PathBuf {
         let names = ["a", "b", "d", "d/a", "d/b", "d/e", "d/e/a", "c", "d/e/b"];
         self.root.join(names[name])
     }
 
-    pub(crate) fn step(&mut self, step: &Step) -> Seen {
+    pub(crate) fn step(&mut self, step: &PosixStep) -> StepOutput {
         match self.run(step) {
-            Ok(seen) => seen,
-            Err(error) => Seen::Error(errno_name(&error)),
+            Ok(output) => output,
+            Err(error) => StepOutput::Error(errno_name(&error)),
         }
     }
 
-    fn run(&mut self, step: &Step) -> io::Result<Seen> {
+    fn run(&mut self, step: &PosixStep) -> io::Result<StepOutput> {
         match step {
-            Step::Open { slot, name, create, exclusive, truncate, append } => {
+            PosixStep::Open { slot, name, create, exclusive, truncate, append } => {
                 let mut options = OpenOptions::new();
                 options.read(true).write(true).mode(0o640).truncate(*truncate && !append).append(*append);
                 options.create(*create).create_new(*exclusive);
                 // Never waits for the other end of a FIFO.
                 options.custom_flags(i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).expect("a small flag"));
                 let file = options.open(self.path(*name))?;
-                // A FIFO is not kept: once its last name is gone, the mount knows nothing of it (docs/posix.md).
+                // Do not keep a FIFO open: the mount forgets it when its last name is removed (docs/posix.md).
                 match file.metadata()?.file_type().is_fifo() {
                     true => self.open.remove(slot),
                     false => self.open.insert(*slot, file),
                 };
-                Ok(Seen::Done)
+                Ok(StepOutput::Done)
             }
-            Step::Close(slot) => Ok(self.open.remove(slot).map_or(Seen::NotOpen, |_| Seen::Done)),
-            Step::Write { slot, offset, length, seed } => {
-                self.with(*slot, |file| file.write_at(&content(*seed, *length), *offset).map(Seen::Number))
+            PosixStep::Close(slot) => Ok(self.open.remove(slot).map_or(StepOutput::NotOpen, |_| StepOutput::Done)),
+            PosixStep::Write { slot, offset, length, seed } => {
+                self.with_file(*slot, |file| file.write_at(&content(*seed, *length), *offset).map(StepOutput::Number))
             }
-            Step::Append { slot, length, seed } => self.with(*slot, |file| {
+            PosixStep::Append { slot, length, seed } => self.with_file(*slot, |file| {
                 let end = file.metadata()?.len();
-                file.write_at(&content(*seed, *length), end).map(Seen::Number)
+                file.write_at(&content(*seed, *length), end).map(StepOutput::Number)
             }),
-            Step::Read { slot, offset, length } => self.with(*slot, |file| {
+            PosixStep::Read { slot, offset, length } => self.with_file(*slot, |file| {
                 let mut buffer = vec![0; *length];
                 let read = file.read_at(&mut buffer, *offset)?;
-                Ok(seen_bytes(&buffer[..read]))
+                Ok(summarize(&buffer[..read]))
             }),
-            Step::ReadWhole(name) => {
+            PosixStep::ReadWhole(name) => {
                 let path = self.path(*name);
-                // Reading a FIFO would wait for somebody to write.
+                // Reading a FIFO would block until it has a writer.
                 match fs::metadata(&path)?.file_type().is_fifo() {
-                    true => Ok(Seen::Done),
-                    false => Ok(seen_bytes(&fs::read(path)?)),
+                    true => Ok(StepOutput::Done),
+                    false => Ok(summarize(&fs::read(path)?)),
                 }
             }
-            Step::SetLength { slot, length } => self.with(*slot, |file| file.set_len(*length).map(|()| Seen::Done)),
-            Step::SetLengthOf { name, length } => {
+            PosixStep::SetLength { slot, length } => {
+                self.with_file(*slot, |file| file.set_len(*length).map(|()| StepOutput::Done))
+            }
+            PosixStep::SetLengthOf { name, length } => {
                 let path = std::ffi::CString::new(self.path(*name).into_os_string().into_encoded_bytes())?;
                 rustix::fs::open(
                     path.as_c_str(),
@@ -110,155 +112,164 @@ impl World {
                     Mode::empty(),
                 )
                 .and_then(|file| rustix::fs::ftruncate(file, *length))?;
-                Ok(Seen::Done)
+                Ok(StepOutput::Done)
             }
-            Step::Sync(slot) => self.with(*slot, |file| file.sync_all().map(|()| Seen::Done)),
-            Step::Punch { slot, offset, length } => self.with(*slot, |file| {
+            PosixStep::Sync(slot) => self.with_file(*slot, |file| file.sync_all().map(|()| StepOutput::Done)),
+            PosixStep::Punch { slot, offset, length } => self.with_file(*slot, |file| {
                 let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-                Ok(rustix::fs::fallocate(file, flags, *offset, *length).map(|()| Seen::Done)?)
+                Ok(rustix::fs::fallocate(file, flags, *offset, *length).map(|()| StepOutput::Done)?)
             }),
-            Step::Extend { slot, offset, length } => self.with(*slot, |file| {
-                Ok(rustix::fs::fallocate(file, FallocateFlags::empty(), *offset, *length).map(|()| Seen::Done)?)
+            PosixStep::Extend { slot, offset, length } => self.with_file(*slot, |file| {
+                Ok(rustix::fs::fallocate(file, FallocateFlags::empty(), *offset, *length).map(|()| StepOutput::Done)?)
             }),
-            Step::Copy { from, offset, to, to_offset, length } => {
-                let (Some(from), Some(to)) = (self.open.get(from), self.open.get(to)) else { return Ok(Seen::NotOpen) };
+            PosixStep::Copy { from, offset, to, to_offset, length } => {
+                let (Some(from), Some(to)) = (self.open.get(from), self.open.get(to)) else {
+                    return Ok(StepOutput::NotOpen);
+                };
                 let mut offset = *offset;
                 let mut to_offset = *to_offset;
-                let mut left = *length;
-                // It may do less at a time than is asked for; in the end it is the same.
-                while left > 0 {
-                    let done = rustix::fs::copy_file_range(from, Some(&mut offset), to, Some(&mut to_offset), left)?;
-                    if done == 0 {
+                let mut remaining = *length;
+                // A call may copy fewer bytes than requested, so only the total is compared.
+                while remaining > 0 {
+                    let copied =
+                        rustix::fs::copy_file_range(from, Some(&mut offset), to, Some(&mut to_offset), remaining)?;
+                    if copied == 0 {
                         break;
                     }
-                    left -= done;
+                    remaining -= copied;
                 }
-                Ok(Seen::Number(length - left))
+                Ok(StepOutput::Number(length - remaining))
             }
-            Step::StatOpen(slot) => self.with(*slot, |file| Ok(Seen::Attributes(attributes(&file.metadata()?)))),
+            PosixStep::StatOpen(slot) => {
+                self.with_file(*slot, |file| Ok(StepOutput::Attributes(attributes(&file.metadata()?))))
+            }
             step => self.run_on_tree(step),
         }
     }
 
-    fn run_on_tree(&self, step: &Step) -> io::Result<Seen> {
-        let done = match step {
-            Step::Stat(name) => return Ok(Seen::Attributes(attributes(&fs::symlink_metadata(self.path(*name))?))),
-            Step::List(name) => {
+    fn run_on_tree(&self, step: &PosixStep) -> io::Result<StepOutput> {
+        let result = match step {
+            PosixStep::Stat(name) => {
+                return Ok(StepOutput::Attributes(attributes(&fs::symlink_metadata(self.path(*name))?)));
+            }
+            PosixStep::List(name) => {
                 let names =
                     fs::read_dir(self.path(*name))?.map(|entry| Ok(entry?.file_name().into_string().expect("plain")));
                 let mut names: Vec<String> = names.collect::<io::Result<_>>()?;
                 names.sort();
-                return Ok(Seen::Names(names));
+                return Ok(StepOutput::Names(names));
             }
-            Step::ReadLink(name) => {
+            PosixStep::ReadLink(name) => {
                 let target = fs::read_link(self.path(*name))?;
-                return Ok(Seen::Path(target));
+                return Ok(StepOutput::Path(target));
             }
-            Step::GetAttribute { name, key } => {
+            PosixStep::GetAttribute { name, key } => {
                 let mut buffer = vec![0; 4096];
                 let length = rustix::fs::getxattr(self.path(*name), attribute(*key), &mut buffer)?;
-                return Ok(seen_bytes(&buffer[..length]));
+                return Ok(summarize(&buffer[..length]));
             }
-            Step::ListAttributes(name) => {
+            PosixStep::ListAttributes(name) => {
                 let mut buffer = vec![0; 4096];
                 let length = rustix::fs::listxattr(self.path(*name), &mut buffer)?;
                 let names = buffer[..length].split(|byte| *byte == 0).filter(|name| name.starts_with(b"user."));
                 let mut names: Vec<String> = names.map(|name| String::from_utf8_lossy(name).into_owned()).collect();
                 names.sort();
-                return Ok(Seen::Names(names));
+                return Ok(StepOutput::Names(names));
             }
-            Step::MakeDirectory { name, mode } => {
+            PosixStep::MakeDirectory { name, mode } => {
                 fs::create_dir(self.path(*name))?;
                 // Root may enter it whatever the mode.
                 fs::set_permissions(self.path(*name), fs::Permissions::from_mode(*mode))
             }
-            Step::RemoveDirectory(name) => fs::remove_dir(self.path(*name)),
-            Step::Unlink(name) => fs::remove_file(self.path(*name)),
-            Step::Rename { from, to } => fs::rename(self.path(*from), self.path(*to)),
-            Step::RenameNoReplace { from, to } => self.rename(*from, *to, RenameFlags::NOREPLACE),
-            Step::Exchange { from, to } => self.rename(*from, *to, RenameFlags::EXCHANGE),
-            Step::Link { from, to } => fs::hard_link(self.path(*from), self.path(*to)),
-            Step::Symlink { target, name } => {
+            PosixStep::RemoveDirectory(name) => fs::remove_dir(self.path(*name)),
+            PosixStep::Unlink(name) => fs::remove_file(self.path(*name)),
+            PosixStep::Rename { from, to } => fs::rename(self.path(*from), self.path(*to)),
+            PosixStep::RenameNoReplace { from, to } => self.rename(*from, *to, RenameFlags::NOREPLACE),
+            PosixStep::Exchange { from, to } => self.rename(*from, *to, RenameFlags::EXCHANGE),
+            PosixStep::Link { from, to } => fs::hard_link(self.path(*from), self.path(*to)),
+            PosixStep::Symlink { target, name } => {
                 let target = self.path(*target).file_name().expect("a name").to_owned();
                 std::os::unix::fs::symlink(target, self.path(*name))
             }
-            Step::ChangeMode { name, mode } => fs::set_permissions(self.path(*name), fs::Permissions::from_mode(*mode)),
-            Step::ChangeTimes { name, seconds } => {
+            PosixStep::ChangeMode { name, mode } => {
+                fs::set_permissions(self.path(*name), fs::Permissions::from_mode(*mode))
+            }
+            PosixStep::ChangeTimes { name, seconds } => {
                 let time = Timespec { tv_sec: *seconds, tv_nsec: 123_456_789 };
                 let times = Timestamps { last_access: time, last_modification: time };
                 Ok(rustix::fs::utimensat(CWD, self.path(*name), &times, AtFlags::SYMLINK_NOFOLLOW)?)
             }
-            Step::SetAttribute { name, key, length } => {
+            PosixStep::SetAttribute { name, key, length } => {
                 let value = content(*key, *length);
                 Ok(rustix::fs::setxattr(self.path(*name), attribute(*key), &value, XattrFlags::empty())?)
             }
-            Step::RemoveAttribute { name, key } => Ok(rustix::fs::removexattr(self.path(*name), attribute(*key))?),
-            Step::MakeFifo(name) => {
+            PosixStep::RemoveAttribute { name, key } => Ok(rustix::fs::removexattr(self.path(*name), attribute(*key))?),
+            PosixStep::MakeFifo(name) => {
                 Ok(rustix::fs::mknodat(CWD, self.path(*name), FileType::Fifo, Mode::from_bits_truncate(0o620), 0)?)
             }
             other => unreachable!("{other:?} is a step on an open file"),
         };
-        done.map(|()| Seen::Done)
+        result.map(|()| StepOutput::Done)
     }
 
     fn rename(&self, from: Name, to: Name, flags: RenameFlags) -> io::Result<()> {
         Ok(rustix::fs::renameat_with(CWD, self.path(from), CWD, self.path(to), flags)?)
     }
 
-    fn with(&self, slot: Slot, run: impl FnOnce(&File) -> io::Result<Seen>) -> io::Result<Seen> {
-        self.open.get(&slot).map_or(Ok(Seen::NotOpen), run)
+    fn with_file(&self, slot: Slot, run: impl FnOnce(&File) -> io::Result<StepOutput>) -> io::Result<StepOutput> {
+        self.open.get(&slot).map_or(Ok(StepOutput::NotOpen), run)
     }
 
-    /// Everything below the root: paths, attributes, content.
-    pub(crate) fn everything(&self) -> Vec<(PathBuf, Attributes, Seen)> {
-        let mut found = Vec::new();
-        let mut left = vec![self.root.clone()];
-        while let Some(directory) = left.pop() {
+    /// Returns the paths, attributes and content of all files below the root, sorted by path.
+    pub(crate) fn snapshot(&self) -> Vec<(PathBuf, ComparedAttributes, StepOutput)> {
+        let mut entries = Vec::new();
+        let mut pending = vec![self.root.clone()];
+        while let Some(directory) = pending.pop() {
             for entry in fs::read_dir(&directory).expect("root may list it") {
                 let path = entry.expect("an entry").path();
                 let metadata = fs::symlink_metadata(&path).expect("it was just listed");
-                let seen = if metadata.is_dir() {
-                    left.push(path.clone());
-                    Seen::Done
+                let output = if metadata.is_dir() {
+                    pending.push(path.clone());
+                    StepOutput::Done
                 } else if metadata.is_file() {
-                    seen_bytes(&fs::read(&path).expect("root may read it"))
+                    summarize(&fs::read(&path).expect("root may read it"))
                 } else if metadata.is_symlink() {
-                    Seen::Path(fs::read_link(&path).expect("a symlink"))
+                    StepOutput::Path(fs::read_link(&path).expect("a symlink"))
                 } else {
-                    Seen::Done
+                    StepOutput::Done
                 };
-                let shown = path.strip_prefix(&self.root).expect("below the root").to_owned();
-                found.push((shown, attributes(&metadata), seen));
+                let relative = path.strip_prefix(&self.root).expect("below the root").to_owned();
+                entries.push((relative, attributes(&metadata), output));
             }
         }
-        found.sort_by(|one, other| one.0.cmp(&other.0));
-        found
+        entries.sort_by(|one, other| one.0.cmp(&other.0));
+        entries
     }
 }
 
-/// Bytes that tell where they come from.
+/// Returns nonzero bytes that depend on the seed and the offset.
 fn content(seed: u8, length: usize) -> Vec<u8> {
-    (0..length).map(|at| seed.wrapping_add((at % 251) as u8).wrapping_mul(3) | 1).collect()
+    (0..length).map(|index| seed.wrapping_add((index % 251) as u8).wrapping_mul(3) | 1).collect()
 }
 
-fn seen_bytes(bytes: &[u8]) -> Seen {
+fn summarize(bytes: &[u8]) -> StepOutput {
     let sum = bytes.iter().fold(0x811c_9dc5_u32, |sum, byte| (sum ^ u32::from(*byte)).wrapping_mul(0x0100_0193));
-    Seen::Bytes(bytes.len(), sum)
+    StepOutput::Bytes(bytes.len(), sum)
 }
 
 fn attribute(key: u8) -> String {
     format!("user.key{key}")
 }
 
-fn attributes(metadata: &fs::Metadata) -> Attributes {
+fn attributes(metadata: &fs::Metadata) -> ComparedAttributes {
     let seconds = metadata.mtime();
-    Attributes {
+    ComparedAttributes {
         kind: format!("{:?}", FileType::from_raw_mode(metadata.mode())),
         mode: metadata.mode() & 0o7777,
         links: metadata.nlink(),
         owner: (metadata.uid(), metadata.gid()),
         length: (!metadata.is_dir()).then_some(metadata.len()),
-        modified: (seconds < SET_BY_PROGRAMS).then_some(seconds),
+        modified: (seconds < MAX_EXPLICIT_TIME).then_some(seconds),
     }
 }
 

@@ -7,7 +7,7 @@ use integration_tests::{Cluster, Options, Release, binary, until};
 
 use super::stored_causes;
 use crate::archive::Archive;
-use crate::inventory::Observer;
+use crate::inventory::ClusterObserver;
 
 /// Starts the second cluster of the archive. It stays at its level.
 async fn start_standby(first: &Cluster) -> Result<Cluster> {
@@ -15,14 +15,14 @@ async fn start_standby(first: &Cluster) -> Result<Cluster> {
     let mut standby = Cluster::prepared(Options::default(), |root| Ok(fs::rename(directory, root)?))?;
     standby.spawn("nn9")?;
     standby.spawn("dn9")?;
-    let observer = Observer::new(&standby, binary());
+    let observer = ClusterObserver::new(&standby, binary());
     until("the datanode is alive", async || Ok(observer.json(&["admin", "status"])?["datanodes"]["alive"] == 1))
         .await?;
     Ok(standby)
 }
 
 /// Without `--force`, a mirror runs only if it recognizes the snapshots of its last run.
-fn continue_mirror(from: &Observer<'_>, source: &str, to: &Observer<'_>, target: &str) -> Result<()> {
+fn continue_mirror(from: &ClusterObserver<'_>, source: &str, to: &ClusterObserver<'_>, target: &str) -> Result<()> {
     let destination = format!("{}:{target}", to.cluster.root().join("client.toml").display());
     from.run(&["mirror", source, "--to", &destination, "--verify"])?;
     let original = from.run(&["fs", "cat", &format!("{source}/not-copied-yet")])?;
@@ -35,8 +35,8 @@ fn continue_mirror(from: &Observer<'_>, source: &str, to: &Observer<'_>, target:
 async fn mirrors_restores_and_incidents_of_0_3_continue() -> Result<()> {
     let cluster = Archive::new(Release::V0_3, 113).open_finalized().await?;
     let standby = start_standby(&cluster).await?;
-    let first = Observer::new(&cluster, binary());
-    let second = Observer::new(&standby, binary());
+    let first = ClusterObserver::new(&cluster, binary());
+    let second = ClusterObserver::new(&standby, binary());
     ensure!(stored_causes(&second)? == ["restored"], "{:?}", stored_causes(&second)?);
 
     continue_mirror(&first, "/mirror/source", &second, "/target")?;

@@ -5,7 +5,7 @@ use integration_tests::{Release, binary, until};
 
 use super::snapshots;
 use crate::archive::Archive;
-use crate::inventory::{Observer, hash};
+use crate::inventory::{ClusterObserver, hash};
 use crate::manifest::{ensure_unchanged, released};
 
 /// Each datanode is stopped once. Without two of them, both parity columns are needed.
@@ -13,7 +13,7 @@ const OUTAGES: [&[&str]; 3] = [&["dn5"], &["dn1", "dn2"], &["dn3", "dn4"]];
 /// A coded file that only snapshots hold.
 const IN_A_SNAPSHOT: &str = "/snap/.snapshot/first/coded";
 
-fn read_coded_files(observer: &Observer<'_>) -> Result<()> {
+fn read_coded_files(observer: &ClusterObserver<'_>) -> Result<()> {
     let mut count = 0;
     for ((_, path), entry) in released(Release::V0_3)? {
         if entry["kind"] == "file" && (path.starts_with("/coded/") || path == IN_A_SNAPSHOT) {
@@ -29,7 +29,7 @@ fn read_coded_files(observer: &Observer<'_>) -> Result<()> {
 async fn stripes_of_0_3_are_decoded_and_retired() -> Result<()> {
     let archive = Archive::new(Release::V0_3, 112);
     let mut cluster = archive.open_finalized().await?;
-    let report = Observer::new(&cluster, binary()).run(&["admin", "scrub", "--stripes"])?;
+    let report = ClusterObserver::new(&cluster, binary()).run(&["admin", "scrub", "--stripes"])?;
     let report = String::from_utf8(report)?;
     ensure!(report.contains("7 stripes with correct parity, 0 with wrong parity"), "{report}");
 
@@ -37,12 +37,12 @@ async fn stripes_of_0_3_are_decoded_and_retired() -> Result<()> {
         for name in stopped {
             cluster.stop(name).await?;
         }
-        read_coded_files(&Observer::new(&cluster, binary())).with_context(|| format!("without {stopped:?}"))?;
+        read_coded_files(&ClusterObserver::new(&cluster, binary())).with_context(|| format!("without {stopped:?}"))?;
         stopped.iter().try_for_each(|name| cluster.spawn(name))?;
         until("all replicas are back", async || Ok(cluster.is_whole())).await?;
     }
 
-    let observer = Observer::new(&cluster, binary());
+    let observer = ClusterObserver::new(&cluster, binary());
     for path in ["/snap/kept", "/snap/inner/file", "/journal/file"] {
         observer.store_and_read(path)?;
     }

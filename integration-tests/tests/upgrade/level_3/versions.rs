@@ -7,7 +7,7 @@ use integration_tests::Release;
 
 use super::{CONTENT, inventory};
 use crate::archive::Archive;
-use crate::inventory::{Observer, hash};
+use crate::inventory::{ClusterObserver, hash};
 use crate::manifest::{ensure_unchanged, released};
 use crate::object_gateway::S3Client;
 
@@ -20,9 +20,14 @@ async fn delete_locked_versions(s3: &S3Client) -> Result<()> {
             let headers = &version["headers"];
             let is_locked =
                 headers["x-amz-object-lock-mode"].is_string() || headers["x-amz-object-lock-legal-hold"] == "ON";
-            let answer = s3.send("DELETE", path, &[("versionId", id)], b"").await?;
-            ensure!(answer.status == if is_locked { 403 } else { 204 }, "{name}: {} {}", answer.status, answer.text());
-            statuses.push(answer.status);
+            let response = s3.send("DELETE", path, &[("versionId", id)], b"").await?;
+            ensure!(
+                response.status == if is_locked { 403 } else { 204 },
+                "{name}: {} {}",
+                response.status,
+                response.text()
+            );
+            statuses.push(response.status);
         }
     }
     ensure!(statuses.contains(&403) && statuses.contains(&204), "{statuses:?}");
@@ -46,7 +51,7 @@ async fn finalized_cluster_keeps_versions_and_locks_for_released_clients() -> Re
     let mut cluster = archive.open_finalized().await?;
     cluster.stop("s3").await?;
     cluster.spawn_with("s3", &old, &[])?;
-    ensure_unchanged(Release::V0_3, &CONTENT, inventory(&Observer::new(&cluster, &old), &s3).await?)?;
+    ensure_unchanged(Release::V0_3, &CONTENT, inventory(&ClusterObserver::new(&cluster, &old), &s3).await?)?;
     overwrite_keeps_the_version(&s3, "/versions/returned").await?;
 
     cluster.stop("s3").await?;
