@@ -113,12 +113,15 @@ impl<A: AccountLookup> NamePolicy<'_, A> {
         if name == login.name {
             return Ok(login);
         }
-        let allowed = self.settings.proxy_users.get(&login.name).filter(|_| login.method != AuthMethod::Token);
-        if self.matches(allowed.map_or(&[], Vec::as_slice), name).await? {
-            return Ok(Login { name: name.to_owned(), proxy: Some(login.name), method: login.method });
+        // A client that already acts for a proxy user must not gain that user's rules.
+        for actor in std::iter::once(&login.name).chain(login.proxy.iter().filter(|proxy| *proxy != name)) {
+            let allowed = self.settings.proxy_users.get(actor).filter(|_| login.method != AuthMethod::Token);
+            if !self.matches(allowed.map_or(&[], Vec::as_slice), name).await? {
+                let message = format!("User: {actor} is not allowed to impersonate {name}; see proxy_users in [hdfs]");
+                return Err(ExceptionClass::Authorization.with(message));
+            }
         }
-        let message = format!("User: {} is not allowed to impersonate {name}; see proxy_users in [hdfs]", login.name);
-        Err(ExceptionClass::Authorization.with(message))
+        Ok(Login { name: name.to_owned(), proxy: Some(login.name), method: login.method })
     }
 
     async fn matches(&self, patterns: &[String], name: &str) -> Result<bool> {
@@ -213,5 +216,7 @@ mod tests {
             assert!(login.iter().all(|login| login.method == method));
             assert_eq!(describe(login), expected.map(str::to_owned), "{real} as {effective}");
         }
+        let chained = Login { name: "bob".to_owned(), proxy: Some("yarn".to_owned()), method: AuthMethod::Simple };
+        assert_eq!(describe(policy.act_for(chained, "hdfs").await), Err(Authorization));
     }
 }
