@@ -203,6 +203,13 @@ groups:
         annotations:
           summary: "{{ $value }} mounts or NBD disks have the only copy of written data."
           runbook: "`ashlar admin doctor` names them and the cause. Do not stop them."
+      - alert: AshlarWritesLost
+        expr: max(ashlar_namenode_clients_with_lost_writes) > 0
+        for: 1m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} mounts or NBD disks have lost writes that were not synced."
+          runbook: "`ashlar admin doctor` names the files. Inform their users, then run `ashlar admin acknowledge`."
       - alert: AshlarMirrorLate
         expr: min by (directory) (ashlar_namenode_mirror_lag_seconds) > 2 * max by (directory) (ashlar_namenode_mirror_interval_seconds) + 600
         for: 5m

@@ -3,6 +3,8 @@
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use namespace::incident::{self, IncidentKind};
+
 use crate::clock::wall_clock;
 use crate::rpc::{self, ServiceContext};
 
@@ -25,6 +27,9 @@ impl Probe {
             let observed = &reader.metrics.observed;
             let state = reader.state.store.state();
             reader.metrics.leader.index_complete.set(namespace::replica_index::is_complete(&state.snapshot())?.into());
+            let incidents = incident::unacknowledged(&state.snapshot())?;
+            let lost_writes = incidents.iter().filter(|incident| incident.kind == IncidentKind::LostWrites).count();
+            observed.clients_with_lost_writes.set(i64::try_from(lost_writes).unwrap_or(i64::MAX));
             observed.journals.observe(&state.snapshot())?;
             observed.snapshots.observe(&state.snapshot(), wall_clock())
         };

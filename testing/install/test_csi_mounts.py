@@ -152,6 +152,9 @@ def test_old_descriptors_of_a_killed_mount_fail_and_reach_no_other_file(node, tm
             os.fsync(file.fileno())
         assert errno_of(os.close, synced_elsewhere) == "ESTALE"
         os.close(directory)
+    doctor = [ASHLAR, "admin", node.config, "doctor"]
+    wait_until("doctor names the file", lambda: b"/killed/data/elsewhere" in subprocess.run(doctor, capture_output=True, check=False).stdout)
+    assert "lost 2 writes" in node.cluster.run("admin", "status")
 
 
 def test_open_sees_a_change_that_was_made_while_no_mount_ran(node, tmp_path):

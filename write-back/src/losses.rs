@@ -69,6 +69,11 @@ impl Losses {
         record.unpublished.remove(&inode);
     }
 
+    /// Queues a report of a file that a killed predecessor was writing. It does not count as a loss of this engine.
+    pub fn add_inherited(&self, inode: InodeId) {
+        self.record().add_unpublished(inode, 1);
+    }
+
     /// Fails, once, if data was lost since the last barrier.
     pub fn barrier(&self) -> Result<(), Error> {
         std::mem::take(&mut self.record().unsynced).pop_first().map_or(Ok(()), |(_, cause)| Err(cause.into()))

@@ -85,6 +85,11 @@ impl WriterLedger {
         LedgerEntry { ledger: self.clone(), slot }
     }
 
+    /// Returns the files that killed predecessors had open for writing, and whose loss no program has seen.
+    pub(crate) fn lost_files(&self) -> Vec<InodeId> {
+        self.slots.lock().lost.keys().copied().collect()
+    }
+
     /// Returns whether writes to a file may be lost, and considers that reported. With a handle, it concerns only the writes of that.
     pub(crate) fn report_loss(&self, inode: InodeId, only: Option<FileHandle>) -> bool {
         let mut slots = self.slots.lock();

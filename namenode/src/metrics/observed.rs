@@ -19,6 +19,7 @@ pub(crate) struct ObservedGauges {
     pub(crate) journals: JournalGauges,
     pub(crate) snapshots: SnapshotGauges,
     pub(crate) clients_with_kept_writes: Gauge,
+    pub(crate) clients_with_lost_writes: Gauge,
 }
 
 /// The Raft state and the disk of this member.
@@ -94,6 +95,8 @@ impl ObservedGauges {
         registry.register("sessions", "Client sessions", self.contents.sessions.clone());
         let help = "Mounts and NBD disks that report written data which the cluster refuses for now";
         registry.register("clients_with_kept_writes", help, self.clients_with_kept_writes.clone());
+        let help = "Mounts and NBD disks with lost writes that no operator has acknowledged";
+        registry.register("clients_with_lost_writes", help, self.clients_with_lost_writes.clone());
         registry.register("datanodes", "Datanodes, as this member sees them", self.contents.datanodes.clone());
         registry.register(
             "scanned_blocks",
