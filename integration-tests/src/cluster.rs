@@ -274,7 +274,10 @@ impl Cluster {
     pub fn web_address(&self, name: &str) -> Result<SocketAddr> {
         let text = fs::read_to_string(self.config(name))?;
         let (_, section) = text.split_once("[http]").context("the file has a section")?;
-        let line = section.lines().find_map(|line| line.strip_prefix("listen = ")).context("it says where")?;
+        let line = section
+            .lines()
+            .find_map(|line| line.strip_prefix("listen = "))
+            .context("the section has a listen address")?;
         Ok(line.trim_matches('"').parse()?)
     }
 
@@ -285,7 +288,7 @@ impl Cluster {
 
     /// Kills a process with SIGKILL and waits for it to exit.
     pub fn kill(&mut self, name: &str) -> Result<()> {
-        let mut child = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
+        let mut child = self.processes.remove(name).with_context(|| format!("{name} is not running"))?;
         child.kill()?;
         child.wait()?;
         Ok(())
@@ -302,7 +305,7 @@ impl Cluster {
     }
 
     fn signal(&self, name: &str, signal: Signal) -> Result<()> {
-        let child = self.processes.get(name).with_context(|| format!("{name} does not run"))?;
+        let child = self.processes.get(name).with_context(|| format!("{name} is not running"))?;
         let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process has an id")?;
         Ok(kill_process(pid, signal)?)
     }
@@ -339,12 +342,12 @@ impl Cluster {
 
     /// Returns the pid of a running process.
     pub fn pid(&self, name: &str) -> Result<u32> {
-        Ok(self.processes.get(name).with_context(|| format!("{name} does not run"))?.id())
+        Ok(self.processes.get(name).with_context(|| format!("{name} is not running"))?.id())
     }
 
     /// Waits until a process exits by itself. Fails if its exit status is success.
     pub async fn gone(&mut self, name: &str) -> Result<()> {
-        let mut child = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
+        let mut child = self.processes.remove(name).with_context(|| format!("{name} is not running"))?;
         let exited = until(&format!("{name} ends"), async || Ok(child.try_wait()?.is_some())).await;
         if exited.is_err() {
             child.kill()?;
@@ -357,7 +360,7 @@ impl Cluster {
 
     /// Stops a process with SIGTERM. Fails unless it exits successfully before the deadline.
     pub async fn stop(&mut self, name: &str) -> Result<()> {
-        let mut child = self.processes.remove(name).with_context(|| format!("{name} does not run"))?;
+        let mut child = self.processes.remove(name).with_context(|| format!("{name} is not running"))?;
         let pid = Pid::from_raw(i32::try_from(child.id())?).context("a process has an id")?;
         kill_process(pid, Signal::TERM)?;
         let exited = until(&format!("{name} stops"), async || Ok(child.try_wait()?.is_some())).await;

@@ -73,7 +73,7 @@ impl Machine {
             .stdout(Stdio::piped())
             .spawn()?;
         let mut pid = String::new();
-        BufReader::new(boot.stdout.take().expect("it is piped")).read_line(&mut pid)?;
+        BufReader::new(boot.stdout.take().expect("the stream is piped")).read_line(&mut pid)?;
         let machine = Self { boot, pid: pid.trim_end().to_owned(), _tmp: tmp };
         ensure!(!machine.pid.is_empty(), "the machine did not start");
         Ok(machine)
@@ -97,13 +97,13 @@ impl Machine {
         command.env_remove("ASHLAR_CONFIG").env_remove("ASHLAR_CLUSTER");
         let mut shell = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
         let input = shell.stdin.take();
-        let output = shell.stdout.take().expect("it is piped");
+        let output = shell.stdout.take().expect("the stream is piped");
         let (sender, lines) = channel();
         std::thread::spawn(move || {
             let lines = BufReader::new(output).lines().map_while(Result::ok);
             lines.take_while(|line| sender.send(line.clone()).is_ok()).for_each(drop);
         });
-        let mut terminal = Terminal { shell, input: input.expect("it is piped"), lines };
+        let mut terminal = Terminal { shell, input: input.expect("the stream is piped"), lines };
         terminal.run("exec 2>&1")?;
         if user == 0 {
             terminal.run(&format!("cd {SOURCES}"))?;

@@ -104,7 +104,7 @@ fn spawn(mut command: Command, point: &Path, arguments: &[&str]) -> Result<Child
     command.arg("mount").arg(point).arg("--foreground").args(arguments).stdout(Stdio::piped());
     let mut daemon = command.spawn().context("starting the mount")?;
     let mut line = String::new();
-    BufReader::new(daemon.stdout.take().expect("it is piped")).read_line(&mut line)?;
+    BufReader::new(daemon.stdout.take().expect("the stream is piped")).read_line(&mut line)?;
     if !line.starts_with("mounted on ") {
         let status = daemon.wait()?;
         anyhow::bail!("the mount did not come up: {status}");

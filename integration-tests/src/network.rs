@@ -131,7 +131,7 @@ impl Network {
             sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(Duration::from_millis(50)))?;
             Ok(socket)
         });
-        let socket = opened.join().expect("it does not panic")?;
+        let socket = opened.join().expect("the thread does not panic")?;
         let stop = Arc::new(AtomicBool::new(false));
         let should_stop = Arc::clone(&stop);
         let reader = std::thread::spawn(move || -> Result<Vec<u8>> {
@@ -187,7 +187,7 @@ impl Capture {
     /// Stops the capture and returns all frames, concatenated.
     pub fn end(self) -> Result<Vec<u8>> {
         self.stop.store(true, Ordering::Relaxed);
-        self.reader.join().expect("it does not panic")
+        self.reader.join().expect("the thread does not panic")
     }
 }
 

@@ -26,7 +26,7 @@ pub async fn until_some<T>(description: &str, mut condition: impl AsyncFnMut() -
             return Ok(value);
         }
         if start.elapsed() > DEADLINE {
-            bail!("within {DEADLINE:?} it did not come true that {description}");
+            bail!("timed out after {DEADLINE:?} waiting until {description}");
         }
         tokio::time::sleep((start.elapsed() / 8).clamp(MIN_PAUSE, MAX_PAUSE)).await;
     }

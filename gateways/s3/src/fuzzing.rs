@@ -82,7 +82,7 @@ pub fn policy(input: &[u8]) -> bool {
         return false;
     };
     decide(&policy);
-    let decoded = PolicyRecord::decode(&record.encode()).expect("its own bytes");
+    let decoded = PolicyRecord::decode(&record.encode()).expect("the record round-trips");
     assert_eq!(decoded.policy(BUCKET), Ok(policy), "the policy means the same when it is read back");
     true
 }
@@ -124,7 +124,7 @@ pub fn tags(input: &[u8]) -> bool {
     let Some(Ok(tags)) = text(input).map(|text| put::tags(Some(text))) else { return false };
     for (_, stored) in tags {
         let stored = String::from_utf8(stored).expect("a query is text");
-        let parsed = tagging::parse(&stored).expect("its own text");
+        let parsed = tagging::parse(&stored).expect("stored tags are valid");
         assert_eq!(tagging::query(&parsed), stored.as_bytes());
     }
     true

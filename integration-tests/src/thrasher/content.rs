@@ -152,6 +152,6 @@ mod tests {
         content.append(2, 100);
         assert!(content.holds(4096, &Pattern(2).bytes(0, 100)));
         assert!(!content.holds(4096, &Pattern(1).bytes(4096, 100)) && !content.holds(0, &Pattern(2).bytes(0, 100)));
-        assert!(!content.holds(4096, &Pattern(2).bytes(0, 101)), "nothing is behind the end");
+        assert!(!content.holds(4096, &Pattern(2).bytes(0, 101)), "the range extends past the end");
     }
 }

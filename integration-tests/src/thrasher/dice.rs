@@ -27,7 +27,7 @@ impl SeededRng {
 
     /// Returns a number in `0..bound`.
     pub fn roll(&mut self, bound: u64) -> u64 {
-        assert!(bound > 0, "dice have sides");
+        assert!(bound > 0, "the range is empty");
         self.next() % bound
     }
 

@@ -22,11 +22,11 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
 
     let has_replica = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());
-    let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("somebody has the block")?;
+    let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("a datanode has the block")?;
     cluster.kill(lost)?;
     // The scan that finds the block under-replicated would also order the copy.
     let check_no_copy_ordered = async |cluster: &Cluster| {
-        until("the lost replica is missed", async || cluster.is_short()).await?;
+        until("the block is under-replicated", async || cluster.is_short()).await?;
         let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         ensure!(status["redundancy"]["pending_copies"] == 0, "{status}");
         Ok(())
@@ -35,7 +35,7 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
 
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
-    until("it leads again", async || Ok(repair_task(&cluster).is_ok())).await?;
+    until("the namenode leads again", async || Ok(repair_task(&cluster).is_ok())).await?;
     check_no_copy_ordered(&cluster).await?;
     let paused = repair_task(&cluster)?;
     ensure!(paused["pause"]["by"] == "root" && paused["done"] == 0, "{paused}");

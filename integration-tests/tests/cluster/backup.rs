@@ -117,7 +117,7 @@ async fn damaged_backup_is_rejected_without_side_effects() -> Result<()> {
     fs::write(&backup, &good)?;
     cluster.ashlar(&["restore", "-c", config, name])?;
     cluster.spawn("nn1")?;
-    until("it leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    until("the namenode leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.until_healthy().await?;
     cluster.finish(&[]).await
 }

@@ -60,7 +60,7 @@ async fn check_survives(
     put(&client, FILES..2 * FILES).await?;
     cluster.gone(FAULTY_NODE).await.context("a datanode without a volume ends")?;
     until("the bad disk is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
-    until("every block has its copies elsewhere", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated elsewhere", async || Ok(cluster.is_whole())).await?;
     check(&client, 0..2 * FILES).await?;
     client.close().await?;
     cluster.finish(&EXPECTED_ERRORS).await
@@ -68,7 +68,7 @@ async fn check_survives(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_of_failed_disk_are_repaired() -> Result<()> {
-    if skipped("a_disk_that_fails_is_taken_out_and_its_blocks_are_made_anew", &[no_disks_here()]) {
+    if skipped("blocks_of_failed_disk_are_repaired", &[no_disks_here()]) {
         return Ok(());
     }
     // All writes, syncs and renames on the disk suddenly fail.
@@ -78,20 +78,20 @@ async fn blocks_of_failed_disk_are_repaired() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_of_read_only_disk_are_repaired() -> Result<()> {
-    if skipped("a_disk_that_becomes_read_only_is_taken_out_and_its_blocks_are_made_anew", &[no_disks_here()]) {
+    if skipped("blocks_of_read_only_disk_are_repaired", &[no_disks_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(on_small_disks(options())).await?;
     check_survives(cluster, async |cluster| {
         // The remount fails while the last replica is still being finalized.
-        until("nobody writes", async || Ok(cluster.disk(FAULTY_NODE)?.make_read_only().is_ok())).await
+        until("no file is open for writing", async || Ok(cluster.disk(FAULTY_NODE)?.make_read_only().is_ok())).await
     })
     .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mount_point_of_detached_disk_is_not_written() -> Result<()> {
-    if skipped("a_disk_that_is_gone_is_taken_out_and_its_mount_point_is_not_written_to", &[no_disks_here()]) {
+    if skipped("mount_point_of_detached_disk_is_not_written", &[no_disks_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(on_small_disks(options())).await?;
@@ -102,7 +102,7 @@ async fn mount_point_of_detached_disk_is_not_written() -> Result<()> {
         let entries: Vec<_> = std::fs::read_dir(&point)?.collect();
         ensure!(entries.is_empty(), "{entries:?}");
         // The datanode must also refuse to start on the empty mount point.
-        ensure!(cluster.spawn(FAULTY_NODE).is_err(), "an empty mount point is no volume");
+        ensure!(cluster.spawn(FAULTY_NODE).is_err(), "an empty mount point is not a volume");
         Ok(())
     })
     .await
@@ -110,7 +110,7 @@ async fn mount_point_of_detached_disk_is_not_written() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_sync_fails_volume_without_retry() -> Result<()> {
-    if skipped("a_failed_sync_takes_the_volume_out_and_is_not_tried_again", &[no_strace_here()]) {
+    if skipped("failed_sync_fails_volume_without_retry", &[no_strace_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(options()).await?;
@@ -135,7 +135,7 @@ async fn failed_sync_fails_volume_without_retry() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_replica_fails_over() -> Result<()> {
-    if skipped("a_replica_that_cannot_be_read_is_read_elsewhere", &[no_strace_here()]) {
+    if skipped("unreadable_replica_fails_over", &[no_strace_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(options()).await?;
@@ -154,7 +154,7 @@ async fn unreadable_replica_fails_over() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_is_skipped_until_space_is_freed() -> Result<()> {
-    if skipped("a_full_disk_gets_no_more_blocks_and_takes_them_again_when_there_is_room", &[no_disks_here()]) {
+    if skipped("full_disk_is_skipped_until_space_is_freed", &[no_disks_here()]) {
         return Ok(());
     }
     // With three datanodes, no other can replace the full one.

@@ -30,7 +30,7 @@ fn job(cluster: &Cluster, id: u64) -> Result<Value> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::print_stdout, reason = "a skipped test says so")]
+#[expect(clippy::print_stdout, reason = "a skipped test is reported")]
 async fn balance_fills_empty_datanode() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: balancing a full cluster: only root can mount small file systems");
@@ -54,7 +54,7 @@ async fn balance_fills_empty_datanode() -> Result<()> {
 
     let planned = json(&cluster.ashlar(&["admin", "balance", "--dry-run", "--json"])?)?;
     ensure!(planned["moves"].as_u64().is_some_and(|moves| moves > 20), "{planned}");
-    ensure!(cluster.replicas("dn4")?.is_empty(), "only said, not done");
+    ensure!(cluster.replicas("dn4")?.is_empty(), "a dry run moves nothing");
 
     // Limit the bandwidth, so that the test can observe the job in progress.
     let start_balance = ["admin", "balance", "--bandwidth", "2MiB", "--no-wait", "--json"];
@@ -63,7 +63,7 @@ async fn balance_fills_empty_datanode() -> Result<()> {
     ensure!(String::from_utf8_lossy(&duplicate.stderr).contains("is a balance that is in progress"), "{duplicate:?}");
     until("some replicas have moved", async || Ok(job(&cluster, id)?["done"].as_u64() > Some(0))).await?;
     cluster.ashlar(&["admin", "job", "pause", &id.to_string()])?;
-    until("it waits", async || {
+    until("the job is paused", async || {
         let job = job(&cluster, id)?;
         Ok(job["state"] == "paused"
             && job["note"].as_str().is_some_and(|note| note.contains("; 0 moves are in progress")))
@@ -86,7 +86,7 @@ async fn balance_fills_empty_datanode() -> Result<()> {
     .await
     .with_context(|| format!("{:?}", job(&cluster, id)))?;
 
-    until("what was given up has left the disks", async || {
+    until("the moved replicas are deleted from their sources", async || {
         let used = utilization(&cluster)?;
         let mean = used.iter().map(|(_, used)| used).sum::<f64>() / used.len() as f64;
         Ok(used.iter().all(|(_, used)| (used - mean).abs() < 0.06))

@@ -81,7 +81,7 @@ async fn scrubber_repairs_header_table_and_data_damage() -> Result<()> {
     for (replica, offset) in &damaged {
         flip(replica, *offset)?;
     }
-    until("every damaged replica is gone, and made up for", async || {
+    until("every damaged replica is replaced", async || {
         Ok(damaged.iter().all(|(replica, _)| !replica.exists()) && cluster.is_redundant()?)
     })
     .await?;
@@ -100,7 +100,7 @@ async fn manual_scrub_reports_damage() -> Result<()> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
     ensure!(report["bad"] == 3 && report["checked"] == report["bytes"], "{report}");
     ensure!(report["datanodes"].as_array().is_some_and(|nodes| nodes.len() == 4), "{report}");
-    until("every damaged replica is gone, and made up for", async || {
+    until("every damaged replica is replaced", async || {
         Ok(replicas[..3].iter().all(|replica| !replica.exists()) && cluster.is_redundant()?)
     })
     .await?;
@@ -126,6 +126,6 @@ async fn scrub_finds_missing_replicas() -> Result<()> {
         std::fs::remove_file(replica)?;
     }
     cluster.ashlar(&["admin", "scrub"])?;
-    until("they are made anew", async || Ok(count_replicas()? == initial_count)).await?;
+    until("the replicas are repaired", async || Ok(count_replicas()? == initial_count)).await?;
     cluster.finish(&[]).await
 }

@@ -33,9 +33,9 @@ async fn command_errors_name_their_cause() -> Result<()> {
     for UsageErrorCase { arguments, code, expected } in cases {
         let output = cluster.ashlar_raw(arguments);
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert_eq!(output.status.code(), Some(code), "{arguments:?} said {stderr:?}");
+        assert_eq!(output.status.code(), Some(code), "{arguments:?} printed {stderr:?}");
         for text in expected {
-            assert!(stderr.contains(text), "{arguments:?} said {stderr:?}, not {text:?}");
+            assert!(stderr.contains(text), "{arguments:?} printed {stderr:?}, not {text:?}");
         }
     }
     cluster.finish(&[]).await

@@ -67,16 +67,16 @@ async fn fragmented_file_is_compacted_transparently() -> Result<()> {
     let reader = client.open(&file()).await?;
     let mut content = vec![0; LENGTH];
     ensure!(reader.read_at(0, &mut content).await? == LENGTH && content == expected);
-    until("the pieces are joined", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
+    until("the file is compacted", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
     check_file(&client, &expected).await?;
     let before = client.stat(&file()).await?;
     // The replaced blocks are deleted from the disks.
-    until("only what the file is in is left", async || {
+    until("the replaced blocks are deleted", async || {
         Ok(cluster.replicas("dn1")?.len() as u64 <= extents(&client).await?)
     })
     .await?;
-    ensure!(client.stat(&file()).await? == before, "nobody sees it");
-    ensure!(reader.read_at(0, &mut content).await? == LENGTH && content == expected, "an open file is read on");
+    ensure!(client.stat(&file()).await? == before, "the attributes are unchanged");
+    ensure!(reader.read_at(0, &mut content).await? == LENGTH && content == expected, "the open reader still works");
     cluster.ashlar(&["admin", "fsck", "--blocks", "--verify"])?;
     let tasks = cluster.ashlar(&["admin", "job", "standing"])?;
     ensure!(tasks.contains("compaction"), "{tasks}");
@@ -101,7 +101,7 @@ async fn compaction_survives_node_crashes_without_leaks() -> Result<()> {
         check_file(&client, &expected).await?;
         cluster.spawn(&lost)?;
     }
-    until("the pieces are joined", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
+    until("the file is compacted", async || Ok(extents(&client).await? < COMPACTED_EXTENTS)).await?;
     check_file(&client, &expected).await?;
     let extent_count = extents(&client).await?;
     // Blocks of an unfinished compaction are freed when the session of the failed leader expires.
@@ -111,7 +111,7 @@ async fn compaction_survives_node_crashes_without_leaks() -> Result<()> {
         Ok(blocks.is_some_and(|blocks| blocks <= extent_count))
     })
     .await?;
-    until("what was written without dn2 is repaired", async || Ok(cluster.is_whole())).await?;
+    until("the blocks written without dn2 are repaired", async || Ok(cluster.is_whole())).await?;
     cluster.ashlar(&["admin", "fsck", "--blocks", "--verify"])?;
     cluster.finish(&[]).await
 }
@@ -131,7 +131,7 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
     let compact = async |cluster: &Cluster, client: &Client| {
         cluster.ashlar(&["admin", "job", "resume", "compaction"])?;
-        until("the pieces are joined", async || Ok(extents(client).await? < COMPACTED_EXTENTS)).await
+        until("the file is compacted", async || Ok(extents(client).await? < COMPACTED_EXTENTS)).await
     };
     compact(&cluster, &client).await?;
     // Replicas are deleted in the order of their times: without retention, those of the pieces would be gone before this one.
@@ -149,7 +149,7 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
     std::fs::remove_dir_all(cluster.root().join("nn1"))?;
     cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
     cluster.spawn("nn1")?;
-    until("it leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    until("the namenode leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.until_healthy().await?;
     let client = cluster.client().await?;
     check_file(&client, &expected).await?;

@@ -93,7 +93,7 @@ fn check_all_are_records(cluster: &Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
-    if skipped("a_power_cut_at_any_step_loses_no_acknowledged_record", &[no_disks_here(), no_strace_here()]) {
+    if skipped("power_cut_loses_no_acknowledged_record", &[no_disks_here(), no_strace_here()]) {
         return Ok(());
     }
     let (mut cluster, mut files) = AcknowledgedFiles::start().await?;
@@ -144,7 +144,7 @@ async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_keeps_records_and_recovers_after_removal() -> Result<()> {
-    if skipped("a_full_disk_refuses_records_keeps_the_others_and_has_room_after_a_removal", &[no_disks_here()]) {
+    if skipped("full_disk_keeps_records_and_recovers_after_removal", &[no_disks_here()]) {
         return Ok(());
     }
     let (mut cluster, mut files) = AcknowledgedFiles::start().await?;

@@ -183,7 +183,7 @@ async fn sources_with_same_destination_are_rejected() -> Result<()> {
     for command in commands {
         let output = cluster.ashlar_raw(command);
         assert_eq!(output.status.code(), Some(1), "{command:?}");
-        assert!(stderr(&output).contains("another source"), "{command:?} said {}", stderr(&output));
+        assert!(stderr(&output).contains("another source"), "{command:?} printed {}", stderr(&output));
     }
     for copy in ["/put/report", "/trees/sub/deep", "/cp/report", "/mv/report"] {
         assert_eq!(cluster.ashlar(&["fs", "cat", copy])?, "monday", "{copy}");
@@ -256,7 +256,7 @@ async fn interrupted_copy_leaves_no_file_or_session() -> Result<()> {
         put.stdin.as_mut().context("it is a pipe")?.write_all(&[7; 2 << 20])?;
         until("the command has its session", async || Ok(sessions(&cluster)? > before)).await?;
         let output = interrupt(put, signal)?;
-        assert_eq!(output.status.code(), Some(1), "{signal:?} said {}", stderr(&output));
+        assert_eq!(output.status.code(), Some(1), "{signal:?} printed {}", stderr(&output));
         assert_eq!(sessions(&cluster)?, before, "{signal:?}");
         assert_eq!(cluster.ashlar(&["fs", "ls", "/"])?, "", "{signal:?}");
     }

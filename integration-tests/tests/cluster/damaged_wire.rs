@@ -84,7 +84,7 @@ async fn data_corrupted_in_transit_is_never_stored() -> Result<()> {
     put(cluster, 0..FILES).await?;
     ensure!(proxied.flipped() >= FILES, "{} bits changed", proxied.flipped());
     proxied.set_intervals(NO_FLIPS);
-    until("every block has its copies", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
     let scrubbed: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
     ensure!(scrubbed["bad"] == 0, "{scrubbed}");
     check(cluster, 0..FILES).await?;

@@ -29,7 +29,7 @@ async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
     check_content(&mut client.open(&path).await?, pattern, PIECES * PIECE as u64).await?;
 
     cluster.spawn("dn2")?;
-    until("all replicas are there again", async || cluster.is_redundant()).await?;
+    until("all blocks are fully replicated", async || cluster.is_redundant()).await?;
 
     // The repaired replicas alone are enough.
     cluster.kill("dn1")?;
@@ -72,8 +72,8 @@ async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
         client.put(path, Pattern(index as u64).bytes(0, 4 * PIECE), options()).await?;
     }
     cluster.kill("dn1")?;
-    until("the replicas of dn1 are missed", async || cluster.is_short()).await?;
-    until("all replicas are there again", async || cluster.is_redundant()).await?;
+    until("the loss of dn1 is detected", async || cluster.is_short()).await?;
+    until("all blocks are fully replicated", async || cluster.is_redundant()).await?;
 
     // Each of the other three datanodes now has every block, so one of them suffices.
     cluster.kill("dn2")?;
@@ -116,7 +116,7 @@ async fn reads_and_writes_survive_rack_loss() -> Result<()> {
         for name in names {
             cluster.spawn(name)?;
         }
-        until("every block has its copies", async || Ok(cluster.is_whole())).await?;
+        until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
     }
     client.close().await?;
     cluster.finish(&[]).await

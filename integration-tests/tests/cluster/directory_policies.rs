@@ -82,7 +82,7 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
     let expected = [("/wide", (3, 3)), ("/archive", (2, 2)), ("/plain", (3, 2)), ("/lake", (4, 3))];
     for (subtree, copies_in_racks) in expected {
         let reached = async || all_have(&cluster, subtree, copies_in_racks);
-        let result = until("the blocks have the copies that the directory wants", reached).await;
+        let result = until("the blocks have the replicas that the policy requires", reached).await;
         result.with_context(|| format!("{subtree}: {:?}", replica_counts(&cluster, subtree)))?;
     }
     // An explicit option overrides the policy, while other settings are still inherited.
@@ -94,7 +94,7 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
     // When a lost rack returns, only the blocks that require three racks are spread again.
     cluster.kill("dn5")?;
     cluster.kill("dn6")?;
-    until("the copies of the lost rack are made anew", async || {
+    until("the replicas of the lost rack are repaired", async || {
         Ok(cluster.is_redundant()? && all_have(&cluster, "/wide", (3, 2))?)
     })
     .await?;
@@ -135,7 +135,8 @@ async fn policy_show_reports_values_and_their_origin() -> Result<()> {
     let stat = cluster.ashlar(&["fs", "stat", "/d/in"])?;
     ensure!(stat.contains("for new files below") && stat.contains("spread spread"), "{stat}");
     let log = cluster.root().join(cluster.leader().await?).join("audit.log");
-    until("the audit log knows of it", async || Ok(fs::read_to_string(&log)?.contains("SetDirectoryPolicy"))).await?;
+    until("the change is in the audit log", async || Ok(fs::read_to_string(&log)?.contains("SetDirectoryPolicy")))
+        .await?;
     cluster.ashlar(&["admin", "policy", "unset", "replication", "--path", "/d"])?;
     ensure!(show("/d/in")? == expected(("3", None), ("spread", Some("/d/in"))), "{}", show("/d/in")?);
     let invalid = [

@@ -35,7 +35,7 @@ fn matches_example(printed: &str, expected: &str) -> bool {
 
 #[test]
 fn readme_quick_start_works() -> Result<()> {
-    if skipped("the_readme_leads_to_files_by_every_way", &[no_machine_here(), no_mounts_here()]) {
+    if skipped("readme_quick_start_works", &[no_machine_here(), no_mounts_here()]) {
         return Ok(());
     }
     let machine = Machine::start()?;
@@ -71,7 +71,7 @@ fn readme_quick_start_works() -> Result<()> {
 
 #[test]
 fn documented_mount_commands_work() -> Result<()> {
-    if skipped("a_cluster_is_mounted_in_each_way_of_the_page", &[no_machine_here(), no_mounts_here()]) {
+    if skipped("documented_mount_commands_work", &[no_machine_here(), no_mounts_here()]) {
         return Ok(());
     }
     let machine = Machine::start()?;
@@ -110,7 +110,7 @@ fn documented_mount_commands_work() -> Result<()> {
 
 #[test]
 fn configuration_example_matches_generated_file() -> Result<()> {
-    if skipped("the_example_of_a_configuration_is_a_datanode_s", &[no_machine_here()]) {
+    if skipped("configuration_example_matches_generated_file", &[no_machine_here()]) {
         return Ok(());
     }
     let machine = Machine::start()?;
@@ -136,7 +136,7 @@ fn configuration_example_matches_generated_file() -> Result<()> {
 
 #[test]
 fn security_examples_behave_as_documented() -> Result<()> {
-    if skipped("examples_of_security_are_accepted_and_refused_as_shown", &[no_machine_here()]) {
+    if skipped("security_examples_behave_as_documented", &[no_machine_here()]) {
         return Ok(());
     }
     let machine = Machine::start()?;
@@ -169,7 +169,7 @@ fn security_examples_behave_as_documented() -> Result<()> {
                     root.run(line)?;
                 }
             }
-            other => anyhow::bail!("nobody follows a block of {other:?}"),
+            other => anyhow::bail!("no test covers blocks of {other:?}"),
         }
     }
     server.interrupt()
@@ -188,7 +188,7 @@ fn merge(file: &mut Table, example: Table) {
 
 #[test]
 fn s3_example_stores_object_as_file() -> Result<()> {
-    let test = "the_page_on_s3_leads_to_an_object_that_is_a_file";
+    let test = "s3_example_stores_object_as_file";
     if skipped(test, &[no_machine_here()]) {
         return Ok(());
     }

@@ -101,7 +101,7 @@ impl DocumentedHosts {
         let mut server = self.shell(host, &format!("exec {command}"))?;
         let mut server = server.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
         let mut line = String::new();
-        BufReader::new(server.stdout.take().context("it is piped")?).read_line(&mut line)?;
+        BufReader::new(server.stdout.take().context("the stream is piped")?).read_line(&mut line)?;
         self.servers.insert(node_of(command).unwrap_or(host).to_owned(), server);
         ensure!(line.contains(" is ready on "), "{command}: {line:?}");
         Ok(())
@@ -137,7 +137,7 @@ impl Drop for DocumentedHosts {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn first_cluster_guide_works() -> Result<()> {
-    if skipped("the_first_cluster_is_made_and_kept_as_the_page_says", &[no_network_here()]) {
+    if skipped("first_cluster_guide_works", &[no_network_here()]) {
         return Ok(());
     }
     let mut hosts = DocumentedHosts::start()?;
@@ -261,7 +261,7 @@ async fn replace_the_cluster_key(hosts: &mut DocumentedHosts, nodes: &[(&str, St
 
 #[tokio::test(flavor = "multi_thread")]
 async fn host_names_ipv6_and_address_changes_work() -> Result<()> {
-    if skipped("hosts_have_names_and_ipv6_addresses_and_a_namenode_moves", &[no_network_here()]) {
+    if skipped("host_names_ipv6_and_address_changes_work", &[no_network_here()]) {
         return Ok(());
     }
     let mut hosts = DocumentedHosts::start()?;
@@ -290,7 +290,7 @@ async fn host_names_ipv6_and_address_changes_work() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn local_cluster_gains_keys_and_certificate() -> Result<()> {
-    if skipped("a_cluster_leaves_its_machine_and_gets_a_certificate", &[no_network_here()]) {
+    if skipped("local_cluster_gains_keys_and_certificate", &[no_network_here()]) {
         return Ok(());
     }
     let mut hosts = DocumentedHosts::start()?;

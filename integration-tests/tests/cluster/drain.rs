@@ -92,7 +92,8 @@ async fn drain_reports_blocking_files_and_reasons() -> Result<()> {
     ensure!(output.contains("/open (blk_") && output.contains("being written by session"), "{output}");
     open.close().await?;
     cluster.ashlar(&["fs", "setrep", "2", "/0", "/open"])?;
-    until("nothing holds it back", async || Ok(datanode(&cluster, "dn3")?["service"] == "decommissioned")).await?;
+    until("the datanode is decommissioned", async || Ok(datanode(&cluster, "dn3")?["service"] == "decommissioned"))
+        .await?;
     ensure!(blocking_blocks(&cluster)?.is_empty());
     client.close().await?;
     cluster.finish(&[]).await
@@ -127,7 +128,7 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
         files.push(writer.await??);
     }
     ensure!(files.iter().all(|files| *files > 0), "{files:?}");
-    let mut cluster = Arc::into_inner(cluster).context("nobody else has it")?;
+    let mut cluster = Arc::into_inner(cluster).context("the cluster has no other owner")?;
     cluster.stop(leaving).await?;
     for (writer, files) in (0_u64..).zip(files) {
         for file in 0..files {
@@ -136,7 +137,7 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
         }
     }
     until_replicated(&cluster).await?;
-    let dead = until("it is dead, and that is no trouble", async || {
+    let dead = until("the datanode is dead and the cluster is healthy", async || {
         let status = status(&cluster)?;
         let counts_as_dead = status["datanodes"]["dead"] != 0;
         Ok(datanode(&cluster, leaving)?["state"] == "dead" && !counts_as_dead && status["health"] == "healthy")
@@ -170,7 +171,7 @@ async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
     };
     let before = other_replicas(&cluster)?;
     cluster.ashlar(&["admin", "recommission", "dn1"])?;
-    until("its blocks are made anew", async || Ok(other_replicas(&cluster)? > before)).await?;
+    until("its blocks are repaired", async || Ok(other_replicas(&cluster)? > before)).await?;
     until_replicated(&cluster).await?;
     let output = cluster.ashlar_raw(&["admin", "decommission", "nobody"]);
     ensure!(output.status.code() == Some(1), "there is no such datanode");
@@ -231,7 +232,7 @@ async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
     cluster.kill(holder)?;
     until("it is dead", async || Ok(datanode(&cluster, holder)?["state"] == "dead")).await?;
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", holder])?;
-    until("the leader has found what is stuck", async || {
+    until("the leader has counted the remaining blocks", async || {
         Ok(datanode(&cluster, holder)?["blocks_left"].as_u64().is_some_and(|left| left > 0))
     })
     .await?;
@@ -245,7 +246,8 @@ async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
     ensure!(held["path"] == "/0" && held["silent"][0] == *number, "{held}");
     ensure!(job(&cluster)?["held_total"].as_u64() > Some(0));
     cluster.spawn(holder)?;
-    until("it is through", async || Ok(datanode(&cluster, holder)?["service"] == "decommissioned")).await?;
+    until("the datanode is decommissioned", async || Ok(datanode(&cluster, holder)?["service"] == "decommissioned"))
+        .await?;
     cluster.stop(holder).await?;
     check_content(&mut client.open(&path("/0")).await?, pattern(9, 0), LENGTH as u64).await?;
     client.close().await?;
@@ -265,7 +267,7 @@ async fn decommissioned_datanode_is_forgotten_once_stopped() -> Result<()> {
     check_refused(&cluster, "is running: stop it first")?;
     cluster.ashlar(&["admin", "decommission", "dn4"])?;
     cluster.stop("dn4").await?;
-    until("it is missed", async || Ok(datanode(&cluster, "dn4")?["state"] != "alive")).await?;
+    until("the outage is detected", async || Ok(datanode(&cluster, "dn4")?["state"] != "alive")).await?;
     cluster.ashlar(&["admin", "forget", "dn4"])?;
     ensure!(datanode(&cluster, "dn4").is_err());
     check_refused(&cluster, "there is no datanode dn4")?;

@@ -17,7 +17,7 @@ fn has_open_replica(cluster: &Cluster, name: &str) -> Result<bool> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
-    if skipped("a_datanode_killed_at_each_step_of_a_finish_is_missed_by_nobody", &[no_strace_here()]) {
+    if skipped("write_survives_datanode_crash_during_finalize", &[no_strace_here()]) {
         return Ok(());
     }
     let options = Options { namenodes: 1, ..Options::default() }
@@ -40,7 +40,7 @@ async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
         drop(tampering);
         check_content(&mut client.open(&path).await?, Pattern(index as u64), LENGTH as u64).await?;
         cluster.spawn(victim)?;
-        until("every block has its copies, and nothing is left half-done", async || {
+        until("every block is fully replicated, and nothing is left half-done", async || {
             let is_clean = cluster.replicas(victim)?.len() == index + 1 && !has_open_replica(&cluster, victim)?;
             Ok(is_clean && cluster.is_whole())
         })

@@ -84,7 +84,7 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     for datanode in ["dn1", "dn3", "dn4", "dn5"] {
         replicas.extend(cluster.replicas(datanode)?);
     }
-    let replica = replicas.into_iter().next().context("somebody has some")?;
+    let replica = replicas.into_iter().next().context("a datanode has a replica")?;
     let damaged = File::options().read(true).write(true).open(&replica)?;
     let offset = damaged.metadata()?.len() - 100;
     let mut byte = [0];
@@ -92,7 +92,7 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     damaged.write_all_at(&[byte[0] ^ 1], offset)?;
     let scrub = json(&cluster, &["admin", "scrub", "--json"])?;
     ensure!(scrub["bad"] == 1, "{scrub}");
-    until("every block is whole again", async || {
+    until("every block is fully replicated", async || {
         let checked = cluster.ashlar_raw(&["admin", "fsck", "/"]);
         Ok(checked.status.success() && cluster.is_redundant()? && !replica.exists())
     })

@@ -78,11 +78,11 @@ async fn fsck_verify_finds_corruption_on_disk() -> Result<()> {
     let mut byte = [0];
     file.read_exact_at(&mut byte, offset)?;
     file.write_all_at(&[byte[0] ^ 1], offset)?;
-    assert_eq!(fsck(&cluster, &["/"])?.0, Some(0), "nobody has looked");
+    assert_eq!(fsck(&cluster, &["/"])?.0, Some(0), "the corruption is still undetected");
     let (code, findings, summary) = fsck(&cluster, &["--verify"])?;
     assert_eq!((code, findings.len(), &summary["corrupt_replicas"]), (Some(3), 1, &json!(1)));
     assert_eq!(findings[0]["block"]["found_bad"].as_array().map(Vec::len), Some(1), "{findings:?}");
-    until("what was found is replaced", async || Ok(fsck(&cluster, &["--verify"])?.0 == Some(0))).await?;
+    until("the corrupt replica is replaced", async || Ok(fsck(&cluster, &["--verify"])?.0 == Some(0))).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }

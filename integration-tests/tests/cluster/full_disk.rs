@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use integration_tests::{Cluster, Options, Pattern, SmallDisks, until, until_some};
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::print_stdout, reason = "a skipped test says so")]
+#[expect(clippy::print_stdout, reason = "a skipped test is reported")]
 async fn full_disk_fails_put_without_leftovers() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: clusters with full disks: only root can mount small file systems");
@@ -42,7 +42,7 @@ async fn full_disk_fails_put_without_leftovers() -> Result<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[expect(clippy::print_stdout, reason = "a skipped test says so")]
+#[expect(clippy::print_stdout, reason = "a skipped test is reported")]
 async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         println!("SKIPPED: clusters with full disks: only root can mount small file systems");
@@ -69,7 +69,7 @@ async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
     })
     .await?;
     let (_, finding) = report.split_once("192MiB in the trash").context("the finding")?;
-    let (_, command) = finding.split_once("ashlar ").context("a way out")?;
+    let (_, command) = finding.split_once("ashlar ").context("a suggested command")?;
     let command: Vec<&str> = command.lines().next().context("a command")?.split(' ').collect();
     let unconfirmed = cluster.ashlar_raw(&command);
     ensure!(String::from_utf8_lossy(&unconfirmed.stderr).contains("add --yes to do it"), "{unconfirmed:?}");
@@ -87,7 +87,7 @@ async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
         || ["dn1", "dn2", "dn3"].into_iter().map(|node| Ok(cluster.replicas(node)?.len())).sum::<Result<usize>>();
     ensure!(stored()? > 0);
     cluster.ashlar(&["admin", "policy", "set", "delete_grace", "0s"])?;
-    until("a shorter grace period holds for what was removed before", async || Ok(stored()? == 0)).await?;
+    until("a shorter grace period applies to earlier deletions", async || Ok(stored()? == 0)).await?;
     let result = cluster.finish(&[]).await;
     drop(disks);
     result

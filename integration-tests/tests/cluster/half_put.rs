@@ -46,9 +46,9 @@ async fn abandoned_put_leaves_no_key_or_data() -> Result<()> {
         object.write(Bytes::from(vec![7; MIB as usize])).await?;
         part.write(Bytes::from(vec![7; MIB as usize])).await?;
     }
-    until("the disks hold what was sent", async || Ok(stored()? >= 3 * 2 * 18 * MIB)).await?;
+    until("the data is on the disks", async || Ok(stored()? >= 3 * 2 * 18 * MIB)).await?;
     drop((object, part));
-    until("the disks hold nothing of it any more", async || Ok(stored()? == 0)).await?;
+    until("the data is deleted", async || Ok(stored()? == 0)).await?;
     let error = objects.head("halves", b"half").await.expect_err("it was never put");
     assert_eq!(error.code(), Code::NotFound);
     assert_eq!(objects.parts(&upload, 0, 10).await?.parts, Vec::new());

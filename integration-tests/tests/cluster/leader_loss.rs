@@ -67,7 +67,7 @@ async fn acknowledged_files_survive_leader_crash() -> Result<()> {
             anyhow::Ok(())
         }));
     }
-    until("some files are there", async || Ok(cluster.ashlar(&["fs", "ls", "/"])?.lines().count() > 4)).await?;
+    until("some files exist", async || Ok(cluster.ashlar(&["fs", "ls", "/"])?.lines().count() > 4)).await?;
     cluster.kill(&leader)?;
     for writer in writers {
         writer.await??;

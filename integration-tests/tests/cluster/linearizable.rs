@@ -79,9 +79,7 @@ impl RegisterKey {
             Action::Create(value) => outcome(put(value, false).await, &[Code::Exists]),
             Action::Put(value) => outcome(put(value, true).await, &[]),
             Action::Delete => outcome(client.delete(path, false).await, &[Code::NotFound]),
-            Action::Replace { .. } | Action::Remove => {
-                Err(anyhow::anyhow!("files are not asked for {action:?}").into())
-            }
+            Action::Replace { .. } | Action::Remove => Err(anyhow::anyhow!("files do not support {action:?}").into()),
             Action::Read => {
                 let mut reader = match client.open(path).await {
                     Ok(reader) => reader,
@@ -113,7 +111,7 @@ impl RegisterKey {
                 outcome(put(with, Some(matches)).await, &[Code::PreconditionFailed, Code::NotFound])
             }
             Action::Remove => outcome(objects.delete(BUCKET, key, None).await, &[]),
-            Action::Delete => Err(anyhow::anyhow!("objects are not asked for {action:?}").into()),
+            Action::Delete => Err(anyhow::anyhow!("objects do not support {action:?}").into()),
             Action::Read => {
                 let mut reader = match objects.open(BUCKET, key).await {
                     Ok(reader) => reader,

@@ -67,7 +67,7 @@ impl SharedBinary {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn other_users_access_files_but_cannot_administer() -> Result<()> {
-    if skipped("other_users_of_a_machine_use_files_and_operate_nothing", &[no_other_users_here()]) {
+    if skipped("other_users_access_files_but_cannot_administer", &[no_other_users_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -98,7 +98,7 @@ async fn other_users_access_files_but_cannot_administer() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ordinary_user_can_own_shared_cluster() -> Result<()> {
-    if skipped("an_ordinary_user_operates_a_cluster_that_others_use", &[no_other_users_here()]) {
+    if skipped("ordinary_user_can_own_shared_cluster", &[no_other_users_here()]) {
         return Ok(());
     }
     let public = SharedBinary::new()?;

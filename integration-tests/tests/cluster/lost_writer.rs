@@ -108,7 +108,7 @@ async fn suspended_writer_is_fenced_after_takeover() -> Result<()> {
     drop(stdin);
     let exit = tokio::task::spawn_blocking(move || zombie.wait_with_output());
     let output = tokio::time::timeout(Duration::from_secs(120), exit).await???;
-    ensure!(!output.status.success(), "a fenced writer says so");
+    ensure!(!output.status.success(), "a fenced writer must fail");
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     ensure!(stderr.contains("/log"), "{stderr}");
     check_content(&mut client.open(&path()?).await?, PATTERN, length).await?;

@@ -19,7 +19,7 @@ fn voters(cluster: &Cluster) -> Result<Vec<u64>> {
 /// Initializes and starts an additional namenode, and returns its name and address.
 fn join(cluster: &mut Cluster) -> Result<(String, String)> {
     let root = cluster.root();
-    let seed = members(cluster)?.into_iter().find(|member| member["error"].is_null()).context("one that lives")?;
+    let seed = members(cluster)?.into_iter().find(|member| member["error"].is_null()).context("a live member")?;
     let seed = seed["address"].as_str().context("an address")?.to_owned();
     let output = cluster.ashlar(&["init", root.to_str().context("a plain name")?, "--join", &seed])?;
     let address =
@@ -109,9 +109,9 @@ async fn group_grows_to_five_and_shrinks_to_three() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn failed_sync_stops_namenode() -> Result<()> {
     if Command::new("strace").arg("-V").output().is_err() {
-        #[expect(clippy::print_stderr, reason = "whoever runs the tests should know")]
+        #[expect(clippy::print_stderr, reason = "a skipped test is reported")]
         {
-            eprintln!("SKIPPED: a_failing_sync_ends_the_namenode: there is no strace");
+            eprintln!("SKIPPED: failed_sync_stops_namenode: there is no strace");
         }
         return Ok(());
     }
@@ -153,8 +153,10 @@ async fn datanodes_discover_new_namenodes() -> Result<()> {
     let second = cluster.address("nn2")?;
     let restart = async |cluster: &mut Cluster| -> Result<()> {
         cluster.kill("dn1")?;
-        until("it is missed", async || Ok(state_of(cluster, &second, "dn1")?.is_some_and(|state| state != "alive")))
-            .await?;
+        until("the outage is detected", async || {
+            Ok(state_of(cluster, &second, "dn1")?.is_some_and(|state| state != "alive"))
+        })
+        .await?;
         cluster.spawn("dn1")?;
         until("it is back", async || Ok(state_of(cluster, &second, "dn1")?.as_deref() == Some("alive"))).await
     };

@@ -28,7 +28,7 @@ fn peak_memory(pid: u32) -> Result<u64> {
 /// The disk is stalled, so that all accepted data stays in memory.
 #[tokio::test(flavor = "multi_thread")]
 async fn datanode_memory_is_bounded_with_many_writers() -> Result<()> {
-    if skipped("many_writers_do_not_take_a_datanode_beyond_its_memory", &[no_strace_here()]) {
+    if skipped("datanode_memory_is_bounded_with_many_writers", &[no_strace_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;

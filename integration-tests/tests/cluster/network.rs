@@ -42,7 +42,7 @@ fn check_refused(network: &Network, file: Option<&Path>, arguments: &[&str], rea
     let printed = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
     ensure!(
         !output.status.success() && printed.contains(reason),
-        "{arguments:?}, which should say {reason:?}: {output:?}"
+        "{arguments:?}, which should report {reason:?}: {output:?}"
     );
     ensure!(started.elapsed() < REFUSAL_TIMEOUT, "{arguments:?} took {:?}", started.elapsed());
     Ok(())
@@ -57,7 +57,7 @@ fn join(cluster: &mut Cluster, network: &Network, name: &str, invitation: &str) 
     init.arg("init").arg(&home).args(["--join", &format!("{seed}:8020"), "--datanode", name]);
     init.args(["--listen", &format!("{listen}:9866"), "--invitation", "-"]).env_remove("ASHLAR_CONFIG");
     let mut init = init.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    init.stdin.take().expect("it is piped").write_all(invitation.as_bytes())?;
+    init.stdin.take().expect("the stream is piped").write_all(invitation.as_bytes())?;
     let output = init.wait_with_output()?;
     ensure!(output.status.success(), "{output:?}");
     cluster.spawn(name)
@@ -89,7 +89,7 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
 
     let capture = network.capture()?;
     cluster.ashlar(&["fs", "put", "--block-size", "1MiB", source, &file])?;
-    ensure!(is_intact(&file), "it is not what was written");
+    ensure!(is_intact(&file), "the content differs");
     // A client without a key is refused. Its requests also prove that the capture includes plaintext traffic.
     let address = format!("{}:8020", network.address("nn1"));
     check_refused(&network, None, &["fs", "--cluster", &address, "ls", "/"], "requires a key")?;
@@ -112,7 +112,7 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
         network.unplug(&host)?;
         let other = format!("/without-{host}");
         cluster.ashlar(&["fs", "put", "--block-size", "1MiB", source, &other])?;
-        ensure!(is_intact(&file) && is_intact(&other), "without {host} it is not what was written");
+        ensure!(is_intact(&file) && is_intact(&other), "without {host} the content differs");
         network.plug_in(&host)?;
     }
     // Asymmetric partitions: a host can send but not receive, or it accepts no connections.
@@ -121,10 +121,7 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
         for host in [cluster.leader().await?, "dn1".to_owned()] {
             network.block(&host, packets)?;
             cluster.ashlar(&["fs", "put", "-f", "--block-size", "1MiB", source, "/partitioned"])?;
-            ensure!(
-                is_intact(&file) && is_intact("/partitioned"),
-                "while {host} drops {packets} it is not what was written"
-            );
+            ensure!(is_intact(&file) && is_intact("/partitioned"), "while {host} drops {packets} the content differs");
             network.unblock(&host)?;
         }
     }
@@ -142,7 +139,7 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
         .await?;
         network.unblock(to)?;
     }
-    until("every block is whole again", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
     cluster.until_healthy().await?;
     cluster.finish(&[]).await
 }
@@ -162,7 +159,7 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
     join(&mut cluster, &network, "dn2", &invitation)?;
     until("the new datanode is alive", async || Ok(state_of(&cluster, "dn2")?.is_some_and(|state| state == "alive")))
         .await?;
-    let error = join(&mut cluster, &network, "dn2", &invitation).expect_err("it is there");
+    let error = join(&mut cluster, &network, "dn2", &invitation).expect_err("the datanode exists");
     ensure!(error.to_string().contains("already exists"), "{error}");
 
     let local = tempfile::tempdir()?;
@@ -192,8 +189,10 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
 
     // Run the command that the output suggests.
     let expelled = cluster.ashlar(&["admin", "expel", "--force", "dn2"])?;
-    let advice =
-        expelled.lines().find(|line| line.trim_start().starts_with("ashlar ")).context("it says what to do")?;
+    let advice = expelled
+        .lines()
+        .find(|line| line.trim_start().starts_with("ashlar "))
+        .context("the output suggests a command")?;
     until("the datanode is dead", async || Ok(state_of(&cluster, "dn2")?.is_some_and(|state| state == "dead"))).await?;
     cluster.kill("dn2")?;
     cluster.shell(advice)?;

@@ -22,7 +22,7 @@ fn run_ok(cluster: &Cluster, uid: u32, arguments: &[&str]) -> Result<String> {
 fn check_refused(cluster: &Cluster, uid: u32, arguments: &[&str], reason: &str) -> Result<()> {
     let output = run(cluster, uid, arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} said {stderr:?}");
+    ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} printed {stderr:?}");
     Ok(())
 }
 

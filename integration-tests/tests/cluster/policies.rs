@@ -55,7 +55,7 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     put(&cluster, "/kept")?;
     put(&cluster, "/removed")?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/removed"])?;
-    until("what was removed is gone", async || Ok(replicas(&cluster)? == 3)).await?;
+    until("the removed replicas are deleted", async || Ok(replicas(&cluster)? == 3)).await?;
     ensure!(cluster.ashlar(&["admin", "safemode", "enter"])?.contains("is on"));
     check_safe_mode_reported(&cluster).await?;
     let refused = cluster.ashlar_raw(&["fs", "mkdir", "/new"]);
@@ -70,7 +70,7 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     let holder = ["dn1", "dn2", "dn3", "dn4"]
         .into_iter()
         .find(|node| cluster.replicas(node).is_ok_and(|replicas| !replicas.is_empty()));
-    let holder = holder.context("somebody has it")?;
+    let holder = holder.context("a datanode has the block")?;
     cluster.kill(holder)?;
     until("the loss is known", async || {
         let status = cluster.ashlar_raw(&["admin", "status", "--json"]);
@@ -86,7 +86,7 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
         lost["last_heartbeat_ms"].as_u64().context("a number")
     };
     until("it would have been repaired long ago", async || Ok(silence_ms(&cluster)? > 8000)).await?;
-    ensure!(replicas(&cluster)? == 3, "two that live, and the lost one");
+    ensure!(replicas(&cluster)? == 3, "only two live replicas and the lost one exist");
     cluster.ashlar(&["admin", "safemode", "leave"])?;
     until("it is repaired", async || Ok(replicas(&cluster)? == 4)).await?;
     cluster.ashlar(&["fs", "mkdir", "/new"])?;
@@ -112,7 +112,7 @@ async fn check_safe_mode_reported(cluster: &Cluster) -> Result<()> {
     );
     let web = cluster.web_address("nn1")?;
     // The HTTP endpoints may be up to a second stale.
-    until("a probe and a scrape of any member say so", async || {
+    until("the probe and the metrics report safe mode", async || {
         let probe: Value = serde_json::from_slice(&get(web, "/healthz", &[]).await?.body)?;
         let metrics = get(web, "/metrics", &[]).await?.text();
         Ok(has_safe_mode(&reasons(&probe)?) && metrics.lines().any(|line| line == "ashlar_namenode_safe_mode 1"))

@@ -51,7 +51,7 @@ async fn create_and_write(client: &Client, name: &str, pattern: Pattern, level: 
 async fn lose_power(cluster: &mut Cluster) -> Result<()> {
     cluster.cut_power_and_restart(&NODES)?;
     // Do not wait for health, because blocks with the level `memory` may be lost permanently.
-    until("all datanodes are there", async || {
+    until("all datanodes are alive", async || {
         let report = cluster.ashlar_raw(&["admin", "report", "--json"]);
         let Ok(report) = serde_json::from_slice::<Value>(&report.stdout) else { return Ok(false) };
         let datanodes = report["datanodes"].as_array().context("an array")?;
@@ -62,7 +62,7 @@ async fn lose_power(cluster: &mut Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_data_survives_power_loss() -> Result<()> {
-    if skipped("what_was_acknowledged_at_its_level_is_there_after_a_power_loss", &[no_disks_here()]) {
+    if skipped("acknowledged_data_survives_power_loss", &[no_disks_here()]) {
         return Ok(());
     }
     let mut cluster = Cluster::start(options()).await?;
@@ -128,11 +128,11 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
 /// Checks that reading a file with the level `memory`, which may have lost data, returns correct bytes or an error.
 async fn check_no_wrong_data(client: &Client, name: &str, pattern: Pattern) -> Result<()> {
     let mut reader = client.open(&path(name)).await?;
-    ensure!(reader.attributes().length.get() == LENGTH, "its length is what was acknowledged");
+    ensure!(reader.attributes().length.get() == LENGTH, "the file has its acknowledged length");
     let mut offset = 0;
     while let Ok(Some(chunk)) = reader.next_chunk().await {
         let expected = pattern.bytes(0, LENGTH as usize);
-        ensure!(chunk == expected[offset..offset + chunk.len()], "{name} has other bytes behind {offset}");
+        ensure!(chunk == expected[offset..offset + chunk.len()], "{name} has wrong data after offset {offset}");
         offset += chunk.len();
     }
     Ok(())
@@ -141,7 +141,7 @@ async fn check_no_wrong_data(client: &Client, name: &str, pattern: Pattern) -> R
 #[tokio::test(flavor = "multi_thread")]
 async fn small_files_survive_power_loss_and_full_disk() -> Result<()> {
     const SMALL: u64 = 40_000;
-    if skipped("small_files_outlive_a_power_loss_amid_writes_and_a_full_disk", &[no_disks_here()]) {
+    if skipped("small_files_survive_power_loss_and_full_disk", &[no_disks_here()]) {
         return Ok(());
     }
     let mut cluster = Cluster::start(options().with("ASHLAR_DATANODE__RESERVE", "0B")).await?;

@@ -96,14 +96,14 @@ async fn rack_loss_and_map_change_keep_replicas_spread() -> Result<()> {
         let mut reader = client.open(&path(&format!("/f{file}"))).await?;
         check_content(&mut reader, Pattern(file), (BLOCKS * PIECE) as u64).await?;
     }
-    until("the blocks of the lost rack are made anew", async || cluster.is_redundant()).await?;
+    until("the blocks of the lost rack are repaired", async || cluster.is_redundant()).await?;
 
     // The rack returns, and dn5 moves to another rack. Blocks that are then in a single rack are spread again.
     cluster.spawn("dn3")?;
     cluster.spawn("dn4")?;
     map.insert("dn5", "/a");
     write_map(&rack_map, &map)?;
-    until("the map is heeded", async || Ok(racks(&cluster)?.get("dn5").is_some_and(|rack| rack == "/a"))).await?;
+    until("the new map is applied", async || Ok(racks(&cluster)?.get("dn5").is_some_and(|rack| rack == "/a"))).await?;
     until("every block is in two racks", async || is_spread(&cluster, &map)).await?;
     until("nothing is short of replicas", async || cluster.is_redundant()).await?;
     cluster.finish(&[]).await

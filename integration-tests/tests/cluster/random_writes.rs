@@ -76,7 +76,7 @@ async fn random_writes_match_model_across_restart() -> Result<()> {
     client.put(&path(ModeledFile::PATH), Bytes::from_static(b"short"), CreateOptions::default()).await?;
     let mut modeled = ModeledFile { client: client.clone(), expected: b"short".to_vec() };
     modeled.write(9, test_data(1, 20)).await?;
-    ensure!(client.extents(&path(ModeledFile::PATH), 0).await?.count == 0, "it lives with its inode still");
+    ensure!(client.extents(&path(ModeledFile::PATH), 0).await?.count == 0, "the file is still inline");
     // The file exceeds the inline limit, gets holes, and is overwritten across block boundaries.
     modeled.truncate(300_000).await?;
     modeled.write(100_001, test_data(2, 100_000)).await?;
@@ -170,6 +170,6 @@ async fn small_file_takes_one_command_and_leaks_no_block() -> Result<()> {
     let refused = client.put(&path("/f7"), test_data(1, 20_000), CreateOptions::default()).await;
     ensure!(refused.is_err_and(|error| error.code() == types::Code::Exists));
     client.close().await?;
-    ensure!(status(&other).await?.blocks == 100, "blocks in advance are freed");
+    ensure!(status(&other).await?.blocks == 100, "preallocated blocks are freed");
     cluster.finish(&[]).await
 }

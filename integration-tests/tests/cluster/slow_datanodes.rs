@@ -16,7 +16,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(60);
 /// Reads fail over to other replicas, and writes finish in time without the slow disk.
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_disk_does_not_stall_clients() -> Result<()> {
-    if skipped("a_slow_disk_holds_nobody_up_for_long", &[no_strace_here()]) {
+    if skipped("slow_disk_does_not_stall_clients", &[no_strace_here()]) {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
@@ -40,7 +40,7 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
     ensure!(started.elapsed() < TIME_LIMIT, "writing took {:?}", started.elapsed());
     drop(tampering);
     check_content(&mut client.open(&path).await?, Pattern(2), 8 * PIECE as u64).await?;
-    until("every block has its copies", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
@@ -98,7 +98,7 @@ async fn resumed_datanode_drops_stale_and_surplus_replicas() -> Result<()> {
     modify_files(&client).await?;
     open.write(Pattern(4).bytes(PIECE as u64, PIECE)).await?;
     open.close().await?;
-    until("its blocks are made anew", async || {
+    until("its blocks are repaired", async || {
         Ok(replicas(&cluster, &["dn1", "dn3", "dn4"])?.values().all(|copies| *copies == 3) && cluster.is_whole())
     })
     .await?;

@@ -158,7 +158,7 @@ async fn metadata_backup_restores_snapshots() -> Result<()> {
     std::fs::remove_dir_all(cluster.root().join("nn1"))?;
     cluster.shell(&format!("ashlar restore -c {} {}", config.display(), backup.display()))?;
     cluster.spawn("nn1")?;
-    until("it leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
+    until("the namenode leads", async || Ok(cluster.ashlar(&["admin", "safemode", "leave"]).is_ok())).await?;
     cluster.until_healthy().await?;
     ensure!(names(&cluster, "/data")? == ["kept"] && has(&cluster, "/data/.snapshot/kept/file", 1, LENGTH));
 

@@ -12,7 +12,7 @@ fn trash(cluster: &Cluster) -> Result<Vec<Value>> {
 fn check_refused(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<()> {
     let output = cluster.ashlar_raw(arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
-    ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} said {stderr:?}");
+    ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} printed {stderr:?}");
     Ok(())
 }
 

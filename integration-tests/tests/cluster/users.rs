@@ -71,7 +71,7 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
         .filter_map(|line| line.trim_start_matches("export ").split_once('='))
         .map(|(name, value)| (name.to_owned(), value.trim_matches(['"', '\'']).to_owned()))
         .collect();
-    let endpoint = s3.get("AWS_ENDPOINT_URL").context("the file says where the gateway is")?;
+    let endpoint = s3.get("AWS_ENDPOINT_URL").context("the file has the endpoint")?;
     let object = base.path().join("object");
     fs::write(&object, "for the staff\n")?;
     ashlar(&dir, &["object", "mb", "shared"])?;
@@ -99,7 +99,7 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
     until("the new group counts", async || Ok(get_object().await?.status == 200)).await?;
 
     ashlar(&dir, &["admin", "user", "disable", "ann"])?;
-    until("the key signs nothing", async || {
+    until("the key is rejected", async || {
         let refused = get_object().await?;
         Ok(refused.status == 403 && refused.text().contains("InvalidAccessKeyId"))
     })
@@ -107,7 +107,7 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
     let user: Value = serde_json::from_str(&ashlar(&dir, &["admin", "user", "show", "ann", "--json"])?)?;
     ensure!(user["disabled"] == true && user["access_keys"] == serde_json::json!([key["access_key"]]), "{user}");
     ashlar(&dir, &["admin", "user", "enable", "ann"])?;
-    until("it signs again", async || Ok(get_object().await?.status == 200)).await?;
+    until("the key is accepted again", async || Ok(get_object().await?.status == 200)).await?;
 
     // The name exists only in the cluster, not on the host.
     ashlar(&dir, &["fs", "chown", "ann", path])?;
@@ -129,7 +129,7 @@ async fn access_keys_follow_changes_of_their_user() -> Result<()> {
         let output = ashlar_raw(&dir, &[&["admin"], arguments].concat(), &[])?;
         ensure!(output.status.code() == Some(code), "{arguments:?}: {output:?}");
     }
-    ensure!(!ashlar_raw(&dir, &["fs", "chown", "bob", path], &[])?.status.success(), "nobody knows bob");
+    ensure!(!ashlar_raw(&dir, &["fs", "chown", "bob", path], &[])?.status.success(), "bob does not exist");
     ashlar(&dir, &["admin", "user", "rm", "ann", "--with-keys"])?;
     until("its key is gone", async || Ok(get_object().await?.text().contains("InvalidAccessKeyId"))).await
 }

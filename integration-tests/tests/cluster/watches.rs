@@ -33,7 +33,7 @@ async fn watch_survives_leader_crash() -> Result<()> {
     reader.put(&Path::parse(b"/d/own")?, "own".into(), CreateOptions::default()).await?;
     writer.put(&Path::parse(b"/d/first")?, "first".into(), CreateOptions::default()).await?;
     assert_eq!(next(&watcher).await?, change_event("first"));
-    assert_eq!(reader.stat(&Path::parse(b"/d/first")?).await?.length.get(), 5, "what is told can be read");
+    assert_eq!(reader.stat(&Path::parse(b"/d/first")?).await?.length.get(), 5, "a reported change is readable");
 
     let leader = cluster.leader().await?;
     cluster.kill(&leader)?;

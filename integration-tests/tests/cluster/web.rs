@@ -31,7 +31,7 @@ async fn nodes_serve_metrics_and_consistent_health() -> Result<()> {
         ensure!(metrics.ends_with("# EOF\n"), "{name}: {metrics}");
         opens += u64::from(has_line(&metrics, "ashlar_datanode_local_opens_total{result=\"ok\"} 1"));
     }
-    ensure!(opens == 1, "whoever reads on the machine of a datanode reads its file, and says so once: {opens}");
+    ensure!(opens == 1, "expected exactly one local open: {opens}");
     let leader = cluster.web_address(&cluster.leader().await?)?;
     let metrics = get(leader, "/metrics", &[]).await?.text();
     for line in [
@@ -46,7 +46,7 @@ async fn nodes_serve_metrics_and_consistent_health() -> Result<()> {
     cluster.kill("dn2")?;
     for name in ["nn1", "nn2", "nn3"] {
         let web = cluster.web_address(name)?;
-        until(&format!("{name} says what the command line says"), async || {
+        until(&format!("{name} agrees with the command line"), async || {
             let actual = get(web, "/healthz", &[]).await?;
             let expected = status(&cluster)?;
             let actual: Value = serde_json::from_slice(&actual.body)?;
@@ -176,7 +176,7 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
         anyhow::bail!("one command is expected");
     };
     // The API may be a few seconds stale.
-    until("the JSON says what the command line says", async || {
+    until("the JSON agrees with the command line", async || {
         let actual = cluster.shell(&format!("{user}; {command}"))?;
         let (actual, expected): (Value, Value) = (serde_json::from_str(&actual)?, status(&cluster)?);
         Ok(["health", "leader", "files", "blocks", "cluster"].iter().all(|key| actual[key] == expected[key]))
@@ -190,7 +190,7 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
     let denied = other.upload(&token, "", b"hers", b"x").await?;
     ensure!(denied.status == 403, "{denied:?}");
     ensure!(other.get("/audit").await?.status == 403);
-    until("the audit page has what was done and what was denied", async || {
+    until("the audit page shows the denied upload", async || {
         let page = browser.get("/audit").await?.text();
         Ok(page.contains("/hers") && page.contains("permission denied") && page.contains("uid 1000"))
     })

@@ -17,7 +17,7 @@ async fn datanodes() -> Result<()> {
     until_no_findings(&cluster).await?;
     killed(&mut cluster).await.context("killed")?;
     hanging(&cluster).await.context("hanging")?;
-    permanently_lost(&mut cluster).await.context("gone for good")?;
+    permanently_lost(&mut cluster).await.context("permanently lost")?;
     clock_ahead(&mut cluster).await.context("clock ahead")?;
     other_version(&mut cluster).await.context("other version")?;
     copied(&mut cluster).await.context("copied")?;
@@ -122,7 +122,7 @@ async fn copied(cluster: &mut Cluster) -> Result<()> {
         "{}",
         finding.summary
     );
-    until("the copy says why it is refused", async || Ok(cluster.log_of("dn9").contains("is this a copy of its disk")))
+    until("the copy logs why it is refused", async || Ok(cluster.log_of("dn9").contains("is this a copy of its disk")))
         .await?;
     ensure!(finding.remedy.contains("stop that one"), "{}", finding.remedy);
     cluster.stop("dn9").await?;

@@ -69,7 +69,7 @@ async fn missing_replica(cluster: &Cluster) -> Result<()> {
     let finding = until_finding(cluster, "damaged-replicas").await?;
     ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
     until("it is recorded", async || Ok(!cluster.client().await?.admin().incidents().await?.is_empty())).await?;
-    until("it is made anew", async || Ok(cluster.is_redundant()? && cluster.is_whole())).await?;
+    until("the replica is repaired", async || Ok(cluster.is_redundant()? && cluster.is_whole())).await?;
     cluster.shell("ashlar admin scrub && ashlar admin acknowledge")?;
     until_no_findings(cluster).await
 }
@@ -110,7 +110,7 @@ async fn full(cluster: &Cluster) -> Result<()> {
 }
 
 async fn read_only(cluster: &mut Cluster) -> Result<()> {
-    until("nobody writes", async || Ok(cluster.disk("dn2")?.make_read_only().is_ok())).await?;
+    until("no file is open for writing", async || Ok(cluster.disk("dn2")?.make_read_only().is_ok())).await?;
     let finding = until_finding(cluster, "dead-disk").await?;
     ensure!(finding.summary.to_lowercase().contains("read-only"), "{}", finding.summary);
     ensure!(finding.remedy.starts_with("if the disk is healthy, mount it writable and restart"), "{}", finding.remedy);

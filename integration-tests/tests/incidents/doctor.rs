@@ -24,7 +24,7 @@ pub(crate) async fn until_finding(cluster: &Cluster, cause: &str) -> Result<Doct
         first_finding(&output, cause)
     });
     let finding = finding.await;
-    finding.with_context(|| format!("the doctor says: {printed}"))
+    finding.with_context(|| format!("the doctor printed: {printed}"))
 }
 
 /// Returns the first finding in the doctor's output, or `None` if it has another cause or there is none.
@@ -49,7 +49,7 @@ pub(crate) async fn until_no_findings(cluster: &Cluster) -> Result<()> {
         Ok(printed == "nothing is wrong\n")
     });
     let result = result.await;
-    result.with_context(|| format!("the doctor says: {printed}"))
+    result.with_context(|| format!("the doctor printed: {printed}"))
 }
 
 impl DoctorFinding {
@@ -58,7 +58,7 @@ impl DoctorFinding {
     pub(crate) fn runbook_commands(&self, heading: &str, values: &[(&str, &str)]) -> Result<Vec<String>> {
         let suggested: Vec<String> = self.commands.iter().map(|command| manual::fill(command, values)).collect();
         let documented = manual::commands("runbook.md", heading, values)?;
-        ensure!(suggested == documented, "the doctor says {suggested:?}, and the runbook {documented:?}");
+        ensure!(suggested == documented, "the doctor printed {suggested:?}, and the runbook {documented:?}");
         Ok(suggested)
     }
 }

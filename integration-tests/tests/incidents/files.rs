@@ -41,7 +41,7 @@ async fn lost_writer(cluster: &Cluster) -> Result<()> {
     let mut writer = cluster.command();
     writer.args(["fs", "append", "-", "/held"]).stdin(Stdio::piped()).stdout(Stdio::null());
     let mut writer = writer.spawn()?;
-    writer.stdin.as_mut().context("it is piped")?.write_all(&[1; 1 << 20])?;
+    writer.stdin.as_mut().context("the stream is piped")?.write_all(&[1; 1 << 20])?;
     until("the file is being written", async || {
         let stat: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/held"])?)?;
         Ok(stat[0]["writing"] == true)

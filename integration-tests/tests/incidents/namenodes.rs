@@ -56,7 +56,7 @@ async fn wrong_port(cluster: &Cluster) -> Result<()> {
         let summary = finding.context("it is the first finding")?.summary;
         ensure!(summary.contains(address) && summary.contains(kind), "{summary}");
     }
-    ensure!(started.elapsed() < Duration::from_secs(30), "this needs no patience: {:?}", started.elapsed());
+    ensure!(started.elapsed() < Duration::from_secs(30), "the errors must be immediate: {:?}", started.elapsed());
 
     let port = ReservedPort::new()?;
     let unused = port.address;
@@ -134,7 +134,7 @@ async fn wrong_clock(cluster: &mut Cluster) -> Result<()> {
     cluster.stop("nn2").await?;
     let library = clock_library(&cluster.root())?;
     cluster.spawn_with("nn2", binary(), &[("LD_PRELOAD", library)])?;
-    until("it leads", async || Ok(cluster.shell("ashlar admin raft transfer 2").is_ok())).await?;
+    until("the namenode leads", async || Ok(cluster.shell("ashlar admin raft transfer 2").is_ok())).await?;
     cluster.shell("ashlar fs mkdir /future")?;
     let finding = until_finding(cluster, "clock-skew").await?;
     ensure!(finding.summary.contains("ahead of the others"), "{}", finding.summary);
@@ -143,7 +143,7 @@ async fn wrong_clock(cluster: &mut Cluster) -> Result<()> {
     until_no_findings(cluster).await?;
     let client = cluster.client().await?;
     let writer = client.append(&Path::parse(b"/held")?, AppendOptions::default()).await?;
-    let refused = cluster.shell("ashlar fs recover /held").expect_err("somebody writes it").to_string();
+    let refused = cluster.shell("ashlar fs recover /held").expect_err("the file has a writer").to_string();
     ensure!(refused.contains("is being written by"), "{refused}");
     writer.close().await?;
     Ok(client.close().await?)
@@ -170,7 +170,8 @@ async fn lost_directory(cluster: &mut Cluster) -> Result<()> {
     let output = cluster.shell(&format!("{init} --secrets-key {}", key.display()))?;
     ensure!(output.contains("web page, metrics and health: http://"), "{output}");
     cluster.spawn("nn4")?;
-    let add = output.lines().find(|line| line.contains("raft add")).context("it says how to add it")?;
+    let add =
+        output.lines().find(|line| line.contains("raft add")).context("the output has the command that adds it")?;
     let added = cluster.shell(add.trim())?;
     ensure!(added.contains("namenode 4 votes"), "{added}");
     cluster.shell(remove)?;
@@ -185,8 +186,8 @@ async fn lost_directory(cluster: &mut Cluster) -> Result<()> {
     let entries = client::Admin::unconnected(&config).recent_audit(1000).await?;
     let has_mkdir =
         |path: &str| entries.iter().any(|entry| entry.operation == "Mkdir" && entry.path == path.as_bytes());
-    ensure!(has_mkdir("/after"), "what the new one did: {entries:?}");
-    ensure!(has_mkdir("/before"), "what was done before a restart: {entries:?}");
+    ensure!(has_mkdir("/after"), "missing entry of the new member: {entries:?}");
+    ensure!(has_mkdir("/before"), "missing entry from before the restart: {entries:?}");
     Ok(())
 }
 

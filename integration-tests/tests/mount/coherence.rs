@@ -20,7 +20,7 @@ const INVALIDATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
-    if crate::skipped("what_one_mount_changes_another_drops_at_once") {
+    if crate::skipped("changes_invalidate_caches_of_other_mounts") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options::default()).await?;
@@ -30,7 +30,7 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
         let [first, second] = [mounts[0].path(), mounts[1].path()];
         fs::create_dir(first.join("d"))?;
         fs::write(first.join("d/file"), b"first content")?;
-        until_cached(&mounts[1], &second.join("d/file")).context("what is watched is kept")?;
+        until_cached(&mounts[1], &second.join("d/file")).context("a watched file is cached")?;
         check_attributes(first, second).context("attributes")?;
         check_content(first, second).context("content")?;
         check_names(first, second).context("names")?;
@@ -45,12 +45,12 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
     let mounts = tokio::task::spawn_blocking(move || {
         let [first, second] = [mounts[0].path(), mounts[1].path()];
         fs::write(first.join("d/later"), b"after the leader was lost")?;
-        eventually("a new file is there", || {
+        eventually("a new file exists", || {
             Ok(fs::read(second.join("d/later")).ok() == Some(b"after the leader was lost".into()))
         })?;
         fs::set_permissions(first.join("d/later"), fs::Permissions::from_mode(0o604))?;
         eventually("its mode is seen", || Ok(mode(&second.join("d/later"))? == 0o604))?;
-        until_cached(&mounts[1], &second.join("d/later")).context("what is watched again is kept again")?;
+        until_cached(&mounts[1], &second.join("d/later")).context("caching resumes after the failover")?;
         fs::remove_file(first.join("d/later"))?;
         eventually("a removed file is gone", || Ok(!second.join("d/later").exists()))?;
         anyhow::Ok(mounts)
@@ -77,11 +77,11 @@ fn until_cached(mount: &Mounted, path: &Path) -> Result<()> {
         let lookup = lookup.recv_timeout(BLOCKED_TIMEOUT);
         mount.resume()?;
         if let Ok(found) = lookup {
-            ensure!(found.is_ok() == exists, "{} is and is not there", path.display());
+            ensure!(found.is_ok() == exists, "{} has an inconsistent cache entry", path.display());
             return Ok(());
         }
     }
-    bail!("the kernel asks for {} again and again", path.display())
+    bail!("the kernel does not cache {}", path.display())
 }
 
 fn eventually(description: &str, mut is_true: impl FnMut() -> Result<bool>) -> Result<()> {
@@ -89,7 +89,7 @@ fn eventually(description: &str, mut is_true: impl FnMut() -> Result<bool>) -> R
     while !is_true()? {
         ensure!(
             start.elapsed() < INVALIDATION_TIMEOUT,
-            "within {INVALIDATION_TIMEOUT:?} it was not seen that {description}"
+            "within {INVALIDATION_TIMEOUT:?} the mount did not see that {description}"
         );
         std::thread::yield_now();
     }
@@ -123,10 +123,10 @@ fn check_attributes(first: &Path, second: &Path) -> Result<()> {
         eventually("an extended attribute is set", || Ok(has()))?;
     }
     setxattr(second.join("e"), "user.own", b"value", XattrFlags::empty())?;
-    ensure!(getxattr(second.join("e"), "user.own", &mut [0; 8])? == 5, "what the mount itself set is there at once");
+    ensure!(getxattr(second.join("e"), "user.own", &mut [0; 8])? == 5, "a mount sees its own attribute immediately");
     // A file that had several links is cached and invalidated like any other.
     fs::set_permissions(first.join("d/file"), fs::Permissions::from_mode(0o604))?;
-    eventually("the mode of what had two names is changed", || Ok(mode(&second.join("d/file"))? == 0o604))
+    eventually("the mode of a formerly linked file is changed", || Ok(mode(&second.join("d/file"))? == 0o604))
 }
 
 fn check_content(first: &Path, second: &Path) -> Result<()> {
@@ -175,13 +175,13 @@ fn check_names(first: &Path, second: &Path) -> Result<()> {
     fs::set_permissions(first.join("d/back"), fs::Permissions::from_mode(0o666))?;
     eventually("it is changed where the other put it", || Ok(mode(&second.join("d/back"))? == 0o666))?;
     fs::write(first.join("d/new"), b"new")?;
-    eventually("a file is there", || Ok(exists("d/new")))?;
+    eventually("a file exists", || Ok(exists("d/new")))?;
     fs::rename(first.join("d/new"), first.join("d/back"))?;
     eventually("a file takes the place of another", || {
         Ok(fs::read(second.join("d/back"))? == b"new" && !exists("d/new"))
     })?;
     symlink("here", first.join("d/link"))?;
-    eventually("a symbolic link is there", || {
+    eventually("a symbolic link exists", || {
         Ok(fs::read_link(second.join("d/link")).is_ok_and(|to| to == Path::new("here")))
     })?;
     fs::remove_file(first.join("d/link"))?;
@@ -214,21 +214,21 @@ fn check_negative_dentries(mount: &Mounted, first: &Path) -> Result<()> {
         ensure!(!in_second.join(name).exists());
     }
     fs::write(in_first.join("file"), b"new")?;
-    eventually("a file is there", || Ok(fs::read(in_second.join("file")).ok() == Some(b"new".into())))?;
+    eventually("a file exists", || Ok(fs::read(in_second.join("file")).ok() == Some(b"new".into())))?;
     fs::create_dir(in_first.join("directory"))?;
-    eventually("a directory is there", || Ok(in_second.join("directory").is_dir()))?;
+    eventually("a directory exists", || Ok(in_second.join("directory").is_dir()))?;
     symlink("file", in_first.join("link"))?;
-    eventually("a symbolic link is there", || Ok(in_second.join("link").is_file()))?;
+    eventually("a symbolic link exists", || Ok(in_second.join("link").is_file()))?;
     fs::hard_link(in_first.join("file"), in_first.join("hard"))?;
-    eventually("another name is there", || Ok(in_second.join("hard").exists()))?;
+    eventually("another name exists", || Ok(in_second.join("hard").exists()))?;
     fs::rename(in_first.join("file"), in_first.join("moved"))?;
     eventually("a file has the name", || Ok(in_second.join("moved").exists() && !in_second.join("file").exists()))?;
     fs::write(in_second.join("own"), b"own")?;
-    ensure!(fs::read(in_second.join("own"))? == b"own", "what the mount itself made is there at once");
+    ensure!(fs::read(in_second.join("own"))? == b"own", "a mount sees its own file immediately");
     fs::remove_file(in_second.join("own"))?;
     ensure!(!in_second.join("own").exists());
     fs::write(in_first.join("own"), b"another's")?;
-    eventually("it is there again", || Ok(fs::read(in_second.join("own")).ok() == Some(b"another's".into())))?;
+    eventually("the file exists again", || Ok(fs::read(in_second.join("own")).ok() == Some(b"another's".into())))?;
     // A mount knows all entries of a directory that it created, until another client changes it.
     let in_first = in_first.join("made");
     let in_second = in_second.join("made");
@@ -248,7 +248,7 @@ fn check_negative_dentries(mount: &Mounted, first: &Path) -> Result<()> {
     }
     ensure!(!in_second.join("1").exists() && !in_second.join("foreign").exists());
     fs::write(in_first.join("foreign"), b"foreign")?;
-    eventually("a file of another mount is there", || Ok(in_second.join("foreign").exists()))?;
+    eventually("a file of another mount exists", || Ok(in_second.join("foreign").exists()))?;
     fs::remove_file(in_second.join("renamed"))?;
     fs::write(in_first.join("renamed"), b"foreign")?;
     eventually("and under a name that was in use", || Ok(in_second.join("renamed").exists()))

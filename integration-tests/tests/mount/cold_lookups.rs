@@ -11,7 +11,7 @@ use crate::requests::{caused, make_files};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cold_lookups_make_few_requests() -> Result<()> {
-    if crate::skipped("a_thousand_cold_lookups_make_few_requests") {
+    if crate::skipped("cold_lookups_make_few_requests") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;

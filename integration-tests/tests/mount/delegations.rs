@@ -58,7 +58,7 @@ async fn small_cluster() -> Result<Cluster> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn second_mount_sees_every_deferred_change() -> Result<()> {
-    if crate::skipped("a_second_mount_sees_every_change_at_every_point") {
+    if crate::skipped("second_mount_sees_every_deferred_change") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
@@ -83,7 +83,7 @@ async fn second_mount_sees_every_deferred_change() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_mount_leaves_prefix_with_all_synced_changes() -> Result<()> {
-    if crate::skipped("a_mount_that_is_killed_at_any_point_leaves_a_prefix_with_all_that_was_synced") {
+    if crate::skipped("killed_mount_leaves_prefix_with_all_synced_changes") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
@@ -108,7 +108,7 @@ async fn killed_mount_leaves_prefix_with_all_synced_changes() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn synchronous_write_survives_mount_crash() -> Result<()> {
-    if crate::skipped("a_synchronous_write_survives_the_death_of_the_mount") {
+    if crate::skipped("synchronous_write_survives_mount_crash") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
@@ -126,7 +126,7 @@ async fn synchronous_write_survives_mount_crash() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_mount_yields_directory_and_drops_its_cache() -> Result<()> {
-    if crate::skipped("an_idle_mount_gives_up_a_directory_and_keeps_nothing_stale") {
+    if crate::skipped("idle_mount_yields_directory_and_drops_its_cache") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
@@ -153,7 +153,7 @@ async fn idle_mount_yields_directory_and_drops_its_cache() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_crash_loses_no_deferred_change() -> Result<()> {
-    if crate::skipped("a_leader_that_is_killed_at_any_point_costs_no_change") {
+    if crate::skipped("leader_crash_loses_no_deferred_change") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options::default()).await?;
@@ -176,7 +176,7 @@ async fn leader_crash_loses_no_deferred_change() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn synced_changes_survive_power_cut() -> Result<()> {
-    if skipped("what_was_synced_survives_a_power_cut", &[no_mounts_here(), no_disks_here()]) {
+    if skipped("synced_changes_survive_power_cut", &[no_mounts_here(), no_disks_here()]) {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.on_disk("nn1", 192)).await?;
@@ -196,7 +196,7 @@ async fn synced_changes_survive_power_cut() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoked_mount_overwrites_nothing_and_reports_loss() -> Result<()> {
-    if crate::skipped("a_mount_that_sleeps_through_a_recall_overwrites_nothing_and_reports_its_loss") {
+    if crate::skipped("revoked_mount_overwrites_nothing_and_reports_loss") {
         return Ok(());
     }
     let mut cluster = small_cluster().await?;
@@ -259,7 +259,7 @@ async fn deferred_changes_are_visible_to_all_readers() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ttl_and_safe_mode_apply_to_busy_mount() -> Result<()> {
-    if crate::skipped("a_time_to_live_and_safe_mode_reach_a_mount_that_never_pauses") {
+    if crate::skipped("ttl_and_safe_mode_apply_to_busy_mount") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
@@ -283,7 +283,7 @@ async fn ttl_and_safe_mode_apply_to_busy_mount() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_exclusive_creates_have_one_winner() -> Result<()> {
-    if crate::skipped("of_two_mounts_that_create_the_same_names_one_wins_each") {
+    if crate::skipped("concurrent_exclusive_creates_have_one_winner") {
         return Ok(());
     }
     let cluster = small_cluster().await?;
@@ -312,7 +312,7 @@ async fn concurrent_exclusive_creates_have_one_winner() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tree_is_created_and_removed_in_few_commits() -> Result<()> {
-    if crate::skipped("a_tree_is_made_and_removed_in_few_commits") {
+    if crate::skipped("tree_is_created_and_removed_in_few_commits") {
         return Ok(());
     }
     let cluster = small_cluster().await?;

@@ -14,7 +14,7 @@ const SECONDS: u64 = 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mount_behaves_like_local_file_system() -> Result<()> {
-    if crate::skipped("a_program_cannot_tell_the_mount_from_a_local_file_system") {
+    if crate::skipped("mount_behaves_like_local_file_system") {
         return Ok(());
     }
     tokio::try_join!(try_sequences("durability=close"), try_sequences("durability=fsync")).map(drop)

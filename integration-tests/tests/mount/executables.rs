@@ -10,7 +10,7 @@ use rustix::io::Errno;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_truncation_leaves_running_program_intact() -> Result<()> {
-    if crate::skipped("a_refused_truncation_leaves_a_running_program_intact") {
+    if crate::skipped("refused_truncation_leaves_running_program_intact") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;

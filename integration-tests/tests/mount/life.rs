@@ -19,7 +19,7 @@ const PIECE: usize = 64 << 10;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quickstart_mounts_and_unmounts() -> Result<()> {
-    if crate::skipped("quickstart_mounts_and_takes_it_away_again") {
+    if crate::skipped("quickstart_mounts_and_unmounts") {
         return Ok(());
     }
     let base = tempfile::tempdir()?;
@@ -35,12 +35,12 @@ async fn quickstart_mounts_and_unmounts() -> Result<()> {
             command.args(["quickstart", "--dir"]).arg(&dir);
         }
         let mut quickstart = ChildGuard(command.arg("--mount").arg(&point).stdout(Stdio::piped()).spawn()?);
-        let stdout = quickstart.0.stdout.take().context("it is piped")?;
+        let stdout = quickstart.0.stdout.take().context("the stream is piped")?;
         let lines: Vec<String> =
             BufReader::new(stdout).lines().map_while(Result::ok).take_while(|line| line != "ashlar is ready").collect();
         let expected = format!("its files are in {}", point.display());
         ensure!(lines.contains(&expected), "{lines:?}");
-        ensure!(fs::read_dir(&point)?.count() == run, "what was written is found again");
+        ensure!(fs::read_dir(&point)?.count() == run, "the files of the earlier run exist");
         fs::write(point.join(run.to_string()), b"through the mount")?;
         // Overwrite the file without a sync just before the shutdown.
         let mut open = OpenOptions::new().write(true).open(point.join("0"))?;
@@ -56,7 +56,7 @@ async fn quickstart_mounts_and_unmounts() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mount_point_path_is_normalized() -> Result<()> {
-    if crate::skipped("a_mount_point_may_be_spelled_in_any_way") {
+    if crate::skipped("mount_point_path_is_normalized") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -77,7 +77,7 @@ async fn mount_point_path_is_normalized() -> Result<()> {
                 Pid::from_raw(i32::try_from(daemon_of(spelling)?)?).context("a process has an id")?,
                 Signal::KILL,
             )?;
-            until("nobody serves it", async || Ok(fs::metadata(&point).is_err())).await?;
+            until("the mount is disconnected", async || Ok(fs::metadata(&point).is_err())).await?;
         } else {
             let umounted = Command::new("umount").arg(&point).output()?;
             ensure!(umounted.status.success(), "{umounted:?}");
@@ -159,7 +159,7 @@ async fn background_mount_writes_to_the_system_log() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_mount_leaves_no_process() -> Result<()> {
-    if crate::skipped("a_mount_that_is_given_up_leaves_no_process") {
+    if crate::skipped("interrupted_mount_leaves_no_process") {
         return Ok(());
     }
     // This listener never responds, so the mount keeps waiting.
@@ -170,10 +170,10 @@ async fn interrupted_mount_leaves_no_process() -> Result<()> {
         let mut command = Command::new(binary());
         command.args(["mount", name, "--cluster", &silent.local_addr()?.to_string()]).stderr(Stdio::null());
         let mut waiting = ChildGuard(command.spawn()?);
-        until("the process in the background searches", async || Ok(daemon_of(name).is_ok())).await?;
+        until("the daemon has started", async || Ok(daemon_of(name).is_ok())).await?;
         waiting.signal(signal)?;
         ensure!(!waiting.0.wait()?.success());
-        until("nothing goes on in the background", async || Ok(daemon_of(name).is_err())).await?;
+        until("the daemon has exited", async || Ok(daemon_of(name).is_err())).await?;
     }
     Ok(())
 }
@@ -195,7 +195,7 @@ fn daemon_of(point: &str) -> Result<u32> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unmount_flushes_open_files() -> Result<()> {
-    if crate::skipped("a_mount_that_is_taken_away_leaves_nothing_unwritten") {
+    if crate::skipped("unmount_flushes_open_files") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -239,13 +239,13 @@ fn worker(root: &Path, stop: Arc<AtomicBool>, progress: mpsc::Sender<u64>) -> Re
     }
     drop(log);
     let lines = fs::read_to_string(directory.join("log"))?;
-    ensure!(lines.lines().filter_map(|line| line.parse::<u64>().ok()).eq(0..round), "every line is there once");
+    ensure!(lines.lines().filter_map(|line| line.parse::<u64>().ok()).eq(0..round), "every line occurs once");
     Ok(round)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn node_failures_are_transparent_to_programs() -> Result<()> {
-    if crate::skipped("programs_notice_nothing_of_a_lost_leader_and_a_lost_datanode") {
+    if crate::skipped("node_failures_are_transparent_to_programs") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
@@ -259,7 +259,7 @@ async fn node_failures_are_transparent_to_programs() -> Result<()> {
     let check_progress = |event: &str| -> Result<()> {
         progress.try_iter().for_each(drop);
         for _ in 0..5 {
-            progress.recv_timeout(DEADLINE).with_context(|| format!("the program goes on after {event}"))?;
+            progress.recv_timeout(DEADLINE).with_context(|| format!("the workload continues after {event}"))?;
         }
         Ok(())
     };
@@ -277,14 +277,14 @@ async fn node_failures_are_transparent_to_programs() -> Result<()> {
     check_progress("a leader that hangs")?;
     cluster.resume(&leader)?;
     stop.store(true, Ordering::Relaxed);
-    worker.join().expect("it does not panic").context("the program")?;
+    worker.join().expect("the thread does not panic").context("the program")?;
     mount.finish().await?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn synced_data_survives_daemon_and_cluster_crash() -> Result<()> {
-    if crate::skipped("what_was_synced_outlives_a_killed_daemon_and_a_killed_cluster") {
+    if crate::skipped("synced_data_survives_daemon_and_cluster_crash") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 2, ..Options::default() }).await?;
@@ -307,7 +307,7 @@ async fn synced_data_survives_daemon_and_cluster_crash() -> Result<()> {
     File::open(&path)?.read_to_end(&mut bytes)?;
     ensure!(bytes.len() == 100_000, "{}", bytes.len());
     let middle = &bytes[20_000..70_000];
-    ensure!(middle == [1; 50_000] || middle == [2; 50_000], "the write is there as a whole or not at all");
+    ensure!(middle == [1; 50_000] || middle == [2; 50_000], "the write is atomic");
     ensure!(bytes[..20_000] == [1; 20_000] && bytes[70_000..] == [1; 30_000]);
     mount.finish().await?;
     cluster.finish(&[]).await

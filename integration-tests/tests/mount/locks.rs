@@ -16,7 +16,7 @@ fn open(path: &Path) -> std::io::Result<File> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holder_of_expired_lock_is_fenced() -> Result<()> {
-    if crate::skipped("who_lost_a_lock_cannot_write_beside_its_new_holder") {
+    if crate::skipped("holder_of_expired_lock_is_fenced") {
         return Ok(());
     }
     let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
@@ -72,7 +72,7 @@ async fn holder_of_expired_lock_is_fenced() -> Result<()> {
 /// A daemon in another pid namespace cannot inspect its caller to distinguish `flock` from `fcntl`.
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_work_across_pid_namespaces() -> Result<()> {
-    if crate::skipped("a_daemon_that_cannot_see_its_callers_excludes_them_all_the_same") {
+    if crate::skipped("locks_work_across_pid_namespaces") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;

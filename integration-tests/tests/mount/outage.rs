@@ -18,7 +18,7 @@ const EIO: Option<i32> = Some(5);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_during_outage_are_stored_afterwards() -> Result<()> {
-    if crate::skipped("what_was_written_before_and_during_an_outage_is_stored_after_it") {
+    if crate::skipped("writes_during_outage_are_stored_afterwards") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -56,7 +56,7 @@ async fn writes_during_outage_are_stored_afterwards() -> Result<()> {
 /// The mount keeps the data of a write, so a program that retried after an error would write it twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_fails_while_outage_is_detected() -> Result<()> {
-    if crate::skipped("no_write_fails_while_an_outage_is_noticed") {
+    if crate::skipped("no_write_fails_while_outage_is_detected") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -83,7 +83,7 @@ async fn no_write_fails_while_outage_is_detected() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
-    if crate::skipped("an_outage_stops_nobody_for_long") {
+    if crate::skipped("outage_does_not_block_programs_indefinitely") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -111,7 +111,7 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
     ensure!(listed.status.success() && listed.stderr.is_empty(), "{listed:?}");
     ensure!(started.elapsed() < PROMPT_LIMIT, "answered after {:?}", started.elapsed());
     // After the first timeout, requests fail at once.
-    let refused = fs::read(root.join("file")).expect_err("nobody answers");
+    let refused = fs::read(root.join("file")).expect_err("the cluster is down");
     ensure!(refused.raw_os_error() == EIO, "{refused}");
     let started = Instant::now();
     for _ in 0..100 {
@@ -130,7 +130,7 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn working_directory_survives_namenode_restart() -> Result<()> {
-    if crate::skipped("a_working_directory_outlives_the_loss_of_the_namenode") {
+    if crate::skipped("working_directory_survives_namenode_restart") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -144,7 +144,7 @@ async fn working_directory_survives_namenode_restart() -> Result<()> {
     cluster.kill("nn1")?;
     cluster.spawn("nn1")?;
     until("the mount is served again", async || Ok(fs::write(inside.join("file"), b"").is_ok())).await?;
-    program.stdin.take().context("it is piped")?.write_all(b"go\n")?;
+    program.stdin.take().context("the stream is piped")?.write_all(b"go\n")?;
     let output = program.wait_with_output()?;
     let expected = format!("{}\n../b\n", inside.display());
     ensure!(String::from_utf8_lossy(&output.stdout) == expected, "{output:?}");
@@ -181,14 +181,14 @@ async fn handled_signal_interrupts_queries_but_not_changes() -> Result<()> {
         let mut caller = Command::new("python3");
         caller.args(["-c", CALLER, call]).arg(&path).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut caller = caller.spawn()?;
-        let mut output = BufReader::new(caller.stdout.take().context("it is piped")?).lines();
+        let mut output = BufReader::new(caller.stdout.take().context("the stream is piped")?).lines();
         ensure!(output.next().context("it ended")?? == "ready");
         Ok((caller, output))
     };
     let mut callers = [start("lock")?, start("truncate")?, start("open")?];
     cluster.kill("nn1")?;
     for (caller, _) in &mut callers {
-        caller.stdin.as_mut().context("it is piped")?.write_all(b"go\n")?;
+        caller.stdin.as_mut().context("the stream is piped")?.write_all(b"go\n")?;
         let wchan = format!("/proc/{}/wchan", caller.id());
         until("it waits for the mount", async || Ok(fs::read_to_string(&wchan)?.contains("request_wait"))).await?;
         let pid = Pid::from_child(caller);

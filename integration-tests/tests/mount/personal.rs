@@ -8,7 +8,7 @@ use integration_tests::{Cluster, Mounted, Options};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mount_acts_as_owner_of_client_key() -> Result<()> {
-    if crate::skipped("who_mounts_with_the_file_of_a_user_is_that_user") {
+    if crate::skipped("mount_acts_as_owner_of_client_key") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
@@ -37,7 +37,7 @@ async fn mount_acts_as_owner_of_client_key() -> Result<()> {
         owner(&letter)? == (local.uid(), local.gid()) && owner(&home.join("drawer"))? == (local.uid(), local.gid())
     );
     ensure!(fs::read_to_string(&letter)? == "dear cluster");
-    ensure!(fs::write(mounted.path().join("others/letter"), "").is_err(), "the cluster knows who it is");
+    ensure!(fs::write(mounted.path().join("others/letter"), "").is_err(), "the permissions of the cluster user apply");
     mounted.finish().await?;
 
     let stat = cluster.ashlar(&["fs", "stat", "--json", "/home/letter"])?;

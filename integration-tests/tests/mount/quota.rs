@@ -14,7 +14,7 @@ const MIB: usize = 1 << 20;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn full_quota_rejects_writes_and_moves() -> Result<()> {
-    if crate::skipped("a_full_quota_refuses_writes_and_moves") {
+    if crate::skipped("full_quota_rejects_writes_and_moves") {
         return Ok(());
     }
     for option in ["durability=close", "durability=fsync"] {
@@ -72,7 +72,7 @@ async fn check_full_quota(option: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn statfs_keeps_last_values_during_outage() -> Result<()> {
-    if crate::skipped("the_space_of_each_directory_stays_known_in_an_outage") {
+    if crate::skipped("statfs_keeps_last_values_during_outage") {
         return Ok(());
     }
     let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;

@@ -63,7 +63,7 @@ fn lengths(directory: &std::path::Path) -> Result<BTreeMap<u64, u64>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_scan_takes_one_request_per_thousand_files() -> Result<()> {
-    if crate::skipped("the_attributes_of_a_large_directory_cost_a_request_for_each_thousand") {
+    if crate::skipped("directory_scan_takes_one_request_per_thousand_files") {
         return Ok(());
     }
     const FILES: u64 = 5500;
@@ -115,7 +115,7 @@ async fn requests_of<T: Send + 'static>(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cached_file_is_reopened_without_requests() -> Result<()> {
-    if crate::skipped("a_file_that_was_read_is_opened_again_without_a_request") {
+    if crate::skipped("cached_file_is_reopened_without_requests") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;

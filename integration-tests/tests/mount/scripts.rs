@@ -27,7 +27,7 @@ const PROBES: [(&str, &str); 8] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn script_output_matches_local_file_system() -> Result<()> {
-    if crate::skipped("scripts_print_the_same_on_the_mount_and_on_a_local_file_system") {
+    if crate::skipped("script_output_matches_local_file_system") {
         return Ok(());
     }
     for options in ["allow_other", "allow_other,durability=fsync"] {
@@ -47,7 +47,7 @@ async fn run_all(options: &str) -> Result<()> {
             let run = |root: &Path| transcript(&root.join(name), command);
             let actual = run(&mount_root)?;
             let expected = run(&local_root)?;
-            ensure!(expected.contains(marker), "{name} does not do what it should anywhere:\n{expected}");
+            ensure!(expected.contains(marker), "{name} does not work on the local file system:\n{expected}");
             compare(&actual, &expected).context(name.to_owned())
         };
         SCRIPTS.iter().try_for_each(|(name, script, marker)| check(name, &["bash", "-c", script], marker))?;

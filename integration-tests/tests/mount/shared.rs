@@ -29,7 +29,7 @@ fn assert_cannot_change(uid: u32, mounted: &Mounted, file: &str) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_mount_keeps_user_ids_and_squashes_root() -> Result<()> {
-    if crate::skipped("users_of_a_host_are_themselves_and_its_root_is_nobody") {
+    if crate::skipped("shared_mount_keeps_user_ids_and_squashes_root") {
         return Ok(());
     }
     let cluster =

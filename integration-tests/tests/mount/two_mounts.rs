@@ -129,7 +129,7 @@ fn locks_hold_across_mounts(first: &Path, second: &Path) -> Result<()> {
     let waiting = std::thread::spawn(move || flock(&waiter, FlockOperation::LockExclusive).map(|()| waiter));
     // Closing the file releases the lock.
     drop(holder);
-    let waiter = waiting.join().expect("it does not panic")?;
+    let waiter = waiting.join().expect("the thread does not panic")?;
     let again = open(first)?;
     ensure!(flock(&again, FlockOperation::NonBlockingLockShared) == Err(rustix::io::Errno::WOULDBLOCK));
     drop(waiter);
@@ -138,7 +138,7 @@ fn locks_hold_across_mounts(first: &Path, second: &Path) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn new_daemon_replaces_killed_one() -> Result<()> {
-    if crate::skipped("a_new_daemon_takes_the_place_of_one_that_was_killed") {
+    if crate::skipped("new_daemon_replaces_killed_one") {
         return Ok(());
     }
     let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
@@ -149,9 +149,9 @@ async fn new_daemon_replaces_killed_one() -> Result<()> {
     file.sync_all()?;
     mount.kill()?;
     let read = fs::read(&path);
-    ensure!(read.is_err(), "nobody answers");
+    ensure!(read.is_err(), "the mount is disconnected");
     mount.restart(&cluster, &[])?;
-    ensure!(fs::read(&path)? == [7; 100_000], "what was synced is there");
+    ensure!(fs::read(&path)? == [7; 100_000], "the synced data survives");
     until("the file can be written again", async || Ok(fs::write(&path, b"again").is_ok())).await?;
     ensure!(fs::read(&path)? == b"again");
     mount.finish().await?;

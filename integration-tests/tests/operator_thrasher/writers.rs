@@ -239,7 +239,7 @@ pub(crate) async fn map_file(world: &mut OperatorState) -> Result<()> {
     mapper
         .stdout
         .take()
-        .context("it is piped")?
+        .context("the stream is piped")?
         .read_exact(&mut [0])
         .context("a healthy cluster takes a mapped file")?;
     world.stored.insert(path.clone(), vec![b'm'; length]);

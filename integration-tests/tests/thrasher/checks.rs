@@ -39,7 +39,7 @@ pub(crate) async fn check_healed(cluster: &Cluster, world: &ThrasherState, is_co
 
     client.put(&path("/fresh"), Pattern(1).bytes(0, 1 << 20), CreateOptions::default()).await?;
     let fresh = read_whole(&client, "/fresh").await?;
-    ensure!(fresh.as_deref() == Some(&Pattern(1).bytes(0, 1 << 20)[..]), "a fresh file is not what was written");
+    ensure!(fresh.as_deref() == Some(&Pattern(1).bytes(0, 1 << 20)[..]), "a fresh file has the wrong content");
     Ok(client.close().await?)
 }
 
@@ -94,7 +94,7 @@ async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> 
         format!("{block} of generation {generation} on {}", disks::name(*datanode))
     };
     problems.extend(expected.difference(&present).map(|replica| format!("not on the disk: {}", name(replica))));
-    problems.extend(present.difference(&expected).map(|replica| format!("nobody knows of: {}", name(replica))));
+    problems.extend(present.difference(&expected).map(|replica| format!("not in the namespace: {}", name(replica))));
     Ok(problems)
 }
 
@@ -121,7 +121,7 @@ fn expected(cluster: &Cluster) -> Result<Result<(BTreeSet<Replica>, Stripes), St
     let mut datanodes = BTreeMap::new();
     for datanode in report["datanodes"].as_array().context("an array")? {
         let host = datanode["host"].as_str().context("a host")?;
-        let number = (0..DATANODES).find(|number| disks::name(*number) == host).context("a datanode of ours")?;
+        let number = (0..DATANODES).find(|number| disks::name(*number) == host).context("a known datanode")?;
         datanodes.insert(datanode["node"].as_u64().context("a number")?, number);
     }
     let checked = cluster.ashlar_raw(&["admin", "fsck", "--blocks", "--json"]);
@@ -137,7 +137,7 @@ fn expected(cluster: &Cluster) -> Result<Result<(BTreeSet<Replica>, Stripes), St
             return Ok(Err(format!("{block}")));
         }
         for node in replicas {
-            let datanode = *node.as_u64().and_then(|node| datanodes.get(&node)).context("a datanode of ours")?;
+            let datanode = *node.as_u64().and_then(|node| datanodes.get(&node)).context("a known datanode")?;
             let generation = block["generation"].as_u64().context("a generation")?;
             expected.insert(Replica { block: name_on_disk(block)?, generation, datanode });
         }

@@ -61,7 +61,7 @@ fn env_number(variable: &str) -> Result<Option<u64>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[expect(clippy::print_stdout, reason = "a seed is worth nothing unless it is told")]
+#[expect(clippy::print_stdout, reason = "the seed is needed to reproduce a failure")]
 async fn acknowledged_data_survives_random_faults() -> Result<()> {
     let time_seed = SystemTime::now().duration_since(UNIX_EPOCH)?.as_nanos() as u64 % 1_000_000;
     let seed = env_number("ASHLAR_THRASHER_SEED")?.unwrap_or(time_seed);
@@ -75,7 +75,7 @@ async fn acknowledged_data_survives_random_faults() -> Result<()> {
     let outcome = thrash(&mut cluster, &world, seed, duration).await;
     println!("{world}");
     // The cluster is dropped while this panics, which keeps its directory.
-    assert!(outcome.is_ok(), "seed {seed}: {:?}; what is left is in {}", outcome, cluster.root().display());
+    assert!(outcome.is_ok(), "seed {seed}: {:?}; the cluster's files are in {}", outcome, cluster.root().display());
     cluster.finish(&[]).await
 }
 

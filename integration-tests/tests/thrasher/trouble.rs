@@ -71,7 +71,7 @@ impl OutageInjector<'_> {
                 self.cluster.stop(&leader).await?;
                 self.cluster.spawn(&leader)?;
             }
-            Step::LeaderBack => match self.leader.take().context("it is out")? {
+            Step::LeaderBack => match self.leader.take().context("a leader is down")? {
                 LeaderOutage::Dead(leader) => self.cluster.spawn(&leader)?,
                 LeaderOutage::Stopped(leader) => self.cluster.resume(&leader)?,
             },

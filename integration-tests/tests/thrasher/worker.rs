@@ -107,7 +107,7 @@ impl FileWorker {
         println!("{:.1}s: worker {}: {task:?}: {error}", self.world.elapsed().as_secs_f64(), self.number);
         // A read may fail, because all replicas of a block can be temporarily unavailable.
         if self.must_succeed && !matches!(task, Task::Read { .. }) {
-            self.world.violation(format_args!("worker {} is told of a fault: {task:?}: {error}", self.number));
+            self.world.violation(format_args!("worker {} got an error: {task:?}: {error}", self.number));
         }
     }
 

@@ -128,7 +128,7 @@ impl FileWorker {
             runtime.shutdown_background();
             written
         });
-        let written: Result<(), Error> = task.await.expect("it does not panic");
+        let written: Result<(), Error> = task.await.expect("the thread does not panic");
         let force = self.rng.roll(2) == 0;
         self.recover(name, force).await?;
         written

@@ -102,7 +102,7 @@ impl<'a> ClusterObserver<'a> {
     pub(crate) fn store_and_read(&self, path: &str) -> Result<()> {
         let file = Release::V0_1.file("help.txt");
         self.run(&["fs", "put", "-f", file.to_str().context("a plain name")?, path])?;
-        ensure!(self.run(&["fs", "cat", path])? == std::fs::read(file)?, "{path} is not what was stored");
+        ensure!(self.run(&["fs", "cat", path])? == std::fs::read(file)?, "{path} has the wrong content");
         Ok(())
     }
 

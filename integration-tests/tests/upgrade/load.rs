@@ -82,7 +82,7 @@ fn run(program: &Path, config: &Path, arguments: &[&str], input: &[u8]) -> Resul
     let mut command = Command::new(program);
     command.args(arguments).env("ASHLAR_CONFIG", config).env_remove("ASHLAR_CLUSTER");
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    let mut stdin = child.stdin.take().context("it is piped")?;
+    let mut stdin = child.stdin.take().context("the stream is piped")?;
     // A failing command closes its stdin early. Report its error message before the broken pipe.
     let written = stdin.write_all(input);
     drop(stdin);
@@ -156,7 +156,7 @@ async fn check(interface: &FileInterface, StoredFile { name, pattern, length }: 
     let content = interface.read(name).await.with_context(|| format!("reading {name}"))?;
     ensure!(
         content == pattern.bytes(0, *length),
-        "{name} is not what was acknowledged: {} bytes of {length}",
+        "{name} differs from the acknowledged content: {} bytes of {length}",
         content.len()
     );
     Ok(())
@@ -203,7 +203,7 @@ impl UpgradeLoad {
     pub(crate) async fn progress(&mut self) -> Result<()> {
         let goals: Vec<u64> =
             self.completed.iter().map(|(_, completed)| completed.load(Ordering::Relaxed) + PROGRESS).collect();
-        until("every client has done something", async || {
+        until("every client has made progress", async || {
             if let Some(result) = self.workers.try_join_next() {
                 result??;
                 anyhow::bail!("a client ended by itself");
@@ -230,7 +230,7 @@ impl UpgradeLoad {
             check(&library, file).await?;
         }
         let listed = cluster.ashlar(&["fs", "ls", DIRECTORY])?.lines().count();
-        ensure!(listed == stored.len(), "{listed} files are there, and {} were acknowledged", stored.len());
+        ensure!(listed == stored.len(), "{listed} files exist, and {} were acknowledged", stored.len());
         let FileInterface::Library(client) = library else { unreachable!("it was made above") };
         Ok(client.close().await?)
     }

@@ -146,7 +146,7 @@ impl S3Client {
     pub(crate) async fn put(&self, path: &str, content: &[u8]) -> Result<()> {
         let stored = self.send("PUT", path, &[], content).await?;
         ensure!(stored.status == 200, "PUT {path}: {} {}", stored.status, stored.text());
-        ensure!(self.get(path, &[]).await?.body == content, "{path} is not what was stored");
+        ensure!(self.get(path, &[]).await?.body == content, "{path} has the wrong content");
         Ok(())
     }
 
@@ -157,7 +157,7 @@ impl S3Client {
     /// Sends a signed request. Neither `path` nor `query` has characters that need an escape.
     pub(crate) async fn send(&self, method: &str, path: &str, query: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
         let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-        let Ok(parsed) = AmzDate::parse(&date) else { bail!("{date} is no date") };
+        let Ok(parsed) = AmzDate::parse(&date) else { bail!("{date} is not a date") };
         let host = self.gateway.to_string();
         let checksum = hash(body);
         let headers = [

@@ -67,7 +67,8 @@ fn search(target: &FuzzTarget) -> Option<Vec<u8>> {
 
 #[test]
 fn every_seed_is_accepted() {
-    let folders = fs::read_dir(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("seeds")).expect("it is there");
+    let folders =
+        fs::read_dir(PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("seeds")).expect("the seeds directory exists");
     let folders: BTreeSet<_> = folders.map(|folder| folder.expect("readable").file_name()).collect();
     assert_eq!(folders, TARGETS.iter().map(|target| target.name.into()).collect(), "a folder for each target");
     for target in TARGETS {

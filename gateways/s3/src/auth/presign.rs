@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn signature_matches_aws_example() {
-        let query = example().sign("examplebucket.s3.amazonaws.com", "/test.txt").expect("legal");
+        let query = example().sign("examplebucket.s3.amazonaws.com", "/test.txt").expect("valid");
         assert_eq!(
             query,
             "X-Amz-Algorithm=AWS4-HMAC-SHA256&X-Amz-Credential=AKIAIOSFODNN7EXAMPLE%2F20130524%2Fus-east-1%2Fs3%2F\
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn keys_are_encoded_and_invalid_parameters_rejected() {
-        let url = Presign { endpoint: "http://127.0.0.1:9000/", key: "a b/+\u{e9}", ..example() }.url().expect("legal");
+        let url = Presign { endpoint: "http://127.0.0.1:9000/", key: "a b/+\u{e9}", ..example() }.url().expect("valid");
         assert!(url.starts_with("http://127.0.0.1:9000/examplebucket/a%20b/%2B%C3%A9?X-Amz-Algorithm="), "{url}");
         for endpoint in ["127.0.0.1:9000", "http://", "http://h/path"] {
             assert!(matches!(Presign { endpoint, ..example() }.url(), Err(PresignError::Endpoint(_))), "{endpoint}");

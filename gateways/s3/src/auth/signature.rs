@@ -119,7 +119,7 @@ mod tests {
         let mut headers = HeaderMap::new();
         for (name, value) in [("authorization", Some(authorization)), (DATE, date), (DIGEST, digest)] {
             if let Some(value) = value {
-                headers.insert(name, HeaderValue::from_str(value).expect("legal"));
+                headers.insert(name, HeaderValue::from_str(value).expect("valid"));
             }
         }
         check(&mut headers).map(|()| headers.contains_key(AUTHORIZATION)).map_err(|error| error.code().clone())
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(
             check_headers(&VALID_HEADER.replace("000", "zzz"), date, None),
             Ok(true),
-            "the signature itself is judged later"
+            "the signature itself is verified later"
         );
         assert_eq!(check_headers("AWS K:c2lnbmF0dXJl", None, None), Err(S3ErrorCode::AccessDenied));
         assert_eq!([check_headers("", None, None), check_headers("  ", None, None)], [Ok(false), Ok(false)]);
@@ -153,7 +153,7 @@ mod tests {
         let date = |date: &str| {
             let mut headers = HeaderMap::new();
             headers.insert(AUTHORIZATION, HeaderValue::from_static(VALID_HEADER));
-            headers.insert("date", HeaderValue::from_str(date).expect("legal"));
+            headers.insert("date", HeaderValue::from_str(date).expect("valid"));
             check(&mut headers).ok().map(|()| headers[DATE].to_str().expect("text").to_owned())
         };
         let expected = Some("20240229T010203Z".to_owned());

@@ -87,7 +87,7 @@ mod tests {
         let mut headers: HeaderMap =
             [(HeaderName::from_static("x-amz-acl"), HeaderValue::from_static("sent"))].into_iter().collect();
         let query = "Signature=s&Expires=1&x-amz-acl=private&x-amz-meta-a=b%20c";
-        super::check(Some(query), &mut headers, UNIX_EPOCH).expect("legal");
+        super::check(Some(query), &mut headers, UNIX_EPOCH).expect("valid");
         assert_eq!(
             (&headers["x-amz-acl"], &headers["x-amz-meta-a"]),
             (&HeaderValue::from_static("sent"), &HeaderValue::from_static("b c"))

@@ -250,7 +250,7 @@ mod tests {
         std::fs::rename(&path, &moved).expect("moved");
         assert!(log.write(&AccessLogEntry { status: 200, ..entry() }));
         drop(log);
-        let lines = |path: &Path| std::fs::read_to_string(path).expect("there").lines().count();
+        let lines = |path: &Path| std::fs::read_to_string(path).expect("it exists").lines().count();
         assert_eq!([lines(&moved), lines(&path)], [1, 1]);
         assert!(AccessLog::open(dir.path().join("no/such/dir")).is_err());
     }

@@ -268,8 +268,8 @@ mod tests {
     #[test]
     fn url_credentials_are_not_logged() {
         let uri = "/b/k?X-Amz-Algorithm=A&X-Amz-Signature=abc&x-id=GetObject&X-Amz-Security-Token=t".parse();
-        assert_eq!(strip_credentials(&uri.expect("legal")), "/b/k?X-Amz-Algorithm=A&x-id=GetObject");
-        assert_eq!(strip_credentials(&"/b/k".parse().expect("legal")), "/b/k");
+        assert_eq!(strip_credentials(&uri.expect("valid")), "/b/k?X-Amz-Algorithm=A&x-id=GetObject");
+        assert_eq!(strip_credentials(&"/b/k".parse().expect("valid")), "/b/k");
     }
 
     #[test]
@@ -280,9 +280,9 @@ mod tests {
         assert_eq!(error_code(b"<Error><Code>NoSuchKey</Code></Error>").as_deref(), Some("NoSuchKey"));
         assert_eq!(error_code(b"\xff<Code>"), None);
         let mut headers = HeaderMap::new();
-        headers.insert(CONTENT_LENGTH, "5".parse().expect("legal"));
+        headers.insert(CONTENT_LENGTH, "5".parse().expect("valid"));
         assert_eq!(object_size(&headers), Some(5));
-        headers.insert(CONTENT_RANGE, "bytes 0-4/90".parse().expect("legal"));
+        headers.insert(CONTENT_RANGE, "bytes 0-4/90".parse().expect("valid"));
         assert_eq!(object_size(&headers), Some(90));
     }
 
@@ -293,7 +293,7 @@ mod tests {
             if let Some(header) = header {
                 request = request.header(AUTHORIZATION, header);
             }
-            signature_kind(&request.body(()).expect("legal"))
+            signature_kind(&request.body(()).expect("valid"))
         };
         assert_eq!(kind_of("/", None), (None, None));
         assert_eq!(kind_of("/", Some("AWS4-HMAC-SHA256 Credential=x")), (Some("SigV4"), Some("AuthHeader")));
@@ -305,7 +305,7 @@ mod tests {
     fn completed_and_aborted_requests_are_recorded() {
         let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: None });
         let peer = Peer { address: ([192, 0, 2, 1], 1).into(), tls: None };
-        let request = Request::builder().uri("/b/k").body(()).expect("legal");
+        let request = Request::builder().uri("/b/k").body(()).expect("valid");
         let completed = RequestTracker::begin(Arc::clone(&recorder), &request, peer, "1");
         "GetObject".clone_into(&mut completed.details().lock().operation);
         drop(completed.track_response(Response::new(Body::from(Bytes::from_static(b"abc")))));

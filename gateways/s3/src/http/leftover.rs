@@ -171,7 +171,7 @@ mod tests {
         });
         let expects = if expects_continue { "100-continue" } else { "" };
         let request = Request::builder().header(EXPECT, expects).body(StreamBody::new(Box::pin(chunks)));
-        (request.expect("legal"), chunks_read)
+        (request.expect("valid"), chunks_read)
     }
 
     #[tokio::test]

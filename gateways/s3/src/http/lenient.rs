@@ -93,7 +93,7 @@ mod tests {
         let ignores = |name: HeaderName, values: &[&str]| {
             let mut headers = HeaderMap::new();
             for value in values {
-                headers.append(name.clone(), value.parse().expect("legal"));
+                headers.append(name.clone(), value.parse().expect("valid"));
             }
             ignored_headers(&headers) == [name]
         };

@@ -308,7 +308,7 @@ mod tests {
         assert_eq!(code(parse_parts(Some(&[completed_part(0, A)]))), S3ErrorCode::InvalidArgument);
         let uploaded = || vec![part(1, A, 5), part(2, B, 6), part(4, A, 7)];
         let select = |parts: &[CompletedPart]| select_parts(&parse_parts(Some(parts))?, uploaded());
-        let found = select(&[completed_part(1, A), completed_part(4, A)]).expect("there");
+        let found = select(&[completed_part(1, A), completed_part(4, A)]).expect("it exists");
         let numbers: Vec<u16> = found.iter().map(|selected| selected.part.number).collect();
         assert_eq!(numbers, vec![1, 4]);
         assert_eq!(code(select(&[completed_part(1, B)])), S3ErrorCode::InvalidPart);
@@ -323,10 +323,10 @@ mod tests {
     /// The value is that of `md5(unhex(A) + unhex(B))`.
     #[test]
     fn etag_is_md5_of_part_md5s_and_count() {
-        let parts = parse_parts(Some(&[completed_part(1, A), completed_part(2, B)])).expect("legal");
+        let parts = parse_parts(Some(&[completed_part(1, A), completed_part(2, B)])).expect("valid");
         let both = [hex::decode(A).expect("hex"), hex::decode(B).expect("hex")].concat();
-        assert_eq!(etag(&parts).expect("legal"), format!("{}-2", hex::encode(Md5::digest(&both))));
-        let invalid = parse_parts(Some(&[completed_part(1, "rubbish")])).expect("legal so far");
+        assert_eq!(etag(&parts).expect("valid"), format!("{}-2", hex::encode(Md5::digest(&both))));
+        let invalid = parse_parts(Some(&[completed_part(1, "rubbish")])).expect("valid");
         assert_eq!(code(etag(&invalid)), S3ErrorCode::InvalidPart);
     }
 

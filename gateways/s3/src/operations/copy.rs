@@ -408,8 +408,8 @@ mod tests {
 
     #[test]
     fn copy_range_requires_both_offsets() {
-        assert_eq!(range("bytes=0-0").expect("legal"), (0, 0));
-        assert_eq!(range("bytes=5-10").expect("legal"), (5, 10));
+        assert_eq!(range("bytes=0-0").expect("valid"), (0, 0));
+        assert_eq!(range("bytes=5-10").expect("valid"), (5, 10));
         for text in
             ["", "0-1", "bytes=-5", "bytes=5-", "bytes=5", "bytes=6-5", "bytes=0-1,3-4", "bytes=+1-2", "bytes=a-b"]
         {
@@ -420,8 +420,8 @@ mod tests {
     #[test]
     fn unknown_directives_are_rejected() {
         let directive = |name: &'static str| replaces_metadata(Some(&MetadataDirective::from_static(name)));
-        assert!(!replaces_metadata(None).expect("legal") && !directive("COPY").expect("legal"));
-        assert!(directive("REPLACE").expect("legal") && directive("copy").is_err());
+        assert!(!replaces_metadata(None).expect("valid") && !directive("COPY").expect("valid"));
+        assert!(directive("REPLACE").expect("valid") && directive("copy").is_err());
         assert!(is_md5("0cc175b9c0f1b6a831c399e269772661") && !is_md5("0cc175b9c0f1b6a831c399e269772661-2"));
     }
 }

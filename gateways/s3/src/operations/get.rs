@@ -299,12 +299,12 @@ mod tests {
     #[test]
     fn range_of_empty_object_is_not_satisfiable() {
         for range in ["bytes=0-", "bytes=0-0", "bytes=-1", "bytes=-0"] {
-            let range = Range::parse(range).expect("legal");
+            let range = Range::parse(range).expect("valid");
             let error = select_range(&found(0), Some(&range), None).err().expect("there is no byte");
             assert_eq!(*error.code(), S3ErrorCode::InvalidRange, "{range:?}");
-            assert_eq!(error.headers().expect("told")["content-range"], "bytes */0");
+            assert_eq!(error.headers().expect("the error has headers")["content-range"], "bytes */0");
         }
-        let last = select_range(&found(10), Some(&Range::parse("bytes=-3").expect("legal")), None).expect("there");
+        let last = select_range(&found(10), Some(&Range::parse("bytes=-3").expect("valid")), None).expect("it exists");
         assert_eq!((last.start, last.end, last.content_range.as_deref()), (7, 10, Some("bytes 7-9/10")));
     }
 
@@ -312,7 +312,7 @@ mod tests {
     fn if_range_requires_matching_etag_or_date() {
         let object = found(10);
         let matches = |validator: &str| {
-            let headers = [(http::header::IF_RANGE, validator.parse().expect("legal"))].into_iter().collect();
+            let headers = [(http::header::IF_RANGE, validator.parse().expect("valid"))].into_iter().collect();
             if_range_matches(&headers, &object)
         };
         assert!(if_range_matches(&HeaderMap::new(), &object));

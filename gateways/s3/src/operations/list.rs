@@ -219,10 +219,10 @@ mod tests {
     #[test]
     fn tokens_round_trip_and_keys_are_url_encoded() {
         let key = b"a b/\xff+%".to_vec();
-        assert_eq!(from_token(&to_token(&key)).expect("ours"), key);
+        assert_eq!(from_token(&to_token(&key)).expect("valid"), key);
         assert!(from_token("!").is_err() && from_token("").is_err());
         assert_eq!(encode(&key), "a+b/%FF%2B%25");
-        assert_eq!(max(Some(5000)).expect("legal"), 1000);
+        assert_eq!(max(Some(5000)).expect("valid"), 1000);
         assert!(max(Some(-1)).is_err());
     }
 }

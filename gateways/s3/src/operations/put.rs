@@ -223,11 +223,12 @@ mod tests {
     #[tokio::test]
     async fn etags_are_unique_without_md5() {
         let selection = DigestSelection { algorithm: Algorithm::Crc32, md5: false };
-        let computed = Digester::new(selection).finish().await.expect("here");
-        let first = etag(&computed, 255).expect("drawn");
-        let second = etag(&computed, 255).expect("drawn");
+        let computed = Digester::new(selection).finish().await.expect("the digester works");
+        let first = etag(&computed, 255).expect("random etag");
+        let second = etag(&computed, 255).expect("random etag");
         assert!(first.len() == 19 && first.ends_with("-ff") && first != second, "{first} {second}");
-        let computed = Digester::new(DigestSelection { md5: true, ..selection }).finish().await.expect("here");
+        let computed =
+            Digester::new(DigestSelection { md5: true, ..selection }).finish().await.expect("the digester works");
         assert_eq!(etag(&computed, 0).expect("computed"), "d41d8cd98f00b204e9800998ecf8427e");
     }
 
@@ -235,7 +236,7 @@ mod tests {
     fn body_length_must_be_declared() {
         let with_header = |name: &'static str| {
             let headers: HeaderMap =
-                [(name.parse().expect("legal"), "7".parse().expect("legal"))].into_iter().collect();
+                [(name.parse().expect("valid"), "7".parse().expect("valid"))].into_iter().collect();
             move |length| declared_length(length, &headers).map_err(|error| error.code().clone())
         };
         assert_eq!(with_header("content-length")(Some(7)), Ok(Some(7)));

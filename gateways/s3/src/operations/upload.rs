@@ -193,8 +193,8 @@ mod tests {
         assert_eq!(kinds(Some(Algorithm::Sha256), checksum_type("FULL_OBJECT")), None);
         assert_eq!(kinds(Some(Algorithm::Sha1), checksum_type("WHOLE")), None);
         assert_eq!(algorithm("CRC32C").ok(), Some(Algorithm::Crc32c));
-        assert_eq!(*algorithm("SHA512").expect_err("not there").code(), S3ErrorCode::NotImplemented);
-        assert_eq!(*algorithm("CRC7").expect_err("no such").code(), S3ErrorCode::InvalidRequest);
+        assert_eq!(*algorithm("SHA512").expect_err("unsupported").code(), S3ErrorCode::NotImplemented);
+        assert_eq!(*algorithm("CRC7").expect_err("unknown").code(), S3ErrorCode::InvalidRequest);
     }
 
     #[test]

@@ -72,11 +72,11 @@ mod tests {
     use super::*;
 
     fn tag(etag: &str) -> ETagCondition {
-        ETagCondition::parse_http_header(etag.as_bytes()).expect("legal")
+        ETagCondition::parse_http_header(etag.as_bytes()).expect("valid")
     }
 
     fn at(seconds: i64) -> Timestamp {
-        Timestamp::from(time::OffsetDateTime::from_unix_timestamp(seconds).expect("legal"))
+        Timestamp::from(time::OffsetDateTime::from_unix_timestamp(seconds).expect("valid"))
     }
 
     /// The etag is `a`, the object was modified at second 100.
@@ -122,9 +122,9 @@ mod tests {
         let a = tag("\"a\"");
         let any = tag("*");
         assert_eq!(for_write(None, None).expect("none"), None);
-        assert_eq!(for_write(Some(&any), None).expect("legal"), Some(Condition::Exists));
-        assert_eq!(for_write(Some(&a), None).expect("legal"), Some(Condition::Matches(vec!["a".to_owned()])));
-        assert_eq!(for_write(None, Some(&any)).expect("legal"), Some(Condition::Absent));
+        assert_eq!(for_write(Some(&any), None).expect("valid"), Some(Condition::Exists));
+        assert_eq!(for_write(Some(&a), None).expect("valid"), Some(Condition::Matches(vec!["a".to_owned()])));
+        assert_eq!(for_write(None, Some(&any)).expect("valid"), Some(Condition::Absent));
         assert_eq!(*for_write(None, Some(&a)).expect_err("refused").code(), S3ErrorCode::NotImplemented);
         assert_eq!(*for_write(Some(&a), Some(&any)).expect_err("refused").code(), S3ErrorCode::InvalidRequest);
     }

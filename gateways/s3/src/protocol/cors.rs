@@ -192,7 +192,7 @@ mod tests {
     }
 
     fn header_value(response: &HeaderMap, name: &str) -> Option<String> {
-        response.get(name).map(|value| value.to_str().expect("ours").to_owned())
+        response.get(name).map(|value| value.to_str().expect("valid").to_owned())
     }
 
     #[test]
@@ -202,7 +202,7 @@ mod tests {
             max_age_seconds: Some(600),
             ..rule(&["https://*.example.com"], &["PUT", "GET"], &["x-amz-*", "Content-Type"])
         };
-        let rules = rules(vec![put, rule(&["*"], &["GET"], &[])]).expect("legal");
+        let rules = rules(vec![put, rule(&["*"], &["GET"], &[])]).expect("valid");
         for (origin, method, headers, allowed) in [
             ("https://a.example.com", "PUT", &[][..], Some("https://a.example.com")),
             ("https://a.example.com", "PUT", &["X-Amz-Date", "content-type"], Some("https://a.example.com")),
@@ -219,7 +219,8 @@ mod tests {
             let found = response.as_ref().and_then(|response| header_value(response, "access-control-allow-origin"));
             assert_eq!(found.as_deref(), allowed, "{origin} {method} {headers:?}");
         }
-        let response = rules.response_headers("https://a.example.com", "PUT", &list(&["X-Amz-Date"])).expect("it fits");
+        let response =
+            rules.response_headers("https://a.example.com", "PUT", &list(&["X-Amz-Date"])).expect("a rule matches");
         for (name, value) in [
             ("access-control-allow-methods", Some("PUT, GET")),
             ("access-control-allow-headers", Some("x-amz-date")),
@@ -230,8 +231,12 @@ mod tests {
         ] {
             assert_eq!(header_value(&response, name).as_deref(), value, "{name}");
         }
-        let open = rules.response_headers("https://other.org", "GET", &[]).expect("it fits");
-        assert_eq!(header_value(&open, "access-control-allow-credentials"), None, "not for everybody");
+        let open = rules.response_headers("https://other.org", "GET", &[]).expect("a rule matches");
+        assert_eq!(
+            header_value(&open, "access-control-allow-credentials"),
+            None,
+            "no credentials for a wildcard origin"
+        );
     }
 
     #[test]
@@ -258,10 +263,11 @@ mod tests {
         for rejected in rejected {
             assert!(rules(rejected.clone()).is_err(), "{rejected:?}");
         }
-        let long = rules(vec![rule(&[&"o".repeat(70_000)], &["GET"], &[])]).expect("short in number");
+        let long =
+            rules(vec![rule(&[&"o".repeat(70_000)], &["GET"], &[])]).expect("only the encoded size is too large");
         assert!(long.encode().is_err());
         let valid =
-            rules(vec![CORSRule { id: Some("i".to_owned()), ..rule(&["*"], &["GET"], &["h"]) }]).expect("legal");
+            rules(vec![CORSRule { id: Some("i".to_owned()), ..rule(&["*"], &["GET"], &["h"]) }]).expect("valid");
         let bytes = valid.encode().expect("short");
         assert_eq!(hex::encode(&bytes), "018185616981612a816347455481616880");
         assert_eq!(CorsRules::decode(&bytes), Some(valid));

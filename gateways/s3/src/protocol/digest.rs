@@ -126,7 +126,7 @@ impl BodyDigests {
     /// # Panics
     /// Panics if the MD5 was not selected.
     pub(crate) fn md5_hex(&self) -> String {
-        hex::encode(self.md5.expect("it was asked for where it is used"))
+        hex::encode(self.md5.expect("the MD5 was selected"))
     }
 }
 
@@ -262,9 +262,9 @@ mod tests {
             (Algorithm::Sha256, "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225"),
         ] {
             let mut digester = Digester::new(DigestSelection { algorithm, md5: true });
-            digester.update(Bytes::from_static(b"1234")).await.expect("here");
-            digester.update(Bytes::from_static(b"56789")).await.expect("here");
-            let computed = digester.finish().await.expect("here");
+            digester.update(Bytes::from_static(b"1234")).await.expect("the digester works");
+            digester.update(Bytes::from_static(b"56789")).await.expect("the digester works");
+            let computed = digester.finish().await.expect("the digester works");
             assert_eq!(computed.md5.map(hex::encode).as_deref(), Some("25f9e794323b453885f5181f1b624d0b"));
             let raw = BASE64_STANDARD.decode(computed.checksum.value).expect("base 64");
             assert_eq!(hex::encode(raw), value, "{algorithm:?}");
@@ -285,10 +285,10 @@ mod tests {
             for number in 0..100 {
                 let chunk = Bytes::from(vec![number; if number < 20 { 100_000 } else { 3 }]);
                 reference.update(&chunk);
-                digester.update(chunk).await.expect("alive");
+                digester.update(chunk).await.expect("the digester works");
             }
             assert_eq!(digester.thread.is_some(), has_thread, "{selection:?}");
-            assert_eq!(digester.finish().await.expect("alive"), reference.finish(), "{selection:?}");
+            assert_eq!(digester.finish().await.expect("the digester works"), reference.finish(), "{selection:?}");
         }
     }
 }

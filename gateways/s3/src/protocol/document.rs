@@ -152,9 +152,9 @@ mod tests {
     async fn read(headers: &[(&'static str, &str)]) -> (bool, Option<S3ErrorCode>) {
         let headers: HeaderMap = headers
             .iter()
-            .map(|(name, value)| ((*name).parse().expect("legal"), value.parse().expect("legal")))
+            .map(|(name, value)| ((*name).parse().expect("valid"), value.parse().expect("valid")))
             .collect();
-        let expected = expected(&Method::POST, Some("delete="), &headers).expect("legal").expect("there is a digest");
+        let expected = expected(&Method::POST, Some("delete="), &headers).expect("valid").expect("there is a digest");
         let error_slot = DigestErrorSlot::default();
         let document = VerifiedBody::new(Full::new(Bytes::from_static(b"<Delete/>")), expected, error_slot.clone());
         let read = document.collect().await.is_ok();
@@ -167,7 +167,7 @@ mod tests {
         let mut digests = DigestState::new(crate::protocol::digest::DigestSelection { algorithm, md5: true });
         digests.update(b"<Delete/>");
         let computed = digests.finish();
-        let md5 = crate::protocol::digest::text(&computed.md5.expect("wanted"));
+        let md5 = crate::protocol::digest::text(&computed.md5.expect("the MD5 was selected"));
         assert_eq!(read(&[(MD5, &md5), ("x-amz-checksum-crc32", &computed.checksum.value)]).await, (true, None));
         for wrong in [&[(MD5, "AAAAAAAAAAAAAAAAAAAAAA==")][..], &[(MD5, &md5), ("x-amz-checksum-crc32", "AAAAAA==")]] {
             assert_eq!(read(wrong).await, (false, Some(S3ErrorCode::BadDigest)), "{wrong:?}");
@@ -176,13 +176,13 @@ mod tests {
 
     #[test]
     fn only_documents_are_verified() {
-        let headers: HeaderMap = [(MD5.parse().expect("legal"), "x".parse().expect("legal"))].into_iter().collect();
+        let headers: HeaderMap = [(MD5.parse().expect("valid"), "x".parse().expect("valid"))].into_iter().collect();
         let is_verified = |method, query| expected(&method, query, &headers).map(|expected| expected.is_some());
         let code = |result: S3Result<bool>| result.map_err(|error| error.code().clone());
         assert_eq!(code(is_verified(Method::PUT, Some("partNumber=1&uploadId=a"))), Ok(false));
         assert_eq!(code(is_verified(Method::PUT, None)), Ok(false));
         assert_eq!(code(is_verified(Method::GET, Some("policy"))), Ok(false));
         assert_eq!(code(is_verified(Method::PUT, Some("policy"))), Err(S3ErrorCode::InvalidDigest));
-        assert!(expected(&Method::PUT, Some("policy"), &HeaderMap::new()).expect("legal").is_none());
+        assert!(expected(&Method::PUT, Some("policy"), &HeaderMap::new()).expect("valid").is_none());
     }
 }

@@ -146,8 +146,8 @@ mod tests {
             in_trailer: false,
         };
         let mut digester = Digester::new(DigestSelection { algorithm: Algorithm::Crc32, md5: true });
-        digester.update(Bytes::from_static(b"123456789")).await.expect("here");
-        let computed = digester.finish().await.expect("here");
+        digester.update(Bytes::from_static(b"123456789")).await.expect("the digester works");
+        let computed = digester.finish().await.expect("the digester works");
         let right = BASE64_STANDARD.encode([0xcb, 0xf4, 0x39, 0x26]);
         assert!(with_checksum(Some(right)).check(&computed, None).is_ok());
         let wrong = with_checksum(Some("AAAAAA==".to_owned())).check(&computed, None);
@@ -163,7 +163,7 @@ mod tests {
             *ExpectedDigests::parse(Some("x"), none, &headers).expect_err("refused").code(),
             S3ErrorCode::InvalidDigest
         );
-        let empty = [(http::header::HeaderName::from_static(MD5), "".parse().expect("legal"))].into_iter().collect();
+        let empty = [(http::header::HeaderName::from_static(MD5), "".parse().expect("valid"))].into_iter().collect();
         assert_eq!(
             *ExpectedDigests::parse(None, none, &empty).expect_err("refused").code(),
             S3ErrorCode::InvalidDigest

@@ -91,7 +91,7 @@ mod tests {
             ("/other/a", "other/a"),
             ("a+b", "a+b"),
         ] {
-            assert_eq!(rename_source("b", header).expect("legal"), key, "{header}");
+            assert_eq!(rename_source("b", header).expect("valid"), key, "{header}");
         }
         assert!(
             rename_source("b", "").is_err() && rename_source("b", "/b/").is_err() && rename_source("b", "%ff").is_err()

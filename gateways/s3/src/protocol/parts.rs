@@ -177,14 +177,14 @@ mod tests {
             storage_class: None,
         };
         assert_eq!(hex::encode(upload.to_bytes()), "0184876174f6f6f6f6f6a063613d620101");
-        assert_eq!(UploadMetadata::from_bytes(&upload.to_bytes()).expect("legal"), upload);
+        assert_eq!(UploadMetadata::from_bytes(&upload.to_bytes()).expect("valid"), upload);
         let checksum = Some(Checksum { algorithm: Algorithm::Crc32, value: "AAAAAA==".to_owned() });
         let part = PartMetadata { checksum };
         assert_eq!(hex::encode(part.to_bytes()), "01818200684141414141413d3d");
         let list = PartList { lengths: vec![5, 1 << 20], algorithm: Some(Algorithm::Crc32), sums: vec![7; 8] };
         assert_eq!(hex::encode(list.to_bytes()), "018382051a0010000000480707070707070707");
-        assert_eq!(PartList::from_bytes(&list.to_bytes()).expect("legal"), list);
-        assert_eq!(PartList::from_bytes(&[]).expect("legal"), PartList::default());
+        assert_eq!(PartList::from_bytes(&list.to_bytes()).expect("valid"), list);
+        assert_eq!(PartList::from_bytes(&[]).expect("valid"), PartList::default());
         assert!(PartList::from_bytes(&[9]).is_err() && PartList::from_bytes(b"\x01rubbish").is_err());
     }
 
@@ -222,7 +222,7 @@ mod tests {
         assert_eq!(multipart_checksum(ChecksumKind::FullObject, Algorithm::Sha256, &parts), None);
         let both = [digest::compute(Algorithm::Sha256, b"a"), digest::compute(Algorithm::Sha256, b"b")].concat();
         let composite =
-            multipart_checksum(ChecksumKind::Composite, Algorithm::Sha256, &parts).expect("they go together");
+            multipart_checksum(ChecksumKind::Composite, Algorithm::Sha256, &parts).expect("the algorithms match");
         assert_eq!(composite.value, format!("{}-2", sha(&both).value));
         assert_eq!(multipart_checksum(ChecksumKind::Composite, Algorithm::Crc32, &parts), None, "of another algorithm");
     }

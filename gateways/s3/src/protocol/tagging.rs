@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn tags_are_parsed_and_limited() {
-        let tags = parse("b%20c=%2B&a=1&d").expect("legal");
+        let tags = parse("b%20c=%2B&a=1&d").expect("valid");
         let tag = |key: &str, value: &str| Tag { key: Some(key.to_owned()), value: Some(value.to_owned()) };
         assert_eq!(tags, [tag("a", "1"), tag("b c", "+"), tag("d", "")]);
         assert_eq!(query(&tags), b"a=1&b%20c=%2B&d=");
@@ -108,11 +108,11 @@ mod tests {
         for invalid in
             ["a=1&a=2", &format!("{}=1", "k".repeat(129)), &format!("k={}", "v".repeat(257)), "=1", "aws:x=1", "a=%26"]
         {
-            let refused = check(&parse(invalid).expect("legal"), TagLimits::OBJECT).expect_err("refused");
+            let refused = check(&parse(invalid).expect("valid"), TagLimits::OBJECT).expect_err("refused");
             assert_eq!(*refused.code(), S3ErrorCode::InvalidTag, "{invalid}");
         }
         let many = (0..11).map(|index| format!("k{index}=v")).collect::<Vec<_>>().join("&");
-        let many = parse(&many).expect("legal");
+        let many = parse(&many).expect("valid");
         assert_eq!(*check(&many, TagLimits::OBJECT).expect_err("refused").code(), S3ErrorCode::InvalidTag);
         check(&many, TagLimits::BUCKET).expect("a bucket may have them");
     }

@@ -12,7 +12,8 @@ impl GatewayProcess {
     /// Starts a server, and waits for its ready line.
     pub(super) fn start(command: &mut Command) -> Result<Self> {
         let mut server = Self(command.args(["--log-level", "error"]).stdout(Stdio::piped()).spawn()?);
-        let mut lines = BufReader::new(server.0.stdout.as_mut().context("it is piped")?).lines().map_while(Result::ok);
+        let mut lines =
+            BufReader::new(server.0.stdout.as_mut().context("the stream is piped")?).lines().map_while(Result::ok);
         ensure!(lines.any(|line| line.contains("is ready")), "{command:?} did not become ready");
         Ok(server)
     }

@@ -80,12 +80,12 @@ mod tests {
     fn user_names_are_resolved_once() {
         let text = r#"{"Statement":{"Effect":"Deny","Principal":{"AWS":"arn:aws:iam:::user/ann"},"Action":"*","Resource":"*"}}"#;
         let (record, _) =
-            PolicyRecord::create(text.to_owned(), "photos", |name| (name == "ann").then_some(7)).expect("legal");
+            PolicyRecord::create(text.to_owned(), "photos", |name| (name == "ann").then_some(7)).expect("valid");
         let bytes = record.encode();
         assert_eq!(hex::encode(&bytes[bytes.len() - 6..]), "a163616e6e07");
-        let decoded = PolicyRecord::decode(&bytes).expect("its own bytes");
+        let decoded = PolicyRecord::decode(&bytes).expect("the record round-trips");
         assert_eq!(decoded, record);
-        let policy = decoded.policy("photos").expect("nobody is looked up again");
+        let policy = decoded.policy("photos").expect("the record resolves the name");
         let actions = ["s3:GetObject".to_owned()];
         let decision = policy.decide(PolicyRequester::User(7), &actions, "photos/a", &RequestFacts::default());
         assert_eq!(decision, PolicyDecision::Denied);

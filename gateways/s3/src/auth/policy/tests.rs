@@ -24,7 +24,7 @@ fn facts() -> RequestFacts {
 }
 
 fn decide(policy: &str, requester: PolicyRequester, action: &str, resource: &str) -> PolicyDecision {
-    parse(policy).expect("understood").decide(requester, &[action.to_owned()], resource, &facts())
+    parse(policy).expect("valid policy").decide(requester, &[action.to_owned()], resource, &facts())
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn deny_overrides_allow() {
     }
     let both = actions("PutObject", ActionModifiers { tags: true, ..ActionModifiers::default() });
     let allow = parse(&policy_text("Allow", r#""*""#, r#""s3:PutObject""#, r#""arn:aws:s3:::photos/*""#, "{}"))
-        .expect("understood");
+        .expect("valid policy");
     assert_eq!(allow.decide(ANN, &both, "photos/a", &facts()), PolicyDecision::NoMatch, "all rights are needed");
 }
 
@@ -113,7 +113,7 @@ fn version_needs_own_grant_and_inherits_denial() {
         ("Deny", "s3:GetObjectTagging", PolicyDecision::NoMatch),
     ] {
         let policy = policy_text(effect, r#""*""#, &format!("{action:?}"), r#""arn:aws:s3:::photos/*""#, "{}");
-        let actual = parse(&policy).expect("understood").decide(ANN, &read, "photos/a", &facts());
+        let actual = parse(&policy).expect("valid policy").decide(ANN, &read, "photos/a", &facts());
         assert_eq!(actual, decision, "{effect} {action}");
     }
 }
@@ -185,7 +185,7 @@ fn condition_operators_evaluate_correctly() {
         (r#"{"ForAnyValue:StringLike": {"s3:RequestObjectTagKeys": "x*"}}"#, false),
     ] {
         let policy = parse(&policy_text("Allow", r#""*""#, r#""s3:*""#, r#""arn:aws:s3:::photos""#, condition));
-        let decision = policy.expect("understood").decide(ANN, &["s3:ListBucket".to_owned()], BUCKET, &facts);
+        let decision = policy.expect("valid policy").decide(ANN, &["s3:ListBucket".to_owned()], BUCKET, &facts);
         assert_eq!(decision == PolicyDecision::Allowed, holds, "{condition}");
     }
 }
@@ -208,7 +208,7 @@ fn unresolved_variable_fails_closed() {
     ] {
         let policy = policy_text(effect, r#""*""#, r#""s3:GetObject""#, home, "{}")
             .replace("\"Resource\"", &format!("{field:?}"));
-        let actual = parse(&policy).expect("understood").decide(requester, &["s3:GetObject".to_owned()], key, &ann);
+        let actual = parse(&policy).expect("valid policy").decide(requester, &["s3:GetObject".to_owned()], key, &ann);
         assert_eq!(actual, decision, "{effect} {field} {requester:?} {key}");
     }
 }
@@ -274,7 +274,7 @@ fn unsupported_policy_elements_are_rejected() {
     for text in refused {
         assert!(parse(text).is_err(), "{text}");
     }
-    parse(&policy_text("Allow", all, get, arn, "{}")).expect("what the others were made of");
+    parse(&policy_text("Allow", all, get, arn, "{}")).expect("the unmodified policy is valid");
     let old = policy_text("Allow", all, get, r#""arn:aws:s3:::photos/${x}""#, "{}").replace("2012-10-17", "2008-10-17");
     assert_eq!(
         decide(&old, ANN, "s3:GetObject", "photos/${x}"),
@@ -298,7 +298,7 @@ fn policy_is_public_unless_limited_to_users_or_networks() {
         ("Allow", r#""*""#, r#"{"NotIpAddress": {"aws:SourceIp": "192.0.2.0/24"}}"#, true),
         ("Allow", r#""*""#, r#"{"StringLike": {"aws:Referer": "https://example.com/*"}}"#, true),
     ] {
-        let policy = parse(&policy_text(effect, principal, get, arn, condition)).expect("understood");
+        let policy = parse(&policy_text(effect, principal, get, arn, condition)).expect("valid policy");
         assert_eq!(policy.is_public(), public, "{effect} {principal} {condition}");
     }
 }
@@ -325,7 +325,7 @@ proptest! {
             let principal = if *uid == 0 { r#""*""#.to_owned() } else { format!(r#"{{"AWS": "{uid}"}}"#) };
             format!(r#"{{"Effect": "{effect}", "Principal": {principal}, "Action": "{action}", "Resource": "arn:aws:s3:::{resource}"}}"#)
         }).collect();
-        let policy = parse(&format!(r#"{{"Statement": [{}]}}"#, text.join(","))).expect("understood");
+        let policy = parse(&format!(r#"{{"Statement": [{}]}}"#, text.join(","))).expect("valid policy");
         let matches = |pattern: &str, text: &str| match pattern.strip_suffix('*') {
             Some(head) => text.starts_with(head),
             None => pattern == text,
