@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::DecodedRows;
+use super::decoded_rows::DecodedRows;
 use crate::model::class::{self, ClassTable, MAX_CLASSES};
 use crate::model::{BlockState, InodeBody, MemoryView, Rows as _, View, key};
 

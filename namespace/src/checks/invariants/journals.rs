@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use types::BlockId;
 
-use super::decode;
+use super::decoded_rows::decode;
 use crate::model::{BlockState, JournalRow, LeaseRow, MemoryView, Rows, key};
 
 /// Checks the journals, and returns their blocks.

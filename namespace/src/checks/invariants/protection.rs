@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use minicbor::Decode;
 use types::{BlockId, InodeId, SnapshotId, VersionId};
 
-use super::decode;
+use super::decoded_rows::decode;
 use crate::model::{
     BlockRow, DirectoryRow, EntryRow, GarbageRow, HoldersRow, MemoryView, PreservedRow, Rows, SnapshotRow,
     SnapshotSettings, SystemRow, VersionRow, key,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{BlockId, StripeId};
 
-use super::leading_number;
+use super::decoded_rows::leading_number;
 use crate::model::stripe::{Stripe, padded, parity_length};
 use crate::model::{BlockRow, BlockState, MemoryView};
 
