@@ -58,8 +58,14 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     let last = now.max(system.time);
     let mut incidents = IncidentsRow::load(view)?;
     incidents.incidents.retain(|incident| incident.kind != IncidentKind::Restore);
-    let (subject, detail) = Default::default();
-    incidents.record(Incident { kind: IncidentKind::Restore, subject, detail, count: 1, first, last });
+    incidents.record(Incident {
+        kind: IncidentKind::Restore,
+        subject: String::new(),
+        detail: String::new(),
+        count: 1,
+        first,
+        last,
+    });
 
     let mut policies: PolicyRow = view.row(key::POLICY)?.unwrap_or_default();
     policies.values.retain(|value| value.policy != Policy::SafeMode);

@@ -29,7 +29,8 @@ impl Operation for Append {
         let session = txn.require_session()?;
         let (_, row) = resolve::find(&txn.rows, txn.caller, place)?;
         let display = || path::show(place);
-        let (inode, InodeBody::File(file)) = (row.inode, &row.body) else {
+        let inode = row.inode;
+        let InodeBody::File(file) = &row.body else {
             return Err(resolve::not_a_file(place, &row)?.into());
         };
         txn.caller.check(&row, Right::Write, display)?;

@@ -82,7 +82,8 @@ pub fn snapshot_directories(
 pub fn due_snapshots(view: &impl View, now: Timestamp) -> Result<Vec<(InodeId, u64)>, ViewError> {
     let mut due = Vec::new();
     for (key, value) in view.page(&key::all_snapshot_settings(), usize::MAX)? {
-        let (directory, settings): (_, SnapshotSettings) = (key::owner_of(&key)?, codec::decode(&key, &value)?);
+        let directory = key::owner_of(&key)?;
+        let settings: SnapshotSettings = codec::decode(&key, &value)?;
         for schedule in settings.schedules.iter().filter(|schedule| schedule.next <= now && !settings.is_receiving()) {
             if resolve::is_attached(view, directory)? {
                 due.push((directory, schedule.every_nanos));

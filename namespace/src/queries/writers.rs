@@ -69,7 +69,8 @@ pub fn leased_files(
     caller.check_superuser(|| "the list of open files".to_owned())?;
     let mut files = Vec::new();
     for (key, value) in view.page(&key::leases().after(key::lease(after)), limit)? {
-        let (inode, lease): (_, LeaseRow) = (key::owner_of(&key)?, codec::decode(&key, &value)?);
+        let inode = key::owner_of(&key)?;
+        let lease: LeaseRow = codec::decode(&key, &value)?;
         let holder = view.session(lease.owner())?.map(|row| row.client).unwrap_or_default();
         files.push(LeasedFile { inode, path: resolve::path_to(view, inode)?, holder });
     }

@@ -95,7 +95,8 @@ pub(crate) fn check_removal(view: &impl View, place: &Where, top: InodeId) -> Ou
     }
     let place = path::show(place);
     for (key, value) in view.page(&key::all_snapshot_settings(), usize::MAX)? {
-        let (directory, settings): (_, SnapshotSettings) = (key::owner_of(&key)?, codec::decode(&key, &value)?);
+        let directory = key::owner_of(&key)?;
+        let settings: SnapshotSettings = codec::decode(&key, &value)?;
         if settings.count > 0 && resolve::is_within(view, directory, top)? {
             return Err(SnapshotError::HasSnapshots { place, directory: resolve::path_of(view, directory)? }.into());
         }

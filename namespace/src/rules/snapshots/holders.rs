@@ -142,7 +142,8 @@ fn merge(holders: &mut Holders, others: &Holders) {
 
 /// Returns the directories in which an inode has names. It reads one row for each, however many names are there.
 fn linking_directories(view: &impl View, inode: InodeId) -> Result<Vec<InodeId>, ViewError> {
-    let (mut range, mut directories): (KeyRange, _) = (key::back_links(inode), Vec::new());
+    let mut range: KeyRange = key::back_links(inode);
+    let mut directories = Vec::new();
     while let Some((key, _)) = view.page(&range, 1)?.pop() {
         let directory = key::back_link_of(&key)?.directory;
         directories.push(directory);
