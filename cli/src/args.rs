@@ -1,4 +1,4 @@
-//! The command line.
+//! The top-level command-line parser.
 
 use clap::{Parser, Subcommand};
 
@@ -22,13 +22,13 @@ const EXIT_CODES: &str = "Exit codes: 0 done, 1 failed, 2 wrong usage or configu
 /// Ashlar, a distributed file and object store.
 #[derive(Debug, Parser)]
 #[command(name = "ashlar", version, after_help = format!("{EXAMPLES}\n\n{EXIT_CODES}"), max_term_width = 110)]
-pub(crate) struct Arguments {
+pub(crate) struct CliArgs {
     #[command(subcommand)]
-    pub(crate) command: Command,
+    pub(crate) command: CliCommand,
 }
 
 #[derive(Debug, Subcommand)]
-pub(crate) enum Command {
+pub(crate) enum CliCommand {
     /// Run a whole cluster in one process, on this machine
     #[cfg(feature = "servers")]
     Quickstart(serve::quickstart::QuickstartArgs),

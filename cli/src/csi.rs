@@ -7,10 +7,10 @@ use client::Client;
 use csi_driver::{ControllerService, NodePaths, NodeService};
 use fuse_mount::Keeper;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::logging::{self, LogFormat};
 use crate::base::readiness;
-use crate::base::stop::Stop;
+use crate::base::stop::ShutdownSignal;
 use crate::cluster::args::ClusterArgs;
 use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
@@ -50,16 +50,16 @@ fn driver_name(text: &str) -> Result<String, &'static str> {
     }
 }
 
-pub(crate) async fn run(args: CsiArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: CsiArgs) -> Result<(), CliError> {
     logging::to_stderr(logging::filter(args.log_level.as_deref(), None, "info")?, LogFormat::Auto);
-    let mut stop = Stop::listen()?;
+    let mut stop = ShutdownSignal::listen()?;
     let client = match args.controller {
         Some(_) => Some(stop.or(args.cluster.connect()).await?),
         None => None,
     };
     let served = tokio::select! {
         served = serve(args, client.clone()) => served,
-        _ = stop.wanted() => Ok(()),
+        _ = stop.recv() => Ok(()),
     };
     if let Some(client) = client {
         session::close(&client).await;
@@ -67,12 +67,12 @@ pub(crate) async fn run(args: CsiArgs) -> Result<(), Failure> {
     served
 }
 
-async fn serve(args: CsiArgs, client: Option<Client>) -> Result<(), Failure> {
+async fn serve(args: CsiArgs, client: Option<Client>) -> Result<(), CliError> {
     let controller = match client.zip(args.controller) {
         Some((client, root)) => Some(
             ControllerService::open(client, root.path)
                 .await
-                .map_err(|status| Failure::Failed(status.message().to_owned()))?,
+                .map_err(|status| CliError::Failed(status.message().to_owned()))?,
         ),
         None => None,
     };
@@ -86,10 +86,10 @@ async fn serve(args: CsiArgs, client: Option<Client>) -> Result<(), Failure> {
     let node = args.node_id.zip(args.volumes);
     let node = node.map(|(node_id, volumes)| NodeService::with_supervisor(node_id, volumes, Some(paths)));
     let listener =
-        csi_driver::listen_privately(&args.endpoint).await.map_err(|error| Failure::local(&args.endpoint, &error))?;
+        csi_driver::listen_privately(&args.endpoint).await.map_err(|error| CliError::local(&args.endpoint, &error))?;
     readiness::announce("csi", &args.name, args.endpoint.display())?;
     let served = csi_driver::serve(listener, args.name, controller, node).await;
-    served.map_err(|error| Failure::Failed(format!("{}: {error}", args.endpoint.display())))
+    served.map_err(|error| CliError::Failed(format!("{}: {error}", args.endpoint.display())))
 }
 
 async fn start_keeper(socket: &Path) -> io::Result<()> {

@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 
 use csi_driver::{MountCommand, MountSupervisor, NodePaths};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::logging::{self, LogFormat};
 use crate::base::readiness;
-use crate::base::stop::Stop;
+use crate::base::stop::ShutdownSignal;
 use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
@@ -34,23 +34,23 @@ pub(crate) struct CsiMountsArgs {
     arguments: Vec<OsString>,
 }
 
-pub(crate) async fn run(args: CsiMountsArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: CsiMountsArgs) -> Result<(), CliError> {
     logging::to_stderr(logging::filter(args.log_level.as_deref(), None, "info")?, LogFormat::Auto);
-    let mut stop = Stop::listen()?;
+    let mut stop = ShutdownSignal::listen()?;
     let paths = NodePaths::beside(&args.endpoint);
     let socket = paths.supervisor();
-    let failed = |error| Failure::local(&socket, &error);
+    let failed = |error| CliError::local(&socket, &error);
     // First, because it fails while another supervisor runs.
     let listener = csi_driver::listen_privately(&socket).await.map_err(failed)?;
-    let program = std::env::current_exe().map_err(|error| Failure::local(Path::new("/proc/self/exe"), &error))?;
+    let program = std::env::current_exe().map_err(|error| CliError::local(Path::new("/proc/self/exe"), &error))?;
     let root =
-        String::from_utf8(args.root.path.to_bytes()).map_err(|_| Failure::Usage("--root is not UTF-8".to_owned()))?;
+        String::from_utf8(args.root.path.to_bytes()).map_err(|_| CliError::Usage("--root is not UTF-8".to_owned()))?;
     let command = MountCommand { program, root, arguments: args.arguments };
     let supervisor = MountSupervisor::start(paths, args.volumes, command).map_err(failed)?;
     readiness::announce("csi-mounts", "supervisor", socket.display())?;
     let served = tokio::select! {
         error = supervisor.serve(listener) => Err(failed(error)),
-        _ = stop.wanted() => Ok(()),
+        _ = stop.recv() => Ok(()),
     };
     supervisor.stop().await;
     served

@@ -1,6 +1,6 @@
-//! The `ashlar` command: every role of the system, and what people do with it.
+//! The `ashlar` binary: all server roles and all client commands.
 //!
-//! Names, files, JSON keys and exit codes are an interface: scripts depend on them (see `docs/operations/cli.md`).
+//! Command names, files, JSON keys and exit codes are a stable interface for scripts (see `docs/operations/cli.md`).
 
 #![cfg_attr(not(feature = "servers"), expect(dead_code, reason = "some shared helpers are only used by servers"))]
 
@@ -31,83 +31,83 @@ use std::time::Duration;
 
 use clap::{CommandFactory as _, Parser as _};
 
-use args::{Arguments, Command};
-use base::exit::{self, Failure};
+use args::{CliArgs, CliCommand};
+use base::exit::{self, CliError};
 use base::logging;
 
-/// How long threads that are still reading or writing files may take to clean up at the end.
-const CLEAN_UP: Duration = Duration::from_secs(2);
+/// How long blocking file I/O may take to finish when the process exits.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse_from(mount::helper_arguments(std::env::args_os().collect()));
+    let arguments = CliArgs::parse_from(mount::helper_arguments(std::env::args_os().collect()));
     #[cfg(feature = "servers")]
-    if matches!(arguments.command, Command::S3(_) | Command::Hdfs(_)) {
+    if matches!(arguments.command, CliCommand::S3(_) | CliCommand::Hdfs(_)) {
         allocator::release_memory_early();
     }
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
-        Err(error) => return Failure::Failed(format!("cannot start: {}", exit::reason(&error))).exit(),
+        Err(error) => return CliError::Failed(format!("cannot start: {}", exit::reason(&error))).exit(),
     };
-    let done = runtime.block_on(run(arguments.command));
-    runtime.shutdown_timeout(CLEAN_UP);
-    match done {
+    let result = runtime.block_on(run(arguments.command));
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.exit(),
     }
 }
 
-async fn run(command: Command) -> Result<(), Failure> {
+async fn run(command: CliCommand) -> Result<(), CliError> {
     match command {
         #[cfg(feature = "servers")]
-        Command::Quickstart(args) => serve::quickstart::run(args).await,
+        CliCommand::Quickstart(args) => serve::quickstart::run(args).await,
         #[cfg(feature = "servers")]
-        Command::Init(args) => init::command::run(&args).await,
+        CliCommand::Init(args) => init::command::run(&args).await,
         #[cfg(feature = "servers")]
-        Command::Prepare(args) => init::prepare::run(args).await,
+        CliCommand::Prepare(args) => init::prepare::run(args).await,
         #[cfg(feature = "servers")]
-        Command::Namenode(args) => serve::namenode::run(args).await,
+        CliCommand::Namenode(args) => serve::namenode::run(args).await,
         #[cfg(feature = "servers")]
-        Command::Datanode(args) => serve::datanode::run(args).await,
+        CliCommand::Datanode(args) => serve::datanode::run(args).await,
         #[cfg(feature = "servers")]
-        Command::Restore(args) => serve::restore::run(args).await,
+        CliCommand::Restore(args) => serve::restore::run(args).await,
         #[cfg(feature = "servers")]
-        Command::S3(args) => serve::s3::run(args).await,
+        CliCommand::S3(args) => serve::s3::run(args).await,
         #[cfg(feature = "servers")]
-        Command::Hdfs(args) => serve::hdfs::run(args).await,
-        Command::Mount(args) => mount::run(args).await,
-        Command::Nbd(args) => nbd::run(args).await,
-        Command::Csi(args) => csi::run(args).await,
-        Command::CsiMounts(args) => csi_mounts::run(args).await,
-        Command::Completions(args) => manual::completions(&args, Arguments::command()),
-        Command::Man(args) => manual::pages(&args, Arguments::command()),
-        Command::Fs(args) => {
-            log_for_clients()?;
+        CliCommand::Hdfs(args) => serve::hdfs::run(args).await,
+        CliCommand::Mount(args) => mount::run(args).await,
+        CliCommand::Nbd(args) => nbd::run(args).await,
+        CliCommand::Csi(args) => csi::run(args).await,
+        CliCommand::CsiMounts(args) => csi_mounts::run(args).await,
+        CliCommand::Completions(args) => manual::completions(&args, CliArgs::command()),
+        CliCommand::Man(args) => manual::pages(&args, CliArgs::command()),
+        CliCommand::Fs(args) => {
+            init_client_logging()?;
             fs::run(args).await
         }
-        Command::Object(args) => {
-            log_for_clients()?;
+        CliCommand::Object(args) => {
+            init_client_logging()?;
             object::run(args).await
         }
-        Command::Mirror(args) => {
-            log_for_clients()?;
+        CliCommand::Mirror(args) => {
+            init_client_logging()?;
             mirror::run(args).await
         }
-        Command::Admin(args) => {
-            log_for_clients()?;
+        CliCommand::Admin(args) => {
+            init_client_logging()?;
             admin::run(args).await
         }
         #[cfg(feature = "servers")]
-        Command::Bench(args) => {
-            log_for_clients()?;
-            let named = args.cluster.named()?;
-            // It ends by itself on Ctrl-C, to clean up what it made.
-            Ok(bench::run(args.bench, named, args.json).await?)
+        CliCommand::Bench(args) => {
+            init_client_logging()?;
+            let configured = args.cluster.explicit_config()?;
+            // Benchmarks handle Ctrl-C themselves, so that they can clean up.
+            Ok(bench::run(args.bench, configured, args.json).await?)
         }
     }
 }
 
-/// A command that people wait for says what matters itself: its log is for those who ask for it.
-fn log_for_clients() -> Result<(), Failure> {
+/// Sets up logging for client commands. They print their own messages, so the log is off unless `RUST_LOG` is set.
+fn init_client_logging() -> Result<(), CliError> {
     logging::to_stderr(logging::filter(None, None, "off")?, logging::LogFormat::Auto);
     Ok(())
 }

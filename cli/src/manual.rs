@@ -1,11 +1,11 @@
-//! `ashlar completions` and `ashlar man`: what shells and man(1) want to know, made of the command line itself.
+//! `ashlar completions` and `ashlar man`: generate shell completions and manual pages from the command definitions.
 
 use std::path::{Path, PathBuf};
 
 use clap_complete::Shell;
 
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompletionsArgs {
@@ -19,16 +19,16 @@ pub(crate) struct ManArgs {
     dir: PathBuf,
 }
 
-pub(crate) fn completions(args: &CompletionsArgs, mut command: clap::Command) -> Result<(), Failure> {
+pub(crate) fn completions(args: &CompletionsArgs, mut command: clap::Command) -> Result<(), CliError> {
     let mut script = Vec::new();
     clap_complete::generate(args.shell, &mut command, "ashlar", &mut script);
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.raw(script)?;
     out.flush()
 }
 
-pub(crate) fn pages(args: &ManArgs, command: clap::Command) -> Result<(), Failure> {
-    write_pages(&args.dir, command).map_err(|error| Failure::local(&args.dir, &error))
+pub(crate) fn pages(args: &ManArgs, command: clap::Command) -> Result<(), CliError> {
+    write_pages(&args.dir, command).map_err(|error| CliError::local(&args.dir, &error))
 }
 
 fn write_pages(dir: &Path, command: clap::Command) -> std::io::Result<()> {
@@ -42,19 +42,19 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
-    use crate::args::Arguments;
+    use crate::args::CliArgs;
 
     #[test]
-    fn there_is_a_page_for_each_command_and_a_script_for_each_shell() {
+    fn man_pages_and_completions_are_generated() {
         let dir = tempfile::tempdir().expect("a directory");
-        write_pages(dir.path(), Arguments::command()).expect("written");
+        write_pages(dir.path(), CliArgs::command()).expect("written");
         for page in ["ashlar.1", "ashlar-fs.1", "ashlar-fs-put.1", "ashlar-admin-status.1"] {
             let text = std::fs::read_to_string(dir.path().join(page)).expect(page);
             assert!(text.contains(".TH"), "{page}");
         }
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
             let mut script = Vec::new();
-            clap_complete::generate(shell, &mut Arguments::command(), "ashlar", &mut script);
+            clap_complete::generate(shell, &mut CliArgs::command(), "ashlar", &mut script);
             let script = String::from_utf8(script).expect("text");
             assert!(script.contains("quickstart") && script.contains("decommission"), "{shell}");
         }

@@ -1,4 +1,4 @@
-//! `ashlar mirror`
+//! `ashlar mirror`: keeps a copy of a directory in another cluster.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
@@ -9,7 +9,7 @@ use clap::builder::TypedValueParser as _;
 use client::{Client, Mirror, MirrorOptions, MirrorRound, TransferProgress};
 use types::{ByteSize, Code, Path};
 
-use crate::base::exit::{Failure, complain, to_stderr};
+use crate::base::exit::{CliError, print_error, to_stderr};
 use crate::base::output::count;
 use crate::cluster::args::ClusterArgs;
 use crate::cluster::remote::{self, RemotePath};
@@ -20,7 +20,7 @@ use crate::copy::transfer;
 const RETRY: Duration = Duration::from_secs(30);
 /// A directory has at most 1,024 snapshots, and a round needs some of them.
 const MAX_KEPT: u32 = 1000;
-/// With less, the pauses between the chunks of a file would exceed the timeouts of datanodes.
+/// The lowest bandwidth limit. Below it, the pauses between chunks would exceed the timeouts of datanodes.
 const MIN_BANDWIDTH: ByteSize = ByteSize::mib(1);
 
 #[derive(Debug, clap::Args)]
@@ -33,8 +33,8 @@ pub(crate) struct MirrorArgs {
     #[arg(value_name = "DIR", value_parser = remote::argument())]
     directory: RemotePath,
     /// Client configuration file of the target cluster, and the directory there
-    #[arg(long, value_name = "CONFIG:DIR", value_parser = clap::builder::OsStringValueParser::new().try_map(Target::parse))]
-    to: Target,
+    #[arg(long, value_name = "CONFIG:DIR", value_parser = clap::builder::OsStringValueParser::new().try_map(MirrorTargetArg::parse))]
+    to: MirrorTargetArg,
     /// Keep running, and start a round at this interval
     #[arg(long, value_name = "DURATION", value_parser = interval)]
     every: Option<Duration>,
@@ -58,12 +58,12 @@ pub(crate) struct MirrorArgs {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Target {
+struct MirrorTargetArg {
     config: PathBuf,
     directory: Path,
 }
 
-impl Target {
+impl MirrorTargetArg {
     fn parse(text: OsString) -> Result<Self, String> {
         let text = text.as_bytes();
         let colon = text.windows(2).position(|pair| pair == b":/").filter(|colon| *colon > 0);
@@ -98,7 +98,7 @@ fn bandwidth(text: &str) -> Result<ByteSize, String> {
 #[derive(Debug)]
 enum RoundError {
     Cluster(client::Error),
-    Other(Failure),
+    Other(CliError),
 }
 
 impl From<client::Error> for RoundError {
@@ -119,7 +119,7 @@ impl RoundError {
         }
     }
 
-    fn into_failure(self) -> Failure {
+    fn into_failure(self) -> CliError {
         match self {
             Self::Cluster(error) => error.into(),
             Self::Other(failure) => failure,
@@ -127,7 +127,7 @@ impl RoundError {
     }
 }
 
-pub(crate) async fn run(args: MirrorArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: MirrorArgs) -> Result<(), CliError> {
     let mut options = MirrorOptions::default();
     options.every = args.every;
     options.force = args.force;
@@ -145,7 +145,7 @@ pub(crate) async fn run(args: MirrorArgs) -> Result<(), Failure> {
             Err(error) if error.is_final() => return Err(error.into_failure()),
             Err(error) => {
                 let pause = every.min(RETRY);
-                complain(&format!("{}; retrying in {}", error.into_failure(), humantime::format_duration(pause)));
+                print_error(&format!("{}; retrying in {}", error.into_failure(), humantime::format_duration(pause)));
                 pause
             }
         };
@@ -206,14 +206,14 @@ async fn verify(mirror: &Mirror, round: &MirrorRound) -> Result<(), RoundError> 
     let mut mismatches = 0;
     let comparison = mirror.verify(round, &progress, |mismatch| {
         mismatches += 1;
-        complain(&format!("./{}: {}", String::from_utf8_lossy(&mismatch.path), mismatch.problem));
+        print_error(&format!("./{}: {}", String::from_utf8_lossy(&mismatch.path), mismatch.problem));
     });
     transfer::with_progress("verified", &progress, comparison).await?;
     if mismatches > 0 {
         let remedy =
             format!("in the target, delete the snapshot {} and these paths, then run with --force", round.copy.name);
         let message = format!("the copy differs in {} ({remedy})", count(mismatches, "path", "paths"));
-        return Err(RoundError::Other(Failure::Failed(message)));
+        return Err(RoundError::Other(CliError::Failed(message)));
     }
     to_stderr(&format!("verified {}: the copy is identical\n", transfer::totals(&progress)));
     Ok(())
@@ -224,19 +224,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_is_split_at_the_first_colon_before_a_slash() {
-        let target = Target::parse("/etc/a:b.toml:/x:/y".into()).expect("valid");
+    fn target_splits_at_first_colon_before_a_slash() {
+        let target = MirrorTargetArg::parse("/etc/a:b.toml:/x:/y".into()).expect("valid");
         assert_eq!((target.config, target.directory.to_string()), ("/etc/a:b.toml".into(), "/x:/y".to_owned()));
-        for wrong in ["", ":/data", "standby.toml", "standby.toml:data", "a:/../b"] {
-            assert!(Target::parse(wrong.into()).is_err(), "{wrong:?}");
+        for invalid in ["", ":/data", "standby.toml", "standby.toml:data", "a:/../b"] {
+            assert!(MirrorTargetArg::parse(invalid.into()).is_err(), "{invalid:?}");
         }
     }
 
     #[test]
     fn retention_needs_whole_seconds_and_a_count() {
         assert_eq!(retention("1h:24"), Ok((Duration::from_secs(3600), 24)));
-        for wrong in ["", "24", "1h", "1h:", ":24", "1h:0", "1h:-1", "1h:1001", "1500ms:2", "0s:2", "1h:2:3"] {
-            assert!(retention(wrong).is_err(), "{wrong:?}");
+        for invalid in ["", "24", "1h", "1h:", ":24", "1h:0", "1h:-1", "1h:1001", "1500ms:2", "0s:2", "1h:2:3"] {
+            assert!(retention(invalid).is_err(), "{invalid:?}");
         }
     }
 }

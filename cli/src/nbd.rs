@@ -7,10 +7,10 @@ use client::Client;
 use nbd_gateway::{ExportError, ListenAddress, Server, ServerError, ServerSettings, TlsSettings};
 use types::Code;
 
-use crate::base::exit::{self, Failure};
+use crate::base::exit::{self, CliError};
 use crate::base::logging::{self, LogFormat};
 use crate::base::readiness;
-use crate::base::stop::Stop;
+use crate::base::stop::ShutdownSignal;
 use crate::cluster::args::ClusterArgs;
 use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
@@ -55,7 +55,7 @@ pub(crate) struct NbdArgs {
     cluster: ClusterArgs,
 }
 
-pub(crate) async fn run(args: NbdArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: NbdArgs) -> Result<(), CliError> {
     logging::to_stderr(logging::filter(args.log_level.as_deref(), None, "info")?, LogFormat::Auto);
     let identity = args.tls_cert.zip(args.tls_key).map(|(certificate, key)| TlsSettings { certificate, key });
     let tls = identity.map(|identity| identity.server_config(args.tls_client_ca.as_deref())).transpose();
@@ -65,35 +65,35 @@ pub(crate) async fn run(args: NbdArgs) -> Result<(), Failure> {
         read_only: args.read_only,
         wait: args.wait,
         timeout: args.timeout,
-        tls: tls.map_err(|error| Failure::Usage(error.to_string()))?,
+        tls: tls.map_err(|error| CliError::Usage(error.to_string()))?,
         authenticates_clients: args.tls_client_ca.is_some(),
     };
-    let mut stop = Stop::listen()?;
+    let mut stop = ShutdownSignal::listen()?;
     let client = stop.or(args.cluster.connect()).await?;
     let served = serve(&client, settings, &mut stop).await;
     session::close(&client).await;
     served
 }
 
-async fn serve(client: &Client, settings: ServerSettings, stop: &mut Stop) -> Result<(), Failure> {
+async fn serve(client: &Client, settings: ServerSettings, stop: &mut ShutdownSignal) -> Result<(), CliError> {
     let path = settings.path.to_string();
     let server = stop.or(async { Server::start(client, settings).await.map_err(failure) }).await?;
     readiness::announce("nbd", &path, server.address())?;
     let shutdown = async {
-        let reason = stop.wanted().await;
+        let reason = stop.recv().await;
         tracing::info!(reason, "stopping");
     };
     server.run(shutdown).await.map_err(failure)
 }
 
-fn failure(error: ServerError) -> Failure {
+fn failure(error: ServerError) -> CliError {
     match error {
         ServerError::Unauthenticated(_) => {
-            Failure::Usage(format!("{error}; add --tls-cert, --tls-key and --tls-client-ca"))
+            CliError::Usage(format!("{error}; add --tls-cert, --tls-key and --tls-client-ca"))
         }
         ServerError::Export(ExportError::Cluster(error)) => {
             exit::advise(&error, &[(Code::NotFound, "create a disk with `ashlar fs truncate --size SIZE PATH`")])
         }
-        error => Failure::Failed(error.to_string()),
+        error => CliError::Failed(error.to_string()),
     }
 }

@@ -1,15 +1,15 @@
-//! `ashlar admin acknowledge`
+//! `ashlar admin acknowledge`: clears the recorded incidents.
 
 use client::{Config, Incident, IncidentKind};
 
 use super::admin;
-use crate::base::exit::Failure;
-use crate::base::output::{Output, count, local_minutes};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, count, local_minutes};
 
-pub(crate) async fn run(config: Config) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config) -> Result<(), CliError> {
     let admin = admin(&config);
     let incidents = admin.incidents().await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let Some(until) = incidents.iter().map(|incident| incident.last).max() else {
         out.line("there are no incidents")?;
         return out.flush();

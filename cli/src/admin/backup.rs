@@ -1,4 +1,4 @@
-//! `ashlar admin backup`
+//! `ashlar admin backup`: writes a backup of all metadata to a file or to stdout.
 
 use std::fs::File;
 use std::io::{Write, stdout};
@@ -8,9 +8,9 @@ use client::{Backup, Config};
 use types::ByteSize;
 
 use super::admin;
-use crate::base::exit::Failure;
-use crate::base::new_file::NewFile;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::new_file::AtomicFile;
+use crate::base::output::CommandOutput;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -30,35 +30,37 @@ pub(crate) struct BackupArgs {
     file: PathBuf,
 }
 
-pub(crate) async fn run(config: Config, args: BackupArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: BackupArgs) -> Result<(), CliError> {
     let admin = admin(&config);
     let backup = if args.without_leader { admin.backup_without_leader().await? } else { admin.backup().await? };
     if args.file == Path::new("-") {
         write(backup, &mut stdout().lock(), &args.file).await?;
         return Ok(());
     }
-    let failed = |error: std::io::Error| Failure::local(&args.file, &error);
+    let local_error = |error: std::io::Error| CliError::local(&args.file, &error);
     // A pipe or a device is written to, never replaced.
-    if std::fs::metadata(&args.file).is_ok_and(|there| !there.is_file() && !there.is_dir()) {
-        let mut file = File::options().write(true).open(&args.file).map_err(failed)?;
+    if std::fs::metadata(&args.file).is_ok_and(|metadata| !metadata.is_file() && !metadata.is_dir()) {
+        let mut file = File::options().write(true).open(&args.file).map_err(local_error)?;
         return write(backup, &mut file, &args.file).await.map(drop);
     }
-    let new = NewFile::create(&args.file, 0o600).map_err(failed)?;
-    let length = write(backup, &mut new.file(), &args.file).await?;
-    new.file().sync_all().map_err(failed)?;
-    new.publish(true).and_then(|()| sync_directory(&args.file)).map_err(failed)?;
-    let mut out = Output::stdout();
+    let output = AtomicFile::create(&args.file, 0o600).map_err(local_error)?;
+    let length = write(backup, &mut output.file(), &args.file).await?;
+    // Sync before publishing, so that a crash cannot replace the previous backup with a partial one.
+    output.file().sync_all().map_err(local_error)?;
+    output.publish(true).and_then(|()| sync_directory(&args.file)).map_err(local_error)?;
+    let mut out = CommandOutput::stdout();
     out.line(format!("{}: {} of metadata", args.file.display(), ByteSize::new(length).human()))?;
     out.flush()
 }
 
-async fn write(mut backup: Backup, to: &mut impl Write, name: &Path) -> Result<u64, Failure> {
+/// Streams the backup to `writer` and returns its length in bytes. `name` is used in errors.
+async fn write(mut backup: Backup, writer: &mut impl Write, name: &Path) -> Result<u64, CliError> {
     let mut length = 0;
     while let Some(bytes) = backup.next().await? {
-        to.write_all(&bytes).map_err(|error| Failure::local(name, &error))?;
+        writer.write_all(&bytes).map_err(|error| CliError::local(name, &error))?;
         length += bytes.len() as u64;
     }
-    to.flush().map_err(|error| Failure::local(name, &error))?;
+    writer.flush().map_err(|error| CliError::local(name, &error))?;
     Ok(length)
 }
 

@@ -1,4 +1,4 @@
-//! `ashlar admin balance`
+//! `ashlar admin balance`: plans and starts a job that evens out the usage of volumes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,11 +10,12 @@ use types::ByteSize;
 
 use super::follow::{FollowOptions, follow, new_token};
 use super::{admin, nodes};
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Sizes, Table, count};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, SizeFormat, Table, count};
 
-/// Of more volumes, the plan shows only a few of the emptiest and of the fullest.
+/// The most volumes that a plan lists in full. Larger plans show only the emptiest and the fullest ones.
 const MAX_LISTED: usize = 48;
+/// The number of volumes shown from each end of an abridged plan.
 const EXAMPLES: usize = 5;
 
 #[derive(Debug, clap::Args)]
@@ -24,7 +25,7 @@ const EXAMPLES: usize = 5;
 )]
 pub(crate) struct BalanceArgs {
     /// Allowed difference between the usage of a volume and the mean, as a share of its capacity
-    #[arg(long, value_name = "PERCENT", default_value = "5%", value_parser = permille)]
+    #[arg(long, value_name = "PERCENT", default_value = "5%", value_parser = parse_permille)]
     threshold: u32,
     /// Maximum bytes per second that a datanode receives or sends; at least 1MiB
     #[arg(long, value_name = "SIZE", default_value = "100MiB")]
@@ -40,48 +41,48 @@ pub(crate) struct BalanceArgs {
     json: bool,
 }
 
-/// `5%`, `5` or `2.5%` in parts of a thousand.
-fn permille(text: &str) -> Result<u32, String> {
-    let wrong = || format!("{text:?} is not a percentage from 0.1% to 100%");
-    let percent: f64 = text.strip_suffix('%').unwrap_or(text).parse().map_err(|_| wrong())?;
+/// Parses `5%`, `5` or `2.5%` into parts per thousand.
+fn parse_permille(text: &str) -> Result<u32, String> {
+    let invalid = || format!("{text:?} is not a percentage from 0.1% to 100%");
+    let percent: f64 = text.strip_suffix('%').unwrap_or(text).parse().map_err(|_| invalid())?;
     let permille = (percent * 10.0).round();
-    if (1.0..=1000.0).contains(&permille) { Ok(permille as u32) } else { Err(wrong()) }
+    if (1.0..=1000.0).contains(&permille) { Ok(permille as u32) } else { Err(invalid()) }
 }
 
-pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: BalanceArgs) -> Result<(), CliError> {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
     let admin = admin(&leader_first(&config, leader));
     let options = BalanceOptions { threshold_permille: args.threshold, bandwidth: args.bandwidth };
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let outline = admin.plan_balance(options).await?;
     if args.dry_run {
         if args.json {
-            out.json(&Planned::of(&outline))?;
+            out.json(&BalancePlanJson::of(&outline))?;
         } else {
-            show(&outline, &admin, &mut out).await?;
+            print_plan(&outline, &admin, &mut out).await?;
         }
         return out.flush();
     }
     if !args.json {
-        show(&outline, &admin, &mut out).await?;
+        print_plan(&outline, &admin, &mut out).await?;
         out.flush()?;
     }
     let id = admin.balance(options, new_token()).await?;
     follow(&admin, id, FollowOptions { no_wait: args.no_wait, json: args.json }).await
 }
 
-/// A plan as `--json` prints it. The keys are an interface.
+/// The `--json` output of a plan. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Planned {
+struct BalancePlanJson {
     moves: u64,
     bytes: u64,
     eta_ms: u64,
     mean: f64,
-    volumes: Vec<PlannedVolume>,
+    volumes: Vec<PlannedVolumeJson>,
 }
 
 #[derive(Debug, Serialize)]
-struct PlannedVolume {
+struct PlannedVolumeJson {
     node: u64,
     storage: String,
     capacity: u64,
@@ -90,9 +91,9 @@ struct PlannedVolume {
     outside: bool,
 }
 
-impl Planned {
+impl BalancePlanJson {
     fn of(outline: &BalanceOutline) -> Self {
-        let volumes = outline.volumes.iter().map(|volume| PlannedVolume {
+        let volumes = outline.volumes.iter().map(|volume| PlannedVolumeJson {
             node: volume.node.get(),
             storage: volume.storage.to_string(),
             capacity: volume.capacity.get(),
@@ -114,7 +115,7 @@ fn percent(part: u64, whole: u64) -> String {
     format!("{:.1}%", part as f64 * 100.0 / whole.max(1) as f64)
 }
 
-async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Result<(), Failure> {
+async fn print_plan(outline: &BalanceOutline, admin: &Admin, out: &mut CommandOutput) -> Result<(), CliError> {
     use Align::{Left, Right};
     let datanodes = admin.report().await?;
     let details = admin.volumes().await?;
@@ -137,7 +138,7 @@ async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Resu
         table.row([
             volume.node.get().to_string(),
             format!("{host}:{path}"),
-            Sizes::Human.show(capacity),
+            SizeFormat::Human.show(capacity),
             percent(volume.used.get(), capacity),
             percent(volume.used_after.get(), capacity),
             if volume.outside { "still outside the threshold".to_owned() } else { String::new() },
@@ -159,7 +160,7 @@ async fn show(outline: &BalanceOutline, admin: &Admin, out: &mut Output) -> Resu
             Service::InService if datanode.held.is_some() => "it has restarted several times",
             Service::InService if datanode.liveness != Liveness::Alive => "it is silent",
             Service::InService => "it has no volume in service",
-            other => nodes::word(other),
+            other => nodes::service_name(other),
         };
         out.line(format!("{} is skipped: {reason}", nodes::name(datanode)))?;
     }
@@ -177,11 +178,11 @@ mod tests {
     #[test]
     fn thresholds_are_percentages() {
         assert_eq!(
-            [permille("5%"), permille("5"), permille("2.5%"), permille("100%")],
+            [parse_permille("5%"), parse_permille("5"), parse_permille("2.5%"), parse_permille("100%")],
             [Ok(50), Ok(50), Ok(25), Ok(1000)]
         );
-        for wrong in ["", "%", "0%", "0.01%", "101%", "-5%", "five", "NaN", "inf"] {
-            assert!(permille(wrong).is_err(), "{wrong}");
+        for invalid in ["", "%", "0%", "0.01%", "101%", "-5%", "five", "NaN", "inf"] {
+            assert!(parse_permille(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -1,12 +1,12 @@
-//! `ashlar admin check-config`
+//! `ashlar admin check-config`: validates a configuration file and shows the origin of each value.
 
 use std::path::PathBuf;
 
 use serde::Serialize;
 
-use crate::base::exit::{Failure, complain};
-use crate::base::output::{Align, Output, Table};
-use crate::config::{self, Explained, Setting};
+use crate::base::exit::{CliError, print_error};
+use crate::base::output::{Align, CommandOutput, Table};
+use crate::config::{self, EffectiveSetting, SettingOverride};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CheckConfigArgs {
@@ -17,55 +17,55 @@ pub(crate) struct CheckConfigArgs {
     no_files: bool,
     /// Override one value, as with --set of a server
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
-    set: Vec<Setting>,
+    set: Vec<SettingOverride>,
     /// Print a JSON array
     #[arg(long)]
     json: bool,
 }
 
-/// The keys are an interface.
+/// One setting in the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Shown<'a> {
+struct SettingJson<'a> {
     key: &'a str,
     value: serde_json::Value,
     origin: &'a str,
 }
 
-impl<'a> Shown<'a> {
-    fn of(explained: &'a Explained) -> Self {
-        let Explained { key, value, origin } = explained;
+impl<'a> SettingJson<'a> {
+    fn of(explained: &'a EffectiveSetting) -> Self {
+        let EffectiveSetting { key, value, origin } = explained;
         Self { key, value: serde_json::from_str(value).expect("it was written as JSON"), origin }
     }
 }
 
-pub(crate) fn run(args: CheckConfigArgs, default: Option<PathBuf>) -> Result<(), Failure> {
+pub(crate) fn run(args: CheckConfigArgs, default: Option<PathBuf>) -> Result<(), CliError> {
     let path = args
         .file
         .or(default)
-        .ok_or_else(|| Failure::Usage("no configuration file; pass one, or set ASHLAR_CONFIG".to_owned()))?;
-    let (file, found) = config::explain(&path, &args.set)?;
-    let mut out = Output::stdout();
+        .ok_or_else(|| CliError::Usage("no configuration file; pass one, or set ASHLAR_CONFIG".to_owned()))?;
+    let (file, settings) = config::explain(&path, &args.set)?;
+    let mut out = CommandOutput::stdout();
     if args.json {
-        out.json(&found.iter().map(Shown::of).collect::<Vec<_>>())?;
+        out.json(&settings.iter().map(SettingJson::of).collect::<Vec<_>>())?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
-        for explained in &found {
+        for explained in &settings {
             table.row([explained.key.clone(), explained.value.clone(), explained.origin.clone()]);
         }
         table.print(&mut out)?;
     }
     out.flush()?;
-    // Values that are fine each, and make no sense together.
-    let wrong = |problem: &str| Failure::Usage(format!("{}: {problem}", path.display()));
-    config::find_blank(&path, &args.set)?.map_or(Ok(()), |problem| Err(wrong(problem)))?;
+    // Each value is valid on its own; now check that they are consistent.
+    let usage_error = |problem: &str| CliError::Usage(format!("{}: {problem}", path.display()));
+    config::find_blank(&path, &args.set)?.map_or(Ok(()), |problem| Err(usage_error(problem)))?;
     if args.no_files { file.check_without_files(&path) } else { file.check(&path) }
-        .map_err(|problem| wrong(&problem))?;
+        .map_err(|problem| usage_error(&problem))?;
     if args.no_files {
         return Ok(());
     }
-    file.warnings().iter().for_each(|warning| complain(warning));
+    file.warnings().iter().for_each(|warning| print_error(warning));
     let mut problems = file.check_files();
     let last = problems.pop();
-    problems.iter().for_each(|problem| complain(problem));
-    last.map_or(Ok(()), |last| Err(Failure::Usage(last)))
+    problems.iter().for_each(|problem| print_error(problem));
+    last.map_or(Ok(()), |last| Err(CliError::Usage(last)))
 }

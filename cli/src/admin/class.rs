@@ -4,17 +4,17 @@ use client::health::{Facts, leader_first};
 use client::{Admin, ClassStage, ClassUsage, Config, StageUsage, StorageClass};
 use serde::Serialize;
 
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Sizes, Table, print_lines, thousands};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, SizeFormat, Table, print_lines, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClassArgs {
     #[command(subcommand)]
-    command: Command,
+    command: ClassCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum ClassCommand {
     /// List the classes, with the bytes in each stage
     Ls {
         /// Show sizes in bytes instead of KiB, MiB, GiB
@@ -39,7 +39,7 @@ enum Command {
     },
 }
 
-/// A class as `--json` prints it. The keys are an interface.
+/// A class as `--json` prints it. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct ClassView {
     name: String,
@@ -76,20 +76,20 @@ impl ClassView {
     }
 }
 
-pub(crate) async fn run(config: Config, args: ClassArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: ClassArgs) -> Result<(), CliError> {
     match args.command {
-        Command::Ls { bytes, json } => {
+        ClassCommand::Ls { bytes, json } => {
             let usage = connect(&config).await.class_usage().await?;
             let classes: Vec<_> = usage.into_iter().map(ClassView::of).collect();
-            print_lines(&classes, json, |_| table(&classes, Sizes::exact(bytes)))
+            print_lines(&classes, json, |_| table(&classes, SizeFormat::exact(bytes)))
         }
-        Command::Set { name, stages, ignore_racks } => {
+        ClassCommand::Set { name, stages, ignore_racks } => {
             let class = StorageClass { name: name.to_ascii_uppercase(), stages, ignores_racks: ignore_racks };
-            class.validate().map_err(|error| Failure::Usage(error.to_string()))?;
+            class.validate().map_err(|error| CliError::Usage(error.to_string()))?;
             connect(&config).await.define_class(&class).await?;
             let stages: Vec<_> = class.stages.iter().map(ToString::to_string).collect();
             let racks = if ignore_racks { ", ignoring racks" } else { "" };
-            let mut out = Output::stdout();
+            let mut out = CommandOutput::stdout();
             out.line(format!("class {} is {}{racks}", class.name, stages.join(" ")))?;
             out.flush()
         }
@@ -100,7 +100,7 @@ async fn connect(config: &Config) -> Admin {
     super::admin(&leader_first(config, Facts::ask_namenodes(config).await.leader_address()))
 }
 
-fn table(classes: &[ClassView], sizes: Sizes) -> Table {
+fn table(classes: &[ClassView], sizes: SizeFormat) -> Table {
     use Align::{Left, Right};
     let mut table = Table::new(&[Left, Left, Right, Right, Right, Right, Left]);
     table.row(["CLASS", "STAGE", "BLOCKS", "BYTES", "CODED", "WAITING", "NOTES"]);

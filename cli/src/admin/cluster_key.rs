@@ -8,8 +8,8 @@ use client::health::Assessment;
 use client::{Admin, Config, KeyPair, PublicKey};
 use tls::key_file;
 
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 use crate::cluster::args::ClusterArgs;
 use crate::config::{ConfigEditor, ConfigError, write_key_like};
 
@@ -22,11 +22,11 @@ clients; status; retire on each namenode, with a restart."
 )]
 pub(crate) struct ClusterKeyArgs {
     #[command(subcommand)]
-    command: Command,
+    command: ClusterKeyCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum ClusterKeyCommand {
     /// Generate a key, write it to a file and print its public key
     Create {
         /// File to write the new secret key to
@@ -51,15 +51,15 @@ enum Command {
     },
 }
 
-pub(crate) async fn run(args: ClusterKeyArgs, cluster: &ClusterArgs) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+pub(crate) async fn run(args: ClusterKeyArgs, cluster: &ClusterArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     match args.command {
-        Command::Create { file } => {
+        ClusterKeyCommand::Create { file } => {
             let pair = KeyPair::generate();
             key_file::write_new(&file, &pair).map_err(ConfigError::Key)?;
             out.line(pair.public().to_string())?;
         }
-        Command::Install { key, files } => {
+        ClusterKeyCommand::Install { key, files } => {
             let (public, pair) = match key.to_str().and_then(|text| text.parse().ok()) {
                 Some(public) => (public, None),
                 None => key_file::read(&key).map(|pair| (pair.public(), Some(pair))).map_err(ConfigError::Key)?,
@@ -69,14 +69,15 @@ pub(crate) async fn run(args: ClusterKeyArgs, cluster: &ClusterArgs) -> Result<(
                 out.line(format!("{} has the new key; restart the processes that use this file", path.display()))?;
             }
         }
-        Command::Status => return status(cluster.client_config()?, out).await,
-        Command::Retire { files } => files.iter().try_for_each(|path| out.line(retire(path)?))?,
+        ClusterKeyCommand::Status => return status(cluster.client_config()?, out).await,
+        ClusterKeyCommand::Retire { files } => files.iter().try_for_each(|path| out.line(retire(path)?))?,
     }
     out.flush()
 }
 
-fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(), Failure> {
-    let failed = |reason: &str| Failure::Failed(format!("{}: {reason}", path.display()));
+/// Switches a configuration file to the new key. `pair` is required if the file holds the secret cluster key.
+fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(), CliError> {
+    let failed = |reason: &str| CliError::Failed(format!("{}: {reason}", path.display()));
     let mut editor = ConfigEditor::open(path)?;
     let credentials = editor.file.credentials(path)?;
     let credentials =
@@ -101,8 +102,8 @@ fn install(path: &Path, public: PublicKey, pair: Option<&KeyPair>) -> Result<(),
     editor.save()
 }
 
-/// Returns what the operator is to know.
-fn retire(path: &Path) -> Result<String, Failure> {
+/// Removes the old key from a configuration file, and returns a message for the operator.
+fn retire(path: &Path) -> Result<String, CliError> {
     let mut editor = ConfigEditor::open(path)?;
     let Some(old) = editor.file.credentials.old_key_file.clone() else {
         return Ok(format!("{} has no old key", path.display()));
@@ -112,11 +113,11 @@ fn retire(path: &Path) -> Result<String, Failure> {
     Ok(format!("{} no longer uses {}; restart the processes that use this file", path.display(), old.display()))
 }
 
-async fn status(config: Config, mut out: Output) -> Result<(), Failure> {
-    // Members that the configuration does not list, too.
+async fn status(config: Config, mut out: CommandOutput) -> Result<(), CliError> {
+    // Include the members that the configuration does not list.
     let namenodes = Assessment::ask(&config).await.facts.namenodes.into_iter().map(|answer| answer.address).collect();
     let reports = Admin::unconnected(&Config { namenodes, ..config }).examine_network().await;
-    // The time since each peer connected; none while it is connected.
+    // The time since each peer last connected, or `None` if it is still connected.
     let mut peers: BTreeMap<String, Option<Duration>> = BTreeMap::new();
     for (address, report) in &reports {
         out.line(match report.as_ref().map(|report| (report.cluster_key, report.old_cluster_key)) {
@@ -127,8 +128,8 @@ async fn status(config: Config, mut out: Output) -> Result<(), Failure> {
         })?;
         for peer in report.iter().flat_map(|report| &report.old_key_peers) {
             let age = (!peer.connected).then(|| Duration::from_secs(peer.age.as_secs()));
-            let least = peers.entry(format!("{} on {}", peer.holder, peer.host)).or_insert(age);
-            *least = age.min(*least);
+            let min_age = peers.entry(format!("{} on {}", peer.holder, peer.host)).or_insert(age);
+            *min_age = age.min(*min_age);
         }
     }
     for (peer, age) in &peers {
@@ -140,5 +141,5 @@ async fn status(config: Config, mut out: Output) -> Result<(), Failure> {
     out.flush()?;
     let keys: Option<Vec<_>> = reports.iter().map(|(_, report)| Some(report.as_ref().ok()?.cluster_key)).collect();
     let all_agree = keys.is_some_and(|keys| keys.windows(2).all(|pair| pair[0] == pair[1]));
-    if all_agree && peers.values().all(Option::is_some) { Ok(()) } else { Err(Failure::Unhealthy) }
+    if all_agree && peers.values().all(Option::is_some) { Ok(()) } else { Err(CliError::Unhealthy) }
 }

@@ -1,12 +1,12 @@
-//! `ashlar admin doctor`: what a tired operator would look at, causes before symptoms.
+//! `ashlar admin doctor`: diagnoses the cluster and lists causes before their symptoms.
 
 use client::health::{Assessment, CommandKind, HealthFinding};
 use client::{Admin, Config};
 use types::shell_word;
 
-use crate::base::exit::Failure;
-use crate::base::output::Output;
-use crate::cluster::address_source::Source;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
+use crate::cluster::address_source::AddressSource;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -19,18 +19,18 @@ pub(crate) struct DoctorArgs {
     json: bool,
 }
 
-pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), CliError> {
     let mut cluster = Assessment::ask(&config).await;
-    let source = Source::of_process();
+    let source = AddressSource::of_process();
     cluster.origin = source.origin();
     cluster.probe(&config).await;
-    let mut found = cluster.findings();
-    if found.is_empty() {
-        // Only a superuser gets all facts. Others must not read that nothing is wrong.
+    let mut findings = cluster.findings();
+    if findings.is_empty() {
+        // Only the superuser receives all facts. Other users must get an error instead of a false "nothing is wrong".
         let incidents = Admin::unconnected(&config).incidents().await;
-        incidents.map_err(|error| Failure::Failed(format!("the cluster could not be examined: {error}")))?;
+        incidents.map_err(|error| CliError::Failed(format!("the cluster could not be examined: {error}")))?;
     }
-    for (kind, command) in found.iter_mut().flat_map(HealthFinding::commands_mut) {
+    for (kind, command) in findings.iter_mut().flat_map(HealthFinding::commands_mut) {
         match (kind, &source.file) {
             (CommandKind::Client, _) => command.push_str(&source.flags),
             (CommandKind::Join, Some(file)) if source.has_config_flag => {
@@ -39,21 +39,21 @@ pub(crate) async fn run(config: Config, args: DoctorArgs) -> Result<(), Failure>
             _ => {}
         }
     }
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     if args.json {
-        out.json(&found)?;
+        out.json(&findings)?;
     } else {
-        show(&HealthFinding::abridge(&found), &mut out)?;
+        print_findings(&HealthFinding::abridge(&findings), &mut out)?;
     }
     out.flush()?;
-    if found.is_empty() { Ok(()) } else { Err(Failure::Unhealthy) }
+    if findings.is_empty() { Ok(()) } else { Err(CliError::Unhealthy) }
 }
 
-fn show(found: &[HealthFinding], out: &mut Output) -> Result<(), Failure> {
-    if found.is_empty() {
+fn print_findings(findings: &[HealthFinding], out: &mut CommandOutput) -> Result<(), CliError> {
+    if findings.is_empty() {
         return out.line("nothing is wrong");
     }
-    for (number, finding) in found.iter().enumerate() {
+    for (number, finding) in findings.iter().enumerate() {
         out.line(format!("{}. {}: {}", number + 1, finding.cause.name(), finding.what))?;
         for effect in &finding.explains {
             out.line(format!("   so: {effect}"))?;

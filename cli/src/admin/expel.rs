@@ -1,9 +1,9 @@
-//! `ashlar admin expel`: a node that is not to be trusted any more.
+//! `ashlar admin expel`: revokes the key of a node that is no longer trusted.
 
 use client::{Admin, Config};
 
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -18,10 +18,10 @@ pub(crate) struct ExpelArgs {
     force: bool,
 }
 
-pub(crate) async fn run(config: Config, args: ExpelArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: ExpelArgs) -> Result<(), CliError> {
     let expelled = Admin::unconnected(&config).expel_node(&args.node, args.force).await?;
     let name = &expelled.name;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     match expelled.datanode.map(client::NodeId::get) {
         None => out.line(format!("{name} is expelled; it had stored nothing"))?,
         Some(datanode) => {

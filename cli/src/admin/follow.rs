@@ -5,9 +5,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use client::{Admin, JobState};
 use types::JobId;
 
-use super::job::{Shown, progress};
-use crate::base::exit::{Failure, complain};
-use crate::base::output::Output;
+use super::job::{JobJson, progress};
+use crate::base::exit::{CliError, print_error};
+use crate::base::output::CommandOutput;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
@@ -29,9 +29,9 @@ pub(super) async fn follow(
     admin: &Admin,
     id: JobId,
     FollowOptions { no_wait, json }: FollowOptions,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let mut job = admin.job(id).await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let mut printed = Instant::now();
     while !no_wait && !job.state.has_ended() {
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -41,12 +41,12 @@ pub(super) async fn follow(
             printed = Instant::now();
             let parts = [progress(&job), job.note.clone()];
             let line = parts.into_iter().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ");
-            complain(if line.is_empty() { "the leader is starting the job" } else { &line });
+            print_error(if line.is_empty() { "the leader is starting the job" } else { &line });
         }
     }
     let result = job.result.clone().unwrap_or_default();
     if json {
-        out.json(&Shown::of(&job))?;
+        out.json(&JobJson::of(&job))?;
     } else if no_wait {
         out.line(format!("{id} is already running; see ashlar admin job show {}", id.get()))?;
     } else if job.state == JobState::Done {
@@ -56,6 +56,6 @@ pub(super) async fn follow(
     if no_wait || job.state == JobState::Done {
         Ok(())
     } else {
-        Err(Failure::Failed(format!("{id} {}: {result}", job.state.word())))
+        Err(CliError::Failed(format!("{id} {}: {result}", job.state.word())))
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar admin fsck`
+//! `ashlar admin fsck`: checks the namespace and the replicas of a tree.
 
 use std::io::IsTerminal as _;
 
@@ -10,8 +10,8 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use types::Timestamp;
 
-use crate::base::exit::Failure;
-use crate::base::output::{JsonArray, Output, Sizes, count, local_minutes, shown};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, JsonArray, SizeFormat, count, escape_name, local_minutes};
 use crate::cluster::remote::{RemotePath, argument};
 
 #[derive(Debug, clap::Args)]
@@ -35,13 +35,13 @@ pub(crate) struct FsckArgs {
 
 /// The parts of a [`DetailedFinding`] that concern the protection of a block.
 #[derive(Debug, Clone, Copy, Default)]
-struct Protection {
+struct FindingProtection {
     stripe: Option<CheckedStripe>,
     margin: Option<Margin>,
     is_exposed: bool,
 }
 
-impl Protection {
+impl FindingProtection {
     fn condition(self, block: &CheckedBlock) -> BlockCondition {
         match block.condition(self.stripe.as_ref()) {
             BlockCondition::Healthy if self.is_exposed => BlockCondition::Degraded,
@@ -50,9 +50,9 @@ impl Protection {
     }
 }
 
-/// How often each was found.
+/// The number of problems of each kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-struct Tally {
+struct ProblemCounts {
     broken: u64,
     missing: u64,
     under_replicated: u64,
@@ -61,9 +61,9 @@ struct Tally {
     unverified_replicas: u64,
 }
 
-impl Tally {
-    fn add(&mut self, what: &Found, protection: Protection) {
-        match what {
+impl ProblemCounts {
+    fn add(&mut self, finding: &Found, protection: FindingProtection) {
+        match finding {
             Found::Broken(_) => self.broken += 1,
             Found::Block(block) if block.writing => {}
             Found::Block(block) => {
@@ -77,12 +77,12 @@ impl Tally {
         }
     }
 
-    fn healthy(self) -> bool {
+    fn is_healthy(self) -> bool {
         self == Self::default()
     }
 
     fn line(self) -> String {
-        if self.healthy() {
+        if self.is_healthy() {
             return "healthy".to_owned();
         }
         let Self { broken, missing, under_replicated, degraded, corrupt_replicas, unverified_replicas } = self;
@@ -99,39 +99,39 @@ impl Tally {
     }
 }
 
-pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), Failure> {
-    let mut out = Output::stdout();
-    let sizes = Sizes::exact(args.bytes);
-    let mut tally = Tally::default();
-    let mut looked = Looked::default();
+pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
+    let sizes = SizeFormat::exact(args.bytes);
+    let mut tally = ProblemCounts::default();
+    let mut scanned = Looked::default();
     let mut array = args.json.then(JsonArray::default);
     let bar = spinner();
     let mut fsck = Admin::unconnected(&config).fsck(&args.path.path, args.blocks, args.verify).await?;
     while let Some((findings, so_far)) = fsck.next_detailed().await? {
-        looked = so_far;
+        scanned = so_far;
         for DetailedFinding { finding, stripe, margin, is_exposed, .. } in &findings {
-            let protection = Protection { stripe: *stripe, margin: *margin, is_exposed: *is_exposed };
+            let protection = FindingProtection { stripe: *stripe, margin: *margin, is_exposed: *is_exposed };
             tally.add(&finding.what, protection);
             let terminal = out.is_terminal();
             bar.suspend(|| match &mut array {
-                Some(array) => array.push(&mut out, &Json::of(finding, protection)),
-                None => out.line(shown(&line(finding, protection, sizes), terminal)),
+                Some(array) => array.push(&mut out, &FindingJson::of(finding, protection)),
+                None => out.line(escape_name(&line(finding, protection, sizes), terminal)),
             })?;
         }
-        bar.set_message(checked(looked, sizes));
+        bar.set_message(format_scanned(scanned, sizes));
         bar.tick();
         out.flush()?;
     }
     bar.finish_and_clear();
     match array {
         Some(mut array) => {
-            let Looked { files, directories, blocks, bytes } = looked;
-            let summary = Summary { healthy: tally.healthy(), files, directories, blocks, bytes, tally };
-            array.push(&mut out, &Last { summary })?;
+            let Looked { files, directories, blocks, bytes } = scanned;
+            let summary = FsckSummaryJson { healthy: tally.is_healthy(), files, directories, blocks, bytes, tally };
+            array.push(&mut out, &SummaryEntryJson { summary })?;
             array.end(&mut out)?;
         }
         None => {
-            out.line(format!("checked {}", checked(looked, sizes)))?;
+            out.line(format!("checked {}", format_scanned(scanned, sizes)))?;
             out.line(tally.line())?;
             if tally.missing > 0
                 && let Some(backup) = restored_backup(&config).await
@@ -144,10 +144,10 @@ pub(crate) async fn run(config: Config, args: FsckArgs) -> Result<(), Failure> {
         }
     }
     out.flush()?;
-    if tally.healthy() { Ok(()) } else { Err(Failure::Unhealthy) }
+    if tally.is_healthy() { Ok(()) } else { Err(CliError::Unhealthy) }
 }
 
-/// Returns the time of the backup, if a restore is not acknowledged and this user may know.
+/// Returns the time of the restored backup, if the restore is unacknowledged and the user may read incidents.
 async fn restored_backup(config: &Config) -> Option<Timestamp> {
     let incidents = Admin::unconnected(config).incidents().await.ok()?;
     incidents.iter().find(|incident| incident.kind == IncidentKind::Restore).map(|restore| restore.first)
@@ -160,28 +160,28 @@ fn spinner() -> ProgressBar {
     ProgressBar::with_draw_target(None, target).with_style(style)
 }
 
-fn checked(looked: Looked, sizes: Sizes) -> String {
+fn format_scanned(scanned: Looked, sizes: SizeFormat) -> String {
     format!(
         "{}, {}, {}, {}",
-        count(looked.files, "file", "files"),
-        count(looked.directories, "directory", "directories"),
-        count(looked.blocks, "block", "blocks"),
-        sizes.show(looked.bytes),
+        count(scanned.files, "file", "files"),
+        count(scanned.directories, "directory", "directories"),
+        count(scanned.blocks, "block", "blocks"),
+        sizes.show(scanned.bytes),
     )
 }
 
-fn line(finding: &Finding, protection: Protection, sizes: Sizes) -> Vec<u8> {
+fn line(finding: &Finding, protection: FindingProtection, sizes: SizeFormat) -> Vec<u8> {
     let mut line = finding.path.clone();
     line.extend_from_slice(b": ");
-    let what = match &finding.what {
-        Found::Broken(what) => format!("BROKEN {what}"),
+    let description = match &finding.what {
+        Found::Broken(description) => format!("BROKEN {description}"),
         Found::Block(block) => describe(block, protection, sizes),
     };
-    line.extend_from_slice(what.as_bytes());
+    line.extend_from_slice(description.as_bytes());
     line
 }
 
-fn describe(checked: &CheckedBlock, protection: Protection, sizes: Sizes) -> String {
+fn describe(checked: &CheckedBlock, protection: FindingProtection, sizes: SizeFormat) -> String {
     let CheckedBlock { block, offset, length, wanted, live, unreachable, replicas, bad, found_bad, unverified, .. } =
         checked;
     let state = match (protection.condition(checked), &protection.stripe) {
@@ -208,38 +208,38 @@ fn describe(checked: &CheckedBlock, protection: Protection, sizes: Sizes) -> Str
         text.push_str(&format!(", {unreachable} on dead datanodes"));
     }
     if !replicas.is_empty() {
-        text.push_str(&format!(", good: {}", places(replicas)));
+        text.push_str(&format!(", good: {}", format_places(replicas)));
     }
     if !bad.is_empty() {
-        text.push_str(&format!(", DAMAGED: {}", places(bad)));
+        text.push_str(&format!(", DAMAGED: {}", format_places(bad)));
     }
     if !found_bad.is_empty() {
-        text.push_str(&format!(", FOUND DAMAGED: {}", places(found_bad)));
+        text.push_str(&format!(", FOUND DAMAGED: {}", format_places(found_bad)));
     }
     if !unverified.is_empty() {
-        text.push_str(&format!(", could not be read: {}", places(unverified)));
+        text.push_str(&format!(", could not be read: {}", format_places(unverified)));
     }
     text
 }
 
-fn places(places: &[ReplicaPlace]) -> String {
+fn format_places(places: &[ReplicaPlace]) -> String {
     let place = |place: &ReplicaPlace| format!("node {} ({} {})", place.node.get(), place.host, place.address);
     places.iter().map(place).collect::<Vec<_>>().join(", ")
 }
 
-/// The keys are an interface.
+/// One finding in the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Json {
+struct FindingJson {
     path: String,
     inode: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     broken: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    block: Option<JsonBlock>,
+    block: Option<CheckedBlockJson>,
 }
 
 #[derive(Debug, Serialize)]
-struct JsonBlock {
+struct CheckedBlockJson {
     block: String,
     generation: u64,
     offset: u64,
@@ -257,31 +257,32 @@ struct JsonBlock {
     margin: Option<Margin>,
 }
 
+/// The last element of the `--json` array.
 #[derive(Debug, Serialize)]
-struct Last {
-    summary: Summary,
+struct SummaryEntryJson {
+    summary: FsckSummaryJson,
 }
 
 #[derive(Debug, Serialize)]
-struct Summary {
+struct FsckSummaryJson {
     healthy: bool,
     files: u64,
     directories: u64,
     blocks: u64,
     bytes: u64,
     #[serde(flatten)]
-    tally: Tally,
+    tally: ProblemCounts,
 }
 
-impl Json {
-    fn of(finding: &Finding, protection: Protection) -> Self {
+impl FindingJson {
+    fn of(finding: &Finding, protection: FindingProtection) -> Self {
         let path = String::from_utf8_lossy(&finding.path).into_owned();
         let inode = finding.inode.map(types::InodeId::get);
         let nodes = |places: &[ReplicaPlace]| places.iter().map(|place| place.node.get()).collect();
         match &finding.what {
             Found::Broken(what) => Self { path, inode, broken: Some(what.clone()), block: None },
             Found::Block(block) => {
-                let json = JsonBlock {
+                let json = CheckedBlockJson {
                     block: block.block.to_string(),
                     generation: block.generation.get(),
                     offset: block.offset,
@@ -329,9 +330,10 @@ mod tests {
     }
 
     #[test]
-    fn each_finding_is_a_line_that_says_what_is_wrong() {
+    fn each_finding_is_described_on_one_line() {
         let of = |what| Finding { path: b"/a".to_vec(), inode: None, what };
-        let text = |what| String::from_utf8(line(&of(what), Protection::default(), Sizes::Human)).expect("text");
+        let text =
+            |what| String::from_utf8(line(&of(what), FindingProtection::default(), SizeFormat::Human)).expect("text");
         assert_eq!(text(Found::Broken("so".to_owned())), "/a: BROKEN so");
         let id = block(0, 0).block;
         assert_eq!(
@@ -348,7 +350,7 @@ mod tests {
 
     #[test]
     fn decodable_block_is_degraded_and_not_missing() {
-        let mut tally = Tally::default();
+        let mut tally = ProblemCounts::default();
         for (live, margin, decodable, state) in [
             (1, 3, false, "coded in stripe_42 (6+3, margin 3)"),
             (1, 2, false, "DEGRADED readable, in stripe_42 (6+3, margin 2)"),
@@ -356,22 +358,23 @@ mod tests {
             (0, -1, false, "MISSING no good copy, and stripe_42 (6+3, margin -1) cannot decode it"),
         ] {
             let block = CheckedBlock { wanted: 1, unreachable: 0, ..block(live, 0) };
-            let protection = Protection { stripe: Some(checked_stripe(margin, decodable)), ..Protection::default() };
-            assert_eq!(describe(&block, protection, Sizes::Human), format!("{} at 0 (10B): {state}", block.block));
+            let protection =
+                FindingProtection { stripe: Some(checked_stripe(margin, decodable)), ..FindingProtection::default() };
+            assert_eq!(describe(&block, protection, SizeFormat::Human), format!("{} at 0 (10B): {state}", block.block));
             tally.add(&Found::Block(block), protection);
         }
         assert_eq!(tally.line(), "1 missing block, 2 degraded blocks");
     }
 
     #[test]
-    fn what_is_being_written_is_not_counted_as_wrong() {
-        let mut tally = Tally::default();
-        tally.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), Protection::default());
-        tally.add(&Found::Block(block(3, 0)), Protection::default());
-        assert!(tally.healthy());
-        tally.add(&Found::Block(block(0, 1)), Protection::default());
-        tally.add(&Found::Block(block(1, 0)), Protection::default());
-        tally.add(&Found::Broken(String::new()), Protection::default());
+    fn blocks_being_written_are_not_counted_as_problems() {
+        let mut tally = ProblemCounts::default();
+        tally.add(&Found::Block(CheckedBlock { writing: true, ..block(0, 0) }), FindingProtection::default());
+        tally.add(&Found::Block(block(3, 0)), FindingProtection::default());
+        assert!(tally.is_healthy());
+        tally.add(&Found::Block(block(0, 1)), FindingProtection::default());
+        tally.add(&Found::Block(block(1, 0)), FindingProtection::default());
+        tally.add(&Found::Broken(String::new()), FindingProtection::default());
         assert_eq!(tally.line(), "1 broken invariant, 1 missing block, 1 under-replicated block, 1 damaged copy");
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar admin invite`: the right of a new node to join the cluster.
+//! `ashlar admin invite`: creates the invitation with which a new node joins the cluster.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use client::{Admin, Config, Invitation, KeyPair};
 
 use super::key::client_file::cluster_key;
-use crate::base::exit::Failure;
-use crate::base::output::{Output, local_minutes};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, local_minutes};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -23,7 +23,7 @@ pub(crate) struct InviteArgs {
     replace: bool,
 }
 
-pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: InviteArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: InviteArgs) -> Result<(), CliError> {
     let InviteArgs { name, replace } = args;
     let Some(cluster_key) = cluster_key(file.as_deref())? else {
         let seed = config.namenodes.first().map_or("ADDRESS", String::as_str);
@@ -31,24 +31,24 @@ pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: InviteArgs)
             "this cluster has no keys, so a new node needs no invitation; on its machine: ashlar init DIRECTORY --join {seed} \
              --datanode {name}"
         );
-        return Err(Failure::Failed(text));
+        return Err(CliError::Failed(text));
     };
     let invitation = Invitation { cluster_key, key_pair: KeyPair::generate() };
     let expires = Admin::unconnected(&config).invite_node(&name, &invitation, replace).await?;
     let seed = &config.namenodes[0];
-    let is_here = seed.parse().is_ok_and(|seed: SocketAddr| seed.ip().is_loopback());
-    let listen = if is_here { "" } else { " --listen ITS-ADDRESS:9866" };
-    explain(&format!(
+    let is_loopback = seed.parse().is_ok_and(|seed: SocketAddr| seed.ip().is_loopback());
+    let listen = if is_loopback { "" } else { " --listen ITS-ADDRESS:9866" };
+    print_instructions(&format!(
         "{name} may join once, until {}. On its machine, run this, and paste the line below, which is not shown again:\n  \
          ashlar init DIRECTORY --join {seed} --datanode {name}{listen} --invitation -",
         local_minutes(expires)
     ));
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line(invitation.to_text())?;
     out.flush()
 }
 
-/// The standard output has the invitation alone, for a pipe to the new node.
-fn explain(text: &str) {
+/// Prints to stderr, so that stdout holds only the invitation and can be piped to the new node.
+fn print_instructions(text: &str) {
     crate::base::exit::to_stderr(&format!("{text}\n"));
 }

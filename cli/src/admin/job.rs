@@ -1,4 +1,4 @@
-//! `ashlar admin job`: background work that somebody asked for.
+//! `ashlar admin job`: shows and controls jobs and background tasks.
 
 use std::time::Duration;
 
@@ -8,17 +8,17 @@ use serde::Serialize;
 use types::{JobId, NodeId};
 
 use super::{admin, nodes};
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Sizes, Table, count, local_minutes, rfc3339, thousands};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, SizeFormat, Table, count, local_minutes, rfc3339, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct JobArgs {
     #[command(subcommand)]
-    command: Command,
+    command: JobCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum JobCommand {
     /// List running and finished jobs
     Ls {
         /// List only unfinished jobs
@@ -38,7 +38,7 @@ enum Command {
     /// Show the plan, requester, reason and progress of a job
     Show {
         /// Job number
-        #[arg(value_parser = number)]
+        #[arg(value_parser = parse_job_id)]
         job: JobId,
         /// Print a JSON object
         #[arg(long)]
@@ -47,102 +47,102 @@ enum Command {
     /// Pause a job or a background task; transfers in progress are completed
     Pause {
         /// Job ID or task name
-        #[arg(value_parser = work)]
-        job: Work,
+        #[arg(value_parser = parse_job_or_task)]
+        job: JobOrTask,
     },
     /// Resume a job or a background task
     Resume {
         /// Job ID or task name
-        #[arg(value_parser = work)]
-        job: Work,
+        #[arg(value_parser = parse_job_or_task)]
+        job: JobOrTask,
     },
     /// Cancel a job; a datanode that is being drained or is in maintenance returns to service
     Cancel {
         /// Job number
-        #[arg(value_parser = number)]
+        #[arg(value_parser = parse_job_id)]
         job: JobId,
     },
 }
 
-/// What can be paused.
+/// The target of `pause` or `resume`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Work {
+enum JobOrTask {
     Job(JobId),
     /// A background task, by its name.
     Task(String),
 }
 
-/// `7`, `job_7` or `repair`.
-fn work(text: &str) -> Result<Work, String> {
-    match number(text) {
-        Ok(job) => Ok(Work::Job(job)),
+/// Parses a job ID (`7`, `job_7`) or the name of a background task (`repair`).
+fn parse_job_or_task(text: &str) -> Result<JobOrTask, String> {
+    match parse_job_id(text) {
+        Ok(job) => Ok(JobOrTask::Job(job)),
         Err(_) if text.starts_with(|first: char| first.is_ascii_lowercase()) && !text.starts_with("job_") => {
-            Ok(Work::Task(text.to_owned()))
+            Ok(JobOrTask::Task(text.to_owned()))
         }
         Err(reason) => Err(format!("{reason}, or the name of a background task; see ashlar admin job tasks")),
     }
 }
 
-/// `7` or `job_7`.
-fn number(text: &str) -> Result<JobId, String> {
-    let wrong = || format!("{text:?} is not a job number, such as 7");
-    text.parse::<u64>().map(JobId::new).or_else(|_| text.parse()).map_err(|_| wrong())
+/// Parses a job ID, written as `7` or `job_7`.
+fn parse_job_id(text: &str) -> Result<JobId, String> {
+    let invalid = || format!("{text:?} is not a job number, such as 7");
+    text.parse::<u64>().map(JobId::new).or_else(|_| text.parse()).map_err(|_| invalid())
 }
 
-pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), CliError> {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
     let admin = admin(&leader_first(&config, leader));
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     match args.command {
-        Command::Ls { running, json } => {
+        JobCommand::Ls { running, json } => {
             let mut jobs = admin.jobs().await?;
             jobs.retain(|job| !running || !job.state.has_ended());
             if json {
-                out.json(&jobs.iter().map(Shown::of).collect::<Vec<_>>())?;
+                out.json(&jobs.iter().map(JobJson::of).collect::<Vec<_>>())?;
             } else if jobs.is_empty() {
                 out.line("there are no jobs")?;
             } else {
                 table(&jobs, &admin.report().await?).print(&mut out)?;
             }
         }
-        Command::Tasks { json } => {
-            let (leads_for, tasks) = admin.background_tasks().await?;
+        JobCommand::Tasks { json } => {
+            let (leader_uptime, tasks) = admin.background_tasks().await?;
             if json {
                 out.json(&tasks)?;
             } else if tasks.is_empty() {
                 out.line("no namenode leads")?;
             } else {
-                let since = Duration::from_secs(leads_for.as_secs());
+                let since = Duration::from_secs(leader_uptime.as_secs());
                 out.line(format!("since this leader was elected {} ago:", humantime::format_duration(since)))?;
                 task_table(&tasks).print(&mut out)?;
             }
         }
-        Command::Show { job, json } => {
+        JobCommand::Show { job, json } => {
             let job = admin.job(job).await?;
             if json {
-                out.json(&Shown::of(&job))?;
+                out.json(&JobJson::of(&job))?;
             } else {
                 details(&job, &admin.report().await?).print(&mut out)?;
-                held_back(&job).into_iter().try_for_each(|line| out.line(line))?;
+                held_block_lines(&job).into_iter().try_for_each(|line| out.line(line))?;
             }
         }
-        Command::Pause { job: Work::Job(job) } => {
+        JobCommand::Pause { job: JobOrTask::Job(job) } => {
             admin.control_job(job, JobAction::Pause).await?;
             out.line(format!("{job} is paused; resume it with ashlar admin job resume {}", job.get()))?;
         }
-        Command::Pause { job: Work::Task(task) } => {
+        JobCommand::Pause { job: JobOrTask::Task(task) } => {
             admin.pause_task(&task, true).await?;
             out.line(format!("{task} is paused until ashlar admin job resume {task}"))?;
         }
-        Command::Resume { job: Work::Job(job) } => {
+        JobCommand::Resume { job: JobOrTask::Job(job) } => {
             admin.control_job(job, JobAction::Resume).await?;
             out.line(format!("{job} goes on"))?;
         }
-        Command::Resume { job: Work::Task(task) } => {
+        JobCommand::Resume { job: JobOrTask::Task(task) } => {
             admin.pause_task(&task, false).await?;
             out.line(format!("{task} goes on"))?;
         }
-        Command::Cancel { job } => {
+        JobCommand::Cancel { job } => {
             admin.control_job(job, JobAction::Cancel).await?;
             out.line(format!("{job} is cancelled"))?;
         }
@@ -150,32 +150,32 @@ pub(crate) async fn run(config: Config, args: JobArgs) -> Result<(), Failure> {
     out.flush()
 }
 
-/// A job as `--json` prints it. The keys are an interface.
+/// The `--json` output of a job. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-pub(super) struct Shown<'a> {
+pub(super) struct JobJson<'a> {
     id: u64,
     kind: &'static str,
-    plan: Plan,
+    plan: JobPlanJson,
     owner: &'a str,
     reason: &'a str,
     state: JobState,
     started: String,
     changed: String,
-    /// Bytes or blocks, by the unit.
+    /// The completed work, measured in `unit`.
     done: u64,
     total: u64,
     unit: Option<&'static str>,
     eta_ms: Option<u64>,
     note: &'a str,
     result: Option<&'a str>,
-    /// Blocks that hold back a datanode that leaves: some of them, and how many there are.
-    held: Vec<Block<'a>>,
+    /// A sample of the blocks that delay a drain. `held_total` counts all of them.
+    held: Vec<HeldBlockJson<'a>>,
     held_total: u64,
 }
 
-/// A block that holds a datanode back. The keys are an interface.
+/// The `--json` output of a block that delays a drain. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Block<'a> {
+struct HeldBlockJson<'a> {
     block: String,
     path: Option<&'a str>,
     length: u64,
@@ -187,7 +187,7 @@ struct Block<'a> {
     silent: Vec<u64>,
 }
 
-impl<'a> Block<'a> {
+impl<'a> HeldBlockJson<'a> {
     fn of(held: &'a HeldBlock) -> Self {
         Self {
             block: held.block.to_string(),
@@ -204,26 +204,26 @@ impl<'a> Block<'a> {
 }
 
 #[derive(Debug, Default, Serialize)]
-struct Plan {
+struct JobPlanJson {
     node: Option<u64>,
     until: Option<String>,
     threshold: Option<f64>,
     bandwidth: Option<u64>,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> JobJson<'a> {
     pub(super) fn of(job: &'a Job) -> Self {
         let plan = match job.plan {
-            JobPlan::Balance { threshold_permille, bandwidth } => Plan {
+            JobPlan::Balance { threshold_permille, bandwidth } => JobPlanJson {
                 threshold: Some(f64::from(threshold_permille) / 1000.0),
                 bandwidth: Some(bandwidth.get()),
-                ..Plan::default()
+                ..JobPlanJson::default()
             },
-            JobPlan::Decommission { node } => Plan { node: Some(node.get()), ..Plan::default() },
+            JobPlan::Decommission { node } => JobPlanJson { node: Some(node.get()), ..JobPlanJson::default() },
             JobPlan::Maintenance { node, until } => {
-                Plan { node: Some(node.get()), until: Some(rfc3339(until)), ..Plan::default() }
+                JobPlanJson { node: Some(node.get()), until: Some(rfc3339(until)), ..JobPlanJson::default() }
             }
-            JobPlan::Scrub { node, .. } => Plan { node: node.map(|node| node.get()), ..Plan::default() },
+            JobPlan::Scrub { node, .. } => JobPlanJson { node: node.map(|node| node.get()), ..JobPlanJson::default() },
         };
         Self {
             id: job.id.get(),
@@ -240,7 +240,7 @@ impl<'a> Shown<'a> {
             eta_ms: job.eta.map(|eta| u64::try_from(eta.as_millis()).unwrap_or(u64::MAX)),
             note: &job.note,
             result: job.result.as_deref(),
-            held: job.held.iter().map(Block::of).collect(),
+            held: job.held.iter().map(HeldBlockJson::of).collect(),
             held_total: job.held_total,
         }
     }
@@ -254,16 +254,16 @@ const fn unit(plan: &JobPlan) -> Option<&'static str> {
     }
 }
 
-/// `1.00GiB of 4.00GiB (25%)`
+/// Formats the progress as `1.00GiB of 4.00GiB (25%)`. Returns an empty string if the total is unknown.
 pub(super) fn progress(job: &Job) -> String {
     let Some(unit) = unit(&job.plan) else { return String::new() };
     if job.total == 0 {
         return String::new();
     }
-    let show = |number| if unit == "bytes" { Sizes::Human.show(number) } else { thousands(number) };
+    let show = |number| if unit == "bytes" { SizeFormat::Human.show(number) } else { thousands(number) };
     let percent = u128::from(job.done) * 100 / u128::from(job.total);
-    let what = if unit == "blocks" { " blocks" } else { "" };
-    format!("{} of {}{what} ({percent}%)", show(job.done), show(job.total))
+    let suffix = if unit == "blocks" { " blocks" } else { "" };
+    format!("{} of {}{suffix} ({percent}%)", show(job.done), show(job.total))
 }
 
 fn eta(job: &Job) -> String {
@@ -271,16 +271,16 @@ fn eta(job: &Job) -> String {
     job.eta.map_or_else(String::new, |eta| humantime::format_duration(seconds(eta)).to_string())
 }
 
-/// What the job is about, besides its kind.
-fn about(plan: &JobPlan, datanodes: &[DatanodeReport]) -> String {
+/// Describes the target or the parameters of a job.
+fn describe_plan(plan: &JobPlan, datanodes: &[DatanodeReport]) -> String {
     let name = |node: &NodeId| {
-        let known = datanodes.iter().find(|datanode| datanode.node == *node);
-        known.map_or_else(|| format!("datanode {}", node.get()), nodes::name)
+        let report = datanodes.iter().find(|datanode| datanode.node == *node);
+        report.map_or_else(|| format!("datanode {}", node.get()), nodes::name)
     };
     match plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {
             let percent = f64::from(*threshold_permille) / 10.0;
-            format!("within {percent}%, {} per second", Sizes::Human.show(bandwidth.get()))
+            format!("within {percent}%, {} per second", SizeFormat::Human.show(bandwidth.get()))
         }
         JobPlan::Decommission { node } => name(node),
         JobPlan::Maintenance { node, until } => format!("{} until {}", name(node), local_minutes(*until)),
@@ -296,7 +296,7 @@ fn table(jobs: &[Job], datanodes: &[DatanodeReport]) -> Table {
         table.row([
             job.id.get().to_string(),
             job.plan.kind().to_owned(),
-            about(&job.plan, datanodes),
+            describe_plan(&job.plan, datanodes),
             job.state.word().to_owned(),
             job.owner.clone(),
             local_minutes(job.started),
@@ -327,7 +327,7 @@ fn details(job: &Job, datanodes: &[DatanodeReport]) -> Table {
     let state = format!("{} since {}", job.state.word(), local_minutes(job.changed));
     let rows = [
         ("job", job.id.get().to_string()),
-        ("kind", format!("{}: {}", job.plan.kind(), about(&job.plan, datanodes))),
+        ("kind", format!("{}: {}", job.plan.kind(), describe_plan(&job.plan, datanodes))),
         ("owner", job.owner.clone()),
         ("reason", job.reason.clone()),
         ("started", local_minutes(job.started)),
@@ -345,8 +345,8 @@ fn details(job: &Job, datanodes: &[DatanodeReport]) -> Table {
     table
 }
 
-/// The blocks that hold a datanode back, each with its reason.
-fn held_back(job: &Job) -> Vec<String> {
+/// Returns one line for each listed block that delays a drain, and one that counts the rest.
+fn held_block_lines(job: &Job) -> Vec<String> {
     let mut lines: Vec<String> = job.held.iter().map(held_line).collect();
     let more = job.held_total.saturating_sub(job.held.len() as u64);
     if more > 0 && !job.held.is_empty() {
@@ -355,7 +355,7 @@ fn held_back(job: &Job) -> Vec<String> {
     lines
 }
 
-/// `  /a/b (blk_17.0): to be copied`
+/// Formats a block that delays a drain: `  /a/b (blk_17.0): to be copied`.
 pub(super) fn held_line(held: &HeldBlock) -> String {
     format!("  {}: {}", types::Printable::new(&held.name()), held.why())
 }
@@ -387,21 +387,26 @@ mod tests {
 
     #[test]
     fn jobs_are_named_by_number_or_id() {
-        assert_eq!((number("7"), number("job_7")), (Ok(JobId::new(7)), Ok(JobId::new(7))));
-        assert!(number("seven").is_err() && number("-1").is_err() && number("").is_err());
-        assert_eq!((work("7"), work("repair")), (Ok(Work::Job(JobId::new(7))), Ok(Work::Task("repair".to_owned()))));
-        assert!(work("job_x").is_err() && work("-1").is_err() && work("").is_err());
+        assert_eq!((parse_job_id("7"), parse_job_id("job_7")), (Ok(JobId::new(7)), Ok(JobId::new(7))));
+        assert!(parse_job_id("seven").is_err() && parse_job_id("-1").is_err() && parse_job_id("").is_err());
+        assert_eq!(
+            (parse_job_or_task("7"), parse_job_or_task("repair")),
+            (Ok(JobOrTask::Job(JobId::new(7))), Ok(JobOrTask::Task("repair".to_owned())))
+        );
+        assert!(
+            parse_job_or_task("job_x").is_err() && parse_job_or_task("-1").is_err() && parse_job_or_task("").is_err()
+        );
     }
 
     #[test]
-    fn a_job_is_shown_with_what_it_is_about() {
+    fn job_output_includes_plan_and_progress() {
         let balance = JobPlan::Balance { threshold_permille: 25, bandwidth: ByteSize::mib(100) };
         let lines = table(&[job(balance), job(JobPlan::Scrub { node: None, pass: 3 })], &[]).lines();
         assert!(lines[1].contains("within 2.5%, 100MiB per second"), "{lines:?}");
         assert!(lines[1].ends_with("1.00MiB of 4.00MiB (25%)  1m 1s"), "{lines:?}");
         assert!(lines[2].contains("scrub    all datanodes"), "{lines:?}");
         let leaving = Job { total: 0, ..job(JobPlan::Decommission { node: NodeId::new(101) }) };
-        let json = serde_json::to_value(Shown::of(&leaving)).expect("plain values");
+        let json = serde_json::to_value(JobJson::of(&leaving)).expect("plain values");
         assert_eq!((&json["kind"], &json["plan"]["node"]), (&"decommission".into(), &101.into()));
         assert_eq!(
             (&json["state"], &json["unit"], &json["eta_ms"]),
@@ -420,8 +425,8 @@ mod tests {
         };
         let stuck = Job { held: vec![held], held_total: 3, ..leaving.clone() };
         let line = "  /a\\u{1b}b (blk_17.0): no copy can be read: bring back datanode 103";
-        assert_eq!(held_back(&stuck), [line, "  and 2 more blocks"]);
-        let json = serde_json::to_value(Shown::of(&stuck)).expect("plain values");
+        assert_eq!(held_block_lines(&stuck), [line, "  and 2 more blocks"]);
+        let json = serde_json::to_value(JobJson::of(&stuck)).expect("plain values");
         assert_eq!((&json["held"][0]["reason"], &json["held_total"]), (&"no-source".into(), &3.into()));
         assert!(!details(&leaving, &[]).lines().iter().any(|line| line.starts_with("done")), "nobody knows yet");
     }

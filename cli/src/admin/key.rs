@@ -1,4 +1,4 @@
-//! `ashlar admin key`: access keys, under which S3 clients sign, and the key pairs of users.
+//! `ashlar admin key`: manages S3 access keys and the key pairs of users.
 
 pub(super) mod client_file;
 
@@ -12,22 +12,22 @@ use accounts::{Precedence, ResolvedUser};
 use client::{Client, Config, KeyOwner, KeyPair, User};
 use serde::Serialize;
 
-use self::client_file::ClientFile;
+use self::client_file::PendingClientFile;
 use crate::base::accounts::unknown_user;
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Table, local_minutes, rfc3339};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, Table, local_minutes, rfc3339};
 use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct KeyArgs {
     #[command(subcommand)]
-    command: Command,
+    command: KeyCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum KeyCommand {
     /// Create or import an access key for a user; the secret is shown only once
-    Create(CreateArgs),
+    Create(CreateKeyArgs),
     /// List access keys, without their secrets
     Ls {
         /// Print a JSON array
@@ -43,7 +43,7 @@ enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-struct CreateArgs {
+struct CreateKeyArgs {
     /// Owner of the key: a cluster user, whose later changes apply to the key; otherwise a local user name or a uid
     #[arg(long, value_name = "NAME|UID")]
     user: String,
@@ -71,7 +71,7 @@ struct CreateArgs {
     json: bool,
 }
 
-/// Users for whom a key acts.
+/// The uid ranges of the users that a key may act for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct ActsFor(Vec<RangeInclusive<u32>>);
 
@@ -93,14 +93,14 @@ impl FromStr for ActsFor {
     }
 }
 
-/// The keys are an interface.
+/// The `--json` output of a new key. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Created<'a> {
+struct CreatedKeyJson<'a> {
     access_key: &'a str,
-    /// Not told of a key that was imported.
+    /// The generated secret, or `None` for an imported key.
     secret_key: Option<&'a str>,
     uid: u32,
-    /// The user of the cluster that it follows.
+    /// The cluster user that the key follows.
     user: Option<&'a str>,
     /// The configuration file that was written.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -108,35 +108,35 @@ struct Created<'a> {
 }
 
 #[derive(Debug, Serialize)]
-struct Line {
+struct AccessKeyJson {
     access_key: String,
     uid: u32,
     gid: u32,
     groups: Vec<u32>,
-    /// The user of the cluster that it follows.
+    /// The cluster user that the key follows.
     user: Option<String>,
     disabled: bool,
     #[serde(serialize_with = "as_rfc3339")]
     created: types::Timestamp,
 }
 
-pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: KeyArgs) -> Result<(), Failure> {
-    session::run(config, async |client| order(client, file, args.command).await).await
+pub(crate) async fn run(config: Config, file: Option<PathBuf>, args: KeyArgs) -> Result<(), CliError> {
+    session::run(config, async |client| execute(client, file, args.command).await).await
 }
 
-async fn order(client: &Client, file: Option<PathBuf>, command: Command) -> Result<(), Failure> {
+async fn execute(client: &Client, file: Option<PathBuf>, command: KeyCommand) -> Result<(), CliError> {
     match command {
-        Command::Create(args) => create(client, file.as_deref(), args).await,
-        Command::Ls { json } => {
+        KeyCommand::Create(args) => create(client, file.as_deref(), args).await,
+        KeyCommand::Ls { json } => {
             let keys = client.objects().access_keys().await?;
             let lines = keys.into_iter().map(|key| {
                 let User { uid, gid, groups } = key.user;
                 let user = key.name;
                 let disabled = key.disabled;
-                Line { access_key: key.id, uid, gid, groups, user, disabled, created: key.created }
+                AccessKeyJson { access_key: key.id, uid, gid, groups, user, disabled, created: key.created }
             });
-            let lines: Vec<Line> = lines.collect();
-            let mut out = Output::stdout();
+            let lines: Vec<AccessKeyJson> = lines.collect();
+            let mut out = CommandOutput::stdout();
             if json {
                 out.json(&lines)?
             } else {
@@ -144,37 +144,45 @@ async fn order(client: &Client, file: Option<PathBuf>, command: Command) -> Resu
             }
             out.flush()
         }
-        Command::Rm { access_key } => Ok(client.objects().remove_access_key(&access_key).await?),
+        KeyCommand::Rm { access_key } => Ok(client.objects().remove_access_key(&access_key).await?),
     }
 }
 
-/// Refuses a key that has sealed none of the cluster's secrets: no gateway could open a new one.
-async fn check_sealing_key(client: &Client, sealing: &SealingKey, path: &Path) -> Result<(), Failure> {
+/// Fails if the cluster has secrets and `sealing` decrypts none of them: no gateway could decrypt a new one either.
+async fn check_sealing_key(client: &Client, sealing: &SealingKey, path: &Path) -> Result<(), CliError> {
     let keys = client.objects().access_keys().await?;
     if keys.is_empty() || keys.iter().any(|key| sealing.open(&key.id, &key.sealed).is_ok()) {
         return Ok(());
     }
-    Err(Failure::Failed(format!(
+    Err(CliError::Failed(format!(
         "{} cannot decrypt any secret in this cluster; use the secrets.key of its gateways, or add \
          --new-secrets-key if you have replaced it",
         path.display()
     )))
 }
 
-async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Result<(), Failure> {
-    let CreateArgs { user, access_key, secret_key_stdin: _, client_file, acts_for, secrets_key, new_secrets_key, json } =
-        args;
-    let beside = file.and_then(|file| file.parent().map(|dir| dir.join("secrets.key")));
-    let path = secrets_key.or(beside).ok_or_else(|| {
-        Failure::Usage("cannot find the key that encrypts secrets; pass it with --secrets-key".to_owned())
+async fn create(client: &Client, file: Option<&Path>, args: CreateKeyArgs) -> Result<(), CliError> {
+    let CreateKeyArgs {
+        user,
+        access_key,
+        secret_key_stdin: _,
+        client_file,
+        acts_for,
+        secrets_key,
+        new_secrets_key,
+        json,
+    } = args;
+    let default_path = file.and_then(|file| file.parent().map(|dir| dir.join("secrets.key")));
+    let path = secrets_key.or(default_path).ok_or_else(|| {
+        CliError::Usage("cannot find the key that encrypts secrets; pass it with --secrets-key".to_owned())
     })?;
-    let failed = |error: access_keys::SecretError| Failure::Failed(error.to_string());
+    let failed = |error: access_keys::SecretError| CliError::Failed(error.to_string());
     let sealing = SealingKey::load(&path).map_err(failed)?;
     if !new_secrets_key {
         check_sealing_key(client, &sealing, &path).await?;
     }
     let (owner, name) = find_owner(client, &user).await?;
-    let (id, secret, shown) = match access_key {
+    let (id, secret, is_generated) = match access_key {
         Some(id) => (id, read_secret()?, false),
         None => {
             let (id, secret) = access_keys::generate().map_err(failed)?;
@@ -185,21 +193,22 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Resul
     match (&client_file, &name) {
         (Some(path), _) => {
             let pair = KeyPair::generate();
-            let new = ClientFile::write(path, file, &pair, &id, &owner)?;
-            let whose = name.clone().map_or_else(|| KeyOwner::Fixed(owner.clone()), KeyOwner::Named);
+            // Write the file first and publish it last, so that it appears only once the cluster accepts its key.
+            let pending = PendingClientFile::write(path, file, &pair, &id, &owner)?;
+            let key_owner = name.clone().map_or_else(|| KeyOwner::Fixed(owner.clone()), KeyOwner::Named);
             let ActsFor(acts_for) = acts_for.unwrap_or_default();
-            client.put_key_pair(&id, sealed, &whose, pair.public(), &acts_for).await?;
-            new.publish()?;
+            client.put_key_pair(&id, sealed, &key_owner, pair.public(), &acts_for).await?;
+            pending.publish()?;
         }
         (None, Some(name)) => client.objects().put_access_key_of(&id, name, sealed).await?,
         (None, None) => client.objects().put_access_key(&id, &owner, sealed).await?,
     }
-    let secret_key = shown.then_some(secret.as_str());
-    let mut out = Output::stdout();
+    let secret_key = is_generated.then_some(secret.as_str());
+    let mut out = CommandOutput::stdout();
     if json {
         let user = name.as_deref();
         let client_file = client_file.as_deref();
-        out.json(&Created { access_key: &id, secret_key, uid: owner.uid, user, client_file })?;
+        out.json(&CreatedKeyJson { access_key: &id, secret_key, uid: owner.uid, user, client_file })?;
         return out.flush();
     }
     out.line(format!("access key  {id}"))?;
@@ -209,18 +218,18 @@ async fn create(client: &Client, file: Option<&Path>, args: CreateArgs) -> Resul
     }
     if let Some(path) = client_file {
         let path = types::shell_word(&path.display().to_string());
-        let whose = name.unwrap_or_else(|| format!("uid {}", owner.uid));
-        out.line(format!("{path} has the only copy of the key pair of {whose}; use it like this:"))?;
+        let owner_name = name.unwrap_or_else(|| format!("uid {}", owner.uid));
+        out.line(format!("{path} has the only copy of the key pair of {owner_name}; use it like this:"))?;
         out.line(format!("  ASHLAR_CONFIG={path} ashlar fs ls /"))?;
     }
     out.flush()
 }
 
-fn as_rfc3339<S: serde::Serializer>(time: &types::Timestamp, to: S) -> Result<S::Ok, S::Error> {
-    to.collect_str(&rfc3339(*time))
+fn as_rfc3339<S: serde::Serializer>(time: &types::Timestamp, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&rfc3339(*time))
 }
 
-fn print(lines: &[Line], out: &mut Output) -> Result<(), Failure> {
+fn print(lines: &[AccessKeyJson], out: &mut CommandOutput) -> Result<(), CliError> {
     let mut table = Table::new(&[Align::Left, Align::Left, Align::Right, Align::Right, Align::Left]);
     table.row(["ACCESS KEY", "USER", "UID", "GID", "CREATED"]);
     for line in lines {
@@ -235,21 +244,21 @@ fn print(lines: &[Line], out: &mut Output) -> Result<(), Failure> {
     table.print(out)
 }
 
-fn read_secret() -> Result<String, Failure> {
-    /// Nobody's secret is longer.
-    const LONGEST: u64 = 512;
+fn read_secret() -> Result<String, CliError> {
+    /// The maximum length of an imported secret.
+    const MAX_SECRET_BYTES: u64 = 512;
     let mut secret = String::new();
-    let read = std::io::stdin().take(LONGEST + 1).read_to_string(&mut secret);
-    read.map_err(|error| Failure::Failed(format!("standard input: {}", crate::base::exit::reason(&error))))?;
+    let read = std::io::stdin().take(MAX_SECRET_BYTES + 1).read_to_string(&mut secret);
+    read.map_err(|error| CliError::Failed(format!("standard input: {}", crate::base::exit::reason(&error))))?;
     let secret = secret.trim_end_matches(['\n', '\r']);
     match secret.len() {
         1..=512 => Ok(secret.to_owned()),
-        _ => Err(Failure::Usage("a secret of 1 to 512 bytes is expected on standard input".to_owned())),
+        _ => Err(CliError::Usage("a secret of 1 to 512 bytes is expected on standard input".to_owned())),
     }
 }
 
-/// Returns the owner of a new key, with the name if it is a user of the cluster. A number is also its own group.
-async fn find_owner(client: &Client, text: &str) -> Result<(User, Option<String>), Failure> {
+/// Resolves the owner of a new key, with the name if it is a cluster user. A bare uid is also used as the gid.
+async fn find_owner(client: &Client, text: &str) -> Result<(User, Option<String>), CliError> {
     match (accounts::resolve(client, text, Precedence::Cluster).await?, text.parse()) {
         (Some(ResolvedUser::Cluster(named)), _) => Ok((named.user, Some(named.name))),
         (_, Ok(uid)) => Ok((User { uid, gid: uid, groups: Vec::new() }, None)),
@@ -266,12 +275,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_acts_for_uids_ranges_or_all() {
+    fn acts_for_accepts_uids_ranges_and_all() {
         let parsed = |text: &str| text.parse().map(|ActsFor(ranges)| ranges);
         assert_eq!(parsed("1000-59999, 7"), Ok(vec![1000..=59999, 7..=7]));
         assert_eq!(parsed("all"), Ok(vec![0..=u32::MAX]));
-        for wrong in ["", "ann", "5-4", "1-2-3", "-1", "1,", "4294967296"] {
-            assert!(parsed(wrong).is_err(), "{wrong}");
+        for invalid in ["", "ann", "5-4", "1-2-3", "-1", "1,", "4294967296"] {
+            assert!(parsed(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar admin`: how the cluster is.
+//! `ashlar admin`: commands that inspect and administer the cluster.
 
 mod acknowledge;
 mod backup;
@@ -35,20 +35,20 @@ mod wait;
 use client::{Admin, Config};
 
 use crate::base::accounts;
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::cluster::args::ClusterArgs;
 use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct AdminArgs {
     #[command(subcommand)]
-    command: Command,
+    command: AdminCommand,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum AdminCommand {
     /// Show a summary of the cluster's health; exit code 3 unless it is healthy
     Status(status::StatusArgs),
     /// Show the activity of the cluster continuously
@@ -113,72 +113,72 @@ enum Command {
     Backup(backup::BackupArgs),
 }
 
-pub(crate) async fn run(args: AdminArgs) -> Result<(), Failure> {
-    if let Command::CheckConfig(check) = args.command {
+pub(crate) async fn run(args: AdminArgs) -> Result<(), CliError> {
+    if let AdminCommand::CheckConfig(check) = args.command {
         return check_config::run(check, args.cluster.file());
     }
-    if let Command::ClusterKey(command) = args.command {
+    if let AdminCommand::ClusterKey(command) = args.command {
         return cluster_key::run(command, &args.cluster).await;
     }
     let config = args.cluster.client_config()?;
     let file = args.cluster.file();
     match args.command {
-        Command::Undelete(args) => undelete::run(config, args).await,
-        Command::Reclaim(args) => reclaim::run(config, args).await,
-        Command::Policy(args) => policy::run(config, args).await,
-        Command::User(args) => user::run(config, args).await,
-        Command::Key(args) => key::run(config, file, args).await,
-        Command::Supergroup(args) => supergroup::run(config, args).await,
-        Command::Invite(args) => session::until_interrupted(invite::run(config, file, args)).await,
-        command => session::until_interrupted(without_session(config, command)).await,
+        AdminCommand::Undelete(args) => undelete::run(config, args).await,
+        AdminCommand::Reclaim(args) => reclaim::run(config, args).await,
+        AdminCommand::Policy(args) => policy::run(config, args).await,
+        AdminCommand::User(args) => user::run(config, args).await,
+        AdminCommand::Key(args) => key::run(config, file, args).await,
+        AdminCommand::Supergroup(args) => supergroup::run(config, args).await,
+        AdminCommand::Invite(args) => session::until_interrupted(invite::run(config, file, args)).await,
+        command => session::until_interrupted(run_without_session(config, command)).await,
     }
 }
 
-/// Asks the namenodes for the configured user.
+/// Returns an admin client that acts as the configured user.
 fn admin(config: &Config) -> Admin {
-    named(Admin::unconnected(config), config)
+    with_user_name(Admin::unconnected(config), config)
 }
 
-/// Has jobs, pauses and the audit log show the name of the configured user, where this machine knows it.
-fn named(admin: Admin, config: &Config) -> Admin {
+/// Attaches the local name of the configured user, if there is one, so that jobs, pauses and the audit log show it.
+fn with_user_name(admin: Admin, config: &Config) -> Admin {
     match accounts::user_name(config.user.uid) {
         Some(name) => admin.on_behalf_of(&name),
         None => admin,
     }
 }
 
-async fn without_session(config: Config, command: Command) -> Result<(), Failure> {
+async fn run_without_session(config: Config, command: AdminCommand) -> Result<(), CliError> {
     match command {
-        Command::Status(args) => status::run(config, args).await,
-        Command::Doctor(args) => doctor::run(config, args).await,
-        Command::Acknowledge => acknowledge::run(config).await,
-        Command::OkToStop(args) => ok_to_stop::run(config, args).await,
-        Command::Wait(args) => wait::run(config, args).await,
-        Command::Session(args) => sessions::run(config, args).await,
-        Command::Top(args) => top::run(config, args).await,
-        Command::Report(args) => report::run(config, args).await,
-        Command::Scrub(args) => scrub::run(config, args).await,
-        Command::Fsck(args) => fsck::run(config, args).await,
-        Command::Balance(args) => balance::run(config, args).await,
-        Command::Decommission(args) => service::decommission(config, args).await,
-        Command::Recommission(args) => service::recommission(config, args).await,
-        Command::Forget(args) => service::forget(config, args).await,
-        Command::Expel(args) => expel::run(config, args).await,
-        Command::Maintenance(args) => service::maintenance(config, args).await,
-        Command::Job(args) => job::run(config, args).await,
-        Command::Class(args) => class::run(config, args).await,
-        Command::Safemode(args) => safemode::run(config, args).await,
-        Command::Undelete(_)
-        | Command::Reclaim(_)
-        | Command::Policy(_)
-        | Command::User(_)
-        | Command::Key(_)
-        | Command::ClusterKey(_)
-        | Command::Invite(_)
-        | Command::Supergroup(_)
-        | Command::CheckConfig(_) => unreachable!("done above"),
-        Command::Raft(args) => raft::run(config, args).await,
-        Command::Upgrade(args) => upgrade::run(config, args).await,
-        Command::Backup(args) => backup::run(config, args).await,
+        AdminCommand::Status(args) => status::run(config, args).await,
+        AdminCommand::Doctor(args) => doctor::run(config, args).await,
+        AdminCommand::Acknowledge => acknowledge::run(config).await,
+        AdminCommand::OkToStop(args) => ok_to_stop::run(config, args).await,
+        AdminCommand::Wait(args) => wait::run(config, args).await,
+        AdminCommand::Session(args) => sessions::run(config, args).await,
+        AdminCommand::Top(args) => top::run(config, args).await,
+        AdminCommand::Report(args) => report::run(config, args).await,
+        AdminCommand::Scrub(args) => scrub::run(config, args).await,
+        AdminCommand::Fsck(args) => fsck::run(config, args).await,
+        AdminCommand::Balance(args) => balance::run(config, args).await,
+        AdminCommand::Decommission(args) => service::decommission(config, args).await,
+        AdminCommand::Recommission(args) => service::recommission(config, args).await,
+        AdminCommand::Forget(args) => service::forget(config, args).await,
+        AdminCommand::Expel(args) => expel::run(config, args).await,
+        AdminCommand::Maintenance(args) => service::maintenance(config, args).await,
+        AdminCommand::Job(args) => job::run(config, args).await,
+        AdminCommand::Class(args) => class::run(config, args).await,
+        AdminCommand::Safemode(args) => safemode::run(config, args).await,
+        AdminCommand::Undelete(_)
+        | AdminCommand::Reclaim(_)
+        | AdminCommand::Policy(_)
+        | AdminCommand::User(_)
+        | AdminCommand::Key(_)
+        | AdminCommand::ClusterKey(_)
+        | AdminCommand::Invite(_)
+        | AdminCommand::Supergroup(_)
+        | AdminCommand::CheckConfig(_) => unreachable!("done above"),
+        AdminCommand::Raft(args) => raft::run(config, args).await,
+        AdminCommand::Upgrade(args) => upgrade::run(config, args).await,
+        AdminCommand::Backup(args) => backup::run(config, args).await,
     }
 }

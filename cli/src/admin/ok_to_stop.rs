@@ -1,12 +1,12 @@
-//! `ashlar admin ok-to-stop`
+//! `ashlar admin ok-to-stop`: checks whether nodes can be stopped safely.
 
 use client::Config;
 use client::health::Assessment;
 use serde::Serialize;
 
-use super::nodes::Nodes;
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use super::nodes::NodeSelection;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -22,18 +22,18 @@ pub(crate) struct OkToStopArgs {
     json: bool,
 }
 
-/// The keys are an interface.
+/// A record of the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct StopVerdict<'a> {
     ok: bool,
     obstacles: &'a [String],
 }
 
-pub(crate) async fn run(config: Config, args: OkToStopArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: OkToStopArgs) -> Result<(), CliError> {
     let cluster = Assessment::ask(&config).await;
-    let nodes = Nodes::find(&cluster, &args.nodes)?;
+    let nodes = NodeSelection::find(&cluster, &args.nodes)?;
     let obstacles = cluster.obstacles_to_stopping(&config, &nodes.namenodes, &nodes.datanodes).await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let ok = obstacles.is_empty();
     if args.json {
         out.json(&StopVerdict { ok, obstacles: &obstacles })?;
@@ -42,5 +42,5 @@ pub(crate) async fn run(config: Config, args: OkToStopArgs) -> Result<(), Failur
         obstacles.iter().try_for_each(|obstacle| out.line(format!("  - {obstacle}")))?;
     }
     out.flush()?;
-    if ok { Ok(()) } else { Err(Failure::Unhealthy) }
+    if ok { Ok(()) } else { Err(CliError::Unhealthy) }
 }

@@ -1,4 +1,4 @@
-//! `ashlar admin policy`: values for the whole cluster, and for what is made below a directory.
+//! `ashlar admin policy`: cluster-wide policies, and per-directory policies for new files.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,8 +10,8 @@ use serde_json::json;
 use types::{ByteSize, Path};
 
 use super::admin;
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Table, count};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, Table, count};
 use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
 
@@ -28,12 +28,12 @@ const STANDARD: &str = "STANDARD";
 )]
 pub(crate) struct PolicyArgs {
     #[command(subcommand)]
-    command: Command,
+    command: PolicyCommand,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 #[value(rename_all = "snake_case")]
-enum Name {
+enum PolicyName {
     /// Number of replicas of a block
     Replication,
     /// Maximum size of a block
@@ -49,7 +49,7 @@ enum Name {
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum PolicyCommand {
     /// Show the value and the source of every policy
     #[command(visible_alias = "show")]
     Ls {
@@ -63,7 +63,7 @@ enum Command {
     /// Set a policy for the cluster, or for new files below a directory
     Set {
         /// Policy name
-        name: Name,
+        name: PolicyName,
         /// A number, a size such as 128MiB, a duration such as 24h, or the name of a class. For spread: two-racks, or spread for one rack per replica
         value: String,
         /// Set replication, spread or class for new files below this directory
@@ -73,14 +73,14 @@ enum Command {
     /// Unset a policy, so that the leader's configuration or a parent directory applies
     Unset {
         /// Policy name
-        name: Name,
+        name: PolicyName,
         /// Unset the policy of this directory
         #[arg(long, value_name = "DIR", value_parser = remote::argument())]
         path: Option<RemotePath>,
     },
 }
 
-impl Name {
+impl PolicyName {
     const fn text(self) -> &'static str {
         match self {
             Self::Replication => "replication",
@@ -92,46 +92,49 @@ impl Name {
         }
     }
 
-    fn read(self, text: &str) -> Result<u64, Failure> {
-        let wrong = |what: &str| Failure::Usage(format!("{}: {text:?} is not {what}", self.text()));
+    /// Parses a cluster-wide value into a count, bytes or nanoseconds.
+    fn parse_value(self, text: &str) -> Result<u64, CliError> {
+        let invalid = |what: &str| CliError::Usage(format!("{}: {text:?} is not {what}", self.text()));
         match self {
-            Self::Replication => text.parse().map_err(|_| wrong("a number such as 3")),
-            Self::BlockSize => text.parse::<ByteSize>().map(ByteSize::get).map_err(|_| wrong("a size such as 128MiB")),
+            Self::Replication => text.parse().map_err(|_| invalid("a number such as 3")),
+            Self::BlockSize => {
+                text.parse::<ByteSize>().map(ByteSize::get).map_err(|_| invalid("a size such as 128MiB"))
+            }
             Self::TrashExpiry | Self::DeleteGrace => {
                 let time = types::duration::parse(text);
-                let time = time.map_err(|error| Failure::Usage(format!("{}: {error}", self.text())))?;
-                u64::try_from(time.as_nanos()).map_err(|_| wrong("a shorter duration"))
+                let time = time.map_err(|error| CliError::Usage(format!("{}: {error}", self.text())))?;
+                u64::try_from(time.as_nanos()).map_err(|_| invalid("a shorter duration"))
             }
-            Self::Spread => Err(self.only_elsewhere()),
+            Self::Spread => Err(self.wrong_scope_error()),
             Self::Class => unreachable!("a class is set by name"),
         }
     }
 
-    /// As a directory may have it.
-    fn setting(self, text: Option<&str>) -> Result<DirectorySetting, Failure> {
-        let wrong = |what: &dyn std::fmt::Display| Failure::Usage(format!("{}: {what}", self.text()));
+    /// Parses the value of a per-directory policy. `None` unsets it.
+    fn setting(self, text: Option<&str>) -> Result<DirectorySetting, CliError> {
+        let invalid = |what: &dyn std::fmt::Display| CliError::Usage(format!("{}: {what}", self.text()));
         match self {
             Self::Replication => {
                 let count =
-                    text.map(|text| text.parse().map_err(|_| wrong(&format!("{text:?} is not a number such as 3"))));
+                    text.map(|text| text.parse().map_err(|_| invalid(&format!("{text:?} is not a number such as 3"))));
                 match count.transpose()? {
-                    Some(0) => Err(wrong(
+                    Some(0) => Err(invalid(
                         &"a file needs at least one replica; unset the value to inherit it from the parent directories",
                     )),
                     count => Ok(DirectorySetting::Replication(count)),
                 }
             }
             Self::Spread => {
-                let spread = text.map(|text| text.parse::<Spread>().map_err(|error| wrong(&error)));
+                let spread = text.map(|text| text.parse::<Spread>().map_err(|error| invalid(&error)));
                 Ok(DirectorySetting::Spread(spread.transpose()?))
             }
-            Self::BlockSize | Self::TrashExpiry | Self::DeleteGrace => Err(self.only_elsewhere()),
+            Self::BlockSize | Self::TrashExpiry | Self::DeleteGrace => Err(self.wrong_scope_error()),
             Self::Class => unreachable!("a class is set by name"),
         }
     }
 
-    fn only_elsewhere(self) -> Failure {
-        Failure::Usage(match self {
+    fn wrong_scope_error(self) -> CliError {
+        CliError::Usage(match self {
             Self::Spread => {
                 "spread: the cluster-wide setting is `placement` in the configuration of the namenodes; or \
                  select a directory with --path"
@@ -147,8 +150,8 @@ impl Name {
     }
 }
 
-/// A value as people read it.
-fn show(name: &str, value: u64) -> String {
+/// Formats the value of a policy for display.
+fn format_value(name: &str, value: u64) -> String {
     match name {
         "block_size" => ByteSize::new(value).human(),
         "safe_mode" if value == 0 => "off".to_owned(),
@@ -158,51 +161,51 @@ fn show(name: &str, value: u64) -> String {
     }
 }
 
-/// The keys are an interface.
+/// The `--json` output of a cluster-wide policy. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Shown<'a> {
+struct ClusterPolicyJson<'a> {
     name: &'a str,
-    /// What holds: bytes, or nanoseconds.
+    /// The effective value. Sizes are in bytes and durations in nanoseconds.
     value: u64,
     set: Option<u64>,
     configured: u64,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> ClusterPolicyJson<'a> {
     fn of(PolicyState { name, set, configured }: &'a PolicyState) -> Self {
         Self { name, value: set.unwrap_or(*configured), set: *set, configured: *configured }
     }
 }
 
-/// What holds in a directory. The keys are an interface.
+/// The `--json` output of a directory's effective policy. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct OfDirectory {
+struct DirectoryPolicyJson {
     name: &'static str,
     value: Option<String>,
-    /// The directory that says so, if one does.
+    /// The directory that sets the value, or `None` for the cluster default.
     from: Option<String>,
 }
 
-pub(crate) async fn run(config: Config, args: PolicyArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: PolicyArgs) -> Result<(), CliError> {
     match args.command {
-        Command::Ls { path: Some(path), json } => {
+        PolicyCommand::Ls { path: Some(path), json } => {
             session::run(config, async move |client| list(client, &path.path, json).await).await
         }
-        Command::Set { name: Name::Class, value, path } => set_class(config, Some(&value), path).await,
-        Command::Unset { name: Name::Class, path } => set_class(config, None, path).await,
-        Command::Set { name, value, path: Some(path) } => {
+        PolicyCommand::Set { name: PolicyName::Class, value, path } => set_class(config, Some(&value), path).await,
+        PolicyCommand::Unset { name: PolicyName::Class, path } => set_class(config, None, path).await,
+        PolicyCommand::Set { name, value, path: Some(path) } => {
             let setting = name.setting(Some(&value))?;
             session::run(config, async move |client| set(client, name, &path.path, setting).await).await
         }
-        Command::Unset { name, path: Some(path) } => {
+        PolicyCommand::Unset { name, path: Some(path) } => {
             let setting = name.setting(None)?;
             session::run(config, async move |client| set(client, name, &path.path, setting).await).await
         }
-        command => session::until_interrupted(of_cluster(config, command)).await,
+        command => session::until_interrupted(run_cluster_wide(config, command)).await,
     }
 }
 
-async fn set_class(config: Config, class: Option<&str>, directory: Option<RemotePath>) -> Result<(), Failure> {
+async fn set_class(config: Config, class: Option<&str>, directory: Option<RemotePath>) -> Result<(), CliError> {
     let upper = class.map(str::to_ascii_uppercase);
     let message = match directory {
         Some(RemotePath { path, .. }) => {
@@ -216,17 +219,17 @@ async fn set_class(config: Config, class: Option<&str>, directory: Option<Remote
             format!("class is {} for all files that name no class", upper.as_deref().unwrap_or(STANDARD))
         }
     };
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line(message)?;
     out.flush()
 }
 
-async fn list(client: &Client, path: &Path, json: bool) -> Result<(), Failure> {
+async fn list(client: &Client, path: &Path, json: bool) -> Result<(), CliError> {
     let InForce { replication, spread } = client.directory_policy(path).await?;
     let defaults = client.defaults();
-    let row = |name, said: Option<(String, Path)>, default: Option<String>| match said {
-        Some((value, from)) => OfDirectory { name, value: Some(value), from: Some(from.to_string()) },
-        None => OfDirectory { name, value: default, from: None },
+    let row = |name, inherited: Option<(String, Path)>, default: Option<String>| match inherited {
+        Some((value, from)) => DirectoryPolicyJson { name, value: Some(value), from: Some(from.to_string()) },
+        None => DirectoryPolicyJson { name, value: default, from: None },
     };
     let replication = replication.map(|(count, from)| (count.to_string(), from));
     let spread = spread.map(|(spread, from)| (spread.to_string(), from));
@@ -235,13 +238,13 @@ async fn list(client: &Client, path: &Path, json: bool) -> Result<(), Failure> {
         row("spread", spread, defaults.spread.map(|spread| spread.to_string())),
         row("class", client.directory_class(path).await?, Some(client.admin().storage_classes().await?.default)),
     ];
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     if json {
         out.json(&rows)?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
         table.row(["POLICY", "VALUE", "ORIGIN"]);
-        for OfDirectory { name, value, from } in rows {
+        for DirectoryPolicyJson { name, value, from } in rows {
             let value = value.unwrap_or_else(|| "-".to_owned());
             table.row([name.to_owned(), value, from.unwrap_or_else(|| "the cluster".to_owned())]);
         }
@@ -250,18 +253,18 @@ async fn list(client: &Client, path: &Path, json: bool) -> Result<(), Failure> {
     out.flush()
 }
 
-async fn set(client: &Client, name: Name, path: &Path, setting: DirectorySetting) -> Result<(), Failure> {
+async fn set(client: &Client, name: PolicyName, path: &Path, setting: DirectorySetting) -> Result<(), CliError> {
     client.set_directory_policy(path, setting).await?;
     let name = name.text();
-    let said = match setting {
+    let message = match setting {
         DirectorySetting::Replication(Some(count)) => format!("{name} is {count} for new files below {path}"),
         DirectorySetting::Spread(Some(spread)) => format!("{name} is {spread} for new files below {path}"),
         DirectorySetting::Replication(None) | DirectorySetting::Spread(None) => {
             format!("{path} no longer sets {name}")
         }
     };
-    let mut out = Output::stdout();
-    out.line(said)?;
+    let mut out = CommandOutput::stdout();
+    out.line(message)?;
     let InForce { replication, spread } = client.directory_policy(path).await?;
     let defaults = client.defaults();
     let replication = replication.map_or(defaults.replication, |(count, _)| count);
@@ -272,17 +275,17 @@ async fn set(client: &Client, name: Name, path: &Path, setting: DirectorySetting
     out.flush()
 }
 
-/// What the present datanodes cannot do of a policy.
+/// Returns a warning if too few hosts or racks are in service to satisfy the policy.
 fn shortfall(replication: u8, spread: Option<Spread>, datanodes: &[DatanodeReport]) -> Option<String> {
-    let takes_part =
+    let is_usable =
         |datanode: &&DatanodeReport| datanode.service == Service::InService && datanode.liveness != Liveness::Dead;
-    let different = |value: fn(&DatanodeReport) -> &str| {
-        datanodes.iter().filter(takes_part).map(value).collect::<BTreeSet<&str>>().len()
+    let count_distinct = |value: fn(&DatanodeReport) -> &str| {
+        datanodes.iter().filter(is_usable).map(value).collect::<BTreeSet<&str>>().len()
     };
-    let hosts = different(|datanode| &datanode.host);
-    let racks = different(|datanode| &datanode.rack);
+    let hosts = count_distinct(|datanode| &datanode.host);
+    let racks = count_distinct(|datanode| &datanode.rack);
     let replicas = usize::from(replication);
-    let wanted_racks = match spread {
+    let required_racks = match spread {
         Some(Spread::Wide) => replicas,
         Some(Spread::TwoRacks) => replicas.min(2),
         None => 0,
@@ -291,51 +294,57 @@ fn shortfall(replication: u8, spread: Option<Spread>, datanodes: &[DatanodeRepor
         let hosts = count(hosts as u64, "host has", "hosts have");
         return Some(format!("note: only {hosts} datanodes in service, for {replicas} replicas: add datanodes"));
     }
-    (racks < wanted_racks).then(|| {
+    (racks < required_racks).then(|| {
         let racks = count(racks as u64, "rack has", "racks have");
         format!(
-            "note: only {racks} datanodes in service, and {wanted_racks} are wanted: replicas share racks until there are more"
+            "note: only {racks} datanodes in service, and {required_racks} are wanted: replicas share racks until there are more"
         )
     })
 }
 
-async fn of_cluster(config: Config, command: Command) -> Result<(), Failure> {
+async fn run_cluster_wide(config: Config, command: PolicyCommand) -> Result<(), CliError> {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
     let admin = admin(&leader_first(&config, leader));
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     match command {
-        Command::Ls { json, .. } => {
+        PolicyCommand::Ls { json, .. } => {
             let policies = admin.policies().await?;
             let class = admin.storage_classes().await?.default;
             if json {
                 // Its value is not a number, so scripts see it only in a cluster that uses it.
                 let class = (class != STANDARD)
                     .then(|| json!({"name": "class", "value": class, "set": class, "configured": STANDARD}));
-                out.json(&policies.iter().map(|policy| json!(Shown::of(policy))).chain(class).collect::<Vec<_>>())?;
+                out.json(
+                    &policies
+                        .iter()
+                        .map(|policy| json!(ClusterPolicyJson::of(policy)))
+                        .chain(class)
+                        .collect::<Vec<_>>(),
+                )?;
             } else {
                 let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
                 table.row(["POLICY", "VALUE", "ORIGIN"]);
                 for policy in &policies {
-                    let said = if policy.set.is_some() { "the cluster" } else { "the configuration of the leader" };
+                    let origin = if policy.set.is_some() { "the cluster" } else { "the configuration of the leader" };
                     let value = policy.set.unwrap_or(policy.configured);
-                    table.row([policy.name.clone(), show(&policy.name, value), said.to_owned()]);
+                    table.row([policy.name.clone(), format_value(&policy.name, value), origin.to_owned()]);
                 }
                 table.row(["class", &class, if class == STANDARD { "built in" } else { "the cluster" }]);
                 table.print(&mut out)?;
             }
         }
-        Command::Set { name, value, .. } => {
-            let value = name.read(&value)?;
+        PolicyCommand::Set { name, value, .. } => {
+            let value = name.parse_value(&value)?;
             admin.set_policy(name.text(), Some(value)).await?;
-            out.line(format!("{} is {} for the whole cluster", name.text(), show(name.text(), value)))?;
-            if name == Name::Replication
+            out.line(format!("{} is {} for the whole cluster", name.text(), format_value(name.text(), value)))?;
+            if name == PolicyName::Replication
                 && let Some(note) = shortfall(u8::try_from(value).unwrap_or(u8::MAX), None, &admin.report().await?)
             {
                 out.line(note)?;
             }
         }
-        Command::Unset { name: Name::Spread, .. } => return Err(Name::Spread.only_elsewhere()),
-        Command::Unset { name, .. } => {
+        PolicyCommand::Unset { name: PolicyName::Spread, .. } => return Err(PolicyName::Spread.wrong_scope_error()),
+        PolicyCommand::Unset { name, .. } => {
             admin.set_policy(name.text(), None).await?;
             out.line(format!("{} is taken from the configuration of the leader", name.text()))?;
         }
@@ -350,7 +359,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_the_datanodes_cannot_do_is_told_at_once() {
+    fn shortfall_reports_missing_hosts_and_racks() {
         let mut datanodes = healthy().datanodes.expect("they are known");
         let short = |replicas, spread, datanodes: &[DatanodeReport]| shortfall(replicas, spread, datanodes);
         assert_eq!(short(3, None, &datanodes), None);
@@ -363,26 +372,33 @@ mod tests {
     }
 
     #[test]
-    fn values_are_read_as_their_policy_wants_and_shown_so() {
-        let read = |name: Name, text: &str| name.read(text).ok();
-        assert_eq!(read(Name::Replication, "3"), Some(3));
-        assert_eq!(read(Name::BlockSize, "1MiB"), Some(1 << 20));
-        assert_eq!(read(Name::TrashExpiry, "2h"), Some(7_200_000_000_000));
-        assert_eq!(read(Name::TrashExpiry, "0s"), Some(0));
-        for (name, text) in [(Name::Replication, "3MiB"), (Name::BlockSize, "2h"), (Name::DeleteGrace, "3")] {
-            assert_eq!(read(name, text), None, "{text}");
+    fn values_are_parsed_and_formatted_by_policy() {
+        let parse_value = |name: PolicyName, text: &str| name.parse_value(text).ok();
+        assert_eq!(parse_value(PolicyName::Replication, "3"), Some(3));
+        assert_eq!(parse_value(PolicyName::BlockSize, "1MiB"), Some(1 << 20));
+        assert_eq!(parse_value(PolicyName::TrashExpiry, "2h"), Some(7_200_000_000_000));
+        assert_eq!(parse_value(PolicyName::TrashExpiry, "0s"), Some(0));
+        for (name, text) in
+            [(PolicyName::Replication, "3MiB"), (PolicyName::BlockSize, "2h"), (PolicyName::DeleteGrace, "3")]
+        {
+            assert_eq!(parse_value(name, text), None, "{text}");
         }
-        let usage = |result: Result<DirectorySetting, Failure>| matches!(result, Err(Failure::Usage(_)));
-        let setting = |name: Name, text| name.setting(text).ok();
-        assert_eq!(setting(Name::Replication, Some("2")), Some(DirectorySetting::Replication(Some(2))));
-        assert_eq!(setting(Name::Spread, Some("spread")), Some(DirectorySetting::Spread(Some(Spread::Wide))));
-        assert_eq!(setting(Name::Spread, None), Some(DirectorySetting::Spread(None)));
-        for (name, text) in [(Name::Replication, "0"), (Name::Replication, "256"), (Name::Spread, "wide")] {
+        let usage = |result: Result<DirectorySetting, CliError>| matches!(result, Err(CliError::Usage(_)));
+        let setting = |name: PolicyName, text| name.setting(text).ok();
+        assert_eq!(setting(PolicyName::Replication, Some("2")), Some(DirectorySetting::Replication(Some(2))));
+        assert_eq!(setting(PolicyName::Spread, Some("spread")), Some(DirectorySetting::Spread(Some(Spread::Wide))));
+        assert_eq!(setting(PolicyName::Spread, None), Some(DirectorySetting::Spread(None)));
+        for (name, text) in
+            [(PolicyName::Replication, "0"), (PolicyName::Replication, "256"), (PolicyName::Spread, "wide")]
+        {
             assert!(usage(name.setting(Some(text))), "{text}");
         }
-        assert!(usage(Name::BlockSize.setting(Some("1MiB"))) && usage(Name::DeleteGrace.setting(None)));
-        assert!(matches!(Name::Spread.read("spread"), Err(Failure::Usage(_))));
-        assert_eq!(show("trash_expiry", 7_200_000_000_000), "2h");
-        assert_eq!((show("replication", 3), show("block_size", 1 << 20)), ("3".to_owned(), "1.00MiB".to_owned()));
+        assert!(usage(PolicyName::BlockSize.setting(Some("1MiB"))) && usage(PolicyName::DeleteGrace.setting(None)));
+        assert!(matches!(PolicyName::Spread.parse_value("spread"), Err(CliError::Usage(_))));
+        assert_eq!(format_value("trash_expiry", 7_200_000_000_000), "2h");
+        assert_eq!(
+            (format_value("replication", 3), format_value("block_size", 1 << 20)),
+            ("3".to_owned(), "1.00MiB".to_owned())
+        );
     }
 }

@@ -7,17 +7,17 @@ use client::{Admin, Config, MemberStatus};
 use serde::Serialize;
 use types::NodeId;
 
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Table, thousands};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, Table, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RaftArgs {
     #[command(subcommand)]
-    command: Command,
+    command: RaftCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum RaftCommand {
     /// Show the leader and the log position of each member
     Status {
         /// Print a JSON object
@@ -47,47 +47,49 @@ enum Command {
     Snapshot,
 }
 
-/// How long a new member may take to get the log before `add` stops waiting for it. It goes on without.
-const JOINING: Duration = Duration::from_secs(120);
-/// Between two looks at it.
-const LOOK: Duration = Duration::from_millis(200);
+/// How long `add` waits for a new member to catch up. The member keeps catching up afterwards.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(120);
+/// The interval at which `add` polls the new member's status.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-pub(crate) async fn run(config: Config, args: RaftArgs) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+pub(crate) async fn run(config: Config, args: RaftArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     match args.command {
-        Command::Status { json } => {
-            let group = Group::of(&Facts::ask_namenodes(&config).await);
+        RaftCommand::Status { json } => {
+            let group = RaftGroupJson::of(&Facts::ask_namenodes(&config).await);
             if json { out.json(&group)? } else { group.print(&mut out)? }
         }
-        Command::Transfer { node, json } => {
-            let (leader, term) = Admin::unconnected(&known(&config).await).transfer(node.map(NodeId::new)).await?;
+        RaftCommand::Transfer { node, json } => {
+            let (leader, term) =
+                Admin::unconnected(&with_all_members(&config).await).transfer(node.map(NodeId::new)).await?;
             let leader = leader.get();
             if json {
-                out.json(&Lead { leader: Some(leader), term })?;
+                out.json(&LeadershipJson { leader: Some(leader), term })?;
             } else {
                 out.line(format!("namenode {leader} leads, term {term}"))?;
             }
         }
-        Command::Add { address } => add(&config, &address, &mut out).await?,
-        Command::Remove { node } => {
-            Admin::unconnected(&known(&config).await).remove_member(NodeId::new(node)).await?;
+        RaftCommand::Add { address } => add(&config, &address, &mut out).await?,
+        RaftCommand::Remove { node } => {
+            Admin::unconnected(&with_all_members(&config).await).remove_member(NodeId::new(node)).await?;
             out.line(format!("namenode {node} is removed; its directory can be deleted"))?;
             advise_clients(&config, &mut out).await?;
         }
-        Command::Snapshot => snapshot(&config, &mut out).await?,
+        RaftCommand::Snapshot => snapshot(&config, &mut out).await?,
     }
     out.flush()
 }
 
-/// The configuration with the addresses of all members, also of those that the file does not list.
-async fn known(config: &Config) -> Config {
+/// Returns the configuration with the addresses of all members, including those that it does not list.
+async fn with_all_members(config: &Config) -> Config {
     let facts = Facts::ask_namenodes(config).await;
     let namenodes = facts.namenodes.into_iter().map(|answer| answer.address).collect();
     Config { namenodes, ..config.clone() }
 }
 
-/// Clients find the cluster through the addresses in their configuration alone.
-async fn advise_clients(config: &Config, out: &mut Output) -> Result<(), Failure> {
+/// Prints the member addresses if they differ from the configured ones, which are a client's only way to find the
+/// cluster.
+async fn advise_clients(config: &Config, out: &mut CommandOutput) -> Result<(), CliError> {
     let facts = Facts::ask_namenodes(config).await;
     let Some(leader) = facts.leader() else { return Ok(()) };
     let mut members: Vec<&str> = leader.members.iter().map(|member| member.address.as_str()).collect();
@@ -100,28 +102,28 @@ async fn advise_clients(config: &Config, out: &mut Output) -> Result<(), Failure
     out.line(format!("set this in the client.toml of every client: namenodes = {members:?}"))
 }
 
-async fn add(config: &Config, address: &str, out: &mut Output) -> Result<(), Failure> {
-    let node = Admin::unconnected(&known(config).await).add_member(address).await?.get();
+async fn add(config: &Config, address: &str, out: &mut CommandOutput) -> Result<(), CliError> {
+    let node = Admin::unconnected(&with_all_members(config).await).add_member(address).await?.get();
     out.line(format!("namenode {node} at {address} is receiving the log"))?;
     out.flush()?;
     let start = Instant::now();
-    while start.elapsed() < JOINING {
+    while start.elapsed() < JOIN_TIMEOUT {
         let facts = Facts::ask_namenodes(config).await;
         let members = facts.leader().map_or(&[][..], |leader| &leader.members);
         if members.iter().any(|member| member.node.get() == node && member.voter) {
             out.line(format!("namenode {node} votes"))?;
             return advise_clients(config, out).await;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
-    Err(Failure::Failed(format!(
-        "namenode {node} is not a voter after {JOINING:?}; it becomes one when it has caught up: see \
+    Err(CliError::Failed(format!(
+        "namenode {node} is not a voter after {JOIN_TIMEOUT:?}; it becomes one when it has caught up: see \
          ashlar admin raft status"
     )))
 }
 
-async fn snapshot(config: &Config, out: &mut Output) -> Result<(), Failure> {
-    let config = known(config).await;
+async fn snapshot(config: &Config, out: &mut CommandOutput) -> Result<(), CliError> {
+    let config = with_all_members(config).await;
     let mut failed = Vec::new();
     for address in &config.namenodes {
         match Admin::unconnected(&config).snapshot_member(address).await {
@@ -131,34 +133,34 @@ async fn snapshot(config: &Config, out: &mut Output) -> Result<(), Failure> {
     }
     match failed.is_empty() {
         true => Ok(()),
-        false => Err(Failure::Failed(failed.join("; "))),
+        false => Err(CliError::Failed(failed.join("; "))),
     }
 }
 
-/// The keys of all of these are an interface.
+/// The leader and its term in the `--json` output. The keys of this and the following types are a stable interface.
 #[derive(Debug, Serialize)]
-struct Lead {
+struct LeadershipJson {
     leader: Option<u64>,
     term: u64,
 }
 
 #[derive(Debug, Serialize)]
-struct Group {
+struct RaftGroupJson {
     #[serde(flatten)]
-    lead: Lead,
+    lead: LeadershipJson,
     #[serde(skip)]
     claimed_leader: Option<u64>,
-    members: Vec<Line>,
+    members: Vec<RaftMemberJson>,
 }
 
 #[derive(Debug, Serialize)]
-struct Line {
+struct RaftMemberJson {
     node: Option<u64>,
     address: String,
     leads: bool,
     voter: bool,
     stalled: bool,
-    /// Entries that it lacks; told by the leader.
+    /// The number of log entries that the member is behind, according to the leader.
     lag: Option<u64>,
     term: Option<u64>,
     commit: Option<u64>,
@@ -168,18 +170,20 @@ struct Line {
     error: Option<String>,
 }
 
-impl Group {
+impl RaftGroupJson {
     fn of(facts: &Facts) -> Self {
         let leader = facts.leader();
-        let lead =
-            Lead { leader: leader.map(|leader| leader.node.get()), term: leader.map_or(0, |leader| leader.term) };
-        let mut members: Vec<Line> =
-            facts.namenodes.iter().map(|answer| Line::of(answer, leader, facts.state())).collect();
+        let lead = LeadershipJson {
+            leader: leader.map(|leader| leader.node.get()),
+            term: leader.map_or(0, |leader| leader.term),
+        };
+        let mut members: Vec<RaftMemberJson> =
+            facts.namenodes.iter().map(|answer| RaftMemberJson::of(answer, leader, facts.state())).collect();
         members.sort_by_key(|line| (line.node.is_none(), line.node));
         Self { lead, claimed_leader: facts.claimed_leader().map(|leader| leader.node.get()), members }
     }
 
-    fn print(&self, out: &mut Output) -> Result<(), Failure> {
+    fn print(&self, out: &mut CommandOutput) -> Result<(), CliError> {
         use Align::{Left, Right};
         match (self.lead.leader, self.claimed_leader) {
             (Some(_), _) => {}
@@ -214,25 +218,26 @@ impl Group {
     }
 }
 
-impl Line {
-    /// Without a leader, `state` is of the member that knows most.
+impl RaftMemberJson {
+    /// Describes one member. `state` is the status of the leader, or of the most up-to-date member if there is no
+    /// leader.
     fn of(answer: &Answer, leader: Option<&MemberStatus>, state: Option<&MemberStatus>) -> Self {
-        let known = state.map_or(&[][..], |state| &state.members).iter();
-        let known = known.clone().find(|member| member.address == answer.address);
+        let membership = state.map_or(&[][..], |state| &state.members).iter();
+        let membership = membership.clone().find(|member| member.address == answer.address);
         let status = answer.status.as_ref().ok();
-        let node = status.map(|status| status.node).or(known.map(|member| member.node));
+        let node = status.map(|status| status.node).or(membership.map(|member| member.node));
         Self {
             node: node.map(NodeId::get),
             address: answer.address.clone(),
             leads: node.is_some() && node == leader.map(|leader| leader.node),
-            voter: known.is_some_and(|member| member.voter),
+            voter: membership.is_some_and(|member| member.voter),
             stalled: status.is_some_and(|status| status.stalled),
-            lag: known.zip(leader).map(|(member, leader)| leader.last_index.saturating_sub(member.matched)),
+            lag: membership.zip(leader).map(|(member, leader)| leader.last_index.saturating_sub(member.matched)),
             term: status.map(|status| status.term),
             commit: status.map(|status| status.commit),
             applied: status.map(|status| status.applied),
             last_index: status.map(|status| status.last_index),
-            matched: known.filter(|_| leader.is_some()).map(|member| member.matched),
+            matched: membership.filter(|_| leader.is_some()).map(|member| member.matched),
             error: answer.status.as_ref().err().cloned(),
         }
     }
@@ -244,9 +249,9 @@ mod tests {
     use client::health::sample::healthy;
 
     #[test]
-    fn a_silent_member_is_listed_with_what_the_leader_knows_of_it() {
+    fn unreachable_member_is_still_listed() {
         let mut facts = healthy();
-        let group = Group::of(&facts);
+        let group = RaftGroupJson::of(&facts);
         assert!(group.lead.leader.is_some());
         assert_eq!(group.members.iter().filter(|member| member.leads).count(), 1);
         let silent = facts
@@ -254,7 +259,7 @@ mod tests {
             .iter()
             .position(|answer| answer.status.as_ref().is_ok_and(|status| Some(status.node.get()) != group.lead.leader));
         facts.namenodes[silent.expect("a follower")].status = Err("silent".to_owned());
-        let group = Group::of(&facts);
+        let group = RaftGroupJson::of(&facts);
         let line = group.members.iter().find(|member| member.error.is_some()).expect("listed");
         assert_eq!((line.leads, line.applied), (false, None));
     }

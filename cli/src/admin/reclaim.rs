@@ -1,4 +1,4 @@
-//! `ashlar admin reclaim`: the space of removed files, at once.
+//! `ashlar admin reclaim`: frees the space of removed files immediately.
 
 use std::time::{Duration, Instant};
 
@@ -6,17 +6,18 @@ use client::health::{Assessment, Occupancy};
 use client::{Admin, Client, Config, DatanodeReport, Liveness, Reclaimed, RemovedSpace, TrashItem};
 use types::{ByteSize, TrashId};
 
-use super::named;
+use super::with_user_name;
 use crate::base::confirm::confirm;
-use crate::base::exit::{Failure, complain};
-use crate::base::output::{Output, count, local_minutes};
+use crate::base::exit::{CliError, print_error};
+use crate::base::output::{CommandOutput, count, local_minutes};
 use crate::cluster::session;
 
 /// The time between two queries of the progress.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// The longest wait for datanodes that neither delete nor report.
 const STALL_TIMEOUT: Duration = Duration::from_secs(60);
-/// Compaction turns blocks into dead members of stripes, and their retirement turns these into replicas that wait for deletion.
+/// The maximum number of reclaim rounds. Compaction turns blocks into dead members of stripes, and retirement turns
+/// those into replicas that await deletion.
 const ROUNDS: usize = 3;
 
 #[derive(Debug, clap::Args)]
@@ -38,9 +39,9 @@ pub(crate) struct ReclaimArgs {
     wait: Duration,
 }
 
-pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), CliError> {
     session::run(config.clone(), async |client| {
-        let admin = named(client.admin(), &config);
+        let admin = with_user_name(client.admin(), &config);
         let before = admin.removed_space().await?;
         if !args.yes {
             let removed = if args.keep_trash {
@@ -48,14 +49,14 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure
             } else {
                 format!("is in the trash of all users or was permanently deleted ({} in all)", total(&before).human())
             };
-            let what = format!(
+            let warning = format!(
                 "this irreversibly erases all data that {removed}, and programs that still read removed files \
                  get errors"
             );
-            confirm(&what, "nothing was changed")?;
+            confirm(&warning, "nothing was changed")?;
         }
         let used_before = used_space(&admin).await?;
-        // The trash stays if the leader refuses to free anything.
+        // Reclaim first, so that the trash is kept if the leader refuses.
         admin.reclaim(None).await?;
         empty_trash(client, args.keep_trash).await?;
         let deadline = Instant::now() + args.wait;
@@ -67,7 +68,7 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure
             }
         }
         let freed = used_before.saturating_sub(used_space(&admin).await?);
-        let mut out = Output::stdout();
+        let mut out = CommandOutput::stdout();
         out.line(format!("{} are free again", ByteSize::new(freed).human()))?;
         let occupancy = Assessment::ask(&config).await.detailed_overview().occupancy;
         occupancy.iter().flat_map(holders).try_for_each(|line| out.line(line))?;
@@ -77,10 +78,10 @@ pub(crate) async fn run(config: Config, args: ReclaimArgs) -> Result<(), Failure
 }
 
 /// Returns the space of the replicas on all datanodes, once each live one has reported it again: an older figure may lack the last writes.
-async fn used_space(admin: &Admin) -> Result<u64, Failure> {
-    let asked = Instant::now();
+async fn used_space(admin: &Admin) -> Result<u64, CliError> {
+    let started = Instant::now();
     loop {
-        let waited = asked.elapsed();
+        let waited = started.elapsed();
         let datanodes = admin.report().await?;
         let is_current =
             |datanode: &DatanodeReport| datanode.liveness != Liveness::Alive || datanode.last_heartbeat < waited;
@@ -88,7 +89,7 @@ async fn used_space(admin: &Admin) -> Result<u64, Failure> {
         if late == 0 || waited > STALL_TIMEOUT {
             if late > 0 {
                 let late = count(late, "datanode has", "datanodes have");
-                complain(&format!(
+                print_error(&format!(
                     "{late} not reported in time, so the freed space may differ from the printed figure"
                 ));
             }
@@ -119,15 +120,16 @@ fn total(space: &RemovedSpace) -> ByteSize {
     ByteSize::new(space.trash.get().saturating_add(space.deleted.get()))
 }
 
-/// Removes for good what can be had back: user by user, since a whole trash is emptied in few steps.
-async fn empty_trash(client: &Client, keep_trash: bool) -> Result<(), Failure> {
+/// Permanently deletes all restorable files, or only the soft-deleted ones with `keep_trash`. Works user by user,
+/// because a whole trash is emptied in a few commands.
+async fn empty_trash(client: &Client, keep_trash: bool) -> Result<(), CliError> {
     if keep_trash {
         return Ok(client.empty_trash(client::BURIED, None).await?);
     }
     let mut last: Option<TrashItem> = None;
     while let Some(mut item) = client.trash_page(None, last.as_ref()).await?.0.into_iter().next() {
         client.empty_trash(item.uid, None).await?;
-        // The next user follows behind all items of this one.
+        // Move the cursor past all items of this user.
         item.item = TrashId::new(u64::MAX);
         last = Some(item);
     }
@@ -135,28 +137,28 @@ async fn empty_trash(client: &Client, keep_trash: bool) -> Result<(), Failure> {
 }
 
 /// Waits until the datanodes have deleted everything, and up to `deadline` for the rewriting that frees more.
-async fn wait(admin: &Admin, mut now: Reclaimed, deadline: Instant) -> Result<(), Failure> {
-    if !now.pause.is_zero() {
-        complain(&format!("the leader is new, and starts deleting in {} s", now.pause.as_secs() + 1));
+async fn wait(admin: &Admin, mut progress: Reclaimed, deadline: Instant) -> Result<(), CliError> {
+    if !progress.pause.is_zero() {
+        print_error(&format!("the leader is new, and starts deleting in {} s", progress.pause.as_secs() + 1));
     }
-    let mut moved = Instant::now();
-    while now.left > 0 || (now.is_rewriting && Instant::now() < deadline) {
-        if now.left > 0 && moved.elapsed() > STALL_TIMEOUT + now.pause {
-            let left = count(now.left, "replica", "replicas");
-            return Err(Failure::Failed(format!("{left} are not deleted yet; see ashlar admin doctor")));
+    let mut last_progress = Instant::now();
+    while progress.left > 0 || (progress.is_rewriting && Instant::now() < deadline) {
+        if progress.left > 0 && last_progress.elapsed() > STALL_TIMEOUT + progress.pause {
+            let left = count(progress.left, "replica", "replicas");
+            return Err(CliError::Failed(format!("{left} are not deleted yet; see ashlar admin doctor")));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
-        let next = admin.reclaim(Some(now)).await?;
-        if (next.left, next.deleted) != (now.left, now.deleted) {
-            moved = Instant::now();
+        let next = admin.reclaim(Some(progress)).await?;
+        if (next.left, next.deleted) != (progress.left, progress.deleted) {
+            last_progress = Instant::now();
         }
-        now = next;
+        progress = next;
     }
     Ok(())
 }
 
-/// What `status` and `doctor` say of removed files that take space; nothing if none do.
-pub(super) fn held(occupancy: &Occupancy) -> Option<String> {
+/// Describes the space that removed files still occupy, or returns `None` if there is none.
+pub(super) fn describe_unfreed(occupancy: &Occupancy) -> Option<String> {
     let mut parts = Vec::new();
     if occupancy.trash > 0 {
         parts.push(format!("{} in the trash", ByteSize::new(occupancy.trash).human()));

@@ -1,4 +1,4 @@
-//! `ashlar admin report`
+//! `ashlar admin report`: lists the datanodes with their state and space.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use types::StorageId;
 use types::storage_class::Medium;
 
 use super::{nodes, reclaim};
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Sizes, Table, rfc3339, thousands};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, SizeFormat, Table, rfc3339, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ReportArgs {
@@ -22,42 +22,42 @@ pub(crate) struct ReportArgs {
     json: bool,
 }
 
-pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: ReportArgs) -> Result<(), CliError> {
     let cluster = Assessment::ask(&config).await;
     let occupancy = cluster.detailed_overview().occupancy;
     let media = cluster.volumes.iter().filter_map(|volume| Some((volume.storage?, volume.medium))).collect();
     let report = match cluster.facts.datanodes {
         Ok(report) => report,
-        // Asked again for the complete error.
+        // Repeat the query to get the full error.
         Err(_) => Admin::unconnected(&config).report().await?,
     };
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     if args.json {
-        out.json(&Report {
-            datanodes: report.iter().map(|datanode| Datanode::of(datanode, &media)).collect(),
+        out.json(&ClusterReportJson {
+            datanodes: report.iter().map(|datanode| DatanodeJson::of(datanode, &media)).collect(),
             occupancy,
         })?;
     } else if report.is_empty() {
         out.line("no datanode has registered yet")?;
     } else {
-        table(&report, Sizes::exact(args.bytes)).print(&mut out)?;
-        // Programs read the table alone.
-        if let Some(held) = occupancy.as_ref().and_then(reclaim::held).filter(|_| out.is_terminal()) {
+        table(&report, SizeFormat::exact(args.bytes)).print(&mut out)?;
+        // Add the hint only on a terminal: scripts expect just the table.
+        if let Some(held) = occupancy.as_ref().and_then(reclaim::describe_unfreed).filter(|_| out.is_terminal()) {
             out.line(format!("removed files: {held}; to free the space now: ashlar admin reclaim"))?;
         }
     }
     out.flush()
 }
 
-/// The datanodes as `--json` prints them. The keys are an interface.
+/// The `--json` output of the report. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Report {
-    datanodes: Vec<Datanode>,
+struct ClusterReportJson {
+    datanodes: Vec<DatanodeJson>,
     occupancy: Option<Occupancy>,
 }
 
 #[derive(Debug, Serialize)]
-struct Datanode {
+struct DatanodeJson {
     node: u64,
     host: String,
     rack: String,
@@ -71,37 +71,37 @@ struct Datanode {
     replicas: u64,
     /// `in-service`, `decommissioning`, `decommissioned` or `maintenance`.
     service: &'static str,
-    /// Of a maintenance.
+    /// The end of the maintenance window, if the datanode is in maintenance.
     maintenance_until: Option<String>,
-    /// Blocks that need a datanode that is to leave; told by the leader.
+    /// The number of blocks that still depend on a decommissioning datanode, according to the leader.
     blocks_left: Option<u64>,
-    /// It gets nothing new for so long, because it came and went; 0 as a rule.
+    /// The remaining hold-down time, during which a flapping datanode gets no new replicas. Normally 0.
     held_ms: u64,
-    /// How often it came back within an hour, if it is held.
+    /// The number of times that a held-down datanode has rejoined within an hour.
     returns: u32,
-    volumes: Vec<Volume>,
+    volumes: Vec<VolumeJson>,
 }
 
 #[derive(Debug, Serialize)]
-struct Volume {
+struct VolumeJson {
     storage: String,
     medium: &'static str,
     capacity: u64,
     used: u64,
     free: u64,
-    /// What is no replica, and the reserve.
+    /// The bytes taken by files other than replicas, and by the reserve.
     others: u64,
     replicas: u64,
     failed: bool,
     oldest_unverified_ms: u64,
 }
 
-impl Datanode {
+impl DatanodeJson {
     fn of(report: &DatanodeReport, media: &BTreeMap<StorageId, Medium>) -> Self {
         let volumes: Vec<_> = report
             .storages
             .iter()
-            .map(|storage| Volume {
+            .map(|storage| VolumeJson {
                 storage: storage.storage.to_string(),
                 medium: media.get(&storage.storage).copied().unwrap_or_default().name(),
                 capacity: storage.capacity.get(),
@@ -125,7 +125,7 @@ impl Datanode {
             used: volumes.iter().map(|volume| volume.used).sum(),
             free: volumes.iter().map(|volume| volume.free).sum(),
             replicas: volumes.iter().map(|volume| volume.replicas).sum(),
-            service: nodes::word(report.service),
+            service: nodes::service_name(report.service),
             maintenance_until: match report.service {
                 Service::Maintenance { until } => Some(rfc3339(until)),
                 Service::InService | Service::Decommissioning | Service::Decommissioned => None,
@@ -138,7 +138,7 @@ impl Datanode {
     }
 }
 
-fn table(report: &[DatanodeReport], sizes: Sizes) -> Table {
+fn table(report: &[DatanodeReport], sizes: SizeFormat) -> Table {
     use Align::{Left, Right};
     let mut table = Table::new(&[Right, Left, Left, Left, Left, Right, Right, Right, Right, Right, Right, Left]);
     table.row([
@@ -146,7 +146,7 @@ fn table(report: &[DatanodeReport], sizes: Sizes) -> Table {
         "VOLUMES",
     ]);
     for report in report {
-        let datanode = Datanode::of(report, &BTreeMap::new());
+        let datanode = DatanodeJson::of(report, &BTreeMap::new());
         let failed = datanode.volumes.iter().filter(|volume| volume.failed).count();
         let volumes = match failed {
             0 => datanode.volumes.len().to_string(),
@@ -174,15 +174,15 @@ fn table(report: &[DatanodeReport], sizes: Sizes) -> Table {
             sizes.show(datanode.free),
             sizes.show(datanode.capacity),
             thousands(datanode.replicas),
-            checked(datanode.volumes.iter().map(|volume| volume.oldest_unverified_ms).max().unwrap_or(0)),
+            format_scrub_age(datanode.volumes.iter().map(|volume| volume.oldest_unverified_ms).max().unwrap_or(0)),
             volumes,
         ]);
     }
     table
 }
 
-/// Within what time everything was read and checked.
-fn checked(oldest_ms: u64) -> String {
+/// Formats the longest time for which a replica has gone unverified.
+fn format_scrub_age(oldest_ms: u64) -> String {
     const MINUTE: u64 = 60;
     const HOUR: u64 = 60 * MINUTE;
     const DAY: u64 = 24 * HOUR;
@@ -205,14 +205,14 @@ mod tests {
     use client::health::sample::healthy;
 
     #[test]
-    fn each_datanode_is_a_line() {
+    fn table_has_one_row_per_datanode() {
         let mut report = healthy().datanodes.expect("they are known");
         report.truncate(2);
         report[1].liveness = Liveness::Dead;
         report[1].storages[0].failed = true;
         report[0].held = Some(Held { left: Duration::from_millis(59_100), returns: 3 });
         assert_eq!(
-            table(&report, Sizes::Human).lines(),
+            table(&report, SizeFormat::Human).lines(),
             [
                 "NODE  HOST  RACK  ADDRESS         STATE               HEARD     USED     FREE  CAPACITY  REPLICAS  CHECKED  VOLUMES",
                 "   1  dn1   r1    127.0.0.1:9866  alive, held 60s  0.4s ago  1.00GiB  50.0GiB    100GiB     1,300       3d  1",

@@ -1,12 +1,12 @@
-//! `ashlar admin safemode`: nothing is changed until an operator says so.
+//! `ashlar admin safemode`: makes the cluster read-only until an operator leaves safe mode.
 
 use client::Config;
 use client::health::{Facts, leader_first};
 use serde::Serialize;
 
 use super::admin;
-use crate::base::exit::Failure;
-use crate::base::output::{Output, rfc3339};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, rfc3339};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -15,11 +15,11 @@ use crate::base::output::{Output, rfc3339};
 )]
 pub(crate) struct SafemodeArgs {
     #[command(subcommand)]
-    command: Command,
+    command: SafemodeCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum SafemodeCommand {
     /// Make the cluster read-only
     Enter,
     /// Make the cluster writable again
@@ -32,38 +32,38 @@ enum Command {
     },
 }
 
-/// The keys are an interface.
+/// The `--json` output of `safemode get`. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct SafeModeJson {
     safe_mode: bool,
     since: Option<String>,
     by: Option<String>,
 }
 
-/// As the policy is called.
-const NAME: &str = "safe_mode";
+/// The name of the policy that stores the mode.
+const POLICY_NAME: &str = "safe_mode";
 
-pub(crate) async fn run(config: Config, args: SafemodeArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: SafemodeArgs) -> Result<(), CliError> {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
     let admin = admin(&leader_first(&config, leader));
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     match args.command {
-        Command::Enter => admin.set_policy(NAME, Some(1)).await?,
-        Command::Leave => admin.set_policy(NAME, None).await?,
-        Command::Get { .. } => {}
+        SafemodeCommand::Enter => admin.set_policy(POLICY_NAME, Some(1)).await?,
+        SafemodeCommand::Leave => admin.set_policy(POLICY_NAME, None).await?,
+        SafemodeCommand::Get { .. } => {}
     }
     let policies = admin.policies().await?;
-    let on = policies.iter().any(|policy| policy.name == NAME && policy.set.is_some_and(|on| on != 0));
+    let on = policies.iter().any(|policy| policy.name == POLICY_NAME && policy.set.is_some_and(|on| on != 0));
     let facts = Facts::ask_namenodes(&config).await;
-    let begun = facts.state().and_then(|member| member.safe_mode.as_ref()).filter(|_| on);
-    if matches!(args.command, Command::Get { json: true }) {
-        let since = begun.and_then(|begun| begun.since).map(rfc3339);
-        out.json(&Shown { safe_mode: on, since, by: begun.and_then(|begun| begun.by.clone()) })?;
+    let details = facts.state().and_then(|member| member.safe_mode.as_ref()).filter(|_| on);
+    if matches!(args.command, SafemodeCommand::Get { json: true }) {
+        let since = details.and_then(|details| details.since).map(rfc3339);
+        out.json(&SafeModeJson { safe_mode: on, since, by: details.and_then(|details| details.by.clone()) })?;
         return out.flush();
     }
-    out.line(match begun {
+    out.line(match details {
         Some(safe_mode) => format!("{safe_mode}: nothing is changed"),
-        // Whoever was asked last may not have heard of it yet.
+        // The member that answered last may not have applied the change yet.
         None if on => "safe mode is on: nothing is changed".to_owned(),
         _ => "safe mode is off".to_owned(),
     })?;

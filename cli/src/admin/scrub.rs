@@ -1,4 +1,4 @@
-//! `ashlar admin scrub`
+//! `ashlar admin scrub`: starts a scrub pass and waits for it.
 
 use std::time::{Duration, Instant};
 
@@ -9,8 +9,8 @@ use types::NodeId;
 
 use super::admin;
 use super::follow::{FollowOptions, follow, new_token};
-use crate::base::exit::{Failure, complain};
-use crate::base::output::{Output, Sizes, count};
+use crate::base::exit::{CliError, print_error};
+use crate::base::output::{CommandOutput, SizeFormat, count};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ScrubArgs {
@@ -27,14 +27,14 @@ pub(crate) struct ScrubArgs {
     json: bool,
 }
 
-/// Between two looks at how far it is.
-const LOOK: Duration = Duration::from_millis(500);
-/// Between two lines that say so.
-const LINE: Duration = Duration::from_secs(10);
-/// A volume that has not begun is told again: the lead may have changed.
-const AGAIN: Duration = Duration::from_secs(5);
+/// The interval between progress queries.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between progress messages.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
+/// The interval at which the request is repeated until all volumes have started, in case the leader has changed.
+const RESEND_INTERVAL: Duration = Duration::from_secs(5);
 
-pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), CliError> {
     let leader = Facts::ask_namenodes(&config).await.leader_address();
     let admin = admin(&leader_first(&config, leader));
     let pass = new_token();
@@ -50,28 +50,29 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), Failure> 
         None => None,
     };
     let mut nodes = admin.scrub(node, pass).await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let report = admin.report().await?;
-    // Nothing needs the replicas of one that is decommissioned, so it may be stopped at any time.
-    let in_service =
-        |id: &NodeId| !report.iter().any(|found| found.node == *id && found.service == Service::Decommissioned);
+    // Skip decommissioned datanodes: their replicas are not needed, and they may be stopped at any time.
+    let in_service = |id: &NodeId| {
+        !report.iter().any(|datanode| datanode.node == *id && datanode.service == Service::Decommissioned)
+    };
     nodes.retain(|id| node.is_some() || in_service(id));
-    let mut state = Scrub::of(&report, &nodes, pass);
-    let mut told = Instant::now();
-    let mut said = Instant::now();
-    while !args.no_wait && !state.ended() {
-        tokio::time::sleep(LOOK).await;
-        if state.waits_for_begin() && told.elapsed() >= AGAIN {
+    let mut state = ScrubStatusJson::of(&report, &nodes, pass);
+    let mut last_request = Instant::now();
+    let mut last_message = Instant::now();
+    while !args.no_wait && !state.has_ended() {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        if state.has_unstarted() && last_request.elapsed() >= RESEND_INTERVAL {
             admin.scrub(node, pass).await?;
-            told = Instant::now();
+            last_request = Instant::now();
         }
-        // No leader answers for a while: the datanodes go on.
+        // Ignore errors: the datanodes keep scrubbing while there is no leader.
         if let Ok(report) = admin.report().await {
-            state = Scrub::of(&report, &nodes, pass);
+            state = ScrubStatusJson::of(&report, &nodes, pass);
         }
-        if said.elapsed() >= LINE {
-            said = Instant::now();
-            complain(&state.line());
+        if last_message.elapsed() >= PROGRESS_INTERVAL {
+            last_message = Instant::now();
+            print_error(&state.line());
         }
     }
     if args.json {
@@ -84,21 +85,21 @@ pub(crate) async fn run(config: Config, args: ScrubArgs) -> Result<(), Failure> 
     }
     out.flush()?;
     let unchecked = state.datanodes.iter().any(|node| node.state == Liveness::Dead);
-    if unchecked { Err(Failure::Unhealthy) } else { Ok(()) }
+    if unchecked { Err(CliError::Unhealthy) } else { Ok(()) }
 }
 
-/// How far the pass is. The keys are an interface.
+/// The progress of a scrub pass, which is also the `--json` output. Its keys are a stable interface.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Scrub {
+struct ScrubStatusJson {
     pass: u64,
     checked: u64,
     bytes: u64,
     bad: u64,
-    datanodes: Vec<Datanode>,
+    datanodes: Vec<DatanodeScrubJson>,
 }
 
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Datanode {
+struct DatanodeScrubJson {
     node: u64,
     host: String,
     state: Liveness,
@@ -109,10 +110,11 @@ struct Datanode {
     ended: bool,
 }
 
-impl Scrub {
+impl ScrubStatusJson {
     fn of(report: &[DatanodeReport], nodes: &[NodeId], pass: u64) -> Self {
-        let told = report.iter().filter(|datanode| nodes.contains(&datanode.node));
-        let datanodes: Vec<Datanode> = told.map(|datanode| Datanode::of(datanode, pass)).collect();
+        let selected = report.iter().filter(|datanode| nodes.contains(&datanode.node));
+        let datanodes: Vec<DatanodeScrubJson> =
+            selected.map(|datanode| DatanodeScrubJson::of(datanode, pass)).collect();
         Self {
             pass,
             checked: datanodes.iter().map(|node| node.checked).sum(),
@@ -122,28 +124,28 @@ impl Scrub {
         }
     }
 
-    /// A dead datanode is not waited for.
-    fn waited_for(&self) -> impl Iterator<Item = &Datanode> {
+    /// Returns the datanodes to wait for: all that are not dead.
+    fn live_datanodes(&self) -> impl Iterator<Item = &DatanodeScrubJson> {
         self.datanodes.iter().filter(|node| node.state != Liveness::Dead)
     }
 
-    fn ended(&self) -> bool {
-        self.waited_for().all(|node| node.ended)
+    fn has_ended(&self) -> bool {
+        self.live_datanodes().all(|node| node.ended)
     }
 
-    fn waits_for_begin(&self) -> bool {
-        self.waited_for().any(|node| !node.begun)
+    fn has_unstarted(&self) -> bool {
+        self.live_datanodes().any(|node| !node.begun)
     }
 
     fn line(&self) -> String {
-        let show = |bytes| Sizes::Human.show(bytes);
+        let show = |bytes| SizeFormat::Human.show(bytes);
         let found = count(self.bad, "damaged replica", "damaged replicas");
-        let on = count(self.waited_for().count() as u64, "datanode", "datanodes");
+        let on = count(self.live_datanodes().count() as u64, "datanode", "datanodes");
         format!("{} of {} checked on {on}, {found} found", show(self.checked), show(self.bytes))
     }
 }
 
-impl Datanode {
+impl DatanodeScrubJson {
     fn of(report: &DatanodeReport, pass: u64) -> Self {
         let volumes = || report.storages.iter().filter(|storage| !storage.failed);
         let passes = || volumes().filter_map(|storage| storage.scrub.filter(|scrub| scrub.pass == pass));
@@ -169,32 +171,32 @@ mod tests {
     use super::*;
     use client::health::sample::healthy;
 
-    fn passed(pass: u64, ended: bool) -> Option<ScrubPass> {
+    fn scrub_pass(pass: u64, ended: bool) -> Option<ScrubPass> {
         Some(ScrubPass { pass, checked: ByteSize::mib(3), bytes: ByteSize::mib(4), bad: 1, ended })
     }
 
     #[test]
-    fn the_end_is_when_every_volume_that_answers_has_ended_this_pass() {
+    fn scrub_ends_when_all_live_volumes_finish_the_pass() {
         let mut report = healthy().datanodes.expect("they are known");
         let nodes: Vec<NodeId> = report.iter().map(|datanode| datanode.node).collect();
-        let look = |report: &[DatanodeReport]| {
-            let state = Scrub::of(report, &nodes[..2], 7);
-            (state.waits_for_begin(), state.ended(), state.line())
+        let status = |report: &[DatanodeReport]| {
+            let state = ScrubStatusJson::of(report, &nodes[..2], 7);
+            (state.has_unstarted(), state.has_ended(), state.line())
         };
         let nothing = "0B of 0B checked on 2 datanodes, 0 damaged replicas found".to_owned();
-        assert_eq!(look(&report), (true, false, nothing.clone()));
-        report[0].storages[0].scrub = passed(6, true);
-        report[2].storages[0].scrub = passed(7, true);
-        assert_eq!(look(&report), (true, false, nothing), "another pass, and a datanode that was not asked");
-        report[0].storages[0].scrub = passed(7, false);
-        report[1].storages[0].scrub = passed(7, true);
+        assert_eq!(status(&report), (true, false, nothing.clone()));
+        report[0].storages[0].scrub = scrub_pass(6, true);
+        report[2].storages[0].scrub = scrub_pass(7, true);
+        assert_eq!(status(&report), (true, false, nothing), "another pass, and a datanode that was not asked");
+        report[0].storages[0].scrub = scrub_pass(7, false);
+        report[1].storages[0].scrub = scrub_pass(7, true);
         let line = "6.00MiB of 8.00MiB checked on 2 datanodes, 2 damaged replicas found".to_owned();
-        assert_eq!(look(&report), (false, false, line));
-        report[0].storages[0].scrub = passed(7, true);
-        assert!(look(&report).1);
+        assert_eq!(status(&report), (false, false, line));
+        report[0].storages[0].scrub = scrub_pass(7, true);
+        assert!(status(&report).1);
         report[0].storages[0].scrub = None;
-        assert!(!look(&report).1);
+        assert!(!status(&report).1);
         report[0].liveness = Liveness::Dead;
-        assert!(look(&report).1, "nobody waits for the dead");
+        assert!(status(&report).1, "nobody waits for the dead");
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar admin decommission`, `recommission` and `maintenance`: whether a datanode takes part.
+//! `ashlar admin decommission`, `recommission`, `forget` and `maintenance`: change the service state of a datanode.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -8,13 +8,13 @@ use client::{Config, DatanodeReport, Job, JobPlan, Liveness, Service};
 use types::NodeId;
 
 use super::admin;
-use super::nodes::{choose_datanode, confirm_absence, leading, name, word};
+use super::nodes::{choose_datanode, confirm_absence, name, service_name, with_leader_first};
 use super::volume_drain::{self, DrainOptions};
-use crate::base::exit::Failure;
-use crate::base::output::{Output, count, local_minutes};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, count, local_minutes};
 
-/// Between two looks at what is left.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval at which the progress of a drain is polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -63,8 +63,8 @@ pub(crate) struct MaintenanceArgs {
     yes: bool,
 }
 
-pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Result<(), Failure> {
-    let config = leading(config).await;
+pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Result<(), CliError> {
+    let config = with_leader_first(config).await;
     let datanode = find(&config, &args.node).await?;
     if let Some(volume) = &args.volume {
         return volume_drain::drain(
@@ -81,56 +81,60 @@ pub(crate) async fn decommission(config: Config, args: DecommissionArgs) -> Resu
         }
         admin(&config).decommission(datanode.node).await?;
     }
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     if args.no_wait {
         out.line(format!("{} is being decommissioned; see ashlar admin report", name(&datanode)))?;
         return out.flush();
     }
-    let mut said = String::new();
-    let mut named = BTreeSet::new();
+    let mut last_line = String::new();
+    let mut reported = BTreeSet::new();
     loop {
-        let now = find(&config, &datanode.node.get().to_string()).await?;
-        let line = match now.service {
+        let current = find(&config, &datanode.node.get().to_string()).await?;
+        let line = match current.service {
             Service::Decommissioned => {
-                out.line(format!("{} is decommissioned, and may be stopped", name(&now)))?;
+                out.line(format!("{} is decommissioned, and may be stopped", name(&current)))?;
                 return out.flush();
             }
-            Service::Decommissioning => standing(&now),
+            Service::Decommissioning => describe_drain(&current),
             Service::InService | Service::Maintenance { .. } => {
-                let text = format!("{}: its state was changed to {} in the meantime", name(&now), word(now.service));
-                return Err(Failure::Failed(text));
+                let text = format!(
+                    "{}: its state was changed to {} in the meantime",
+                    name(&current),
+                    service_name(current.service)
+                );
+                return Err(CliError::Failed(text));
             }
         };
-        if line != said {
+        if line != last_line {
             out.line(&line)?;
             out.flush()?;
-            said = line;
+            last_line = line;
         }
-        // Obstacles that do not end by themselves are named, once.
-        let Some(job) = drain_job(&config, now.node).await? else {
-            tokio::time::sleep(LOOK).await;
+        // Report each obstacle that needs the operator, but only once.
+        let Some(job) = drain_job(&config, current.node).await? else {
+            tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         };
         let held = job.held.iter().filter(|held| !held.reason.passes()).map(super::job::held_line);
-        let blocker = admin(&leading(config.clone()).await).job_blocker(job.id).await?;
+        let blocker = admin(&with_leader_first(config.clone()).await).job_blocker(job.id).await?;
         for line in held.chain(blocker) {
-            if named.insert(line.clone()) {
+            if reported.insert(line.clone()) {
                 out.line(line)?;
                 out.flush()?;
             }
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-pub(crate) async fn recommission(config: Config, args: RecommissionArgs) -> Result<(), Failure> {
-    let config = leading(config).await;
+pub(crate) async fn recommission(config: Config, args: RecommissionArgs) -> Result<(), CliError> {
+    let config = with_leader_first(config).await;
     let datanode = find(&config, &args.node).await?;
     if let Some(volume) = &args.volume {
         return volume_drain::cancel(&config, &datanode, volume).await;
     }
     admin(&config).recommission(datanode.node).await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     match datanode.liveness {
         Liveness::Alive => out.line(format!("{} is in service", name(&datanode)))?,
         Liveness::Suspect | Liveness::Dead => {
@@ -143,56 +147,60 @@ pub(crate) async fn recommission(config: Config, args: RecommissionArgs) -> Resu
     out.flush()
 }
 
-pub(crate) async fn forget(config: Config, args: ForgetArgs) -> Result<(), Failure> {
-    let config = leading(config).await;
+pub(crate) async fn forget(config: Config, args: ForgetArgs) -> Result<(), CliError> {
+    let config = with_leader_first(config).await;
     let datanode = find(&config, &args.node).await?;
     admin(&config).forget(datanode.node).await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line(format!("{} is forgotten", name(&datanode)))?;
     out.flush()
 }
 
-pub(crate) async fn maintenance(config: Config, args: MaintenanceArgs) -> Result<(), Failure> {
-    let config = leading(config).await;
+pub(crate) async fn maintenance(config: Config, args: MaintenanceArgs) -> Result<(), CliError> {
+    let config = with_leader_first(config).await;
     let datanode = find(&config, &args.node).await?;
     if !args.yes {
         confirm_absence(&config, &datanode, "").await?;
     }
     admin(&config).maintenance(datanode.node, args.time).await?;
-    let now = find(&config, &datanode.node.get().to_string()).await?;
-    let mut out = Output::stdout();
-    match now.service {
+    let current = find(&config, &datanode.node.get().to_string()).await?;
+    let mut out = CommandOutput::stdout();
+    match current.service {
         Service::Maintenance { until } => {
-            out.line(format!("{} is in maintenance until {}", name(&now), local_minutes(until)))?;
+            out.line(format!("{} is in maintenance until {}", name(&current), local_minutes(until)))?;
         }
         Service::InService | Service::Decommissioning | Service::Decommissioned => {
-            let text = format!("{}: its state was changed to {} in the meantime", name(&now), word(now.service));
-            return Err(Failure::Failed(text));
+            let text = format!(
+                "{}: its state was changed to {} in the meantime",
+                name(&current),
+                service_name(current.service)
+            );
+            return Err(CliError::Failed(text));
         }
     }
     out.flush()
 }
 
-/// Returns the job of a datanode that leaves.
-async fn drain_job(config: &Config, node: NodeId) -> Result<Option<Job>, Failure> {
-    let jobs = admin(&leading(config.clone()).await).jobs().await?;
+/// Returns the unfinished decommission job of a datanode, if any.
+async fn drain_job(config: &Config, node: NodeId) -> Result<Option<Job>, CliError> {
+    let jobs = admin(&with_leader_first(config.clone()).await).jobs().await?;
     Ok(jobs.into_iter().find(|job| job.plan == JobPlan::Decommission { node } && !job.state.has_ended()))
 }
 
-/// The datanode of this number, or else the only one on this host.
-pub(super) async fn find(config: &Config, wanted: &str) -> Result<DatanodeReport, Failure> {
-    let report = admin(&leading(config.clone()).await).report().await?;
-    choose_datanode(report, wanted).map_err(Failure::Failed)
+/// Returns the datanode with this ID, or else the only one on this host.
+pub(super) async fn find(config: &Config, id_or_host: &str) -> Result<DatanodeReport, CliError> {
+    let report = admin(&with_leader_first(config.clone()).await).report().await?;
+    choose_datanode(report, id_or_host).map_err(CliError::Failed)
 }
 
-/// What is left of a datanode that leaves, and why.
-fn standing(datanode: &DatanodeReport) -> String {
+/// Describes how many blocks remain on a decommissioning datanode, by reason.
+fn describe_drain(datanode: &DatanodeReport) -> String {
     let name = name(datanode);
     let Some(tally) = datanode.tally else { return format!("{name}: the leader has not scanned all blocks yet") };
     let mut parts = Vec::new();
-    let mut part = |number: u64, what: &str| {
+    let mut part = |number: u64, label: &str| {
         if number > 0 {
-            parts.push(format!("{number} {what}"));
+            parts.push(format!("{number} {label}"));
         }
     };
     part(tally.waiting, "to be copied");
@@ -214,25 +222,25 @@ mod tests {
     #[test]
     fn datanodes_are_named_by_number_or_host() {
         let report = || healthy().datanodes.expect("they are known");
-        let chosen = |wanted: &str| choose_datanode(report(), wanted).map(|found| found.node.get());
+        let chosen = |id_or_host: &str| choose_datanode(report(), id_or_host).map(|found| found.node.get());
         assert_eq!((chosen("2"), chosen("dn3")), (Ok(2), Ok(3)));
         assert!(chosen("9").expect_err("unknown").contains("there is no datanode 9"));
-        let mut twins = report();
-        twins[0].host = "dn2".to_owned();
-        assert!(choose_datanode(twins, "dn2").expect_err("two of them").contains("several datanodes"));
+        let mut same_host = report();
+        same_host[0].host = "dn2".to_owned();
+        assert!(choose_datanode(same_host, "dn2").expect_err("two of them").contains("several datanodes"));
     }
 
     #[test]
-    fn what_is_left_is_told_with_its_reason() {
+    fn drain_progress_lists_remaining_blocks_by_reason() {
         let mut datanode = healthy().datanodes.expect("they are known").remove(0);
-        assert!(standing(&datanode).ends_with("has not scanned all blocks yet"));
+        assert!(describe_drain(&datanode).ends_with("has not scanned all blocks yet"));
         datanode.tally = Some(Tally { replicas: 9, waiting: 5, written: 1, no_target: 2, ..Tally::default() });
         assert_eq!(
-            standing(&datanode),
+            describe_drain(&datanode),
             "datanode 1 (dn1): 8 blocks left: 5 to be copied; 1 being written, or allocated for a writer; 2 stuck: no other \
              datanode in service has free space on a host without a replica"
         );
         datanode.tally = Some(Tally::default());
-        assert!(standing(&datanode).contains("no block is left"));
+        assert!(describe_drain(&datanode).contains("no block is left"));
     }
 }

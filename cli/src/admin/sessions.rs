@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::admin;
 use crate::base::confirm::confirm;
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Table, local_minutes, rfc3339, shown};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, Table, escape_name, local_minutes, rfc3339};
 
 /// A client that runs sends four keep-alives in `session_timeout`, a minute by default.
 const LIKELY_GONE: Duration = Duration::from_secs(30);
@@ -16,11 +16,11 @@ const LIKELY_GONE: Duration = Duration::from_secs(30);
 #[derive(Debug, clap::Args)]
 pub(crate) struct SessionArgs {
     #[command(subcommand)]
-    command: Command,
+    command: SessionCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum SessionCommand {
     /// List sessions and the files that they have locked
     Ls {
         /// Print a JSON array
@@ -37,7 +37,7 @@ enum Command {
     },
 }
 
-/// The keys are an interface.
+/// A record of the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct SessionJson<'a> {
     session: u64,
@@ -63,17 +63,17 @@ impl<'a> From<&'a ClientSession> for SessionJson<'a> {
     }
 }
 
-pub(crate) async fn run(config: Config, args: SessionArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: SessionArgs) -> Result<(), CliError> {
     let admin = admin(&config);
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let sessions = admin.sessions().await?;
     match args.command {
-        Command::Ls { json: true } => out.json(&sessions.iter().map(SessionJson::from).collect::<Vec<_>>())?,
-        Command::Ls { json: false } => print(&sessions, &mut out)?,
-        Command::End { session, yes } => {
+        SessionCommand::Ls { json: true } => out.json(&sessions.iter().map(SessionJson::from).collect::<Vec<_>>())?,
+        SessionCommand::Ls { json: false } => print(&sessions, &mut out)?,
+        SessionCommand::End { session, yes } => {
             let found = sessions.iter().find(|found| found.id == SessionId::new(session));
             let found = found.ok_or_else(|| {
-                Failure::Failed(format!("there is no session {session}; see ashlar admin session ls"))
+                CliError::Failed(format!("there is no session {session}; see ashlar admin session ls"))
             })?;
             if !yes && found.silent < LIKELY_GONE {
                 let client = &found.client;
@@ -92,12 +92,12 @@ pub(crate) async fn run(config: Config, args: SessionArgs) -> Result<(), Failure
     out.flush()
 }
 
-fn print(sessions: &[ClientSession], out: &mut Output) -> Result<(), Failure> {
+fn print(sessions: &[ClientSession], out: &mut CommandOutput) -> Result<(), CliError> {
     let mut table =
         Table::new(&[Align::Right, Align::Left, Align::Left, Align::Right, Align::Right, Align::Right, Align::Left]);
     table.row(["SESSION", "CLIENT", "OPENED", "SILENT", "FILES", "LOCKS", "LOCKED"]);
     for session in sessions {
-        let locked = shown(&session.locked.join(&b", "[..]), out.is_terminal());
+        let locked = escape_name(&session.locked.join(&b", "[..]), out.is_terminal());
         table.row([
             session.id.get().to_string(),
             session.client.clone(),

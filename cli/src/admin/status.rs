@@ -1,4 +1,4 @@
-//! `ashlar admin status`
+//! `ashlar admin status`: summarizes the health of the cluster.
 
 mod coding;
 
@@ -6,9 +6,9 @@ use client::Config;
 use client::health::{Assessment, Datanodes, DetailedOverview, Health, Overview, Severity, Space};
 
 use super::{reclaim, upgrade};
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Sizes, Table, count, thousands};
-use crate::cluster::address_source::Source;
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, SizeFormat, Table, count, thousands};
+use crate::cluster::address_source::AddressSource;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatusArgs {
@@ -20,15 +20,15 @@ pub(crate) struct StatusArgs {
     json: bool,
 }
 
-pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), CliError> {
     let mut cluster = Assessment::ask(&config).await;
-    cluster.origin = Source::of_process().origin();
+    cluster.origin = AddressSource::of_process().origin();
     let status = cluster.detailed_overview();
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     if args.json {
         out.json(&status)?;
     } else {
-        lines(&status, Sizes::exact(args.bytes)).into_iter().try_for_each(|line| out.line(line))?;
+        lines(&status, SizeFormat::exact(args.bytes)).into_iter().try_for_each(|line| out.line(line))?;
         if let Some(reminder) = upgrade::reminder(&config).await {
             out.line(format!("{:<12}{reminder}", "upgrade"))?;
         }
@@ -36,13 +36,13 @@ pub(crate) async fn run(config: Config, args: StatusArgs) -> Result<(), Failure>
     out.flush()?;
     match status.overview.health {
         Health::Healthy => Ok(()),
-        Health::Degraded | Health::Unavailable => Err(Failure::Unhealthy),
+        Health::Degraded | Health::Unavailable => Err(CliError::Unhealthy),
     }
 }
 
 fn lines(
     DetailedOverview { overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, .. }: &DetailedOverview,
-    sizes: Sizes,
+    sizes: SizeFormat,
 ) -> Vec<String> {
     let mut lines = vec![overview.health.word().to_owned()];
     lines.extend(overview.reasons.iter().map(|reason| format!("  - {reason}")));
@@ -89,7 +89,7 @@ fn lines(
         if occupancy.uploads > 0 {
             row("uploads", format!("{} in parts of incomplete uploads", sizes.show(occupancy.uploads)));
         }
-        if let Some(held) = reclaim::held(occupancy) {
+        if let Some(held) = reclaim::describe_unfreed(occupancy) {
             row("removed", format!("{held}; to free the space now: ashlar admin reclaim"));
         }
         if occupancy.overwritten > 0 {
@@ -169,7 +169,7 @@ mod tests {
 
     #[test]
     fn stripes_and_media_add_rows_only_when_used() {
-        let screen = |cluster: &Assessment| lines(&cluster.detailed_overview(), Sizes::Human);
+        let screen = |cluster: &Assessment| lines(&cluster.detailed_overview(), SizeFormat::Human);
         let mut unused = Assessment::from(healthy());
         let plain = screen(&unused);
         unused.stripes = Some(StripeSummary::default());
@@ -206,7 +206,7 @@ mod tests {
         removed.trash = ByteSize::mib(120);
         cluster.removed = Some(removed);
         assert_eq!(
-            lines(&cluster.detailed_overview(), Sizes::Human),
+            lines(&cluster.detailed_overview(), SizeFormat::Human),
             [
                 "degraded",
                 "  - namenode 127.0.0.1:8022 does not answer: it is silent",

@@ -1,11 +1,11 @@
-//! `ashlar admin supergroup`: whose members may do what root may, in the whole namespace.
+//! `ashlar admin supergroup`: shows or sets the group whose members have superuser rights in the namespace.
 
 use client::{Client, Config};
 use serde::Serialize;
 
 use crate::base::accounts::{gid, group};
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
@@ -21,14 +21,14 @@ pub(crate) struct SupergroupArgs {
     json: bool,
 }
 
-/// The keys are an interface.
+/// The `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Shown {
+struct SupergroupJson {
     gid: Option<u32>,
     name: Option<String>,
 }
 
-pub(crate) async fn run(config: Config, args: SupergroupArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: SupergroupArgs) -> Result<(), CliError> {
     session::run(config, async |client| match args.none || args.group.is_some() {
         true => Ok(client.set_supergroup(args.group).await?),
         false => show(client, args.json).await,
@@ -36,12 +36,12 @@ pub(crate) async fn run(config: Config, args: SupergroupArgs) -> Result<(), Fail
     .await
 }
 
-async fn show(client: &Client, json: bool) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+async fn show(client: &Client, json: bool) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     let gid = client.supergroup().await?;
     let name = gid.map(group);
     match json {
-        true => out.json(&Shown { gid, name })?,
+        true => out.json(&SupergroupJson { gid, name })?,
         false => out.line(name.as_deref().unwrap_or("none"))?,
     }
     out.flush()

@@ -1,4 +1,4 @@
-//! `ashlar admin top`: what the cluster is doing, again and again.
+//! `ashlar admin top`: shows the activity of the cluster at regular intervals.
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +7,8 @@ use client::{Admin, Config, DatanodeReport, Job, Liveness, MemberStatus};
 use serde::Serialize;
 
 use super::job;
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Sizes, Table, thousands};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, SizeFormat, Table, thousands};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TopArgs {
@@ -23,23 +23,23 @@ pub(crate) struct TopArgs {
     json: bool,
 }
 
-/// Clears a terminal, and goes to its first line.
+/// The escape sequence that clears a terminal and moves the cursor to the top.
 const CLEAR: &str = "\x1b[H\x1b[2J";
 
-pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), Failure> {
-    let mut out = Output::stdout();
-    let mut before: Option<Sample> = None;
-    let mut looks = 0;
-    // Rates need two looks: the first one shows none.
-    while args.count.is_none_or(|count| looks <= count) {
-        let begun = Instant::now();
+pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
+    let mut before: Option<CounterSample> = None;
+    let mut samples = 0;
+    // Rates need two samples, so take one more than `count`.
+    while args.count.is_none_or(|count| samples <= count) {
+        let started = Instant::now();
         let cluster = Assessment::ask(&config).await;
         let health = cluster.health().0;
         let facts = cluster.facts;
         let admin = Admin::unconnected(&leader_first(&config, facts.leader_address()));
         let jobs = admin.jobs().await.unwrap_or_default();
-        let now = Sample::of(&facts, begun);
-        let screen = Screen::of(health, &facts, &jobs, &now, before.as_ref());
+        let now = CounterSample::of(&facts, started);
+        let screen = TopScreen::of(health, &facts, &jobs, &now, before.as_ref());
         if before.is_some() || args.count.is_none() {
             if args.json {
                 out.json(&screen)?;
@@ -49,26 +49,26 @@ pub(crate) async fn run(config: Config, args: TopArgs) -> Result<(), Failure> {
             out.flush()?;
         }
         before = Some(now);
-        looks += 1;
-        tokio::time::sleep(args.every.saturating_sub(begun.elapsed())).await;
+        samples += 1;
+        tokio::time::sleep(args.every.saturating_sub(started.elapsed())).await;
     }
     Ok(())
 }
 
-/// Counters, and when they were read.
+/// The values of the cluster's counters at one time.
 #[derive(Debug, Clone)]
-struct Sample {
+struct CounterSample {
     at: Instant,
-    /// Of the leader's process: they begin again with another one.
+    /// The leader that the counters were read from. They are per process, so they restart with a new leader.
     leader: Option<u64>,
     commands: u64,
     syncs: u64,
     log_bytes: u64,
-    /// Of each datanode.
+    /// The ID and the used bytes of each datanode.
     used: Vec<(u64, u64)>,
 }
 
-impl Sample {
+impl CounterSample {
     fn of(facts: &Facts, at: Instant) -> Self {
         let leader = facts.leader();
         let log = leader.map(|leader| leader.log).unwrap_or_default();
@@ -88,9 +88,11 @@ fn used(datanode: &DatanodeReport) -> u64 {
     datanode.storages.iter().map(|storage| storage.used.get()).sum()
 }
 
-/// What is shown. The keys are an interface; rates are per second, and absent at the first look and after another leader.
+/// One update of the display, and its `--json` output, whose keys are a stable interface.
+///
+/// Rates are per second. They are `None` for the first sample and after a leader change.
 #[derive(Debug, Serialize)]
-struct Screen {
+struct TopScreen {
     health: &'static str,
     leader: Option<u64>,
     sessions: u64,
@@ -99,44 +101,46 @@ struct Screen {
     syncs: Option<f64>,
     log_bytes: Option<f64>,
     pending_copies: Option<u64>,
-    datanodes: Vec<Row>,
+    datanodes: Vec<DatanodeActivity>,
     jobs: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
-struct Row {
+struct DatanodeActivity {
     node: u64,
     host: String,
     state: Liveness,
     writers: u32,
     used: u64,
-    /// Grown by so many bytes in a second; negative: shrunk.
+    /// The change of `used` in bytes per second.
     growth: Option<f64>,
 }
 
-/// How much more of something there is in a second; nothing where the counter began again.
+/// Returns the increase of a counter per second, or `None` if it was reset or no time has passed.
 fn rate(before: u64, now: u64, time: Duration) -> Option<f64> {
-    let more = now.checked_sub(before)?;
-    (!time.is_zero()).then(|| more as f64 / time.as_secs_f64())
+    let increase = now.checked_sub(before)?;
+    (!time.is_zero()).then(|| increase as f64 / time.as_secs_f64())
 }
 
-impl Screen {
-    fn of(health: Health, facts: &Facts, jobs: &[Job], now: &Sample, before: Option<&Sample>) -> Self {
+impl TopScreen {
+    fn of(health: Health, facts: &Facts, jobs: &[Job], now: &CounterSample, before: Option<&CounterSample>) -> Self {
         let leader: Option<&MemberStatus> = facts.leader();
-        let same = before.filter(|before| before.leader == now.leader && now.leader.is_some());
-        let of = |count: fn(&Sample) -> u64| same.and_then(|then| rate(count(then), count(now), now.at - then.at));
+        let comparable = before.filter(|before| before.leader == now.leader && now.leader.is_some());
+        let rate_of = |count: fn(&CounterSample) -> u64| {
+            comparable.and_then(|previous| rate(count(previous), count(now), now.at - previous.at))
+        };
         let datanodes = facts.datanodes.iter().flatten().map(|datanode| {
             let node = datanode.node.get();
             let used = used(datanode);
-            let then = before.and_then(|before| before.used.iter().find(|(known, _)| *known == node));
-            let growth = before.zip(then).map(|(before, (_, then))| {
+            let previous = before.and_then(|before| before.used.iter().find(|(id, _)| *id == node));
+            let growth = before.zip(previous).map(|(before, (_, previous))| {
                 let seconds = (now.at - before.at).as_secs_f64().max(f64::EPSILON);
-                (used as f64 - *then as f64) / seconds
+                (used as f64 - *previous as f64) / seconds
             });
             let host = datanode.host.clone();
             let state = datanode.liveness;
             let writers = datanode.writers;
-            Row { node, host, state, writers, used, growth }
+            DatanodeActivity { node, host, state, writers, used, growth }
         });
         let running = jobs.iter().filter(|job| !job.state.has_ended());
         Self {
@@ -144,16 +148,16 @@ impl Screen {
             leader: now.leader,
             sessions: leader.map_or(0, |leader| leader.sessions),
             files: leader.map_or(0, |leader| leader.files),
-            commands: of(|sample| sample.commands),
-            syncs: of(|sample| sample.syncs),
-            log_bytes: of(|sample| sample.log_bytes),
+            commands: rate_of(|sample| sample.commands),
+            syncs: rate_of(|sample| sample.syncs),
+            log_bytes: rate_of(|sample| sample.log_bytes),
             pending_copies: leader.and_then(|leader| leader.redundancy).map(|redundancy| redundancy.pending_copies),
             datanodes: datanodes.collect(),
             jobs: running.map(|job| format!("{} {} {}", job.id, job.plan.kind(), job::progress(job))).collect(),
         }
     }
 
-    fn print(&self, out: &mut Output) -> Result<(), Failure> {
+    fn print(&self, out: &mut CommandOutput) -> Result<(), CliError> {
         use Align::{Left, Right};
         if out.is_terminal() {
             out.raw(CLEAR)?;
@@ -163,7 +167,7 @@ impl Screen {
         let files = thousands(self.files);
         out.line(format!("{}; {leader}; {sessions} sessions, {files} files", self.health))?;
         let show = |rate: Option<f64>| rate.map_or_else(|| "-".to_owned(), |rate| thousands(rate.round() as u64));
-        let bytes = self.log_bytes.map_or_else(|| "-".to_owned(), |rate| Sizes::Human.show(rate.round() as u64));
+        let bytes = self.log_bytes.map_or_else(|| "-".to_owned(), |rate| SizeFormat::Human.show(rate.round() as u64));
         let copies = self.pending_copies.map_or_else(|| "-".to_owned(), thousands);
         out.line(format!(
             "{} changes/s, {} syncs/s, {bytes}/s of log; {copies} copies queued",
@@ -182,10 +186,10 @@ impl Screen {
                 || "-".to_owned(),
                 |growth| {
                     let sign = if growth < 0.0 { "-" } else { "" };
-                    format!("{sign}{}", Sizes::Human.show(growth.abs().round() as u64))
+                    format!("{sign}{}", SizeFormat::Human.show(growth.abs().round() as u64))
                 },
             );
-            let used = Sizes::Human.show(row.used);
+            let used = SizeFormat::Human.show(row.used);
             table.row([
                 row.node.to_string(),
                 row.host.clone(),
@@ -208,24 +212,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rates_are_differences_by_time_and_begin_again_with_another_leader() {
+    fn rates_are_per_second_and_reset_on_leader_change() {
         let mut facts = healthy();
         let start = Instant::now();
-        let before = Sample::of(&facts, start);
+        let before = CounterSample::of(&facts, start);
         let leader = facts.namenodes[1].status.as_mut().expect("it leads");
         leader.log.commands += 500;
         facts.datanodes.as_mut().expect("they are known")[0].storages[0].used = ByteSize::mib(1004);
-        let now = Sample::of(&facts, start + Duration::from_secs(2));
-        let screen = Screen::of(Health::Healthy, &facts, &[], &now, Some(&before));
+        let now = CounterSample::of(&facts, start + Duration::from_secs(2));
+        let screen = TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&before));
         assert_eq!((screen.commands, screen.syncs), (Some(250.0), Some(0.0)));
         assert_eq!(screen.datanodes[0].growth, Some(-10.0 * f64::from(1 << 20)));
         assert_eq!(screen.datanodes[1].growth, Some(0.0));
-        assert_eq!(Screen::of(Health::Healthy, &facts, &[], &now, None).commands, None, "the first look");
-        let other = Sample { leader: Some(9), ..before.clone() };
-        assert_eq!(Screen::of(Health::Healthy, &facts, &[], &now, Some(&other)).commands, None, "another leader");
-        let restarted = Sample { commands: u64::MAX, ..before };
+        assert_eq!(TopScreen::of(Health::Healthy, &facts, &[], &now, None).commands, None, "the first look");
+        let other = CounterSample { leader: Some(9), ..before.clone() };
+        assert_eq!(TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&other)).commands, None, "another leader");
+        let restarted = CounterSample { commands: u64::MAX, ..before };
         assert_eq!(
-            Screen::of(Health::Healthy, &facts, &[], &now, Some(&restarted)).commands,
+            TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&restarted)).commands,
             None,
             "the same one, started again"
         );

@@ -1,29 +1,29 @@
-//! `ashlar admin undelete`: what users removed for good, as long as its replicas are kept.
+//! `ashlar admin undelete`: lists and restores permanently deleted files during the grace period.
 
 use client::{BURIED, Config};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::cluster::session;
-use crate::fs::trash::{self, Form, Restored};
+use crate::fs::trash::{self, RestoreSelectionArgs, TrashFormatArgs};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct UndeleteArgs {
     #[command(subcommand)]
-    command: Command,
+    command: UndeleteCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum UndeleteCommand {
     /// List the deleted files that can be restored
-    Ls(Form),
+    Ls(TrashFormatArgs),
     /// Restore the file or tree that was last deleted from a path, or an item by its ID
-    Restore(Restored),
+    Restore(RestoreSelectionArgs),
 }
 
-pub(crate) async fn run(config: Config, args: UndeleteArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: UndeleteArgs) -> Result<(), CliError> {
     session::run(config, async |client| match args.command {
-        Command::Ls(form) => trash::list(client, Some(BURIED), &form).await,
-        Command::Restore(what) => trash::restore(client, BURIED, what).await,
+        UndeleteCommand::Ls(format) => trash::list(client, Some(BURIED), &format).await,
+        UndeleteCommand::Restore(selection) => trash::restore(client, BURIED, selection).await,
     })
     .await
 }

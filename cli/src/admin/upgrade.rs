@@ -1,11 +1,11 @@
-//! `ashlar admin upgrade`: the level of the cluster.
+//! `ashlar admin upgrade`: shows and raises the cluster level.
 
 use client::{Config, NodeLevel, UpgradeStatus};
 use serde::Serialize;
 
 use super::admin;
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Table};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, Table};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -14,11 +14,11 @@ use crate::base::output::{Align, Output, Table};
 )]
 pub(crate) struct UpgradeArgs {
     #[command(subcommand)]
-    command: Command,
+    command: UpgradeCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum UpgradeCommand {
     /// Show the cluster level and the version of each node
     Status {
         /// Print a JSON object
@@ -29,19 +29,19 @@ enum Command {
     Finalize,
 }
 
-pub(crate) async fn run(config: Config, args: UpgradeArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: UpgradeArgs) -> Result<(), CliError> {
     let admin = admin(&config);
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     match args.command {
-        Command::Status { json } => {
+        UpgradeCommand::Status { json } => {
             let status = admin.upgrade().await?;
             if json {
-                out.json(&Report::of(&status))?;
+                out.json(&UpgradeStatusJson::of(&status))?;
             } else {
                 lines(&status).into_iter().try_for_each(|line| out.line(line))?;
             }
         }
-        Command::Finalize => {
+        UpgradeCommand::Finalize => {
             let level = admin.finalize_upgrade().await?;
             out.line(format!("the cluster has level {level}"))?;
         }
@@ -49,7 +49,8 @@ pub(crate) async fn run(config: Config, args: UpgradeArgs) -> Result<(), Failure
     out.flush()
 }
 
-/// What `admin status` adds while the last step of an upgrade is left; nothing where the cluster cannot say.
+/// Returns the reminder that `admin status` prints if an upgrade is ready to be finalized. Returns `None` otherwise, or
+/// if the query fails.
 pub(crate) async fn reminder(config: &Config) -> Option<String> {
     let status = admin(config).upgrade().await.ok().filter(UpgradeStatus::is_ready)?;
     let UpgradeStatus { level, highest, .. } = status;
@@ -86,17 +87,17 @@ fn kind(node: &NodeLevel) -> &'static str {
     if node.is_datanode { "datanode" } else { "namenode" }
 }
 
-/// The keys are an interface.
+/// The `--json` output of `upgrade status`. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Report {
+struct UpgradeStatusJson {
     level: u32,
     highest: u32,
     ready: bool,
-    nodes: Vec<Line>,
+    nodes: Vec<NodeLevelJson>,
 }
 
 #[derive(Debug, Serialize)]
-struct Line {
+struct NodeLevelJson {
     kind: &'static str,
     node: u64,
     name: String,
@@ -105,9 +106,9 @@ struct Line {
     obstacle: Option<String>,
 }
 
-impl Report {
+impl UpgradeStatusJson {
     fn of(status: &UpgradeStatus) -> Self {
-        let line = |node: &NodeLevel| Line {
+        let line = |node: &NodeLevel| NodeLevelJson {
             kind: kind(node),
             node: node.node.get(),
             name: node.name.clone(),

@@ -1,10 +1,10 @@
-//! `ashlar admin user`: users of the cluster, which access keys follow.
+//! `ashlar admin user`: manages the cluster's users, which access keys follow.
 
 use client::{Client, Config, NamedUser, User, UserChange};
 use serde::Serialize;
 
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Table, local_minutes, rfc3339};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, Table, local_minutes, rfc3339};
 use crate::cluster::session;
 
 #[derive(Debug, clap::Args)]
@@ -14,11 +14,11 @@ use crate::cluster::session;
 )]
 pub(crate) struct UserArgs {
     #[command(subcommand)]
-    command: Command,
+    command: UserCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum UserCommand {
     /// Add a user
     Add {
         /// User name
@@ -81,64 +81,64 @@ enum Command {
     },
 }
 
-/// The keys are an interface.
+/// The `--json` output of a user. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Line {
+struct UserJson {
     name: String,
     uid: u32,
     gid: u32,
     groups: Vec<u32>,
     disabled: bool,
     created: String,
-    /// Where one user is shown.
+    /// The IDs of the user's access keys. Only `user show` fills this in.
     #[serde(skip_serializing_if = "Option::is_none")]
     access_keys: Option<Vec<String>>,
 }
 
-impl Line {
-    fn of(found: &NamedUser) -> Self {
-        let NamedUser { name, user: User { uid, gid, groups }, disabled, created } = found;
+impl UserJson {
+    fn of(account: &NamedUser) -> Self {
+        let NamedUser { name, user: User { uid, gid, groups }, disabled, created } = account;
         let name = name.clone();
         let created = rfc3339(*created);
         Self { name, uid: *uid, gid: *gid, groups: groups.clone(), disabled: *disabled, created, access_keys: None }
     }
 }
 
-pub(crate) async fn run(config: Config, args: UserArgs) -> Result<(), Failure> {
-    session::run(config, async |client| order(client, args.command).await).await
+pub(crate) async fn run(config: Config, args: UserArgs) -> Result<(), CliError> {
+    session::run(config, async |client| execute(client, args.command).await).await
 }
 
-async fn order(client: &Client, command: Command) -> Result<(), Failure> {
+async fn execute(client: &Client, command: UserCommand) -> Result<(), CliError> {
     let disable = |disabled| UserChange { disabled: Some(disabled), ..UserChange::default() };
     match command {
-        Command::Add { name, uid, gid, groups } => {
+        UserCommand::Add { name, uid, gid, groups } => {
             client.add_user(&name, &User { uid, gid: gid.unwrap_or(uid), groups }).await?;
         }
-        Command::Ls { json } => list(&client.users().await?, json)?,
-        Command::Show { name, json } => show(client, &name, json).await?,
-        Command::Set { name, uid, gid, groups } => {
-            let groups = groups.as_deref().map(numbers).transpose()?;
+        UserCommand::Ls { json } => list(&client.users().await?, json)?,
+        UserCommand::Show { name, json } => show(client, &name, json).await?,
+        UserCommand::Set { name, uid, gid, groups } => {
+            let groups = groups.as_deref().map(parse_groups).transpose()?;
             if uid.is_none() && gid.is_none() && groups.is_none() {
-                return Err(Failure::Usage("nothing to change; pass --uid, --gid or --groups".to_owned()));
+                return Err(CliError::Usage("nothing to change; pass --uid, --gid or --groups".to_owned()));
             }
             client.change_user(&name, UserChange { uid, gid, groups, disabled: None }).await?;
         }
-        Command::Disable { name } => client.change_user(&name, disable(true)).await?,
-        Command::Enable { name } => client.change_user(&name, disable(false)).await?,
-        Command::Rm { name, with_keys } => client.remove_user(&name, with_keys).await?,
+        UserCommand::Disable { name } => client.change_user(&name, disable(true)).await?,
+        UserCommand::Enable { name } => client.change_user(&name, disable(false)).await?,
+        UserCommand::Rm { name, with_keys } => client.remove_user(&name, with_keys).await?,
     }
     Ok(())
 }
 
-fn numbers(text: &str) -> Result<Vec<u32>, Failure> {
+fn parse_groups(text: &str) -> Result<Vec<u32>, CliError> {
     if text == "none" {
         return Ok(Vec::new());
     }
-    let number = |text: &str| text.parse().map_err(|_| Failure::Usage(format!("{text:?} is not a group ID")));
+    let number = |text: &str| text.parse().map_err(|_| CliError::Usage(format!("{text:?} is not a group ID")));
     text.split(',').map(number).collect()
 }
 
-fn joined(groups: &[u32]) -> String {
+fn format_groups(groups: &[u32]) -> String {
     match groups {
         [] => "-".to_owned(),
         _ => groups.iter().map(u32::to_string).collect::<Vec<_>>().join(","),
@@ -149,10 +149,10 @@ const fn state(disabled: bool) -> &'static str {
     if disabled { "disabled" } else { "enabled" }
 }
 
-fn list(users: &[NamedUser], json: bool) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+fn list(users: &[NamedUser], json: bool) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     if json {
-        out.json(&users.iter().map(Line::of).collect::<Vec<_>>())?;
+        out.json(&users.iter().map(UserJson::of).collect::<Vec<_>>())?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Right, Align::Right, Align::Left, Align::Left, Align::Left]);
         table.row(["USER", "UID", "GID", "GROUPS", "STATE", "CREATED"]);
@@ -160,30 +160,31 @@ fn list(users: &[NamedUser], json: bool) -> Result<(), Failure> {
             let uid = uid.to_string();
             let gid = gid.to_string();
             let created = local_minutes(*created);
-            table.row([name.clone(), uid, gid, joined(groups), state(*disabled).to_owned(), created]);
+            table.row([name.clone(), uid, gid, format_groups(groups), state(*disabled).to_owned(), created]);
         }
         table.print(&mut out)?;
     }
     out.flush()
 }
 
-async fn show(client: &Client, name: &str, json: bool) -> Result<(), Failure> {
-    let found = client.user(name).await?;
-    let found = found.ok_or_else(|| Failure::Failed(format!("there is no user {name}; see ashlar admin user ls")))?;
+async fn show(client: &Client, name: &str, json: bool) -> Result<(), CliError> {
+    let account = client.user(name).await?;
+    let account =
+        account.ok_or_else(|| CliError::Failed(format!("there is no user {name}; see ashlar admin user ls")))?;
     let keys = client.objects().access_keys().await?;
     let keys = keys.into_iter().filter(|key| key.name.as_deref() == Some(name)).map(|key| key.id).collect::<Vec<_>>();
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     if json {
-        out.json(&Line { access_keys: Some(keys), ..Line::of(&found) })?;
+        out.json(&UserJson { access_keys: Some(keys), ..UserJson::of(&account) })?;
     } else {
         let mut table = Table::new(&[Align::Left, Align::Left]);
         let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);
-        row("user", found.name);
-        row("uid", found.user.uid.to_string());
-        row("gid", found.user.gid.to_string());
-        row("groups", joined(&found.user.groups));
-        row("state", state(found.disabled).to_owned());
-        row("created", local_minutes(found.created));
+        row("user", account.name);
+        row("uid", account.user.uid.to_string());
+        row("gid", account.user.gid.to_string());
+        row("groups", format_groups(&account.user.groups));
+        row("state", state(account.disabled).to_owned());
+        row("created", local_minutes(account.created));
         row("access keys", if keys.is_empty() { "none".to_owned() } else { keys.join(" ") });
         table.print(&mut out)?;
     }
@@ -196,11 +197,11 @@ mod tests {
 
     #[test]
     fn groups_are_numbers_or_none() {
-        assert_eq!(numbers("4,27").ok(), Some(vec![4, 27]));
-        assert_eq!(numbers("none").ok(), Some(Vec::new()));
+        assert_eq!(parse_groups("4,27").ok(), Some(vec![4, 27]));
+        assert_eq!(parse_groups("none").ok(), Some(Vec::new()));
         for text in ["", "4,", "audio", "-1", "4 27"] {
-            assert!(matches!(numbers(text), Err(Failure::Usage(_))), "{text:?}");
+            assert!(matches!(parse_groups(text), Err(CliError::Usage(_))), "{text:?}");
         }
-        assert_eq!((joined(&[4, 27]), joined(&[])), ("4,27".to_owned(), "-".to_owned()));
+        assert_eq!((format_groups(&[4, 27]), format_groups(&[])), ("4,27".to_owned(), "-".to_owned()));
     }
 }

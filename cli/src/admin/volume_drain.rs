@@ -7,9 +7,9 @@ use client::{Config, DatanodeReport, VolumeDetails, VolumeDrain};
 use types::StorageId;
 
 use super::admin;
-use super::nodes::{confirm_absence, leading, name};
-use crate::base::exit::Failure;
-use crate::base::output::{Output, count};
+use super::nodes::{confirm_absence, name, with_leader_first};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, count};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -24,7 +24,7 @@ pub(super) async fn drain(
     datanode: &DatanodeReport,
     path: &Path,
     options: DrainOptions,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let volumes = admin(config).volumes().await?;
     let (storage, subject) = find(&volumes, datanode, path)?;
     let is_spare = |other: &VolumeDetails| {
@@ -37,17 +37,17 @@ pub(super) async fn drain(
         confirm_absence(config, datanode, "; it has no other volume in service").await?;
     }
     admin(config).drain_volume(storage, true).await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let mut previous = String::new();
     if !options.wait {
         out.line(format!("{subject} is being drained; see ashlar admin status"))?;
         return out.flush();
     }
     loop {
-        let volumes = admin(&leading(config.clone()).await).volumes().await?;
+        let volumes = admin(&with_leader_first(config.clone()).await).volumes().await?;
         let volume = volumes.iter().find(|volume| volume.storage == Some(storage));
         let Some(drain) = volume.and_then(|volume| volume.drain) else {
-            return Err(Failure::Failed(format!("{subject} was removed or returned to service meanwhile")));
+            return Err(CliError::Failed(format!("{subject} was removed or returned to service meanwhile")));
         };
         let line = format!("{subject}{}", progress(drain));
         if line != previous {
@@ -62,23 +62,23 @@ pub(super) async fn drain(
     }
 }
 
-pub(super) async fn cancel(config: &Config, datanode: &DatanodeReport, path: &Path) -> Result<(), Failure> {
+pub(super) async fn cancel(config: &Config, datanode: &DatanodeReport, path: &Path) -> Result<(), CliError> {
     let (storage, subject) = find(&admin(config).volumes().await?, datanode, path)?;
     admin(config).drain_volume(storage, false).await?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line(format!("{subject} is in service"))?;
     out.flush()
 }
 
 /// Returns the id of a volume, and its description for messages.
-fn find(volumes: &[VolumeDetails], datanode: &DatanodeReport, path: &Path) -> Result<(StorageId, String), Failure> {
+fn find(volumes: &[VolumeDetails], datanode: &DatanodeReport, path: &Path) -> Result<(StorageId, String), CliError> {
     let own = || volumes.iter().filter(|volume| volume.node == datanode.node && volume.storage.is_some());
     match own().find(|volume| volume.path == path).and_then(|volume| volume.storage) {
         Some(storage) => Ok((storage, format!("volume {} of {}", path.display(), name(datanode)))),
         None => {
             let known: Vec<String> = own().map(|volume| volume.path.display().to_string()).collect();
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            Err(Failure::Failed(format!("{} has no volume {}; it reports {known}", name(datanode), path.display())))
+            Err(CliError::Failed(format!("{} has no volume {}; it reports {known}", name(datanode), path.display())))
         }
     }
 }

@@ -1,13 +1,13 @@
-//! `ashlar admin wait`
+//! `ashlar admin wait`: waits until the cluster is healthy.
 
 use std::time::{Duration, Instant};
 
 use client::Config;
 use client::health::Assessment;
 
-use super::nodes::Nodes;
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use super::nodes::NodeSelection;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -22,16 +22,16 @@ pub(crate) struct WaitArgs {
     timeout: Duration,
 }
 
-pub(crate) async fn run(config: Config, args: WaitArgs) -> Result<(), Failure> {
+pub(crate) async fn run(config: Config, args: WaitArgs) -> Result<(), CliError> {
     let started = Instant::now();
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     loop {
         let waited = started.elapsed();
         let cluster = Assessment::ask(&config).await;
         let (health, mut reasons) = cluster.health();
         // Without a leader, names cannot be checked yet.
         if cluster.facts.leader().is_some() && cluster.facts.datanodes.is_ok() {
-            reasons.extend(unconfirmed(&cluster, &Nodes::find(&cluster, &args.restarted)?, waited));
+            reasons.extend(unconfirmed(&cluster, &NodeSelection::find(&cluster, &args.restarted)?, waited));
         }
         if reasons.is_empty() {
             out.line(health.word())?;
@@ -41,14 +41,14 @@ pub(crate) async fn run(config: Config, args: WaitArgs) -> Result<(), Failure> {
             out.line(format!("not ready after {}", humantime::format_duration(args.timeout)))?;
             reasons.iter().try_for_each(|reason| out.line(format!("  - {reason}")))?;
             out.flush()?;
-            return Err(Failure::Unhealthy);
+            return Err(CliError::Unhealthy);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Describes the restarted datanodes whose last heartbeat may be one of the old process. Namenodes are queried directly.
-fn unconfirmed(cluster: &Assessment, restarted: &Nodes, waited: Duration) -> Vec<String> {
+fn unconfirmed(cluster: &Assessment, restarted: &NodeSelection, waited: Duration) -> Vec<String> {
     let datanodes =
         cluster.facts.datanodes.iter().flatten().filter(|datanode| restarted.datanodes.contains(&datanode.node));
     let old =

@@ -3,13 +3,13 @@ use clap::error::ErrorKind;
 
 use super::*;
 
-fn parse(line: &str) -> Result<Arguments, clap::Error> {
-    Arguments::try_parse_from(line.split_whitespace())
+fn parse(line: &str) -> Result<CliArgs, clap::Error> {
+    CliArgs::try_parse_from(line.split_whitespace())
 }
 
 #[test]
-fn the_command_line_is_consistent() {
-    Arguments::command().debug_assert();
+fn command_definitions_are_consistent() {
+    CliArgs::command().debug_assert();
 }
 
 fn visible_subcommands(command: &clap::Command) -> impl Iterator<Item = &clap::Command> {
@@ -24,7 +24,7 @@ fn manual_lists_every_command() {
     let names =
         |row: &'static str| row.split('|').take(3).flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     let documented: Vec<Vec<&str>> = rows.map(names).collect();
-    let parser = Arguments::command();
+    let parser = CliArgs::command();
     let with_subcommands =
         |command| std::iter::once(command).chain(visible_subcommands(command)).map(clap::Command::get_name).collect();
     let parsed: Vec<Vec<&str>> = visible_subcommands(&parser).map(with_subcommands).collect();
@@ -36,17 +36,17 @@ fn every_command_and_argument_has_help() {
     fn without_help(command: &clap::Command, parent: &str) -> Vec<String> {
         let path = format!("{parent} {}", command.get_name());
         let arguments = command.get_arguments().filter(|argument| !argument.is_hide_set());
-        let bare = arguments.filter(|argument| argument.get_help().is_none());
-        let mut found: Vec<String> = bare.map(|argument| format!("{path}: {}", argument.get_id())).collect();
-        found.extend(command.get_about().is_none().then(|| path.clone()));
-        found.extend(visible_subcommands(command).flat_map(|subcommand| without_help(subcommand, &path)));
-        found
+        let undocumented = arguments.filter(|argument| argument.get_help().is_none());
+        let mut missing: Vec<String> = undocumented.map(|argument| format!("{path}: {}", argument.get_id())).collect();
+        missing.extend(command.get_about().is_none().then(|| path.clone()));
+        missing.extend(visible_subcommands(command).flat_map(|subcommand| without_help(subcommand, &path)));
+        missing
     }
-    assert_eq!(without_help(&Arguments::command(), ""), Vec::<String>::new());
+    assert_eq!(without_help(&CliArgs::command(), ""), Vec::<String>::new());
 }
 
 #[test]
-fn the_lines_that_scripts_use_are_understood() {
+fn valid_command_lines_parse() {
     for line in [
         "ashlar quickstart --dir d --namenodes 3 --datanodes 3 --ports 9000",
         "ashlar init d --namenodes 1 --datanodes 2",
@@ -83,7 +83,7 @@ fn the_lines_that_scripts_use_are_understood() {
 }
 
 #[test]
-fn wrong_lines_are_refused_as_usage() {
+fn invalid_command_lines_are_usage_errors() {
     for (line, kind) in [
         ("ashlar fs put /a", ErrorKind::MissingRequiredArgument),
         ("ashlar fs rm", ErrorKind::MissingRequiredArgument),

@@ -7,7 +7,7 @@ use accounts::{Precedence, ResolveError};
 use client::Client;
 use nonpoison::Mutex;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
 /// The names that this machine has for ids. A listing would otherwise ask the name service once for each line.
 type NameCache = Mutex<BTreeMap<u32, Option<String>>>;
@@ -43,7 +43,7 @@ pub(crate) fn group(gid: u32) -> String {
 }
 
 /// Returns the uid that an argument stands for: a name on this machine, else a number, else a name in the cluster.
-pub(crate) async fn uid(client: &Client, text: &str) -> Result<u32, Failure> {
+pub(crate) async fn uid(client: &Client, text: &str) -> Result<u32, CliError> {
     if let Ok(number) = text.parse() {
         return Ok(name_service::user_by_name(text).ok().flatten().map_or(number, |user| user.uid));
     }
@@ -62,11 +62,11 @@ pub(crate) fn gid(text: &str) -> Result<u32, String> {
     }
 }
 
-pub(crate) fn unknown_user(name: &str) -> Failure {
-    Failure::Usage(format!("unknown user {name:?}; use a name of this machine or the cluster, or a numeric uid"))
+pub(crate) fn unknown_user(name: &str) -> CliError {
+    CliError::Usage(format!("unknown user {name:?}; use a name of this machine or the cluster, or a numeric uid"))
 }
 
-impl From<ResolveError> for Failure {
+impl From<ResolveError> for CliError {
     fn from(error: ResolveError) -> Self {
         match error {
             ResolveError::Cluster(error) => error.into(),

@@ -1,19 +1,20 @@
-//! Questions before something that cannot be undone.
+//! Confirmation prompts for irreversible actions.
 
 use std::io::{BufRead as _, IsTerminal as _};
 
-use super::exit::Failure;
+use super::exit::CliError;
 
-/// Asks whether to go on. Who cannot be asked has to say so beforehand, with `--yes`.
-pub(crate) fn confirm(what: &str, otherwise: &str) -> Result<(), Failure> {
+/// Prints `warning` and prompts for confirmation. Fails with `declined_message` if the user declines, and with a hint
+/// to pass `--yes` if stdin is not a terminal.
+pub(crate) fn confirm(warning: &str, declined_message: &str) -> Result<(), CliError> {
     if !std::io::stdin().is_terminal() {
-        return Err(Failure::Failed(format!("{what}; add --yes to do it")));
+        return Err(CliError::Failed(format!("{warning}; add --yes to do it")));
     }
-    super::exit::to_stderr(&format!("ashlar: {what}. Go on? [y/N] "));
+    super::exit::to_stderr(&format!("ashlar: {warning}. Go on? [y/N] "));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     match (read, answer.trim().to_lowercase().as_str()) {
         (Ok(_), "y" | "yes") => Ok(()),
-        _ => Err(Failure::Failed(otherwise.to_owned())),
+        _ => Err(CliError::Failed(declined_message.to_owned())),
     }
 }

@@ -1,4 +1,4 @@
-//! How the process ends: its exit code, and the line on stderr that says why.
+//! The errors of commands, their exit codes, and messages on stderr.
 
 use std::fmt;
 use std::io;
@@ -8,27 +8,28 @@ use types::{Code, Printable};
 
 pub(crate) use types::text::io_reason as reason;
 
-/// Why a command did not do all that was asked.
+/// The reason why a command did not succeed.
 #[derive(Debug)]
-pub(crate) enum Failure {
-    /// Exit code 1, with a line that names the thing, the reason and the way out.
+pub(crate) enum CliError {
+    /// Exit code 1, with a message that names the subject, the cause and the remedy.
     Failed(String),
-    /// As [`Self::Failed`], for a reason that will stop whatever comes next, too.
-    Lasting(String),
-    /// Exit code 1; the reasons are on stderr already.
+    /// Like [`Self::Failed`], but the cause will also make the following operations fail.
+    Persistent(String),
+    /// Exit code 1. The errors have already been printed.
     Reported,
-    /// Exit code 2: the command line or the configuration cannot be meant so.
+    /// Exit code 2: the command line or the configuration is invalid.
     Usage(String),
-    /// Exit code 3: the command did its work, and what it looked at is not well.
+    /// Exit code 3: the command ran, and found a problem in what it examined.
     Unhealthy,
-    /// The reader of our output went away, as in `ashlar fs ls | head`. Nobody is left to complain to.
+    /// Exit code 0, without a message: the reader closed stdout, as in `ashlar fs ls | head`.
     OutputClosed,
 }
 
-impl Failure {
+impl CliError {
+    /// Prints the message, if there is one, and returns the exit code.
     pub(crate) fn exit(&self) -> ExitCode {
-        if let Some(line) = self.line() {
-            complain(&line);
+        if let Some(message) = self.message() {
+            print_error(&message);
         }
         ExitCode::from(self.code())
     }
@@ -36,32 +37,32 @@ impl Failure {
     const fn code(&self) -> u8 {
         match self {
             Self::OutputClosed => 0,
-            Self::Failed(_) | Self::Lasting(_) | Self::Reported => 1,
+            Self::Failed(_) | Self::Persistent(_) | Self::Reported => 1,
             Self::Usage(_) => 2,
             Self::Unhealthy => 3,
         }
     }
 
-    fn line(&self) -> Option<String> {
+    fn message(&self) -> Option<String> {
         match self {
-            Self::Failed(line) | Self::Lasting(line) | Self::Usage(line) => Some(line.clone()),
+            Self::Failed(message) | Self::Persistent(message) | Self::Usage(message) => Some(message.clone()),
             Self::Reported | Self::Unhealthy | Self::OutputClosed => None,
         }
     }
 
-    /// An operation on the local file system failed; `path` is named.
+    /// Converts an error of the local file system into a message that names `path`.
     pub(crate) fn local(path: &std::path::Path, error: &io::Error) -> Self {
-        let line = format!("{}: {}", path.display(), reason(error));
+        let message = format!("{}: {}", path.display(), reason(error));
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded | io::ErrorKind::ReadOnlyFilesystem => {
-                Self::Lasting(line)
+                Self::Persistent(message)
             }
-            _ => Self::Failed(line),
+            _ => Self::Failed(message),
         }
     }
 
-    fn remote(code: Code, line: String) -> Self {
-        let lasts = [
+    fn remote(code: Code, message: String) -> Self {
+        let persistent_codes = [
             Code::NoDatanodes,
             Code::NoSpace,
             Code::QuotaExceeded,
@@ -73,23 +74,23 @@ impl Failure {
             Code::SessionExpired,
             Code::Incompatible,
         ];
-        if lasts.contains(&code) { Self::Lasting(line) } else { Self::Failed(line) }
+        if persistent_codes.contains(&code) { Self::Persistent(message) } else { Self::Failed(message) }
     }
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for CliError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.line().as_deref().unwrap_or("failed"))
+        f.write_str(self.message().as_deref().unwrap_or("failed"))
     }
 }
 
-impl From<client::Error> for Failure {
+impl From<client::Error> for CliError {
     fn from(error: client::Error) -> Self {
         Self::remote(error.code(), error.brief())
     }
 }
 
-impl From<anyhow::Error> for Failure {
+impl From<anyhow::Error> for CliError {
     fn from(error: anyhow::Error) -> Self {
         if let Some(io) = error.downcast_ref::<io::Error>()
             && io.kind() == io::ErrorKind::BrokenPipe
@@ -100,16 +101,17 @@ impl From<anyhow::Error> for Failure {
     }
 }
 
-/// Prints one line of trouble.
-pub(crate) fn complain(line: &str) {
-    to_stderr(&format!("ashlar: {line}\n"));
+/// Prints an error or a warning to stderr, prefixed with the program name.
+pub(crate) fn print_error(message: &str) {
+    to_stderr(&format!("ashlar: {message}\n"));
 }
 
-/// Adds the way out to what the library says, for the errors that a flag answers.
-pub(crate) fn advise(error: &client::Error, advice: &[(Code, &str)]) -> Failure {
+/// Converts a client error. If `advice` has an entry for its code, that replaces the library's remedy, typically to
+/// name a flag.
+pub(crate) fn advise(error: &client::Error, advice: &[(Code, &str)]) -> CliError {
     match advice.iter().find(|(code, _)| *code == error.code()) {
-        Some((_, way)) => Failure::Failed(format!("{} ({way})", error.brief_without_remedy())),
-        None => Failure::remote(error.code(), error.brief()),
+        Some((_, remedy)) => CliError::Failed(format!("{} ({remedy})", error.brief_without_remedy())),
+        None => CliError::remote(error.code(), error.brief()),
     }
 }
 
@@ -130,13 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn codes_are_an_interface() {
+    fn exit_codes_are_stable() {
         let codes = [
-            Failure::OutputClosed,
-            Failure::Failed(String::new()),
-            Failure::Reported,
-            Failure::Usage(String::new()),
-            Failure::Unhealthy,
+            CliError::OutputClosed,
+            CliError::Failed(String::new()),
+            CliError::Reported,
+            CliError::Usage(String::new()),
+            CliError::Unhealthy,
         ]
         .map(|failure| failure.code());
         assert_eq!(codes, [0, 1, 1, 2, 3]);

@@ -1,53 +1,54 @@
 //! Lets a command continue after a failure on one of many files.
 
-use super::exit::Failure;
-use super::progress::Progress;
+use super::exit::CliError;
+use super::progress::ProgressDisplay;
 
-/// The work ends after so many failures for reasons that concern all files.
-const TOO_MANY: u64 = 20;
+/// The number of persistent failures after which the command gives up.
+const MAX_PERSISTENT_FAILURES: u64 = 20;
 
-/// Failures that were reported while the work went on.
+/// Counts the failures that were reported without stopping the command.
 #[derive(Debug, Default)]
-pub(crate) struct Failures {
+pub(crate) struct FailureTracker {
     count: u64,
     /// The number of failures whose cause affects all files.
-    lasting: u64,
-    progress: Option<Progress>,
+    persistent: u64,
+    progress: Option<ProgressDisplay>,
 }
 
-impl Failures {
-    /// The same failures; further ones are printed above the progress.
-    pub(crate) fn shown_on(self, progress: &Progress) -> Self {
+impl FailureTracker {
+    /// Makes further failures print above the progress bar.
+    pub(crate) fn with_progress(self, progress: &ProgressDisplay) -> Self {
         Self { progress: Some(progress.clone()), ..self }
     }
 
-    /// Reports one failure. Ends the work when the cluster or the disk keeps failing, or when the output is closed.
-    pub(crate) fn add(&mut self, failure: Failure) -> Result<(), Failure> {
-        let (line, lasting) = match failure {
-            Failure::Failed(line) | Failure::Usage(line) => (line, false),
-            Failure::Lasting(line) => (line, true),
-            over @ (Failure::OutputClosed | Failure::Reported | Failure::Unhealthy) => return Err(over),
+    /// Reports one failure. Returns an error if the command must stop, because the cluster or the disk keeps failing or
+    /// the output is closed.
+    pub(crate) fn add(&mut self, failure: CliError) -> Result<(), CliError> {
+        let (line, persistent) = match failure {
+            CliError::Failed(line) | CliError::Usage(line) => (line, false),
+            CliError::Persistent(line) => (line, true),
+            fatal @ (CliError::OutputClosed | CliError::Reported | CliError::Unhealthy) => return Err(fatal),
         };
-        self.complain(&line);
+        self.print_error(&line);
         self.count += 1;
-        self.lasting += u64::from(lasting);
-        if self.lasting == TOO_MANY {
-            self.complain(&format!("stopped after {TOO_MANY} failures of this kind"));
-            return Err(Failure::Reported);
+        self.persistent += u64::from(persistent);
+        if self.persistent == MAX_PERSISTENT_FAILURES {
+            self.print_error(&format!("stopped after {MAX_PERSISTENT_FAILURES} failures of this kind"));
+            return Err(CliError::Reported);
         }
         Ok(())
     }
 
-    fn complain(&self, line: &str) {
+    fn print_error(&self, line: &str) {
         match &self.progress {
-            Some(progress) => progress.suspend(|| super::exit::complain(line)),
-            None => super::exit::complain(line),
+            Some(progress) => progress.suspend(|| super::exit::print_error(line)),
+            None => super::exit::print_error(line),
         }
     }
 
-    /// The end of the command.
-    pub(crate) fn result(self) -> Result<(), Failure> {
-        if self.count == 0 { Ok(()) } else { Err(Failure::Reported) }
+    /// Returns the result of the command: an error if any failure was reported.
+    pub(crate) fn result(self) -> Result<(), CliError> {
+        if self.count == 0 { Ok(()) } else { Err(CliError::Reported) }
     }
 }
 
@@ -56,14 +57,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_repeated_lasting_failures_stop_the_work() {
-        let mut failures = Failures::default();
-        for _ in 0..2 * TOO_MANY {
-            failures.add(Failure::Failed(String::new())).expect("the other files may be fine");
+    fn only_repeated_persistent_failures_stop_the_command() {
+        let mut failures = FailureTracker::default();
+        for _ in 0..2 * MAX_PERSISTENT_FAILURES {
+            failures.add(CliError::Failed(String::new())).expect("the other files may be fine");
         }
-        for _ in 1..TOO_MANY {
-            failures.add(Failure::Lasting(String::new())).expect("not too many yet");
+        for _ in 1..MAX_PERSISTENT_FAILURES {
+            failures.add(CliError::Persistent(String::new())).expect("not too many yet");
         }
-        assert!(matches!(failures.add(Failure::Lasting(String::new())), Err(Failure::Reported)));
+        assert!(matches!(failures.add(CliError::Persistent(String::new())), Err(CliError::Reported)));
     }
 }

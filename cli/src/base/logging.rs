@@ -1,5 +1,5 @@
-//! Where the log goes: to stderr, for people on a terminal and as JSON otherwise; in `quickstart` also to a file; of a
-//! mount in the background to the system log.
+//! Sets up logging. Logs go to stderr, as text on a terminal and as JSON otherwise. `quickstart` also logs to a file,
+//! and a background mount to the system log.
 
 use std::fs::File;
 use std::io::{self, IsTerminal as _};
@@ -12,7 +12,7 @@ use tracing_subscriber::layer::{Layer, SubscriberExt as _};
 use tracing_subscriber::util::SubscriberInitExt as _;
 use types::{Printable, printable_json};
 
-use super::exit::Failure;
+use super::exit::CliError;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
@@ -26,8 +26,8 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// What is logged: the first that is given of the flag, `RUST_LOG` and the file; then `default`.
-pub(crate) fn filter(flag: Option<&str>, file: Option<&str>, default: &str) -> Result<EnvFilter, Failure> {
+/// Builds the log filter from the first of these that is set: the flag, `RUST_LOG`, the configuration file, `default`.
+pub(crate) fn filter(flag: Option<&str>, file: Option<&str>, default: &str) -> Result<EnvFilter, CliError> {
     let environment = std::env::var("RUST_LOG").ok().filter(|text| !text.is_empty());
     let (text, source) = match (flag, environment.as_deref(), file) {
         (Some(text), _, _) => (text, "--log-level"),
@@ -36,7 +36,7 @@ pub(crate) fn filter(flag: Option<&str>, file: Option<&str>, default: &str) -> R
         (None, None, None) => (default, "the default"),
     };
     EnvFilter::try_new(text).map_err(|error| {
-        Failure::Usage(format!("{source}: {text:?} is not a log filter: {error}; write a level such as info or debug"))
+        CliError::Usage(format!("{source}: {text:?} is not a log filter: {error}; write a level such as info or debug"))
     })
 }
 
@@ -45,7 +45,7 @@ where
     S: tracing::Subscriber + for<'a> tracing_subscriber::registry::LookupSpan<'a>,
 {
     let terminal = io::stderr().is_terminal();
-    // Where a terminal is gone, complaining about that to the terminal would end the process.
+    // If the terminal is closed, reporting the write error to it would end the process.
     let layer = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let layer = layer.with_span_events(FmtSpan::NONE);
     let human = match format {
@@ -86,12 +86,12 @@ impl<W: io::Write> io::Write for PrintableJson<W> {
     }
 }
 
-/// Logs of a server, to stderr.
+/// Logs to stderr.
 pub(crate) fn to_stderr(filter: EnvFilter, format: LogFormat) {
     tracing_subscriber::registry().with(stderr_layer(format).with_filter(filter)).init();
 }
 
-/// Logs of all roles to a file as JSON; what a person must see also to stderr.
+/// Logs to a file as JSON, and also prints errors to stderr.
 pub(crate) fn to_file(file: File, filter: EnvFilter) {
     #[expect(clippy::disallowed_types, reason = "tracing-subscriber takes this mutex as a writer")]
     let writer = std::sync::Mutex::new(PrintableJson(file));

@@ -1,76 +1,83 @@
-//! Permission bits as chmod(1) reads them, and the umask of this process.
+//! Parses modes in the syntax of chmod(1), and reads the umask of this process.
 
 use std::sync::LazyLock;
 
 const ALL: u32 = 0o7777;
 const SETUID_AND_SETGID: u32 = 0o6000;
 
-/// What is to become of permission bits: `755`, or changes such as `u+x,go-w`.
+/// A change to permission bits, in octal (`755`) or symbolic (`u+x,go-w`) form.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ModeChange(Vec<Step>);
+pub(crate) struct ModeChange(Vec<ModeAction>);
 
-/// One operator of a clause and what follows it, such as `+rX`.
+/// One operator of a clause with its operand, such as `+rX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Step {
-    /// The bits of the classes that are named. None: those of everybody that the umask leaves.
+struct ModeAction {
+    /// The mask of the named classes. `None` means all classes, restricted by the umask.
     classes: Option<u32>,
-    operator: Operator,
-    bits: Bits,
-    /// Directories keep setuid and setgid unless these are among the bits that were written.
-    written: u32,
+    operator: ModeOperator,
+    bits: ModeOperand,
+    /// The bits that the operand names explicitly. Directories keep setuid and setgid unless they are included.
+    explicit: u32,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Operator {
+enum ModeOperator {
     Add,
     Remove,
     Set,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Bits {
+enum ModeOperand {
     Exactly(u32),
-    /// `X`: and execution, if somebody has it already, or of directories.
+    /// `X`: these bits, plus execute permission for directories and for files that any class may already execute.
     OrExecute(u32),
-    /// `u`, `g` or `o`: what that class, of which these are the bits, may do.
-    Of(u32),
+    /// `u`, `g` or `o`: the current permissions of the class with this mask.
+    CopyOf(u32),
 }
 
 impl ModeChange {
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let changes = match octal(text) {
             Some(mode) => {
-                // As many digits as `00755` say that the special bits are meant, too.
-                let written = if text.len() < 5 { mode | !SETUID_AND_SETGID } else { ALL };
-                Some(vec![Step { classes: Some(ALL), operator: Operator::Set, bits: Bits::Exactly(mode), written }])
+                // With five or more digits, as in `00755`, setuid and setgid count as explicit.
+                let explicit = if text.len() < 5 { mode | !SETUID_AND_SETGID } else { ALL };
+                Some(vec![ModeAction {
+                    classes: Some(ALL),
+                    operator: ModeOperator::Set,
+                    bits: ModeOperand::Exactly(mode),
+                    explicit,
+                }])
             }
-            None => text.split(',').try_fold(Vec::new(), |mut steps, clause| {
-                steps.extend(parse_clause(clause)?);
-                Some(steps)
+            None => text.split(',').try_fold(Vec::new(), |mut actions, clause| {
+                actions.extend(parse_clause(clause)?);
+                Some(actions)
             }),
         };
         changes.map(Self).ok_or_else(|| "write octal bits, such as 755, or changes, such as u+x,go-w".to_owned())
     }
 
     pub(crate) fn apply(&self, mode: u32, directory: bool, umask: u32) -> u32 {
-        self.0.iter().fold(mode & ALL, |mode, step| step.apply(mode, directory, umask))
+        self.0.iter().fold(mode & ALL, |mode, action| action.apply(mode, directory, umask))
     }
 }
 
-impl Step {
+impl ModeAction {
     fn apply(self, mode: u32, directory: bool, umask: u32) -> u32 {
-        let kept = if directory { SETUID_AND_SETGID & !self.written } else { 0 };
+        let kept = if directory { SETUID_AND_SETGID & !self.explicit } else { 0 };
         let bits = match self.bits {
-            Bits::Exactly(bits) => bits,
-            Bits::OrExecute(bits) if directory || mode & 0o111 != 0 => bits | 0o111,
-            Bits::OrExecute(bits) => bits,
-            Bits::Of(class) => [0o444, 0o222, 0o111].into_iter().filter(|right| mode & class & right != 0).sum(),
+            ModeOperand::Exactly(bits) => bits,
+            ModeOperand::OrExecute(bits) if directory || mode & 0o111 != 0 => bits | 0o111,
+            ModeOperand::OrExecute(bits) => bits,
+            ModeOperand::CopyOf(class) => {
+                [0o444, 0o222, 0o111].into_iter().filter(|right| mode & class & right != 0).sum()
+            }
         };
         let bits = bits & self.classes.unwrap_or(!umask) & !kept;
         match self.operator {
-            Operator::Add => mode | bits,
-            Operator::Remove => mode & !bits,
-            Operator::Set => mode & (self.classes.map_or(0, |classes| !classes) | kept) | bits,
+            ModeOperator::Add => mode | bits,
+            ModeOperator::Remove => mode & !bits,
+            ModeOperator::Set => mode & (self.classes.map_or(0, |classes| !classes) | kept) | bits,
         }
     }
 }
@@ -80,8 +87,8 @@ fn octal(text: &str) -> Option<u32> {
     digits.then(|| u32::from_str_radix(text, 8).ok())?.filter(|mode| *mode <= ALL)
 }
 
-/// `ug+rX-w`: classes, and operators with what they apply.
-fn parse_clause(clause: &str) -> Option<Vec<Step>> {
+/// Parses a clause such as `ug+rX-w`: classes, followed by operators and their operands.
+fn parse_clause(clause: &str) -> Option<Vec<ModeAction>> {
     let is_operator = |letter: char| matches!(letter, '+' | '-' | '=');
     let (names, mut rest) = clause.split_at(clause.find(is_operator)?);
     let mut classes = None;
@@ -95,29 +102,29 @@ fn parse_clause(clause: &str) -> Option<Vec<Step>> {
         };
         classes = Some(classes.unwrap_or(0) | bits);
     }
-    let mut steps = Vec::new();
+    let mut actions = Vec::new();
     while let Some(sign) = rest.chars().next() {
         let operator = match sign {
-            '+' => Operator::Add,
-            '-' => Operator::Remove,
-            _ => Operator::Set,
+            '+' => ModeOperator::Add,
+            '-' => ModeOperator::Remove,
+            _ => ModeOperator::Set,
         };
         let end = rest[1..].find(is_operator).map_or(rest.len(), |at| at + 1);
         let text = &rest[1..end];
-        steps.push(match octal(text) {
-            // `=755` is for everybody, and goes past the umask.
+        actions.push(match octal(text) {
+            // `=755` applies to all classes and ignores the umask.
             Some(mode) if classes.is_none() && end == rest.len() => {
-                Step { classes: Some(ALL), operator, bits: Bits::Exactly(mode), written: ALL }
+                ModeAction { classes: Some(ALL), operator, bits: ModeOperand::Exactly(mode), explicit: ALL }
             }
             Some(_) => return None,
-            None => parse_step(classes, operator, text)?,
+            None => parse_action(classes, operator, text)?,
         });
         rest = &rest[end..];
     }
-    Some(steps)
+    Some(actions)
 }
 
-fn parse_step(classes: Option<u32>, operator: Operator, text: &str) -> Option<Step> {
+fn parse_action(classes: Option<u32>, operator: ModeOperator, text: &str) -> Option<ModeAction> {
     let copied = match text {
         "u" => Some(0o700),
         "g" => Some(0o070),
@@ -125,7 +132,7 @@ fn parse_step(classes: Option<u32>, operator: Operator, text: &str) -> Option<St
         _ => None,
     };
     if let Some(class) = copied {
-        return Some(Step { classes, operator, bits: Bits::Of(class), written: 0 });
+        return Some(ModeAction { classes, operator, bits: ModeOperand::CopyOf(class), explicit: 0 });
     }
     let mut bits = 0;
     let mut execute = false;
@@ -140,14 +147,19 @@ fn parse_step(classes: Option<u32>, operator: Operator, text: &str) -> Option<St
             _ => return None,
         }
     }
-    let written = bits & classes.unwrap_or(ALL);
-    Some(Step { classes, operator, bits: if execute { Bits::OrExecute(bits) } else { Bits::Exactly(bits) }, written })
+    let explicit = bits & classes.unwrap_or(ALL);
+    Some(ModeAction {
+        classes,
+        operator,
+        bits: if execute { ModeOperand::OrExecute(bits) } else { ModeOperand::Exactly(bits) },
+        explicit,
+    })
 }
 
-/// The permission bits that new files and directories do without.
+/// Returns the umask of this process, or 022 if it cannot be read.
 pub(crate) fn umask() -> u32 {
     static UMASK: LazyLock<u32> = LazyLock::new(|| {
-        // umask(2) tells it only to who sets another, which files that are made meanwhile would get.
+        // umask(2) reads the mask only by changing it, which would affect files that other threads create meanwhile.
         let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
         let umask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
         umask.and_then(|text| u32::from_str_radix(text.trim(), 8).ok()).unwrap_or(0o022)
@@ -163,9 +175,9 @@ mod tests {
         ModeChange::parse(text).expect("a mode").apply(old, directory, 0o022)
     }
 
-    /// What chmod(1) of coreutils 9.1 makes of them with a umask of 022.
+    /// The expected values come from chmod(1) of coreutils 9.1 with a umask of 022.
     #[test]
-    fn files_get_the_bits_that_chmod_gives() {
+    fn file_modes_match_chmod() {
         for (text, old, new) in [
             ("640", 0o777, 0o640),
             ("0755", 0o6644, 0o755),
@@ -200,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn directories_keep_setgid_unless_it_is_written() {
+    fn directories_keep_setgid_unless_it_is_explicit() {
         for (text, old, new) in [
             ("755", 0o2775, 0o2755),
             ("0755", 0o2775, 0o2755),
@@ -219,11 +231,11 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_mode_is_refused() {
-        for wrong in
+    fn invalid_modes_are_rejected() {
+        for invalid in
             ["", "9", "u", "u+q", "z+r", "77777", "u+x,", ",u+x", "u+755", "+7-x", "+75x", "g=uo", "u+8", "+-ä", "ä+x"]
         {
-            assert!(ModeChange::parse(wrong).is_err(), "{wrong}");
+            assert!(ModeChange::parse(invalid).is_err(), "{invalid}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What appears on this machine complete, or not at all.
+//! Atomic creation of local files and links.
 
 use std::ffi::OsStr;
 use std::fs::{File, OpenOptions, Permissions};
@@ -11,85 +11,93 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, CWD, OFlags, linkat};
 use tempfile::{Builder, NamedTempFile};
 
-/// Longest part of a file's name that its temporary file repeats.
-const NAME_PART: usize = 200;
+/// The maximum number of bytes of a file's name that its temporary name includes.
+const MAX_PREFIX_BYTES: usize = 200;
 
-/// A file that is written before it has its name.
+/// A file that appears under its name only when it is published.
 #[derive(Debug)]
-pub(crate) struct NewFile {
-    file: Unnamed,
-    to: PathBuf,
+pub(crate) struct AtomicFile {
+    file: TemporaryFile,
+    destination: PathBuf,
 }
 
 #[derive(Debug)]
-enum Unnamed {
-    /// It has no name at all, and is gone with the process, however that ends.
-    Really(File),
-    /// Not every file system has such files.
+enum TemporaryFile {
+    /// An `O_TMPFILE` file, which disappears even if the process is killed.
+    Anonymous(File),
+    /// A file with a hidden temporary name, for file systems without `O_TMPFILE`.
     Hidden(NamedTempFile),
 }
 
-impl NewFile {
-    /// The umask applies to the mode, as for every new file.
-    pub(crate) fn create(to: &Path, mode: u32) -> io::Result<Self> {
-        let directory = directory_of(to);
+impl AtomicFile {
+    /// Creates an unpublished file in the directory of `destination`. The umask applies to `mode`.
+    pub(crate) fn create(destination: &Path, mode: u32) -> io::Result<Self> {
+        let directory = directory_of(destination);
         let flags = OFlags::TMPFILE.bits().cast_signed();
         let unnamed = OpenOptions::new().write(true).mode(mode).custom_flags(flags).open(directory);
         let file = match unnamed {
-            // It gets its name through /proc.
-            Ok(file) if Path::new("/proc/self/fd").exists() => Unnamed::Really(file),
-            // NFS and others have no such files. Other errors come again, from a call that all file systems have.
+            // Publishing links the file through /proc.
+            Ok(file) if Path::new("/proc/self/fd").exists() => TemporaryFile::Anonymous(file),
+            // NFS and others lack `O_TMPFILE`. Any other error recurs in this portable call.
             _ => {
-                let prefix = prefix(to);
+                let prefix = prefix(destination);
                 let mut builder = Builder::new();
                 builder.prefix(OsStr::from_bytes(&prefix)).suffix(".part").permissions(Permissions::from_mode(mode));
-                Unnamed::Hidden(builder.tempfile_in(directory)?)
+                TemporaryFile::Hidden(builder.tempfile_in(directory)?)
             }
         };
-        Ok(Self { file, to: to.to_owned() })
+        Ok(Self { file, destination: destination.to_owned() })
     }
 
     pub(crate) fn file(&self) -> &File {
         match &self.file {
-            Unnamed::Really(file) => file,
-            Unnamed::Hidden(file) => file.as_file(),
+            TemporaryFile::Anonymous(file) => file,
+            TemporaryFile::Hidden(file) => file.as_file(),
         }
     }
 
-    /// Gives the file its name.
+    /// Gives the file its name. Fails if the name exists, unless `overwrite` is set.
     pub(crate) fn publish(self, overwrite: bool) -> io::Result<()> {
         match self.file {
-            Unnamed::Hidden(file) if overwrite => file.persist(&self.to).map(drop).map_err(|error| error.error),
-            Unnamed::Hidden(file) => file.persist_noclobber(&self.to).map(drop).map_err(|error| error.error),
-            Unnamed::Really(file) => make(&self.to, overwrite, |path| {
-                let itself = Path::new("/proc/self/fd").join(file.as_fd().as_raw_fd().to_string());
-                Ok(linkat(CWD, &itself, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
+            TemporaryFile::Hidden(file) if overwrite => {
+                file.persist(&self.destination).map(drop).map_err(|error| error.error)
+            }
+            TemporaryFile::Hidden(file) => {
+                file.persist_noclobber(&self.destination).map(drop).map_err(|error| error.error)
+            }
+            TemporaryFile::Anonymous(file) => create_atomically(&self.destination, overwrite, |path| {
+                let fd_path = Path::new("/proc/self/fd").join(file.as_fd().as_raw_fd().to_string());
+                Ok(linkat(CWD, &fd_path, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
             }),
         }
     }
 }
 
-/// Makes something by a call that refuses to replace anything. With `overwrite`, it then takes the place of what is there in
-/// one step.
-pub(crate) fn make(to: &Path, overwrite: bool, make: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
-    match make(to) {
+/// Creates `destination` with `create`, which must fail if its path exists. With `overwrite`, an existing entry is
+/// replaced atomically.
+pub(crate) fn create_atomically(
+    destination: &Path,
+    overwrite: bool,
+    create: impl Fn(&Path) -> io::Result<()>,
+) -> io::Result<()> {
+    match create(destination) {
         Err(error) if overwrite && error.kind() == io::ErrorKind::AlreadyExists => {}
-        made => return made,
+        result => return result,
     }
-    let prefix = prefix(to);
+    let prefix = prefix(destination);
     let mut builder = Builder::new();
     builder.prefix(OsStr::from_bytes(&prefix)).suffix(".part");
-    let made = builder.make_in(directory_of(to), make)?;
-    made.into_temp_path().persist(to).map_err(|error| error.error)
+    let temporary = builder.make_in(directory_of(destination), create)?;
+    temporary.into_temp_path().persist(destination).map_err(|error| error.error)
 }
 
 fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
-fn prefix(to: &Path) -> Vec<u8> {
-    let name = to.file_name().unwrap_or_default().as_bytes();
-    [b".", &name[..name.len().min(NAME_PART)], b"."].concat()
+fn prefix(destination: &Path) -> Vec<u8> {
+    let name = destination.file_name().unwrap_or_default().as_bytes();
+    [b".", &name[..name.len().min(MAX_PREFIX_BYTES)], b"."].concat()
 }
 
 #[cfg(test)]
@@ -106,12 +114,12 @@ mod tests {
     }
 
     #[test]
-    fn a_file_appears_when_it_is_published() {
+    fn file_appears_only_when_published() {
         let dir = tempfile::tempdir().expect("a directory");
-        // As long as a name can be, and no UTF-8.
-        let to = dir.path().join(OsStr::from_bytes(&[0xcf; 255]));
+        // The longest possible name, and not valid UTF-8.
+        let destination = dir.path().join(OsStr::from_bytes(&[0xcf; 255]));
         let new = |text: &[u8]| {
-            let new = NewFile::create(&to, 0o600).expect("creates");
+            let new = AtomicFile::create(&destination, 0o600).expect("creates");
             new.file().write_all(text).expect("writes");
             new
         };
@@ -122,18 +130,21 @@ mod tests {
         first.publish(false).expect("nothing is there");
         assert_eq!(second.publish(false).expect_err("taken").kind(), io::ErrorKind::AlreadyExists);
         new(b"3").publish(true).expect("it may be replaced");
-        assert_eq!((std::fs::read(&to).expect("reads"), names(dir.path()).len()), (b"3".to_vec(), 1));
+        assert_eq!((std::fs::read(&destination).expect("reads"), names(dir.path()).len()), (b"3".to_vec(), 1));
     }
 
     #[test]
-    fn a_link_takes_the_place_of_a_file_only_if_it_may() {
+    fn link_replaces_file_only_with_overwrite() {
         let dir = tempfile::tempdir().expect("a directory");
-        let to = dir.path().join("link");
-        std::fs::write(&to, b"1").expect("writes");
+        let destination = dir.path().join("link");
+        std::fs::write(&destination, b"1").expect("writes");
         let link = |path: &Path| std::os::unix::fs::symlink("target", path);
-        assert_eq!(make(&to, false, link).expect_err("taken").kind(), io::ErrorKind::AlreadyExists);
-        make(&to, true, link).expect("it may be replaced");
-        assert_eq!(std::fs::read_link(&to).expect("a link"), Path::new("target"));
+        assert_eq!(
+            create_atomically(&destination, false, link).expect_err("taken").kind(),
+            io::ErrorKind::AlreadyExists
+        );
+        create_atomically(&destination, true, link).expect("it may be replaced");
+        assert_eq!(std::fs::read_link(&destination).expect("a link"), Path::new("target"));
         assert_eq!(names(dir.path()), ["link"]);
     }
 }

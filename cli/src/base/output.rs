@@ -1,4 +1,4 @@
-//! What commands print on stdout: lines, tables, JSON; sizes and times for people.
+//! Command output on stdout: lines, tables and JSON, and human-readable sizes and times.
 
 use std::io::{self, BufWriter, IsTerminal as _, Write};
 
@@ -8,90 +8,91 @@ use serde::Serialize;
 use types::{ByteSize, Printable, Timestamp, printable_json};
 pub(crate) use types::{count, thousands};
 
-use super::exit::Failure;
+use super::exit::CliError;
 
-/// The standard output. Text for a terminal is escaped. A reader that goes away ends the command without a word.
-pub(crate) struct Output {
-    to: BufWriter<Box<dyn Write + Send>>,
+/// Buffered standard output. Text for a terminal is escaped. If the reader closes the pipe, the command ends silently.
+pub(crate) struct CommandOutput {
+    writer: BufWriter<Box<dyn Write + Send>>,
     terminal: bool,
 }
 
-impl std::fmt::Debug for Output {
+impl std::fmt::Debug for CommandOutput {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Output").field("terminal", &self.terminal).finish_non_exhaustive()
     }
 }
 
-impl Output {
+impl CommandOutput {
     pub(crate) fn stdout() -> Self {
         let stdout = io::stdout();
         let terminal = stdout.is_terminal();
-        Self { to: BufWriter::with_capacity(64 << 10, Box::new(stdout)), terminal }
+        Self { writer: BufWriter::with_capacity(64 << 10, Box::new(stdout)), terminal }
     }
 
     pub(crate) const fn is_terminal(&self) -> bool {
         self.terminal
     }
 
-    pub(crate) fn line(&mut self, line: impl AsRef<[u8]>) -> Result<(), Failure> {
+    pub(crate) fn line(&mut self, line: impl AsRef<[u8]>) -> Result<(), CliError> {
         self.text(line)?;
         self.raw(b"\n")
     }
 
-    pub(crate) fn text(&mut self, text: impl AsRef<[u8]>) -> Result<(), Failure> {
+    pub(crate) fn text(&mut self, text: impl AsRef<[u8]>) -> Result<(), CliError> {
         if self.terminal { self.raw(Printable::message(&text).to_string()) } else { self.raw(text) }
     }
 
     /// Writes bytes unchanged even to a terminal: the content of a file, or the command's own escape sequences.
-    pub(crate) fn raw(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), Failure> {
-        self.to.write_all(bytes.as_ref()).map_err(|error| stdout_failed(&error))
+    pub(crate) fn raw(&mut self, bytes: impl AsRef<[u8]>) -> Result<(), CliError> {
+        self.writer.write_all(bytes.as_ref()).map_err(|error| stdout_failed(&error))
     }
 
-    /// One JSON value, and the end of the line.
-    pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), Failure> {
+    /// Prints one JSON value and a newline, pretty-printed on a terminal.
+    pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), CliError> {
         let text = if self.terminal { serde_json::to_string_pretty(value) } else { serde_json::to_string(value) };
         self.line(&*printable_json(&text.expect("what is printed has text keys and no floats that JSON lacks")))
     }
 
-    /// Must be called at the end: what is left in a dropped buffer is lost without a word.
-    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
-        self.to.flush().map_err(|error| stdout_failed(&error))
+    /// Flushes the buffer. Must be called at the end, because dropping the buffer ignores write errors.
+    pub(crate) fn flush(&mut self) -> Result<(), CliError> {
+        self.writer.flush().map_err(|error| stdout_failed(&error))
     }
 }
 
-pub(crate) fn stdout_failed(error: &io::Error) -> Failure {
+pub(crate) fn stdout_failed(error: &io::Error) -> CliError {
     match error.kind() {
-        io::ErrorKind::BrokenPipe => Failure::OutputClosed,
-        _ => Failure::Failed(format!("standard output: {}", super::exit::reason(error))),
+        io::ErrorKind::BrokenPipe => CliError::OutputClosed,
+        _ => CliError::Failed(format!("standard output: {}", super::exit::reason(error))),
     }
 }
 
-/// A JSON array that is printed while its elements are found, one on each line.
+/// A JSON array that is printed incrementally, one element per line.
 #[derive(Debug, Default)]
 pub(crate) struct JsonArray {
-    begun: bool,
+    started: bool,
 }
 
 impl JsonArray {
-    pub(crate) fn push(&mut self, out: &mut Output, value: &impl Serialize) -> Result<(), Failure> {
-        out.text(if self.begun { ",\n" } else { "[\n" })?;
-        self.begun = true;
+    pub(crate) fn push(&mut self, out: &mut CommandOutput, value: &impl Serialize) -> Result<(), CliError> {
+        out.text(if self.started { ",\n" } else { "[\n" })?;
+        self.started = true;
         let text = serde_json::to_string(value).expect("what is printed has text keys and no floats that JSON lacks");
         out.text(&*printable_json(&text))
     }
 
-    pub(crate) fn end(self, out: &mut Output) -> Result<(), Failure> {
-        out.line(if self.begun { "\n]" } else { "[]" })
+    pub(crate) fn end(self, out: &mut CommandOutput) -> Result<(), CliError> {
+        out.line(if self.started { "\n]" } else { "[]" })
     }
 }
 
-/// Prints what a command has found: as a JSON array, or as a table, which has a heading on a terminal.
+/// Prints `lines` as a JSON array, or else prints a table. The argument of `table` is whether to add a header, which
+/// only a terminal gets.
 pub(crate) fn print_lines<T: Serialize>(
     lines: &[T],
     json: bool,
     table: impl FnOnce(bool) -> Table,
-) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     if json {
         let mut array = JsonArray::default();
         lines.iter().try_for_each(|line| array.push(&mut out, line))?;
@@ -102,14 +103,14 @@ pub(crate) fn print_lines<T: Serialize>(
     out.flush()
 }
 
-/// How sizes are shown: for people, or exactly.
+/// The format of sizes: with a binary unit, or as exact bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Sizes {
+pub(crate) enum SizeFormat {
     Human,
     Bytes,
 }
 
-impl Sizes {
+impl SizeFormat {
     pub(crate) const fn exact(bytes: bool) -> Self {
         if bytes { Self::Bytes } else { Self::Human }
     }
@@ -151,30 +152,30 @@ impl Table {
         self.rows.push(row);
     }
 
-    pub(crate) fn print(&self, out: &mut Output) -> Result<(), Failure> {
-        // Before the widths are measured, and with line feeds, which would forge rows.
+    pub(crate) fn print(&self, out: &mut CommandOutput) -> Result<(), CliError> {
+        // Escape before measuring the widths. Line feeds are escaped too, because they could forge rows.
         let escape = |cell: &String| if out.is_terminal() { Printable::new(cell).to_string() } else { cell.clone() };
         let rows = self.rows.iter().map(|row| row.iter().map(escape).collect()).collect();
         let table = Self { rows, columns: self.columns.clone(), indent: self.indent };
         table.lines().into_iter().try_for_each(|line| out.line(line))
     }
 
-    /// The rows as they are printed, without the ends of the lines.
+    /// Returns the aligned rows, without newlines.
     pub(crate) fn lines(&self) -> Vec<String> {
         let widths: Vec<usize> = (0..self.columns.len())
-            .map(|at| self.rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0))
+            .map(|column| self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
             .collect();
         let line = |row: &Vec<String>| {
             let mut line = " ".repeat(self.indent);
-            for (at, (cell, align)) in row.iter().zip(&self.columns).enumerate() {
-                let missing = " ".repeat(widths[at] - cell.chars().count());
-                if at > 0 {
+            for (column, (cell, align)) in row.iter().zip(&self.columns).enumerate() {
+                let padding = " ".repeat(widths[column] - cell.chars().count());
+                if column > 0 {
                     line.push_str("  ");
                 }
                 match align {
-                    Align::Right => line.extend([missing.as_str(), cell]),
-                    Align::Left if at + 1 == row.len() => line.push_str(cell),
-                    Align::Left => line.extend([cell, missing.as_str()]),
+                    Align::Right => line.extend([padding.as_str(), cell]),
+                    Align::Left if column + 1 == row.len() => line.push_str(cell),
+                    Align::Left => line.extend([cell, padding.as_str()]),
                 }
             }
             line.trim_end().to_owned()
@@ -183,30 +184,29 @@ impl Table {
     }
 }
 
-/// Bytes of a path or a name as they are shown: exact where a program reads them, without control characters where a
-/// terminal would obey them.
-pub(crate) fn shown(bytes: &[u8], terminal: bool) -> Vec<u8> {
+/// Returns a path or name for output: unchanged for a program, and with control characters escaped for a terminal.
+pub(crate) fn escape_name(bytes: &[u8], terminal: bool) -> Vec<u8> {
     if terminal { Printable::new(bytes).to_string().into_bytes() } else { bytes.to_vec() }
 }
 
-fn moment(time: Timestamp) -> jiff::Timestamp {
+fn to_jiff(time: Timestamp) -> jiff::Timestamp {
     jiff::Timestamp::from_nanosecond(i128::from(time.signed_nanos()))
         .expect("64 bits of nanoseconds end in the year 2262")
 }
 
-/// `2026-05-14 09:30`, in the time zone of this machine.
+/// Formats a time as `2026-05-14 09:30` in the local time zone.
 pub(crate) fn local_minutes(time: Timestamp) -> String {
-    moment(time).to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M").to_string()
+    to_jiff(time).to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M").to_string()
 }
 
-/// `2026-05-14 09:30:21.123456789 +0200`, in the time zone of this machine.
+/// Formats a time as `2026-05-14 09:30:21.123456789 +0200` in the local time zone.
 pub(crate) fn local_exact(time: Timestamp) -> String {
-    moment(time).to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S.%9f %z").to_string()
+    to_jiff(time).to_zoned(TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S.%9f %z").to_string()
 }
 
-/// RFC 3339 in UTC, for programs.
+/// Formats a time as RFC 3339 in UTC.
 pub(crate) fn rfc3339(time: Timestamp) -> String {
-    moment(time).to_string()
+    to_jiff(time).to_string()
 }
 
 /// Returns the name of a file type.
@@ -239,17 +239,17 @@ mod tests {
     }
 
     #[test]
-    fn terminals_are_not_given_control_characters() {
-        assert_eq!(shown(b"a\x1b[2Jb\n", true), br"a\u{1b}[2Jb\n");
-        assert_eq!(shown(b"\xffx", true), br"\xffx");
-        assert_eq!(shown("né".as_bytes(), true), "né".as_bytes());
-        assert_eq!(shown(b"a\x1b\xff", false), b"a\x1b\xff");
+    fn control_characters_are_escaped_for_terminals() {
+        assert_eq!(escape_name(b"a\x1b[2Jb\n", true), br"a\u{1b}[2Jb\n");
+        assert_eq!(escape_name(b"\xffx", true), br"\xffx");
+        assert_eq!(escape_name("né".as_bytes(), true), "né".as_bytes());
+        assert_eq!(escape_name(b"a\x1b\xff", false), b"a\x1b\xff");
     }
 
     #[test]
-    fn sizes_and_times_read_well() {
+    fn sizes_and_times_are_formatted() {
         assert_eq!(rfc3339(Timestamp::from_nanos(1_000_000_001)), "1970-01-01T00:00:01.000000001Z");
-        assert_eq!(Sizes::Human.show(1536), "1.50KiB");
-        assert_eq!(Sizes::Bytes.show(1536), "1536");
+        assert_eq!(SizeFormat::Human.show(1536), "1.50KiB");
+        assert_eq!(SizeFormat::Bytes.show(1536), "1536");
     }
 }

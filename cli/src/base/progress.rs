@@ -1,4 +1,4 @@
-//! How far long work has come: a bar on a terminal, a line now and then elsewhere, a summary at the end.
+//! Progress reporting: a bar on a terminal, periodic lines otherwise, and a final summary.
 
 use std::io::IsTerminal as _;
 use std::sync::Arc;
@@ -10,30 +10,30 @@ use types::ByteSize;
 
 use super::output::count;
 
-/// Where no bar can be drawn, a line says so often how far the work is.
-const LINE_EVERY: Duration = Duration::from_secs(10);
+/// The interval between progress lines if stderr is not a terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Shared by all that works. Cheap to clone.
+/// The progress of a transfer. Clones are cheap and share the same counters.
 #[derive(Debug, Clone)]
-pub(crate) struct Progress(Arc<Inner>);
+pub(crate) struct ProgressDisplay(Arc<ProgressCounters>);
 
 #[derive(Debug)]
-struct Inner {
+struct ProgressCounters {
     verb: &'static str,
     bar: ProgressBar,
     files: AtomicU64,
     bytes: AtomicU64,
-    /// Files that were there already, and are not among the others.
+    /// The number of files that were skipped as up to date. They are not counted in `files`.
     up_to_date: AtomicU64,
     total: Option<(u64, u64)>,
     started: Instant,
-    lines: bool,
+    prints_lines: bool,
     /// Seconds after the start at which the next line is due.
     next_line: AtomicU64,
 }
 
-impl Progress {
-    /// `verb` as in "stored 3 files"; `total` files and bytes, if known.
+impl ProgressDisplay {
+    /// Starts reporting. `verb` is used as in "stored 3 files"; `total` is the number of files and bytes, if known.
     pub(crate) fn new(verb: &'static str, total: Option<(u64, u64)>) -> Self {
         let terminal = std::io::stderr().is_terminal();
         let bar = ProgressBar::with_draw_target(
@@ -48,18 +48,28 @@ impl Progress {
         };
         let style = ProgressStyle::with_template(template).expect("the template is a constant");
         bar.set_style(style.progress_chars("=> "));
-        let next_line = AtomicU64::new(LINE_EVERY.as_secs());
+        let next_line = AtomicU64::new(LINE_INTERVAL.as_secs());
         let [files, bytes, up_to_date] = [0; 3].map(AtomicU64::new);
         let started = Instant::now();
-        Self(Arc::new(Inner { verb, bar, files, bytes, up_to_date, total, started, lines: !terminal, next_line }))
+        Self(Arc::new(ProgressCounters {
+            verb,
+            bar,
+            files,
+            bytes,
+            up_to_date,
+            total,
+            started,
+            prints_lines: !terminal,
+            next_line,
+        }))
     }
 
-    /// Shows nothing.
+    /// Returns an instance that shows neither a bar nor progress lines.
     pub(crate) fn hidden() -> Self {
         let bar = ProgressBar::hidden();
         let zero = || AtomicU64::new(0);
         let started = Instant::now();
-        let inner = Inner {
+        let inner = ProgressCounters {
             verb: "",
             bar,
             files: zero(),
@@ -67,17 +77,18 @@ impl Progress {
             up_to_date: zero(),
             total: None,
             started,
-            lines: false,
+            prints_lines: false,
             next_line: zero(),
         };
         Self(Arc::new(inner))
     }
 
+    /// Records that `bytes` more bytes have been transferred.
     pub(crate) fn bytes(&self, bytes: usize) {
-        let Inner { bar, bytes: sum, lines, .. } = &*self.0;
+        let ProgressCounters { bar, bytes: sum, prints_lines, .. } = &*self.0;
         sum.fetch_add(bytes as u64, Ordering::Relaxed);
         bar.inc(bytes as u64);
-        if *lines {
+        if *prints_lines {
             self.line_if_due();
         }
     }
@@ -88,12 +99,12 @@ impl Progress {
             Some((files, _)) => self.0.bar.set_message(format!("{done}/{files} files")),
             None => self.0.bar.set_message(count(done, "file", "files")),
         }
-        if self.0.lines {
+        if self.0.prints_lines {
             self.line_if_due();
         }
     }
 
-    /// A file that needs not be done.
+    /// Records a file that was skipped because it is up to date.
     pub(crate) fn up_to_date(&self) {
         self.0.up_to_date.fetch_add(1, Ordering::Relaxed);
     }
@@ -101,64 +112,64 @@ impl Progress {
     fn line_if_due(&self) {
         let now = self.0.started.elapsed().as_secs();
         let due = self.0.next_line.load(Ordering::Relaxed);
-        let next = now + LINE_EVERY.as_secs();
+        let next = now + LINE_INTERVAL.as_secs();
         if now >= due && self.0.next_line.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok() {
             let (files, bytes) = self.done();
-            note(&line(self.0.verb, (files, bytes), self.0.total, self.0.started.elapsed()));
+            print_line(&format_progress(self.0.verb, (files, bytes), self.0.total, self.0.started.elapsed()));
         }
     }
 
-    /// Prints something while the bar is out of the way.
+    /// Hides the bar while `print` runs.
     pub(crate) fn suspend(&self, print: impl FnOnce()) {
         self.0.bar.suspend(print);
     }
 
-    /// Takes the bar away, and prints what was done if a summary is wanted.
+    /// Removes the bar and optionally prints a summary.
     pub(crate) fn end(&self, with_summary: bool) {
         self.0.bar.finish_and_clear();
         if !with_summary {
             return;
         }
         let (files, bytes) = self.done();
-        let mut text = sentence(self.0.verb, files, bytes, self.0.started.elapsed());
+        let mut text = format_summary(self.0.verb, files, bytes, self.0.started.elapsed());
         match self.0.up_to_date.load(Ordering::Relaxed) {
             0 => {}
-            many => text.push_str(&format!("; {} up to date", count(many, "file was", "files were"))),
+            skipped => text.push_str(&format!("; {} up to date", count(skipped, "file was", "files were"))),
         }
-        note(&text);
+        print_line(&text);
     }
 
-    /// Files and bytes.
+    /// Returns the numbers of files and bytes transferred so far.
     fn done(&self) -> (u64, u64) {
         (self.0.files.load(Ordering::Relaxed), self.0.bytes.load(Ordering::Relaxed))
     }
 }
 
-fn note(line: &str) {
+fn print_line(line: &str) {
     super::exit::to_stderr(&format!("{line}\n"));
 }
 
-/// `stored 3 files, 1.50MiB in 0.5 s (3.00MiB/s)`
-fn sentence(verb: &str, files: u64, bytes: u64, elapsed: Duration) -> String {
+/// Formats a summary such as `stored 3 files, 1.50MiB in 0.5 s (3.00MiB/s)`.
+fn format_summary(verb: &str, files: u64, bytes: u64, elapsed: Duration) -> String {
     let seconds = elapsed.as_secs_f64();
     let rate = ByteSize::new((bytes as f64 / seconds.max(0.001)) as u64).human();
     format!("{verb} {}, {} in {seconds:.1} s ({rate}/s)", count(files, "file", "files"), ByteSize::new(bytes).human())
 }
 
-/// `so far stored 1 of 2 files, 1.00MiB of 4.00MiB in 10.0 s (102KiB/s, 30 s left)`
-fn line(verb: &str, done: (u64, u64), total: Option<(u64, u64)>, elapsed: Duration) -> String {
+/// Formats a line such as `so far stored 1 of 2 files, 1.00MiB of 4.00MiB in 10.0 s (102KiB/s, 30 s left)`.
+fn format_progress(verb: &str, done: (u64, u64), total: Option<(u64, u64)>, elapsed: Duration) -> String {
     let seconds = elapsed.as_secs_f64();
     let rate = done.1 as f64 / seconds.max(0.001);
     let bytes = ByteSize::new(done.1).human();
     let speed = ByteSize::new(rate as u64).human();
     match total {
         None => format!("so far {verb} {}, {bytes} in {seconds:.1} s ({speed}/s)", count(done.0, "file", "files")),
-        Some((files, all)) => {
-            let left = all.saturating_sub(done.1) as f64 / rate.max(1.0);
+        Some((files, total_bytes)) => {
+            let left = total_bytes.saturating_sub(done.1) as f64 / rate.max(1.0);
             let files = count(files, "file", "files");
-            let all = ByteSize::new(all).human();
+            let total_bytes = ByteSize::new(total_bytes).human();
             format!(
-                "so far {verb} {} of {files}, {bytes} of {all} in {seconds:.1} s ({speed}/s, {left:.0} s left)",
+                "so far {verb} {} of {files}, {bytes} of {total_bytes} in {seconds:.1} s ({speed}/s, {left:.0} s left)",
                 done.0
             )
         }
@@ -170,19 +181,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_on_the_way_says_how_much_is_left() {
+    fn progress_line_estimates_remaining_time() {
         let ten = Duration::from_secs(10);
         assert_eq!(
-            line("stored", (1, 1 << 20), Some((2, 4 << 20)), ten),
+            format_progress("stored", (1, 1 << 20), Some((2, 4 << 20)), ten),
             "so far stored 1 of 2 files, 1.00MiB of 4.00MiB in 10.0 s (102KiB/s, 30 s left)"
         );
-        assert_eq!(line("stored", (0, 10 << 20), None, ten), "so far stored 0 files, 10.0MiB in 10.0 s (1.00MiB/s)");
+        assert_eq!(
+            format_progress("stored", (0, 10 << 20), None, ten),
+            "so far stored 0 files, 10.0MiB in 10.0 s (1.00MiB/s)"
+        );
     }
 
     #[test]
-    fn the_summary_is_one_sentence() {
-        let text = sentence("stored", 1234, 3 << 20, Duration::from_millis(1500));
+    fn summary_reports_files_bytes_and_rate() {
+        let text = format_summary("stored", 1234, 3 << 20, Duration::from_millis(1500));
         assert_eq!(text, "stored 1,234 files, 3.00MiB in 1.5 s (2.00MiB/s)");
-        assert_eq!(sentence("fetched", 1, 7, Duration::ZERO), "fetched 1 file, 7B in 0.0 s (6.84KiB/s)");
+        assert_eq!(format_summary("fetched", 1, 7, Duration::ZERO), "fetched 1 file, 7B in 0.0 s (6.84KiB/s)");
     }
 }

@@ -2,20 +2,20 @@
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::exit::{Failure, reason};
+use super::exit::{CliError, reason};
 
 /// Receives Ctrl-C and SIGTERM. A signal that arrives before the first wait is kept, so create this before reporting readiness.
 /// SIGHUP, which a closed terminal and logrotate(8) send, is ignored.
 #[derive(Debug)]
-pub(crate) struct Stop {
+pub(crate) struct ShutdownSignal {
     terminate: Signal,
     interrupt: Signal,
     hangup: Signal,
 }
 
-impl Stop {
-    pub(crate) fn listen() -> Result<Self, Failure> {
-        let failed = |error: std::io::Error| Failure::Failed(format!("cannot wait for signals: {}", reason(&error)));
+impl ShutdownSignal {
+    pub(crate) fn listen() -> Result<Self, CliError> {
+        let failed = |error: std::io::Error| CliError::Failed(format!("cannot wait for signals: {}", reason(&error)));
         let terminate = signal(SignalKind::terminate()).map_err(failed)?;
         let interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
         let hangup = signal(SignalKind::hangup()).map_err(failed)?;
@@ -23,7 +23,7 @@ impl Stop {
     }
 
     /// Waits for a stop signal, and returns its name.
-    pub(crate) async fn wanted(&mut self) -> &'static str {
+    pub(crate) async fn recv(&mut self) -> &'static str {
         loop {
             tokio::select! {
                 _ = self.terminate.recv() => return "SIGTERM",
@@ -34,10 +34,10 @@ impl Stop {
     }
 
     /// Runs `starting`, unless a stop signal arrives first. It is then dropped, which must be as safe as a crash.
-    pub(crate) async fn or<T>(&mut self, starting: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+    pub(crate) async fn or<T>(&mut self, starting: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
         tokio::select! {
             started = starting => started,
-            reason = self.wanted() => Err(Failure::Failed(format!("stopped by {reason} before it was ready"))),
+            reason = self.recv() => Err(CliError::Failed(format!("stopped by {reason} before it was ready"))),
         }
     }
 }

@@ -1,8 +1,8 @@
-//! `meta.failover` and `meta.transfer`: how long clients wait when the leader is killed, and when it hands over.
+//! `meta.failover` and `meta.transfer`: how long clients stall when the leader is killed or transfers leadership.
 //!
-//! Sessions create files and read without a pause. What counts is the longest time in which no change, or no read, was
-//! answered, from the kill until the killed namenode is back and has caught up. No operation may fail, and every file
-//! that was acknowledged must be there in the end.
+//! Sessions create files and read continuously. The result is the longest gap between two replies to changes, or to
+//! reads, from the kill until the namenode has restarted and caught up. No operation may fail, and every acknowledged
+//! file must exist at the end.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -15,75 +15,76 @@ use tokio::task::JoinSet;
 use tracing::info;
 use types::{Name, NodeId, Path};
 
-use super::processes::Processes;
-use super::report::{Measurement, Reporter, Sample, latencies};
+use super::processes::BenchProcesses;
+use super::report::{BenchReporter, BenchSample, Measurement, latencies};
 
-/// Clients that create, and as many that read; each has a session of its own, and one operation under way.
+/// The number of writing clients, and also of reading clients. Each has its own session and one operation in flight.
 const SESSIONS: u64 = 4;
-/// A cluster that has not recovered by then does not.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// Between two looks at the members.
-const LOOK: Duration = Duration::from_millis(20);
+/// How long the cluster may take to recover before the benchmark fails.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The interval between status checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// When something was last answered, and the longest time between two answers.
+/// Tracks the time of the last reply and the longest gap between replies.
 #[derive(Debug)]
-struct Pulse {
+struct GapTracker {
     since: Instant,
     last_nanos: AtomicU64,
     longest_nanos: AtomicU64,
 }
 
-impl Pulse {
+impl GapTracker {
     fn new() -> Self {
         Self { since: Instant::now(), last_nanos: AtomicU64::new(0), longest_nanos: AtomicU64::new(0) }
     }
 
-    fn beat(&self) {
+    fn record_reply(&self) {
         let now = self.since.elapsed().as_nanos() as u64;
         let last = self.last_nanos.fetch_max(now, Ordering::Relaxed);
         self.longest_nanos.fetch_max(now.saturating_sub(last), Ordering::Relaxed);
     }
 
-    /// Waits for the next answer.
+    /// Waits for the next reply.
     async fn next(&self) -> anyhow::Result<()> {
         let last = self.last_nanos.load(Ordering::Relaxed);
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + RECOVERY_TIMEOUT;
         while self.last_nanos.load(Ordering::Relaxed) == last {
-            ensure!(Instant::now() < until, "no reply for {PATIENCE:?}");
-            tokio::time::sleep(LOOK).await;
+            ensure!(Instant::now() < deadline, "no reply for {RECOVERY_TIMEOUT:?}");
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
-    /// Forgets the gaps so far.
-    fn restart(&self) {
+    /// Discards the gaps recorded so far.
+    fn reset(&self) {
         self.longest_nanos.store(0, Ordering::Relaxed);
     }
 
-    /// The longest gap since the restart, the one that lasts included.
+    /// Returns the longest gap since the last reset, including the current one.
     fn longest(&self) -> Duration {
-        let lasting = (self.since.elapsed().as_nanos() as u64).saturating_sub(self.last_nanos.load(Ordering::Relaxed));
-        Duration::from_nanos(self.longest_nanos.load(Ordering::Relaxed).max(lasting))
+        let current = (self.since.elapsed().as_nanos() as u64).saturating_sub(self.last_nanos.load(Ordering::Relaxed));
+        Duration::from_nanos(self.longest_nanos.load(Ordering::Relaxed).max(current))
     }
 }
 
+/// The state that the load-generating clients share with the benchmark.
 #[derive(Debug)]
-struct Load {
-    changes: Pulse,
-    reads: Pulse,
+struct FailoverLoad {
+    changes: GapTracker,
+    reads: GapTracker,
     created: AtomicU64,
     errors: AtomicU64,
     stop: AtomicBool,
 }
 
-impl Load {
-    fn restart(&self) {
-        self.changes.restart();
-        self.reads.restart();
+impl FailoverLoad {
+    fn reset(&self) {
+        self.changes.reset();
+        self.reads.reset();
     }
 
-    /// Waits until the clients work again. Killing earlier would count two losses as one.
-    async fn answered(&self) -> anyhow::Result<()> {
+    /// Waits until both changes and reads succeed again. An earlier kill would merge two outages into one.
+    async fn wait_for_replies(&self) -> anyhow::Result<()> {
         self.changes.next().await?;
         self.reads.next().await
     }
@@ -97,8 +98,12 @@ impl Load {
     }
 }
 
-/// Kills the leader `kills` times, and has it hand over as often.
-pub(super) async fn measure(cluster: &mut Processes, kills: u32, reporter: &mut Reporter) -> anyhow::Result<()> {
+/// Measures `kills` leader kills, followed by as many leadership transfers.
+pub(super) async fn measure(
+    cluster: &mut BenchProcesses,
+    kills: u32,
+    reporter: &mut BenchReporter,
+) -> anyhow::Result<()> {
     cluster.start()?;
     cluster.ready().await?;
     let config = cluster.client_config();
@@ -108,12 +113,12 @@ pub(super) async fn measure(cluster: &mut Processes, kills: u32, reporter: &mut 
     probe.mkdir(&base, MkdirOptions::default()).await?;
 
     let (load, mut sessions) = load(&config, &base).await?;
-    load.answered().await?;
+    load.wait_for_replies().await?;
     let mut killed = Vec::new();
     for _ in 0..kills {
-        load.restart();
+        load.reset();
         let new = fail_over(cluster, &admin).await?;
-        load.answered().await?;
+        load.wait_for_replies().await?;
         let changes = load.changes.longest();
         let reads = load.reads.longest();
         info!(%new, ?changes, ?reads, "another leads");
@@ -121,10 +126,10 @@ pub(super) async fn measure(cluster: &mut Processes, kills: u32, reporter: &mut 
     }
     let mut transferred = Vec::new();
     for _ in 0..kills {
-        load.restart();
+        load.reset();
         admin.transfer(None).await?;
-        steady(&admin, config.namenodes.len(), 0).await?;
-        load.answered().await?;
+        wait_until_caught_up(&admin, config.namenodes.len(), 0).await?;
+        load.wait_for_replies().await?;
         transferred.push(load.longest());
     }
     load.stop.store(true, Ordering::Relaxed);
@@ -140,8 +145,8 @@ pub(super) async fn measure(cluster: &mut Processes, kills: u32, reporter: &mut 
         return Err(error.context(format!("{errors} operations failed; the first error")));
     }
     let created = load.created.load(Ordering::Relaxed);
-    let there = probe.stat(&base).await?.usage.map_or(0, |usage| usage.files);
-    ensure!(there == created, "{created} files were acknowledged, but {there} exist");
+    let existing = probe.stat(&base).await?.usage.map_or(0, |usage| usage.files);
+    ensure!(existing == created, "{created} files were acknowledged, but {existing} exist");
     probe.delete(&base, true).await?;
     probe.close().await?;
     Ok(())
@@ -149,11 +154,11 @@ pub(super) async fn measure(cluster: &mut Processes, kills: u32, reporter: &mut 
 
 type Sessions = JoinSet<anyhow::Result<()>>;
 
-/// Sets the sessions to work.
-async fn load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc<Load>, Sessions)> {
-    let load = Arc::new(Load {
-        changes: Pulse::new(),
-        reads: Pulse::new(),
+/// Starts the writing and the reading clients.
+async fn load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc<FailoverLoad>, Sessions)> {
+    let load = Arc::new(FailoverLoad {
+        changes: GapTracker::new(),
+        reads: GapTracker::new(),
         created: AtomicU64::new(0),
         errors: AtomicU64::new(0),
         stop: AtomicBool::new(false),
@@ -168,8 +173,8 @@ async fn load(config: &client::Config, base: &Path) -> anyhow::Result<(Arc<Load>
     Ok((load, sessions))
 }
 
-async fn create(client: Client, base: Path, session: u64, load: Arc<Load>) -> anyhow::Result<()> {
-    let mut first = None;
+async fn create(client: Client, base: Path, session: u64, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
+    let mut first_error = None;
     for number in 0_u64.. {
         if !load.running() {
             break;
@@ -177,85 +182,89 @@ async fn create(client: Client, base: Path, session: u64, load: Arc<Load>) -> an
         let path = base.join(Name::new(format!("f{session}-{number}").as_bytes())?)?;
         match client.put(&path, Bytes::new(), CreateOptions::default()).await {
             Ok(_) => {
-                load.changes.beat();
+                load.changes.record_reply();
                 load.created.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
                 load.errors.fetch_add(1, Ordering::Relaxed);
-                first.get_or_insert(error);
+                first_error.get_or_insert(error);
             }
         }
     }
-    leave(client, first).await
+    finish_session(client, first_error).await
 }
 
-async fn read(client: Client, base: Path, load: Arc<Load>) -> anyhow::Result<()> {
-    let mut first = None;
+async fn read(client: Client, base: Path, load: Arc<FailoverLoad>) -> anyhow::Result<()> {
+    let mut first_error = None;
     while load.running() {
         match client.stat(&base).await {
-            Ok(_) => load.reads.beat(),
+            Ok(_) => load.reads.record_reply(),
             Err(error) => {
                 load.errors.fetch_add(1, Ordering::Relaxed);
-                first.get_or_insert(error);
+                first_error.get_or_insert(error);
             }
         }
     }
-    leave(client, first).await
+    finish_session(client, first_error).await
 }
 
-async fn leave(client: Client, failed: Option<client::Error>) -> anyhow::Result<()> {
+async fn finish_session(client: Client, failed: Option<client::Error>) -> anyhow::Result<()> {
     match failed {
         Some(error) => Err(error.into()),
         None => Ok(client.close().await?),
     }
 }
 
-/// Kills the leader, starts it again once another leads, and waits until it has caught up.
-async fn fail_over(cluster: &mut Processes, admin: &Admin) -> anyhow::Result<NodeId> {
-    let (leader, members) = led(admin, |_| true).await?;
+/// Kills the leader, restarts it once another has been elected, and waits until it has caught up. Returns the new
+/// leader.
+async fn fail_over(cluster: &mut BenchProcesses, admin: &Admin) -> anyhow::Result<NodeId> {
+    let (leader, members) = wait_for_leader(admin, |_| true).await?;
     let old = leader.node;
     let name = format!("nn{}", old.get());
     cluster.kill(&name)?;
-    let (new, _) = led(admin, |status| status.node != old && status.term > leader.term).await?;
+    let (new, _) = wait_for_leader(admin, |status| status.node != old && status.term > leader.term).await?;
     cluster.start_one(&name)?;
-    steady(admin, members, new.commit).await?;
+    wait_until_caught_up(admin, members, new.commit).await?;
     cluster.check()?;
     Ok(new.node)
 }
 
-/// Waits for a leader that will do, as it sees itself; and how many members it has.
-async fn led(admin: &Admin, good: impl Fn(&MemberStatus) -> bool) -> anyhow::Result<(MemberStatus, usize)> {
-    let until = Instant::now() + PATIENCE;
+/// Waits for a self-reported leader that satisfies `accept`. Returns its status and the number of members.
+async fn wait_for_leader(
+    admin: &Admin,
+    accept: impl Fn(&MemberStatus) -> bool,
+) -> anyhow::Result<(MemberStatus, usize)> {
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
-        let answers = admin.status().await.into_iter().filter_map(|(_, status)| status.ok());
-        let leader = answers.filter(|status| status.leader == Some(status.node)).max_by_key(|status| status.term);
-        if let Some(leader) = leader.filter(&good) {
+        let statuses = admin.status().await.into_iter().filter_map(|(_, status)| status.ok());
+        let leader = statuses.filter(|status| status.leader == Some(status.node)).max_by_key(|status| status.term);
+        if let Some(leader) = leader.filter(&accept) {
             let members = leader.members.len();
             return Ok((leader, members));
         }
-        ensure!(Instant::now() < until, "no namenode leads after {PATIENCE:?}");
-        tokio::time::sleep(LOOK).await;
+        ensure!(Instant::now() < deadline, "no namenode leads after {RECOVERY_TIMEOUT:?}");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Waits until all members follow one leader and have applied the log up to `index`.
-async fn steady(admin: &Admin, members: usize, index: u64) -> anyhow::Result<()> {
-    let until = Instant::now() + PATIENCE;
+async fn wait_until_caught_up(admin: &Admin, members: usize, index: u64) -> anyhow::Result<()> {
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
-        let answers: Vec<MemberStatus> =
+        let statuses: Vec<MemberStatus> =
             admin.status().await.into_iter().filter_map(|(_, status)| status.ok()).collect();
-        let leader: Option<NodeId> = answers.first().and_then(|status| status.leader);
-        let follow = |status: &MemberStatus| status.leader == leader && status.applied >= index;
-        if leader.is_some() && answers.len() == members && answers.iter().all(follow) {
+        let leader: Option<NodeId> = statuses.first().and_then(|status| status.leader);
+        let is_caught_up = |status: &MemberStatus| status.leader == leader && status.applied >= index;
+        if leader.is_some() && statuses.len() == members && statuses.iter().all(is_caught_up) {
             return Ok(());
         }
-        if Instant::now() >= until {
+        if Instant::now() >= deadline {
             return Err(anyhow!(
-                "{} of {members} members respond, and they have not caught up after {PATIENCE:?}",
-                answers.len()
+                "{} of {members} members respond, and they have not caught up after {RECOVERY_TIMEOUT:?}",
+                statuses.len()
             ));
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -265,7 +274,7 @@ fn measurement(metric: &'static str, gaps: &[Duration], errors: u64) -> anyhow::
         histogram.record(gap.as_nanos() as u64)?;
     }
     let sample = |gap: &Duration| {
-        Sample { value: gap.as_secs_f64() * 1e3, ..Sample::default() }
+        BenchSample { value: gap.as_secs_f64() * 1e3, ..BenchSample::default() }
             .with_latencies(&histogram)
             .with_extra("client_errors", errors as f64)
     };
@@ -277,19 +286,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_gap_that_lasts_counts_and_one_before_the_restart_does_not() {
+    fn longest_gap_includes_current_gap_until_reset() {
         let hour = 3_600_000_000_000;
-        let began = Instant::now().checked_sub(Duration::from_nanos(3 * hour)).expect("the machine runs long enough");
-        let pulse = Pulse { since: began, last_nanos: AtomicU64::new(hour), longest_nanos: AtomicU64::new(0) };
-        assert!(pulse.longest() >= Duration::from_nanos(2 * hour), "nothing was answered for two hours");
-        pulse.beat();
-        assert!(pulse.longest() >= Duration::from_nanos(2 * hour), "and that was the longest gap");
-        pulse.restart();
-        assert!(pulse.longest() < Duration::from_nanos(hour));
+        let started = Instant::now().checked_sub(Duration::from_nanos(3 * hour)).expect("the machine runs long enough");
+        let tracker = GapTracker { since: started, last_nanos: AtomicU64::new(hour), longest_nanos: AtomicU64::new(0) };
+        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "nothing was answered for two hours");
+        tracker.record_reply();
+        assert!(tracker.longest() >= Duration::from_nanos(2 * hour), "and that was the longest gap");
+        tracker.reset();
+        assert!(tracker.longest() < Duration::from_nanos(hour));
     }
 
     #[test]
-    fn the_middle_and_the_worst_gap_are_reported() {
+    fn measurement_reports_median_and_maximum_gap() {
         let gaps: Vec<Duration> = (1..=50).map(|gap| Duration::from_millis(gap * 10)).collect();
         let json = serde_json::to_value(measurement("meta.failover", &gaps, 0).expect("counts")).expect("plain");
         assert_eq!((&json["unit"], &json["runs"]), (&"ms".into(), &50.into()));

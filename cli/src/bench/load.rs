@@ -1,4 +1,4 @@
-//! Many operations, a fixed number of them outstanding at any time, each timed.
+//! A load generator that keeps a fixed number of operations in flight and times each one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,8 +9,9 @@ use tokio::task::JoinSet;
 
 use super::report::latencies;
 
-/// Runs `op(client, number)` for every number below `count`, `outstanding` at a time, spread over the clients. Returns
-/// how long each took, in nanoseconds. The first error ends it; dropping it ends every operation.
+/// Runs `op(client, number)` for every number below `count`, `outstanding` at a time, spread over the clients.
+///
+/// Returns the latencies in nanoseconds, or the first error. Dropping the future aborts all operations.
 pub(super) async fn drive<C, F, O>(clients: &[C], outstanding: u32, count: u64, op: F) -> anyhow::Result<Histogram<u64>>
 where
     C: Clone + Send + Sync + 'static,
@@ -18,27 +19,27 @@ where
     O: Future<Output = anyhow::Result<()>> + Send,
 {
     let next = Arc::new(AtomicU64::new(0));
-    let mut slots = JoinSet::new();
+    let mut workers = JoinSet::new();
     for client in clients.iter().cycle().take(outstanding as usize) {
         let client = client.clone();
         let next = Arc::clone(&next);
         let op = op.clone();
-        slots.spawn(async move {
+        workers.spawn(async move {
             let mut histogram = latencies();
             loop {
                 let number = next.fetch_add(1, Ordering::Relaxed);
                 if number >= count {
                     return anyhow::Ok(histogram);
                 }
-                let began = Instant::now();
+                let started = Instant::now();
                 op(client.clone(), number).await?;
-                histogram.record(began.elapsed().as_nanos() as u64)?;
+                histogram.record(started.elapsed().as_nanos() as u64)?;
             }
         });
     }
-    let mut all = latencies();
-    while let Some(slot) = slots.join_next().await {
-        all.add(slot??)?;
+    let mut merged = latencies();
+    while let Some(worker) = workers.join_next().await {
+        merged.add(worker??)?;
     }
-    Ok(all)
+    Ok(merged)
 }

@@ -1,7 +1,8 @@
-//! `bench meta`: operations on the namespace, durable, many outstanding at a time.
+//! `bench meta`: measures concurrent, durable namespace operations.
 //!
-//! `meta.create` makes an empty file in one command, `meta.create_close` opens one for writing and closes it, which are
-//! two. All files lie in [`DIRECTORIES`] directories. With `--populate`, `--failover` or `--start` it measures that alone.
+//! `meta.create` creates an empty file with one command; `meta.create_close` opens and closes one, which takes two. The
+//! files are spread over [`DIRECTORIES`] directories. `--populate`, `--failover` and `--start` each run only their own
+//! measurement.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,18 +12,18 @@ use bytes::Bytes;
 use client::{Client, CreateOptions, MkdirOptions};
 use types::{ByteSize, Name, Path};
 
-use super::cost::Meter;
+use super::cost::CostMeter;
 use super::limits::Interrupted;
 use super::load::drive;
-use super::populate::Populate;
-use super::processes::Processes;
-use super::report::{Measurement, Reporter, Sample};
-use super::testbed::{Place, Shape, Testbed, log_of_leader};
+use super::populate::PopulatePlan;
+use super::processes::BenchProcesses;
+use super::report::{BenchReporter, BenchSample, Measurement};
+use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed, leader_log_statistics};
 use super::{failover, start};
 
 const DIRECTORIES: u64 = 16;
 const SMALL_FILE: ByteSize = ByteSize::kib(4);
-/// Reads are cheaper than changes: so many of them for each file.
+/// The number of stats per file. Reads are cheaper than changes, so more of them are run.
 const STATS_PER_FILE: u64 = 5;
 const LISTS_PER_DIRECTORY: u64 = 16;
 
@@ -66,12 +67,12 @@ pub(crate) struct MetaArgs {
     #[arg(long, value_name = "DIR")]
     cluster_dir: Option<PathBuf>,
     #[command(flatten)]
-    place: Place,
+    scratch: ScratchDirArgs,
 }
 
-/// The operations, in the order in which they need each other.
+/// The phases of a run, in order. Later phases use the files of earlier ones.
 #[derive(Debug, Clone, Copy)]
-enum Phase {
+enum MetaPhase {
     Create,
     Stat,
     List,
@@ -83,7 +84,7 @@ enum Phase {
     DeleteClosed,
 }
 
-impl Phase {
+impl MetaPhase {
     const ALL: [Self; 9] = [
         Self::Create,
         Self::Stat,
@@ -96,7 +97,7 @@ impl Phase {
         Self::DeleteClosed,
     ];
 
-    /// None for what only makes room for the next.
+    /// Returns the name of the metric, or `None` for a cleanup phase.
     const fn metric(self) -> Option<&'static str> {
         match self {
             Self::Create => Some("meta.create"),
@@ -120,31 +121,41 @@ impl Phase {
 }
 
 impl MetaArgs {
-    fn shape(&self) -> Shape {
-        Shape { namenodes: self.members as usize, datanodes: 1 }
+    fn shape(&self) -> BenchClusterSize {
+        BenchClusterSize { namenodes: self.members as usize, datanodes: 1 }
     }
 
-    pub(super) async fn run(&self, named: Option<client::Config>, reporter: &mut Reporter) -> anyhow::Result<()> {
-        let own = self.cluster_dir.is_some();
+    pub(super) async fn run(
+        &self,
+        configured: Option<client::Config>,
+        reporter: &mut BenchReporter,
+    ) -> anyhow::Result<()> {
+        let has_cluster_dir = self.cluster_dir.is_some();
         anyhow::ensure!(
-            !own || self.populate.is_some() || self.failover || self.start,
+            !has_cluster_dir || self.populate.is_some() || self.failover || self.start,
             "--cluster-dir requires --populate, --failover or --start"
         );
         anyhow::ensure!(
-            named.is_none() || !(own || self.failover),
+            configured.is_none() || !(has_cluster_dir || self.failover),
             "this benchmark kills servers and needs its own cluster; remove --cluster and --config"
         );
-        match (self.populate, named) {
+        match (self.populate, configured) {
             (Some(files), Some(config)) => {
-                return until_interrupted(self.populate(files, &config, Meter::named(), reporter)).await;
+                return until_interrupted(self.populate(
+                    files,
+                    &config,
+                    CostMeter::start_with_local_servers(),
+                    reporter,
+                ))
+                .await;
             }
             (Some(_), None) => {
-                anyhow::ensure!(own, "no cluster is specified; use --config, --cluster or --cluster-dir");
+                anyhow::ensure!(has_cluster_dir, "no cluster is specified; use --config, --cluster or --cluster-dir");
             }
-            (None, named) if !self.failover && !self.start => {
-                let kills = if named.is_none() && self.members >= 3 { self.kills } else { 0 };
-                let testbed = Testbed::start(named, self.shape(), &self.place, reporter).await?;
-                testbed.during(async |testbed| self.measure(testbed, reporter).await).await?;
+            (None, configured) if !self.failover && !self.start => {
+                let kills = if configured.is_none() && self.members >= 3 { self.kills } else { 0 };
+                let testbed = Testbed::start(configured, self.shape(), &self.scratch, reporter).await?;
+                testbed.run_and_clean_up(async |testbed| self.measure(testbed, reporter).await).await?;
                 if kills == 0 {
                     return Ok(());
                 }
@@ -154,16 +165,20 @@ impl MetaArgs {
         self.with_processes(reporter).await
     }
 
-    /// What needs servers in processes of their own.
-    async fn with_processes(&self, reporter: &mut Reporter) -> anyhow::Result<()> {
+    /// Runs the measurements that need each server in a separate process.
+    async fn with_processes(&self, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let dir = self.cluster_dir.as_deref();
-        let mut cluster = Processes::prepare(dir, self.shape(), &self.place, reporter)?;
-        let done = until_interrupted(self.on_processes(&mut cluster, reporter)).await;
+        let mut cluster = BenchProcesses::prepare(dir, self.shape(), &self.scratch, reporter)?;
+        let done = until_interrupted(self.measure_processes(&mut cluster, reporter)).await;
         let stopped = cluster.stop().await;
         done.and(stopped)
     }
 
-    async fn on_processes(&self, cluster: &mut Processes, reporter: &mut Reporter) -> anyhow::Result<()> {
+    async fn measure_processes(
+        &self,
+        cluster: &mut BenchProcesses,
+        reporter: &mut BenchReporter,
+    ) -> anyhow::Result<()> {
         if let Some(files) = self.populate {
             cluster.start()?;
             cluster.ready().await?;
@@ -181,14 +196,18 @@ impl MetaArgs {
         &self,
         files: u64,
         config: &client::Config,
-        meter: Meter,
-        reporter: &mut Reporter,
+        meter: CostMeter,
+        reporter: &mut BenchReporter,
     ) -> anyhow::Result<()> {
         let clients = self.connect(async || Ok(Client::connect(config.clone()).await?)).await?;
-        let wanted =
-            Populate { files, per_directory: self.files_per_directory, size: self.size, outstanding: self.outstanding };
-        let made = wanted.measure(&clients, meter).await?;
-        reporter.print(&made)?;
+        let plan = PopulatePlan {
+            files,
+            per_directory: self.files_per_directory,
+            size: self.size,
+            outstanding: self.outstanding,
+        };
+        let measurement = plan.measure(&clients, meter).await?;
+        reporter.print(&measurement)?;
         close(clients).await
     }
 
@@ -200,19 +219,19 @@ impl MetaArgs {
         Ok(clients)
     }
 
-    async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
+    async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let clients = self.connect(|| testbed.connect()).await?;
         for number in 0..DIRECTORIES {
             let options = MkdirOptions { parents: true, ..MkdirOptions::default() };
             clients[0].mkdir(&directory(testbed.base(), number)?, options).await?;
         }
-        let mut samples = vec![Vec::new(); Phase::ALL.len()];
+        let mut samples = vec![Vec::new(); MetaPhase::ALL.len()];
         for _ in 0..self.runs {
-            for (phase, samples) in Phase::ALL.into_iter().zip(&mut samples) {
+            for (phase, samples) in MetaPhase::ALL.into_iter().zip(&mut samples) {
                 samples.push(self.run_phase(testbed, &clients, phase).await?);
             }
         }
-        for (phase, samples) in Phase::ALL.into_iter().zip(&samples) {
+        for (phase, samples) in MetaPhase::ALL.into_iter().zip(&samples) {
             if let Some(metric) = phase.metric() {
                 reporter.print(&Measurement::new(metric, phase.unit(), samples))?;
             }
@@ -220,15 +239,15 @@ impl MetaArgs {
         close(clients).await
     }
 
-    async fn run_phase(&self, testbed: &Testbed, clients: &[Client], phase: Phase) -> anyhow::Result<Sample> {
+    async fn run_phase(&self, testbed: &Testbed, clients: &[Client], phase: MetaPhase) -> anyhow::Result<BenchSample> {
         let listed = Arc::new(AtomicU64::new(0));
         let count = match phase {
-            Phase::Stat => self.count * STATS_PER_FILE,
-            Phase::List => DIRECTORIES * LISTS_PER_DIRECTORY,
+            MetaPhase::Stat => self.count * STATS_PER_FILE,
+            MetaPhase::List => DIRECTORIES * LISTS_PER_DIRECTORY,
             _ => self.count,
         };
         let files = self.count;
-        let before = log_of_leader(&clients[0]).await;
+        let before = leader_log_statistics(&clients[0]).await;
         let meter = testbed.meter();
         let histogram = drive(clients, self.outstanding, count, {
             let base = testbed.base().clone();
@@ -236,17 +255,17 @@ impl MetaArgs {
             move |client, number| {
                 let base = base.clone();
                 let listed = Arc::clone(&listed);
-                async move { operate(&client, &base, phase, number, files, &listed).await }
+                async move { run_operation(&client, &base, phase, number, files, &listed).await }
             }
         })
         .await?;
         let cost = meter.stop();
-        let after = log_of_leader(&clients[0]).await;
+        let after = leader_log_statistics(&clients[0]).await;
 
-        let done = if matches!(phase, Phase::List) { listed.load(Ordering::Relaxed) } else { count };
-        let mut sample = Sample::of_ops(done, cost.seconds, cost.cpu).with_latencies(&histogram);
+        let done = if matches!(phase, MetaPhase::List) { listed.load(Ordering::Relaxed) } else { count };
+        let mut sample = BenchSample::of_ops(done, cost.seconds, cost.cpu).with_latencies(&histogram);
         if let (false, Some(before), Some(after)) = (phase.is_read(), before, after) {
-            // A change of leader in between starts other counters: then there is nothing to say.
+            // The counters restart if the leader changes, in which case nothing is reported.
             let syncs = after.syncs.saturating_sub(before.syncs) as f64;
             let commands = after.commands.saturating_sub(before.commands) as f64;
             if syncs > 0.0 {
@@ -259,7 +278,7 @@ impl MetaArgs {
     }
 }
 
-/// Ctrl-C drops the work.
+/// Runs `work`, and cancels it on Ctrl-C.
 pub(super) async fn until_interrupted(work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     tokio::select! {
         done = work => done,
@@ -274,38 +293,38 @@ async fn close(clients: Vec<Client>) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn operate(
+async fn run_operation(
     client: &Client,
     base: &Path,
-    phase: Phase,
+    phase: MetaPhase,
     number: u64,
     files: u64,
     listed: &AtomicU64,
 ) -> anyhow::Result<()> {
     match phase {
-        Phase::Create => {
+        MetaPhase::Create => {
             client.put(&file(base, "f", number)?, Bytes::new(), CreateOptions::default()).await?;
         }
-        Phase::Stat => {
+        MetaPhase::Stat => {
             client.stat(&file(base, "f", scattered(number, files))?).await?;
         }
-        Phase::List => {
+        MetaPhase::List => {
             let mut listing = client.list(&directory(base, number)?).await?;
             while let Some(page) = listing.next_page().await? {
                 listed.fetch_add(page.len() as u64, Ordering::Relaxed);
             }
         }
-        Phase::Rename => client.rename(&file(base, "f", number)?, &file(base, "r", number)?, false).await?,
-        Phase::Delete => client.delete(&file(base, "r", number)?, false).await?,
-        Phase::SmallFile => {
+        MetaPhase::Rename => client.rename(&file(base, "f", number)?, &file(base, "r", number)?, false).await?,
+        MetaPhase::Delete => client.delete(&file(base, "r", number)?, false).await?,
+        MetaPhase::SmallFile => {
             const CONTENT: [u8; SMALL_FILE.get() as usize] = [7; SMALL_FILE.get() as usize];
             client.put(&file(base, "s", number)?, Bytes::from_static(&CONTENT), CreateOptions::default()).await?;
         }
-        Phase::DeleteSmall => client.delete(&file(base, "s", number)?, false).await?,
-        Phase::CreateClose => {
+        MetaPhase::DeleteSmall => client.delete(&file(base, "s", number)?, false).await?,
+        MetaPhase::CreateClose => {
             client.create(&file(base, "c", number)?, CreateOptions::default()).await?.close().await?;
         }
-        Phase::DeleteClosed => client.delete(&file(base, "c", number)?, false).await?,
+        MetaPhase::DeleteClosed => client.delete(&file(base, "c", number)?, false).await?,
     }
     Ok(())
 }
@@ -318,7 +337,7 @@ fn file(base: &Path, kind: &str, number: u64) -> anyhow::Result<Path> {
     Ok(directory(base, number)?.join(Name::new(format!("{kind}{number}").as_bytes())?)?)
 }
 
-/// Numbers that come in order, turned into numbers below `files` in no order (a Weyl sequence).
+/// Maps consecutive numbers to pseudo-random numbers below `files`, using a Weyl sequence.
 fn scattered(number: u64, files: u64) -> u64 {
     number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % files
 }

@@ -1,6 +1,6 @@
-//! `ashlar bench`: how fast the cluster is, and how fast this machine would let it be.
+//! `ashlar bench`: measures the cluster, and the limits of the machine that it runs on.
 //!
-//! Every number is a median over runs; a number with a natural bound is reported with that bound, measured beside it.
+//! Every result is the median of several runs. Where a hardware limit applies, it is measured and reported alongside.
 
 mod compare;
 mod cost;
@@ -23,25 +23,25 @@ mod write;
 use types::ByteSize;
 
 use compare::CompareArgs;
-use limits::{BenchTarget, Stop};
+use limits::{BenchTarget, InterruptFlag};
 use meta::MetaArgs;
-use mount::MountArgs;
+use mount::MountBenchArgs;
 use read::ReadArgs;
 use repair::RepairArgs;
-use report::Reporter;
+use report::BenchReporter;
 use s3::S3Args;
 use small::SmallArgs;
-use testbed::{Place, Testbed};
+use testbed::{ScratchDirArgs, Testbed};
 use write::WriteArgs;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct BenchArgs {
     #[command(subcommand)]
-    what: What,
+    benchmark: Benchmark,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum What {
+enum Benchmark {
     /// Run the same workloads in several directories: an Ashlar mount, a local disk, another store
     Compare(CompareArgs),
     /// Measure the limits of this machine: memory, loopback, page cache, disk
@@ -49,7 +49,7 @@ enum What {
     /// Measure metadata operations: create, stat, list, rename, delete, small files, failover
     Meta(MetaArgs),
     /// Measure a mount, compared with a FUSE passthrough to the local disk
-    Mount(MountArgs),
+    Mount(MountBenchArgs),
     /// Measure sequential and random reads of large files
     Read(ReadArgs),
     /// Measure large objects, small objects and listings through an S3 gateway
@@ -71,70 +71,70 @@ struct LimitsArgs {
     #[arg(long, default_value = "1GiB")]
     size: ByteSize,
     #[command(flatten)]
-    place: Place,
+    scratch: ScratchDirArgs,
 }
 
-/// Runs one benchmark: on the cluster that `named` tells of, or else on one of its own. `json` asks for one object per
-/// line instead of a table.
-pub(crate) async fn run(args: BenchArgs, named: Option<client::Config>, json: bool) -> anyhow::Result<()> {
-    let mut reporter = Reporter::new(json);
-    match args.what {
-        What::Compare(args) => until_ctrl_c(move |stop| args.run(json, &stop)).await,
-        What::Limits(args) => measure_limits(args, reporter).await,
-        What::Meta(args) => args.run(named, &mut reporter).await,
-        What::Mount(args) => {
-            if let Some(served) = args.serves() {
+/// Runs one benchmark on the `configured` cluster, or else on a temporary one. With `json`, prints one object per line
+/// instead of a table.
+pub(crate) async fn run(args: BenchArgs, configured: Option<client::Config>, json: bool) -> anyhow::Result<()> {
+    let mut reporter = BenchReporter::new(json);
+    match args.benchmark {
+        Benchmark::Compare(args) => until_ctrl_c(move |stop| args.run(json, &stop)).await,
+        Benchmark::Limits(args) => measure_limits(args, reporter).await,
+        Benchmark::Meta(args) => args.run(configured, &mut reporter).await,
+        Benchmark::Mount(args) => {
+            if let Some(served) = args.serve_passthrough() {
                 return served;
             }
-            let testbed = Testbed::start(named, args.shape(), &args.place, &reporter).await?;
-            testbed.during(async |testbed| args.measure(testbed, &mut reporter).await).await
+            let testbed = Testbed::start(configured, args.shape(), &args.scratch, &reporter).await?;
+            testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
-        What::Read(args) => {
-            let testbed = Testbed::start(named, ReadArgs::SHAPE, &args.place, &reporter).await?;
-            testbed.during(async |testbed| args.measure(testbed, &mut reporter).await).await
+        Benchmark::Read(args) => {
+            let testbed = Testbed::start(configured, ReadArgs::SHAPE, &args.scratch, &reporter).await?;
+            testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
-        What::S3(args) => {
-            let testbed = Testbed::start(named, S3Args::SHAPE, &args.place, &reporter).await?;
-            testbed.during(async |testbed| args.measure(testbed, &mut reporter).await).await
+        Benchmark::S3(args) => {
+            let testbed = Testbed::start(configured, S3Args::SHAPE, &args.scratch, &reporter).await?;
+            testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
-        What::Repair(args) => {
+        Benchmark::Repair(args) => {
             anyhow::ensure!(
-                named.is_none(),
+                configured.is_none(),
                 "this benchmark kills a datanode and needs its own cluster; remove --cluster and --config"
             );
             args.run(&mut reporter).await
         }
-        What::Small(args) => {
-            let testbed = Testbed::start(named, SmallArgs::SHAPE, &args.place, &reporter).await?;
-            testbed.during(async |testbed| args.measure(testbed, &mut reporter).await).await
+        Benchmark::Small(args) => {
+            let testbed = Testbed::start(configured, SmallArgs::SHAPE, &args.scratch, &reporter).await?;
+            testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
-        What::Write(args) => {
-            let testbed = Testbed::start(named, WriteArgs::SHAPE, &args.place, &reporter).await?;
-            testbed.during(async |testbed| args.measure(testbed, &mut reporter).await).await
+        Benchmark::Write(args) => {
+            let testbed = Testbed::start(configured, WriteArgs::SHAPE, &args.scratch, &reporter).await?;
+            testbed.run_and_clean_up(async |testbed| args.measure(testbed, &mut reporter).await).await
         }
     }
 }
 
-async fn measure_limits(args: LimitsArgs, mut reporter: Reporter) -> anyhow::Result<()> {
-    let dir = args.place.make(&reporter)?;
+async fn measure_limits(args: LimitsArgs, mut reporter: BenchReporter) -> anyhow::Result<()> {
+    let dir = args.scratch.create(&reporter)?;
     until_ctrl_c(move |stop| {
-        let ground = BenchTarget { dir: dir.path(), bytes: args.size, stop };
-        let done = limits::run(&ground, args.runs as usize, &mut reporter);
+        let target = BenchTarget { dir: dir.path(), bytes: args.size, stop };
+        let result = limits::run(&target, args.runs as usize, &mut reporter);
         dir.close()?;
-        done
+        result
     })
     .await
 }
 
-/// Runs blocking work, which cleans up and returns when it is told to stop.
-async fn until_ctrl_c(work: impl FnOnce(Stop) -> anyhow::Result<()> + Send + 'static) -> anyhow::Result<()> {
-    let stop = Stop::default();
+/// Runs `work` on a blocking thread. On Ctrl-C, sets its stop flag and waits for it to clean up.
+async fn until_ctrl_c(work: impl FnOnce(InterruptFlag) -> anyhow::Result<()> + Send + 'static) -> anyhow::Result<()> {
+    let stop = InterruptFlag::default();
     let mut work = tokio::task::spawn_blocking({
         let stop = stop.clone();
         move || work(stop)
     });
     tokio::select! {
-        done = &mut work => return done?,
+        result = &mut work => return result?,
         _ = tokio::signal::ctrl_c() => stop.set(),
     }
     work.await?

@@ -1,6 +1,7 @@
-//! `bench meta --populate N`: a namespace of N small files, made through the log, to see how the rest behaves with it.
+//! `bench meta --populate N`: creates N small files through the Raft log, for measurements on a large namespace.
 //!
-//! File `n` is `/populated/d<n / M>/f<n % M>`: what is there needs no list, and a second call makes what is missing.
+//! File `n` is `/populated/d<n / M>/f<n % M>`, with M files per directory. No record is needed to resume: a second run
+//! creates only the missing files.
 
 use std::io::IsTerminal as _;
 use std::ops::Range;
@@ -15,52 +16,52 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use types::{ByteSize, Name, Path};
 
-use super::cost::Meter;
+use super::cost::CostMeter;
 use super::load::drive;
-use super::report::{Measurement, Sample};
+use super::report::{BenchSample, Measurement};
 use crate::base::output::thousands;
 
-/// Files between two pauses of all operations under way, at least: so few that Ctrl-C and a new start lose little, and so
-/// many that the pauses do not count.
-const ROUND: u64 = 20_000;
-/// Directories that are looked at or made at a time.
-const DIRECTORIES: usize = 64;
-/// Where no bar can be drawn, a line says so often how far the work is.
-const LINE_EVERY: Duration = Duration::from_secs(10);
+/// The minimum number of files per round. All operations drain between rounds: small rounds lose little on Ctrl-C, and
+/// large ones make the pauses negligible.
+const FILES_PER_ROUND: u64 = 20_000;
+/// The number of directories that are checked or created concurrently.
+const CONCURRENT_DIRECTORIES: usize = 64;
+/// The interval between progress lines if stderr is not a terminal.
+const LINE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// What is wanted.
+/// The size and layout of the namespace to create.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Populate {
+pub(super) struct PopulatePlan {
     pub(super) files: u64,
     pub(super) per_directory: u64,
     pub(super) size: ByteSize,
     pub(super) outstanding: u32,
 }
 
-impl Populate {
-    pub(super) async fn measure(self, clients: &[Client], meter: Meter) -> anyhow::Result<Measurement> {
+impl PopulatePlan {
+    pub(super) async fn measure(self, clients: &[Client], meter: CostMeter) -> anyhow::Result<Measurement> {
         let inline_max = clients[0].defaults().inline_max;
         ensure!(self.size <= inline_max, "--size {}: the cluster stores at most {inline_max} inline", self.size);
         let base = Path::parse(b"/populated")?;
         clients[0].mkdir(&base, MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
-        let summary = Summary(Arc::new(Count::new(self.files)));
+        let summary = SummaryGuard(Arc::new(PopulateProgress::new(self.files)));
         self.rounds(clients, &base, &summary.0).await?;
-        let made = summary.0.made.load(Ordering::Relaxed);
+        let created = summary.0.created.load(Ordering::Relaxed);
         drop(summary);
         let cost = meter.stop();
-        let sample = Sample::of_ops(made, cost.seconds, cost.cpu);
+        let sample = BenchSample::of_ops(created, cost.seconds, cost.cpu);
         Ok(Measurement::new("meta.populate", "files/s", &[sample.with_extra("files", self.files as f64)]))
     }
 
-    /// Round by round: nothing but the round under way is held in memory.
-    async fn rounds(self, clients: &[Client], base: &Path, progress: &Arc<Count>) -> anyhow::Result<()> {
+    /// Creates the missing files in rounds, so that only one round is held in memory.
+    async fn rounds(self, clients: &[Client], base: &Path, progress: &Arc<PopulateProgress>) -> anyhow::Result<()> {
         let directories = self.files.div_ceil(self.per_directory);
-        let step = ROUND.div_ceil(self.per_directory);
+        let step = FILES_PER_ROUND.div_ceil(self.per_directory);
         let content = Bytes::from(vec![7; usize::try_from(self.size.get())?]);
         for first in (0..directories).step_by(usize::try_from(step)?) {
             let missing = self.missing(&clients[0], base, first..(first + step).min(directories)).await?;
             let range = (first * self.per_directory)..((first + step) * self.per_directory).min(self.files);
-            progress.there(range.end - range.start - missing.len() as u64);
+            progress.record_existing(range.end - range.start - missing.len() as u64);
             let count = missing.len() as u64;
             let missing: Arc<[u64]> = missing.into();
             let op = {
@@ -68,17 +69,17 @@ impl Populate {
                 let missing = Arc::clone(&missing);
                 let progress = Arc::clone(progress);
                 let content = content.clone();
-                move |client: Client, at: u64| {
+                move |client: Client, index: u64| {
                     let base = base.clone();
                     let missing = Arc::clone(&missing);
                     let progress = Arc::clone(&progress);
                     let content = content.clone();
                     async move {
-                        let number = missing[usize::try_from(at)?];
+                        let number = missing[usize::try_from(index)?];
                         let path =
                             directory(&base, number / self.per_directory)?.join(file(number % self.per_directory)?)?;
                         client.put(&path, content, CreateOptions::default()).await?;
-                        progress.made();
+                        progress.record_created();
                         Ok(())
                     }
                 }
@@ -88,11 +89,11 @@ impl Populate {
         Ok(())
     }
 
-    /// The numbers of the files of some directories that are not there. The directories are made.
+    /// Creates `directories` if necessary, and returns the numbers of the files that they lack.
     async fn missing(self, client: &Client, base: &Path, directories: Range<u64>) -> anyhow::Result<Vec<u64>> {
-        let each = futures::stream::iter(directories).map(|number| self.missing_in(client, base, number));
-        let found: Vec<Vec<u64>> = each.buffered(DIRECTORIES).try_collect().await?;
-        Ok(found.into_iter().flatten().collect())
+        let checks = futures::stream::iter(directories).map(|number| self.missing_in(client, base, number));
+        let per_directory: Vec<Vec<u64>> = checks.buffered(CONCURRENT_DIRECTORIES).try_collect().await?;
+        Ok(per_directory.into_iter().flatten().collect())
     }
 
     async fn missing_in(self, client: &Client, base: &Path, number: u64) -> anyhow::Result<Vec<u64>> {
@@ -101,20 +102,20 @@ impl Populate {
         client.mkdir(&path, options).await?;
         let entries = client.stat(&path).await?.usage.unwrap_or_default().entries;
         let first = number * self.per_directory;
-        let wanted = self.per_directory.min(self.files - first);
+        let expected = self.per_directory.min(self.files - first);
         if entries == 0 {
-            return Ok((first..first + wanted).collect());
+            return Ok((first..first + expected).collect());
         }
-        let mut there = vec![false; usize::try_from(wanted)?];
+        let mut exists = vec![false; usize::try_from(expected)?];
         let mut listing = client.list(&path).await?;
         while let Some(page) = listing.next_page().await? {
             for entry in page {
-                if let Some(there) = number_of(&entry.name).and_then(|number| there.get_mut(number)) {
-                    *there = true;
+                if let Some(exists) = number_of(&entry.name).and_then(|number| exists.get_mut(number)) {
+                    *exists = true;
                 }
             }
         }
-        let missing = there.iter().zip(first..).filter(|(there, _)| !**there);
+        let missing = exists.iter().zip(first..).filter(|(exists, _)| !**exists);
         Ok(missing.map(|(_, number)| number).collect())
     }
 }
@@ -127,36 +128,36 @@ fn file(number: u64) -> anyhow::Result<Name> {
     Ok(Name::new(format!("f{number:07}").as_bytes())?)
 }
 
-/// The number in the name of a file that [`file()`] named.
+/// Parses a name produced by [`file()`]. Returns `None` for any other name.
 fn number_of(name: &Name) -> Option<usize> {
     let number = std::str::from_utf8(name.as_bytes()).ok()?.strip_prefix('f')?.parse().ok()?;
     (file(number).ok()?.as_bytes() == name.as_bytes()).then(|| usize::try_from(number).ok())?
 }
 
-/// Says how far it came, also when the work is dropped on the way.
-struct Summary(Arc<Count>);
+/// Prints the final progress when dropped, including after an interruption.
+struct SummaryGuard(Arc<PopulateProgress>);
 
-impl Drop for Summary {
+impl Drop for SummaryGuard {
     fn drop(&mut self) {
         self.0.bar.finish_and_clear();
-        note(&self.0.line());
+        print_line(&self.0.line());
     }
 }
 
-/// How far it is.
+/// Counts and displays the files that were created or already existed.
 #[derive(Debug)]
-struct Count {
+struct PopulateProgress {
     bar: ProgressBar,
-    lines: bool,
+    prints_lines: bool,
     started: Instant,
     total: u64,
-    there: AtomicU64,
-    made: AtomicU64,
+    existing: AtomicU64,
+    created: AtomicU64,
     /// Seconds after the start at which the next line is due.
     next_line: AtomicU64,
 }
 
-impl Count {
+impl PopulateProgress {
     fn new(total: u64) -> Self {
         let terminal = std::io::stderr().is_terminal();
         let target = if terminal { ProgressDrawTarget::stderr_with_hz(4) } else { ProgressDrawTarget::hidden() };
@@ -164,47 +165,56 @@ impl Count {
         let style = ProgressStyle::with_template("{percent:>3}% [{bar:30}] {msg}").expect("the template is a constant");
         bar.set_style(style.progress_chars("=> "));
         let zero = || AtomicU64::new(0);
-        Self { bar, lines: !terminal, started: Instant::now(), total, there: zero(), made: zero(), next_line: zero() }
+        Self {
+            bar,
+            prints_lines: !terminal,
+            started: Instant::now(),
+            total,
+            existing: zero(),
+            created: zero(),
+            next_line: zero(),
+        }
     }
 
-    /// So many were there already.
-    fn there(&self, files: u64) {
-        self.there.fetch_add(files, Ordering::Relaxed);
+    /// Records files that already existed.
+    fn record_existing(&self, files: u64) {
+        self.existing.fetch_add(files, Ordering::Relaxed);
         self.bar.inc(files);
     }
 
-    fn made(&self) {
-        self.made.fetch_add(1, Ordering::Relaxed);
+    fn record_created(&self) {
+        self.created.fetch_add(1, Ordering::Relaxed);
         self.bar.inc(1);
         let now = self.started.elapsed().as_secs();
         let due = self.next_line.load(Ordering::Relaxed);
-        let next = now + if self.lines { LINE_EVERY.as_secs() } else { 1 };
+        let next = now + if self.prints_lines { LINE_INTERVAL.as_secs() } else { 1 };
         if now >= due
             && self.next_line.compare_exchange(due, next, Ordering::Relaxed, Ordering::Relaxed).is_ok()
             && now > 0
         {
-            if self.lines { note(&self.line()) } else { self.bar.set_message(self.line()) }
+            if self.prints_lines { print_line(&self.line()) } else { self.bar.set_message(self.line()) }
         }
     }
 
     fn line(&self) -> String {
-        let there = self.there.load(Ordering::Relaxed);
-        let made = self.made.load(Ordering::Relaxed);
-        line((there, made), self.total, self.started.elapsed())
+        let existing = self.existing.load(Ordering::Relaxed);
+        let created = self.created.load(Ordering::Relaxed);
+        line((existing, created), self.total, self.started.elapsed())
     }
 }
 
-/// `1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left`
-fn line((there, made): (u64, u64), total: u64, elapsed: Duration) -> String {
-    let rate = made as f64 / elapsed.as_secs_f64().max(0.001);
-    let left = total.saturating_sub(there + made) as f64 / rate.max(1e-3);
-    let so_far = format!("{} of {} files", thousands(there + made), thousands(total));
-    let found = if there > 0 { format!(", {} of them already existed", thousands(there)) } else { String::new() };
-    format!("{so_far}{found}; {} files/s, {left:.0} s left", thousands(rate as u64))
+/// Formats a line such as `1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left`.
+fn line((existing, created): (u64, u64), total: u64, elapsed: Duration) -> String {
+    let rate = created as f64 / elapsed.as_secs_f64().max(0.001);
+    let left = total.saturating_sub(existing + created) as f64 / rate.max(1e-3);
+    let so_far = format!("{} of {} files", thousands(existing + created), thousands(total));
+    let suffix =
+        if existing > 0 { format!(", {} of them already existed", thousands(existing)) } else { String::new() };
+    format!("{so_far}{suffix}; {} files/s, {left:.0} s left", thousands(rate as u64))
 }
 
 #[expect(clippy::print_stderr, reason = "what a person reads while a command works")]
-fn note(line: &str) {
+fn print_line(line: &str) {
     eprintln!("{line}");
 }
 
@@ -213,7 +223,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_says_what_was_there_how_fast_it_goes_and_how_long_it_takes() {
+    fn progress_line_shows_existing_files_rate_and_eta() {
         assert_eq!(
             line((500, 1000), 10_000, Duration::from_secs(10)),
             "1,500 of 10,000 files, 500 of them already existed; 100 files/s, 85 s left"
@@ -222,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn only_names_that_it_gives_are_its_files() {
+    fn only_generated_names_are_recognized() {
         for number in [0, 7, 9_999_999, 10_000_000] {
             let name = file(number).expect("a legal name");
             assert_eq!(number_of(&name), usize::try_from(number).ok());

@@ -1,6 +1,6 @@
-//! A cluster whose servers are processes of their own, so that they can be killed and measured one by one.
+//! A cluster with one process per server, so that servers can be killed and measured individually.
 //!
-//! 1. No server outlives the benchmark, unless that is killed itself.
+//! 1. No server outlives the benchmark, unless the benchmark itself is killed.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -14,59 +14,60 @@ use client::Config;
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use super::cost::Meter;
-use super::report::Reporter;
-use super::testbed::{Place, Shape};
-use crate::base::exit::Failure;
+use super::cost::CostMeter;
+use super::report::BenchReporter;
+use super::testbed::{BenchClusterSize, ScratchDirArgs};
+use crate::base::exit::CliError;
 use crate::config;
 use crate::init::layout;
-use crate::serve::quickstart::{Options, claim};
+use crate::serve::quickstart::{QuickstartOptions, claim};
 use crate::serve::ready;
 
-/// A server that does not stop by then is killed.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a server may take to exit after SIGTERM before it is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 const MIB: u64 = 1 << 20;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Role {
+enum BenchServerRole {
     Namenode,
     Datanode,
 }
 
-/// The servers by their names, `nn1` and so on.
-pub(super) struct Processes {
+/// The server processes of a cluster, by node name (`nn1`, `dn1`, ...).
+pub(super) struct BenchProcesses {
     dir: PathBuf,
-    roles: BTreeMap<String, Role>,
+    roles: BTreeMap<String, BenchServerRole>,
     running: BTreeMap<String, Child>,
     replication: usize,
     client: Config,
     /// Overrides of the configuration, for every server.
     environment: Vec<(&'static str, &'static str)>,
-    /// What goes with the benchmark.
+    /// The temporary directory to remove at the end, if the user did not supply one.
     temporary: Option<TempDir>,
     _lock: File,
 }
 
-impl Processes {
-    /// A cluster in `dir`, which stays, or else in a directory of our own. Nothing runs yet.
+impl BenchProcesses {
+    /// Lays out a cluster in `dir`, which is kept, or else in a temporary directory. Starts no server.
     pub(super) fn prepare(
         dir: Option<&Path>,
-        shape: Shape,
-        place: &Place,
-        reporter: &Reporter,
+        shape: BenchClusterSize,
+        scratch: &ScratchDirArgs,
+        reporter: &BenchReporter,
     ) -> anyhow::Result<Self> {
-        let temporary = if dir.is_none() { Some(place.make(reporter)?) } else { None };
+        let temporary = if dir.is_none() { Some(scratch.create(reporter)?) } else { None };
         let dir = match (dir, &temporary) {
             (Some(dir), _) => dir.to_owned(),
             (None, Some(temporary)) => temporary.path().join("cluster"),
             (None, None) => unreachable!("one of the two is there"),
         };
-        let dir = layout::make(&dir).map_err(plain)?;
-        let options = Options::found_or(dir.clone(), shape.namenodes, shape.datanodes).map_err(plain)?;
-        let (layout, lock) = claim(&options).map_err(plain)?;
+        let dir = layout::create_dir(&dir).map_err(to_anyhow)?;
+        let options =
+            QuickstartOptions::existing_or_new(dir.clone(), shape.namenodes, shape.datanodes).map_err(to_anyhow)?;
+        let (layout, lock) = claim(&options).map_err(to_anyhow)?;
         let file = config::load(&layout::client_file(&dir), &[])?;
-        let namenodes = layout.namenode_names().into_iter().map(|name| (name, Role::Namenode));
-        let datanodes = layout.datanode_names().into_iter().map(|name| (name, Role::Datanode));
+        let namenodes = layout.namenode_names().into_iter().map(|name| (name, BenchServerRole::Namenode));
+        let datanodes = layout.datanode_names().into_iter().map(|name| (name, BenchServerRole::Datanode));
         Ok(Self {
             roles: namenodes.chain(datanodes).collect(),
             running: BTreeMap::new(),
@@ -88,12 +89,12 @@ impl Processes {
         self.environment.push((name, value));
     }
 
-    /// Where the cluster lives.
+    /// Returns the directory of the cluster.
     pub(super) fn dir(&self) -> &Path {
         &self.dir
     }
 
-    /// Starts every server that does not run.
+    /// Starts every server that is not running.
     pub(super) fn start(&mut self) -> anyhow::Result<()> {
         for name in self.roles.keys().cloned().collect::<Vec<_>>() {
             if !self.running.contains_key(&name) {
@@ -105,8 +106,8 @@ impl Processes {
 
     pub(super) fn start_one(&mut self, name: &str) -> anyhow::Result<()> {
         let role = match self.roles.get(name) {
-            Some(Role::Namenode) => "namenode",
-            Some(Role::Datanode) => "datanode",
+            Some(BenchServerRole::Namenode) => "namenode",
+            Some(BenchServerRole::Datanode) => "datanode",
             None => return Err(anyhow!("there is no server {name}")),
         };
         let path = self.dir.join("logs").join(format!("{name}.log"));
@@ -120,7 +121,7 @@ impl Processes {
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(log)
-            // Ctrl-C is for the benchmark, which stops them in order.
+            // Keep Ctrl-C from the servers, so that the benchmark can stop them in order.
             .process_group(0)
             .spawn()
             .with_context(|| format!("cannot start {name}"))?;
@@ -128,12 +129,12 @@ impl Processes {
         Ok(())
     }
 
-    /// Waits until a file can be written with all its copies.
+    /// Waits until a file can be written with full replication.
     pub(super) async fn ready(&self) -> anyhow::Result<()> {
-        ready::wait(self.client_config(), self.replication).await.map_err(plain)
+        ready::wait(self.client_config(), self.replication).await.map_err(to_anyhow)
     }
 
-    /// Ends one server as a power cut would, but for what the kernel holds.
+    /// Kills a server with SIGKILL. Unlike a power failure, this preserves the page cache.
     pub(super) fn kill(&mut self, name: &str) -> anyhow::Result<()> {
         let mut child = self.running.remove(name).ok_or_else(|| anyhow!("{name} is not running"))?;
         child.kill().with_context(|| format!("cannot kill {name}"))?;
@@ -146,7 +147,7 @@ impl Processes {
         names.iter().try_for_each(|name| self.kill(name))
     }
 
-    /// Fails if a server has ended that nobody told to.
+    /// Fails if a server has exited unexpectedly.
     pub(super) fn check(&mut self) -> anyhow::Result<()> {
         for (name, child) in &mut self.running {
             if let Some(status) = child.try_wait()? {
@@ -158,26 +159,27 @@ impl Processes {
     }
 
     /// Measures this process and every server.
-    pub(super) fn meter(&self) -> Meter {
-        Meter::start_with(&self.running.values().map(Child::id).collect::<Vec<_>>())
+    pub(super) fn meter(&self) -> CostMeter {
+        CostMeter::start_with(&self.running.values().map(Child::id).collect::<Vec<_>>())
     }
 
-    /// The memory that the namenode with the most has in use.
+    /// Returns the largest resident memory of any running namenode, in MiB.
     pub(super) fn namenode_memory_mib(&self) -> Option<f64> {
-        let namenodes = self.running.iter().filter(|(name, _)| self.roles.get(*name) == Some(&Role::Namenode));
+        let namenodes =
+            self.running.iter().filter(|(name, _)| self.roles.get(*name) == Some(&BenchServerRole::Namenode));
         let bytes = namenodes.filter_map(|(_, child)| resident(child.id())).max()?;
         Some(bytes as f64 / MIB as f64)
     }
 
-    /// Stops all servers in order, and removes what goes with the benchmark.
+    /// Stops all servers gracefully and removes the temporary directory.
     pub(super) async fn stop(mut self) -> anyhow::Result<()> {
-        // The datanodes first: they say good-bye to namenodes that still listen.
-        for role in [Role::Datanode, Role::Namenode] {
+        // Stop the datanodes first, so that they can notify the namenodes.
+        for role in [BenchServerRole::Datanode, BenchServerRole::Namenode] {
             let names = self.running.keys().filter(|name| self.roles.get(*name) == Some(&role));
             let names: Vec<String> = names.cloned().collect();
-            let ending: Vec<_> = names.iter().filter_map(|name| self.running.remove(name)).map(end).collect();
-            for ended in futures::future::join_all(ending).await {
-                ended?;
+            let stopping: Vec<_> = names.iter().filter_map(|name| self.running.remove(name)).map(terminate).collect();
+            for result in futures::future::join_all(stopping).await {
+                result?;
             }
         }
         if let Some(temporary) = self.temporary.take() {
@@ -187,29 +189,29 @@ impl Processes {
     }
 }
 
-/// Invariant 1.
-impl Drop for Processes {
+/// Kills the remaining servers, which upholds invariant 1.
+impl Drop for BenchProcesses {
     fn drop(&mut self) {
         for child in self.running.values_mut() {
-            // One that has ended by itself needs no killing.
+            // The server may have exited already.
             let _ = child.kill();
             let _ = child.wait();
         }
     }
 }
 
-async fn end(child: Child) -> anyhow::Result<()> {
+async fn terminate(child: Child) -> anyhow::Result<()> {
     let pid = Pid::from_child(&child);
-    // It may have ended by itself.
+    // The server may have exited already.
     let _ = kill_process(pid, Signal::TERM);
     let mut waiting = tokio::task::spawn_blocking(move || {
         let mut child = child;
         child.wait()
     });
-    match tokio::time::timeout(STOP_PATIENCE, &mut waiting).await {
-        Ok(ended) => drop(ended??),
+    match tokio::time::timeout(STOP_TIMEOUT, &mut waiting).await {
+        Ok(result) => drop(result??),
         Err(_) => {
-            // Not waited for yet, so the number is still its own.
+            // The child has not been reaped, so its PID cannot have been reused.
             let _ = kill_process(pid, Signal::KILL);
             waiting.await??;
         }
@@ -217,11 +219,11 @@ async fn end(child: Child) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn plain(failure: Failure) -> anyhow::Error {
+fn to_anyhow(failure: CliError) -> anyhow::Error {
     anyhow!("{failure}")
 }
 
-/// Bytes of memory of a process that are not swapped out, see proc_pid_status(5).
+/// Returns the resident memory of a process in bytes; see proc_pid_status(5).
 fn resident(pid: u32) -> Option<u64> {
     parse_resident(&fs::read_to_string(format!("/proc/{pid}/status")).ok()?)
 }
@@ -236,7 +238,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_memory_of_a_process_is_found_in_its_status() {
+    fn resident_memory_is_parsed_from_status() {
         assert_eq!(parse_resident("Name:\tx\nVmHWM:\t   9 kB\nVmRSS:\t   42 kB\n"), Some(42 * 1024));
         assert_eq!(parse_resident("Name:\tkernel thread\n"), None);
         assert!(resident(std::process::id()).is_some_and(|bytes| bytes > MIB));

@@ -1,14 +1,15 @@
-//! `bench read`: a large file from end to end and small pieces of it at random, over the network against a bare `sendfile`, and
-//! from the files of replicas on this machine against reading the page cache.
+//! `bench read`: measures sequential and small random reads of a large file.
+//!
+//! Network reads are compared with plain `sendfile`, and short-circuit reads of local replicas with the page cache.
 
 use client::{Client, Durability};
 use types::{ByteSize, Path};
 
 use super::limits::{PAGECACHE_READ, SENDFILE};
 use super::load::drive;
-use super::report::{Measurement, Reporter, Sample};
-use super::testbed::{Place, Shape, Testbed};
-use super::write::{bare, write_file};
+use super::report::{BenchReporter, BenchSample, Measurement};
+use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
+use super::write::{run_baseline, write_file};
 use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
@@ -32,17 +33,17 @@ pub(crate) struct ReadArgs {
     #[arg(long, default_value_t = 50_000, value_parser = clap::value_parser!(u64).range(1..))]
     count: u64,
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) scratch: ScratchDirArgs,
 }
 
 impl ReadArgs {
-    pub(super) const SHAPE: Shape = Shape { namenodes: 1, datanodes: 3 };
+    pub(super) const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
 
-    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
-        let far = testbed.connect_to_read(false).await?;
-        let near = testbed.connect_to_read(true).await?;
-        let path = self.prepare(testbed, &far).await?;
-        let size = far.stat(&path).await?.length;
+    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
+        let remote_client = testbed.connect_to_read(false).await?;
+        let local_client = testbed.connect_to_read(true).await?;
+        let path = self.prepare(testbed, &remote_client).await?;
+        let size = remote_client.stat(&path).await?.length;
         anyhow::ensure!(
             self.random.get() > 0 && self.random <= size,
             "--random must be between 1B and the size of the file"
@@ -53,15 +54,15 @@ impl ReadArgs {
         let [mut pagecache, mut local, mut local_random] = [const { Vec::new() }; 3];
         for _ in 0..self.runs {
             testbed.settle().await?;
-            sendfile.push(bare(&SENDFILE, testbed, size).await?);
+            sendfile.push(run_baseline(&SENDFILE, testbed, size).await?);
             testbed.settle().await?;
-            sequential.push(self.sequential(testbed, &far, file).await?);
-            random.push(self.random(testbed, &far, file).await?);
+            sequential.push(self.sequential(testbed, &remote_client, file).await?);
+            random.push(self.random(testbed, &remote_client, file).await?);
             testbed.settle().await?;
-            pagecache.push(bare(&PAGECACHE_READ, testbed, size).await?);
+            pagecache.push(run_baseline(&PAGECACHE_READ, testbed, size).await?);
             testbed.settle().await?;
-            local.push(self.sequential(testbed, &near, file).await?);
-            local_random.push(self.random(testbed, &near, file).await?);
+            local.push(self.sequential(testbed, &local_client, file).await?);
+            local_random.push(self.random(testbed, &local_client, file).await?);
         }
         let limit = SENDFILE.measurement(&sendfile);
         reporter.print(&limit)?;
@@ -71,16 +72,16 @@ impl ReadArgs {
         reporter.print(&limit)?;
         reporter.print(&Measurement::new("read.local", "MB/s", &local).against(&limit))?;
         reporter.print(&Measurement::new("read.local_random_4k", "ops/s", &local_random))?;
-        near.close().await?;
-        Ok(far.close().await?)
+        local_client.close().await?;
+        Ok(remote_client.close().await?)
     }
 
-    /// Returns the file to read, which it writes unless the user has named one.
+    /// Returns the file given by `--file`, or else writes a new one.
     async fn prepare(&self, testbed: &Testbed, client: &Client) -> anyhow::Result<Path> {
         if let Some(file) = &self.file {
             return Ok(file.path.clone());
         }
-        let path = testbed.place("read")?;
+        let path = testbed.path("read")?;
         write_file(client.clone(), path.clone(), self.size, Durability::Memory).await?;
         Ok(path)
     }
@@ -90,7 +91,7 @@ impl ReadArgs {
         testbed: &Testbed,
         client: &Client,
         (path, size): (&Path, ByteSize),
-    ) -> anyhow::Result<Sample> {
+    ) -> anyhow::Result<BenchSample> {
         let reading = client.clone();
         let path = path.clone();
         let meter = testbed.meter();
@@ -105,7 +106,7 @@ impl ReadArgs {
         .await??;
         let cost = meter.stop();
         anyhow::ensure!(read == size.get(), "{read} bytes were read of a file of {}", size.get());
-        Ok(Sample::of_bytes(read, cost.seconds, cost.cpu))
+        Ok(BenchSample::of_bytes(read, cost.seconds, cost.cpu))
     }
 
     async fn random(
@@ -113,23 +114,23 @@ impl ReadArgs {
         testbed: &Testbed,
         client: &Client,
         (path, size): (&Path, ByteSize),
-    ) -> anyhow::Result<Sample> {
+    ) -> anyhow::Result<BenchSample> {
         let reader = std::sync::Arc::new(client.open(path).await?);
         let length = self.random.get();
-        let places = (size.get() - length) / length + 1;
+        let slots = (size.get() - length) / length + 1;
         let meter = testbed.meter();
         let histogram = drive(std::slice::from_ref(client), self.outstanding, self.count, move |_, number| {
             let reader = std::sync::Arc::clone(&reader);
             async move {
-                let offset = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % places * length;
+                let offset = number.wrapping_mul(0x9e37_79b9_7f4a_7c15) % slots * length;
                 let mut buffer = vec![0; length as usize];
-                let got = reader.read_at(offset, &mut buffer).await?;
-                anyhow::ensure!(got == buffer.len(), "short read at offset {offset}");
+                let read = reader.read_at(offset, &mut buffer).await?;
+                anyhow::ensure!(read == buffer.len(), "short read at offset {offset}");
                 Ok(())
             }
         })
         .await?;
         let cost = meter.stop();
-        Ok(Sample::of_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
+        Ok(BenchSample::of_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 }

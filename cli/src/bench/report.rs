@@ -1,6 +1,6 @@
-//! What a benchmark found, as a table for people or one JSON object per line for scripts.
+//! Benchmark results, printed as a table or as one JSON object per line.
 //!
-//! The names of the metrics and of the JSON fields are an interface: they are added to, never renamed.
+//! The names of metrics and JSON fields are a stable interface: new ones may be added, but none is renamed.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -8,10 +8,10 @@ use std::io::Write as _;
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// What one run of one benchmark gave.
+/// The result of one run of a benchmark.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Sample {
-    /// In the unit of the metric: of rates more is better, of times less.
+pub(crate) struct BenchSample {
+    /// The result in the unit of the metric. Higher is better for rates, and lower for times.
     pub(crate) value: f64,
     /// CPU seconds of every process involved, for each GB (10^9 bytes) moved.
     pub(crate) cpu_s_per_gb: Option<f64>,
@@ -22,14 +22,14 @@ pub(crate) struct Sample {
     pub(crate) extra: BTreeMap<&'static str, f64>,
 }
 
-impl Sample {
-    /// `bytes` bytes moved in `seconds`, at the price of `cpu` seconds. The value is in MB/s (10^6 bytes).
+impl BenchSample {
+    /// Returns a throughput sample in MB/s (10^6 bytes), for `bytes` transferred in `seconds` using `cpu` CPU seconds.
     pub(crate) fn of_bytes(bytes: u64, seconds: f64, cpu: f64) -> Self {
         let bytes = bytes as f64;
         Self { value: bytes / 1e6 / seconds, cpu_s_per_gb: Some(cpu / (bytes / 1e9)), ..Self::default() }
     }
 
-    /// `ops` operations done in `seconds`, at the price of `cpu` seconds. The value is in operations per second.
+    /// Returns a sample in operations per second, for `ops` completed in `seconds` using `cpu` CPU seconds.
     pub(crate) fn of_ops(ops: u64, seconds: f64, cpu: f64) -> Self {
         let ops = ops.max(1) as f64;
         Self { value: ops / seconds, cpu_us_per_op: Some(cpu * 1e6 / ops), ..Self::default() }
@@ -47,7 +47,8 @@ impl Sample {
     }
 }
 
-/// A histogram of nanoseconds up to a minute, true to three digits.
+/// Returns an empty histogram for latencies in nanoseconds, with three significant digits. It grows beyond one minute
+/// if needed.
 pub(crate) fn latencies() -> Histogram<u64> {
     let mut histogram = Histogram::new_with_bounds(100, 60_000_000_000, 3).expect("the bounds are valid constants");
     histogram.auto(true);
@@ -67,7 +68,7 @@ pub(crate) struct Measurement {
     p99_us: Option<f64>,
     cpu_s_per_gb: Option<f64>,
     cpu_us_per_op: Option<f64>,
-    /// What the bare machine gave for the same work in the same invocation.
+    /// The result of the baseline for the same work, measured in the same invocation.
     limit: Option<f64>,
     limit_metric: Option<&'static str>,
     /// The value as a share of the limit.
@@ -77,10 +78,12 @@ pub(crate) struct Measurement {
 }
 
 impl Measurement {
+    /// Aggregates the samples of all runs.
+    ///
     /// # Panics
-    /// Without any sample: every benchmark runs at least once.
-    pub(crate) fn new(metric: &'static str, unit: &'static str, samples: &[Sample]) -> Self {
-        let over = |field: fn(&Sample) -> Option<f64>| median(samples.iter().filter_map(field).collect());
+    /// If `samples` is empty.
+    pub(crate) fn new(metric: &'static str, unit: &'static str, samples: &[BenchSample]) -> Self {
+        let median_of = |field: fn(&BenchSample) -> Option<f64>| median(samples.iter().filter_map(field).collect());
         let values = || samples.iter().map(|sample| sample.value);
         let names = samples.iter().flat_map(|sample| sample.extra.keys().copied());
         let extra = names.filter_map(|name| {
@@ -93,10 +96,10 @@ impl Measurement {
             min: round(values().fold(f64::INFINITY, f64::min)),
             max: round(values().fold(0.0, f64::max)),
             runs: samples.len(),
-            p50_us: over(|sample| sample.p50_us),
-            p99_us: over(|sample| sample.p99_us),
-            cpu_s_per_gb: over(|sample| sample.cpu_s_per_gb),
-            cpu_us_per_op: over(|sample| sample.cpu_us_per_op),
+            p50_us: median_of(|sample| sample.p50_us),
+            p99_us: median_of(|sample| sample.p99_us),
+            cpu_s_per_gb: median_of(|sample| sample.cpu_s_per_gb),
+            cpu_us_per_op: median_of(|sample| sample.cpu_us_per_op),
             limit: None,
             limit_metric: None,
             ratio: None,
@@ -104,7 +107,7 @@ impl Measurement {
         }
     }
 
-    /// Sets it against a limit measured beside it.
+    /// Adds the comparison with a baseline from the same invocation.
     pub(crate) fn against(mut self, limit: &Self) -> Self {
         self.limit = Some(limit.value);
         self.limit_metric = Some(limit.metric);
@@ -120,65 +123,66 @@ fn median(mut values: Vec<f64>) -> Option<f64> {
     Some(round(if values.len().is_multiple_of(2) { (values[middle - 1] + upper) / 2.0 } else { upper }))
 }
 
-/// Three digits after the point: more would only be noise in the output.
+/// Rounds to three decimal places; further digits would be noise.
 fn round(value: f64) -> f64 {
     (value * 1e3).round() / 1e3
 }
 
-/// Prints measurements as they come.
+/// Prints each measurement as soon as it is complete.
 #[derive(Debug)]
-pub(crate) struct Reporter {
+pub(crate) struct BenchReporter {
     json: bool,
     heading_printed: bool,
 }
 
-impl Reporter {
+impl BenchReporter {
     pub(crate) fn new(json: bool) -> Self {
         Self { json, heading_printed: false }
     }
 
-    pub(crate) fn print(&mut self, found: &Measurement) -> anyhow::Result<()> {
+    pub(crate) fn print(&mut self, measurement: &Measurement) -> anyhow::Result<()> {
         let mut out = std::io::stdout().lock();
         if self.json {
-            writeln!(out, "{}", serde_json::to_string(found)?)?;
+            writeln!(out, "{}", serde_json::to_string(measurement)?)?;
         } else {
             if !self.heading_printed {
                 self.heading_printed = true;
                 let heading = ["metric", "value", "unit", "min .. max", "p50", "p99", "CPU", "share of the limit"];
                 writeln!(out, "{}", columns(heading.map(str::to_owned)))?;
             }
-            writeln!(out, "{}", row(found))?;
+            writeln!(out, "{}", row(measurement))?;
         }
         out.flush()?;
         Ok(())
     }
 
-    /// A remark for people; scripts do not see it.
+    /// Prints a note to stderr, which keeps it out of the output that scripts parse.
     pub(crate) fn note(&self, text: &str) -> anyhow::Result<()> {
         writeln!(std::io::stderr().lock(), "{text}")?;
         Ok(())
     }
 }
 
-fn row(found: &Measurement) -> String {
-    let cpu = match (found.cpu_s_per_gb, found.cpu_us_per_op) {
+fn row(measurement: &Measurement) -> String {
+    let cpu = match (measurement.cpu_s_per_gb, measurement.cpu_us_per_op) {
         (Some(seconds), _) => format!("{seconds:.2} s/GB"),
         (None, Some(micros)) => format!("{micros:.1} us/op"),
         (None, None) => "-".to_owned(),
     };
-    let of_limit = match (found.ratio, found.limit_metric) {
+    let of_limit = match (measurement.ratio, measurement.limit_metric) {
         (Some(ratio), Some(limit)) => format!("{:.0} % of {limit}", ratio * 100.0),
         _ => String::new(),
     };
-    let range = format!("{} .. {}", number(found.min), number(found.max));
-    let extra: Vec<String> = found.extra.iter().map(|(name, value)| format!("{name} {}", number(*value))).collect();
+    let range = format!("{} .. {}", number(measurement.min), number(measurement.max));
+    let extra: Vec<String> =
+        measurement.extra.iter().map(|(name, value)| format!("{name} {}", number(*value))).collect();
     columns([
-        found.metric.to_owned(),
-        number(found.value),
-        found.unit.to_owned(),
+        measurement.metric.to_owned(),
+        number(measurement.value),
+        measurement.unit.to_owned(),
         range,
-        micros(found.p50_us),
-        micros(found.p99_us),
+        micros(measurement.p50_us),
+        micros(measurement.p99_us),
         cpu,
         [of_limit, extra.join(", ")].join(" "),
     ])
@@ -207,20 +211,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_median_of_the_runs_is_reported() {
-        let samples: Vec<Sample> = [3.0, 1.0, 2.0].map(|value| Sample { value, ..Sample::default() }).into();
-        let found = Measurement::new("limit.tcp", "MB/s", &samples);
-        assert_eq!((found.value, found.min, found.max, found.runs), (2.0, 1.0, 3.0, 3));
+    fn measurement_is_median_of_runs() {
+        let samples: Vec<BenchSample> =
+            [3.0, 1.0, 2.0].map(|value| BenchSample { value, ..BenchSample::default() }).into();
+        let measurement = Measurement::new("limit.tcp", "MB/s", &samples);
+        assert_eq!((measurement.value, measurement.min, measurement.max, measurement.runs), (2.0, 1.0, 3.0, 3));
         assert_eq!(median(vec![1.0, 2.0]), Some(1.5));
         assert_eq!(median(Vec::new()), None);
     }
 
     #[test]
-    fn a_json_line_has_the_promised_fields() {
-        let sample = Sample::of_ops(1000, 0.5, 0.01).with_extra("fsyncs_per_s", 250.0);
-        let limit = Measurement::new("limit.fdatasync", "syncs/s", &[Sample { value: 500.0, ..Sample::default() }]);
-        let found = Measurement::new("meta.create", "ops/s", &[sample]).against(&limit);
-        let json = serde_json::to_value(&found).expect("plain fields always serialize");
+    fn json_line_has_documented_fields() {
+        let sample = BenchSample::of_ops(1000, 0.5, 0.01).with_extra("fsyncs_per_s", 250.0);
+        let limit =
+            Measurement::new("limit.fdatasync", "syncs/s", &[BenchSample { value: 500.0, ..BenchSample::default() }]);
+        let measurement = Measurement::new("meta.create", "ops/s", &[sample]).against(&limit);
+        let json = serde_json::to_value(&measurement).expect("plain fields always serialize");
         assert_eq!(json["metric"], "meta.create");
         assert_eq!(json["value"], 2000.0);
         assert_eq!(json["unit"], "ops/s");

@@ -1,4 +1,4 @@
-//! `bench s3`: objects through the gateway, set against a bare server that streams the same bytes over the same loopback.
+//! `bench s3`: compares the gateway with a minimal HTTP server that streams the same bytes over loopback.
 //!
 //! Every request is presigned, so that the gateway verifies a signature for each, as it does for real clients.
 
@@ -17,18 +17,18 @@ use s3_gateway::{Gateway, Presign, Settings};
 use tokio::sync::Mutex;
 use types::{ByteSize, Path};
 
-use super::limits::PIECE;
+use super::limits::PIECE_BYTES;
 use super::load::drive;
-use super::report::{Measurement, Reporter, Sample};
-use super::testbed::{Place, Shape, Testbed};
-use bare::BareServer;
-use connection::Connection;
+use super::report::{BenchReporter, BenchSample, Measurement};
+use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
+use bare::BaselineServer;
+use connection::BenchHttpConnection;
 
 const REGION: &str = "us-east-1";
-/// Keys in a page of a listing.
-const PAGE: u64 = 1000;
-/// Keys that are made at a time for the listing.
-const FILLING: u32 = 256;
+/// The number of keys per page of a listing.
+const KEYS_PER_PAGE: u64 = 1000;
+/// The number of concurrent puts that create the keys for the listing.
+const CONCURRENT_PUTS: u32 = 256;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct S3Args {
@@ -60,11 +60,11 @@ pub(crate) struct S3Args {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) scratch: ScratchDirArgs,
 }
 
-/// A gateway, and whom it lets in.
-struct Bench<'a> {
+/// A running gateway with the bucket and the credentials that the benchmark uses.
+struct S3Benchmark<'a> {
     args: &'a S3Args,
     testbed: &'a Testbed,
     gateway: Gateway,
@@ -74,17 +74,17 @@ struct Bench<'a> {
 }
 
 impl S3Args {
-    pub(super) const SHAPE: Shape = Shape { namenodes: 1, datanodes: 3 };
+    pub(super) const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 1, datanodes: 3 };
 
-    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
-        let bench = Bench::start(self, testbed).await?;
-        let done = bench.measure(reporter).await;
+    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
+        let bench = S3Benchmark::start(self, testbed).await?;
+        let result = bench.measure(reporter).await;
         bench.gateway.shutdown().await;
-        done
+        result
     }
 }
 
-impl<'a> Bench<'a> {
+impl<'a> S3Benchmark<'a> {
     async fn start(args: &'a S3Args, testbed: &'a Testbed) -> anyhow::Result<Self> {
         let secrets_key = testbed.local().join("secrets.key");
         let sealing = SealingKey::create(&secrets_key)?;
@@ -93,10 +93,10 @@ impl<'a> Bench<'a> {
         let client = testbed.connect().await?.as_user(superuser.clone());
         client.objects().put_access_key(&access_key, &superuser, sealing.seal(&access_key, &secret)?).await?;
         let bucket = format!("bench-{}", std::process::id());
-        let place: Path = testbed.place(&bucket)?;
+        let scratch: Path = testbed.path(&bucket)?;
         let base = testbed.base();
         client.mkdir(base, client::MkdirOptions { parents: true, ..client::MkdirOptions::default() }).await?;
-        client.objects().create_bucket(&bucket, &place, 0o700).await?;
+        client.objects().create_bucket(&bucket, &scratch, 0o700).await?;
         let settings = Settings {
             listen: ([127, 0, 0, 1], 0).into(),
             secrets_key,
@@ -110,28 +110,28 @@ impl<'a> Bench<'a> {
         Ok(Self { args, testbed, gateway, bucket, access_key, secret: secret.to_string() })
     }
 
-    async fn measure(&self, reporter: &mut Reporter) -> anyhow::Result<()> {
-        let bare = BareServer::start(self.args.size).await?;
-        self.fill().await?;
+    async fn measure(&self, reporter: &mut BenchReporter) -> anyhow::Result<()> {
+        let bare = BaselineServer::start(self.args.size).await?;
+        self.create_keys().await?;
         let mut limits = vec![Vec::new(); 2];
         let mut samples = vec![Vec::new(); 5];
-        // Not counted: it makes the machine touch the memory that the objects will take.
-        self.large(&Method::PUT, None).await?;
+        // Warm up, so that the machine has touched the memory that the objects will occupy.
+        self.measure_large(&Method::PUT, None).await?;
         let mut first_gets = Vec::new();
         for _ in 0..self.args.runs {
             // Datanodes write large objects past the page cache, so the first GET reads from the disk.
             self.testbed.settle().await?;
-            first_gets.push(self.large(&Method::GET, None).await?);
-            for (at, method) in [Method::GET, Method::PUT].iter().enumerate() {
+            first_gets.push(self.measure_large(&Method::GET, None).await?);
+            for (index, method) in [Method::GET, Method::PUT].iter().enumerate() {
                 self.testbed.settle().await?;
-                limits[at].push(self.large(method, Some(&bare)).await?);
+                limits[index].push(self.measure_large(method, Some(&bare)).await?);
                 self.testbed.settle().await?;
-                samples[at].push(self.large(method, None).await?);
+                samples[index].push(self.measure_large(method, None).await?);
             }
             self.testbed.settle().await?;
-            samples[2].push(self.small(&Method::PUT).await?);
-            samples[3].push(self.small(&Method::GET).await?);
-            samples[4].push(self.list().await?);
+            samples[2].push(self.measure_small(&Method::PUT).await?);
+            samples[3].push(self.measure_small(&Method::GET).await?);
+            samples[4].push(self.measure_listing().await?);
         }
         bare.stop().await?;
         let limits = [("limit.http_get", &limits[0]), ("limit.http_put", &limits[1])]
@@ -146,41 +146,41 @@ impl<'a> Bench<'a> {
         reporter.print(&Measurement::new("s3.list", "keys/s", &samples[4]))
     }
 
-    /// Moves the large objects, through the gateway or to and from the bare server.
-    async fn large(&self, method: &Method, bare: Option<&BareServer>) -> anyhow::Result<Sample> {
-        let address = bare.map_or_else(|| self.gateway.address(), BareServer::address);
+    /// Measures transfers of the large objects, using the baseline server if given and otherwise the gateway.
+    async fn measure_large(&self, method: &Method, bare: Option<&BaselineServer>) -> anyhow::Result<BenchSample> {
+        let address = bare.map_or_else(|| self.gateway.address(), BaselineServer::address);
         let connections = connect(address, self.args.streams).await?;
         let length = self.args.size.get();
         let targets: Vec<String> = (0..self.args.objects)
-            .map(|at| self.target(method, &format!("large/{at}"), &[]))
+            .map(|index| self.target(method, &format!("large/{index}"), &[]))
             .collect::<anyhow::Result<_>>()?;
         let method = method.clone();
         let targets = Arc::new(targets);
-        let piece = Bytes::from(vec![7; PIECE]);
+        let piece = Bytes::from(vec![7; PIECE_BYTES]);
         let meter = self.testbed.meter();
-        let moved = drive(&connections, self.args.streams, self.args.objects, move |connection, number| {
+        let histogram = drive(&connections, self.args.streams, self.args.objects, move |connection, number| {
             let method = method.clone();
             let targets = Arc::clone(&targets);
             let piece = piece.clone();
             async move {
                 let target = &targets[number as usize];
-                let received = connection.lock().await.ask(&method, target, (&piece, length)).await?;
+                let received = connection.lock().await.transfer(&method, target, (&piece, length)).await?;
                 anyhow::ensure!(method != Method::GET || received == length, "received {received} of {length} bytes");
                 Ok(())
             }
         })
         .await?;
         let cost = meter.stop();
-        Ok(Sample::of_bytes(length * self.args.objects, cost.seconds, cost.cpu).with_latencies(&moved))
+        Ok(BenchSample::of_bytes(length * self.args.objects, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 
-    async fn small(&self, method: &Method) -> anyhow::Result<Sample> {
+    async fn measure_small(&self, method: &Method) -> anyhow::Result<BenchSample> {
         let connections = connect(self.gateway.address(), self.args.connections).await?;
         let length = self.args.small.get();
         let count = self.args.count;
         let piece = Bytes::from(vec![7; usize::try_from(length)?]);
         let targets: Vec<String> = (0..count)
-            .map(|at| self.target(method, &format!("small/{}/{at}", at % 16), &[]))
+            .map(|index| self.target(method, &format!("small/{}/{index}", index % 16), &[]))
             .collect::<anyhow::Result<_>>()?;
         let method = method.clone();
         let targets = Arc::new(targets);
@@ -191,21 +191,21 @@ impl<'a> Bench<'a> {
             let piece = piece.clone();
             async move {
                 let target = &targets[number as usize];
-                let received = connection.lock().await.ask(&method, target, (&piece, length)).await?;
+                let received = connection.lock().await.transfer(&method, target, (&piece, length)).await?;
                 anyhow::ensure!(method != Method::GET || received == length, "received {received} of {length} bytes");
                 Ok(())
             }
         })
         .await?;
         let cost = meter.stop();
-        Ok(Sample::of_ops(count, cost.seconds, cost.cpu).with_latencies(&histogram))
+        Ok(BenchSample::of_ops(count, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 
-    /// Makes the keys that are to be listed, by the library.
-    async fn fill(&self) -> anyhow::Result<()> {
+    /// Creates the keys for the listing through the client library.
+    async fn create_keys(&self) -> anyhow::Result<()> {
         let client = self.testbed.connect().await?;
         let bucket = self.bucket.clone();
-        drive(std::slice::from_ref(&client), FILLING, self.args.keys, move |client, number| {
+        drive(std::slice::from_ref(&client), CONCURRENT_PUTS, self.args.keys, move |client, number| {
             let bucket = bucket.clone();
             async move {
                 let key = format!("keys/{:03}/{number:09}", number % 100);
@@ -217,17 +217,17 @@ impl<'a> Bench<'a> {
         Ok(client.close().await?)
     }
 
-    /// Lists them page after page, as a client does that does not know how many there are.
-    async fn list(&self) -> anyhow::Result<Sample> {
-        let mut connection = Connection::open(self.gateway.address()).await?;
-        let page = PAGE.to_string();
+    /// Measures a complete listing that follows continuation tokens.
+    async fn measure_listing(&self) -> anyhow::Result<BenchSample> {
+        let mut connection = BenchHttpConnection::open(self.gateway.address()).await?;
+        let page = KEYS_PER_PAGE.to_string();
         let mut listed = 0;
         let mut token = None::<String>;
         let meter = self.testbed.meter();
         loop {
             let mut query = vec![("list-type", "2"), ("prefix", "keys/"), ("max-keys", page.as_str())];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
-            let text = connection.document(&self.target(&Method::GET, "", &query)?).await?;
+            let text = connection.get_text(&self.target(&Method::GET, "", &query)?).await?;
             listed += text.matches("<Contents>").count() as u64;
             token = between(&text, "<NextContinuationToken>", "</NextContinuationToken>");
             if token.is_none() {
@@ -236,10 +236,10 @@ impl<'a> Bench<'a> {
         }
         let cost = meter.stop();
         anyhow::ensure!(listed == self.args.keys, "listed {listed} of {} keys", self.args.keys);
-        Ok(Sample::of_ops(listed, cost.seconds, cost.cpu))
+        Ok(BenchSample::of_ops(listed, cost.seconds, cost.cpu))
     }
 
-    /// Path and query of a presigned request.
+    /// Returns the path and query of a presigned request.
     fn target(&self, method: &Method, key: &str, query: &[(&str, &str)]) -> anyhow::Result<String> {
         let endpoint = format!("http://{}", self.gateway.address());
         let presign = Presign {
@@ -259,10 +259,10 @@ impl<'a> Bench<'a> {
     }
 }
 
-async fn connect(address: std::net::SocketAddr, many: u32) -> anyhow::Result<Vec<Arc<Mutex<Connection>>>> {
+async fn connect(address: std::net::SocketAddr, count: u32) -> anyhow::Result<Vec<Arc<Mutex<BenchHttpConnection>>>> {
     let mut connections = Vec::new();
-    for _ in 0..many {
-        connections.push(Arc::new(Mutex::new(Connection::open(address).await?)));
+    for _ in 0..count {
+        connections.push(Arc::new(Mutex::new(BenchHttpConnection::open(address).await?)));
     }
     Ok(connections)
 }

@@ -1,12 +1,12 @@
-//! `bench small`: whole files that are too large to live with their inode and too small to stream.
+//! `bench small`: measures whole files that are too large to be stored inline and too small to stream.
 
 use bytes::Bytes;
 use client::{Client, CreateOptions};
 use types::{ByteSize, Name, Path};
 
 use super::load::drive;
-use super::report::{Measurement, Reporter, Sample};
-use super::testbed::{Place, Shape, Testbed};
+use super::report::{BenchReporter, BenchSample, Measurement};
+use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SmallArgs {
@@ -23,29 +23,30 @@ pub(crate) struct SmallArgs {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..))]
     runs: u32,
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) scratch: ScratchDirArgs,
 }
 
 impl SmallArgs {
-    pub(super) const SHAPE: Shape = Shape { namenodes: 3, datanodes: 3 };
+    pub(super) const SHAPE: BenchClusterSize = BenchClusterSize { namenodes: 3, datanodes: 3 };
 
-    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
+    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
         let client = testbed.connect().await?;
         let content = Bytes::from(vec![7; usize::try_from(self.size.get())?]);
         let mut puts = Vec::new();
         let mut gets = Vec::new();
         for run in 0..self.runs {
-            let directory = testbed.place(&format!("small-{run}"))?;
-            let from = directory.clone();
-            let to = content.clone();
+            let directory = testbed.path(&format!("small-{run}"))?;
+            let parent = directory.clone();
+            let data = content.clone();
             puts.push(
-                self.timed(testbed, &client, move |client, number| put(client, from.clone(), number, to.clone()))
+                self.timed(testbed, &client, move |client, number| put(client, parent.clone(), number, data.clone()))
                     .await?,
             );
-            let from = directory.clone();
+            let parent = directory.clone();
             let expected = content.len();
             gets.push(
-                self.timed(testbed, &client, move |client, number| get(client, from.clone(), number, expected)).await?,
+                self.timed(testbed, &client, move |client, number| get(client, parent.clone(), number, expected))
+                    .await?,
             );
             client.delete(&directory, true).await?;
         }
@@ -54,7 +55,7 @@ impl SmallArgs {
         Ok(client.close().await?)
     }
 
-    async fn timed<F, O>(&self, testbed: &Testbed, client: &Client, op: F) -> anyhow::Result<Sample>
+    async fn timed<F, O>(&self, testbed: &Testbed, client: &Client, op: F) -> anyhow::Result<BenchSample>
     where
         F: Fn(Client, u64) -> O + Clone + Send + 'static,
         O: Future<Output = anyhow::Result<()>> + Send,
@@ -62,7 +63,7 @@ impl SmallArgs {
         let meter = testbed.meter();
         let histogram = drive(std::slice::from_ref(client), self.outstanding, self.count, op).await?;
         let cost = meter.stop();
-        Ok(Sample::of_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
+        Ok(BenchSample::of_ops(self.count, cost.seconds, cost.cpu).with_latencies(&histogram))
     }
 }
 
@@ -74,11 +75,11 @@ async fn put(client: Client, directory: Path, number: u64, content: Bytes) -> an
 
 async fn get(client: Client, directory: Path, number: u64, expected: usize) -> anyhow::Result<()> {
     let mut reader = client.open(&numbered(&directory, number)?).await?;
-    let mut got = 0;
+    let mut received = 0;
     while let Some(chunk) = reader.next_chunk().await? {
-        got += chunk.len();
+        received += chunk.len();
     }
-    anyhow::ensure!(got == expected, "file {number} returned {got} of {expected} bytes");
+    anyhow::ensure!(received == expected, "file {number} returned {received} of {expected} bytes");
     Ok(())
 }
 

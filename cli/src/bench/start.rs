@@ -1,4 +1,4 @@
-//! `meta.start`: how long a cluster that was killed takes from the start of its processes to the first answered read.
+//! `meta.start`: measures the time from restarting a killed cluster to its first successful read.
 
 use std::path::Path as FilePath;
 use std::time::Instant;
@@ -7,26 +7,27 @@ use anyhow::ensure;
 use client::Client;
 use types::Path;
 
-use super::processes::Processes;
-use super::report::{Measurement, Reporter, Sample};
+use super::processes::BenchProcesses;
+use super::report::{BenchReporter, BenchSample, Measurement};
 
-/// Starts the cluster `runs` times, and kills all of it in between.
+/// Starts the cluster `runs` times, killing all servers after each run.
 pub(super) async fn measure(
-    cluster: &mut Processes,
+    cluster: &mut BenchProcesses,
     dir: &FilePath,
     runs: u32,
-    reporter: &mut Reporter,
+    reporter: &mut BenchReporter,
 ) -> anyhow::Result<()> {
     let root = Path::parse(b"/")?;
     let mut samples = Vec::new();
     for _ in 0..runs {
-        let began = Instant::now();
+        let started = Instant::now();
         cluster.start()?;
         let client = Client::connect(cluster.client_config()).await?;
         let usage = client.stat(&root).await?.usage.unwrap_or_default();
-        let seconds = began.elapsed().as_secs_f64();
+        let seconds = started.elapsed().as_secs_f64();
         ensure!(usage.entries > 0, "{} has no files; create some with --populate N", dir.display());
-        let mut sample = Sample { value: seconds, ..Sample::default() }.with_extra("files", usage.files as f64);
+        let mut sample =
+            BenchSample { value: seconds, ..BenchSample::default() }.with_extra("files", usage.files as f64);
         if let Some(memory) = cluster.namenode_memory_mib() {
             sample = sample.with_extra("namenode_mib", memory);
         }

@@ -1,4 +1,4 @@
-//! The cluster that a benchmark works on: the one that was named, or one of our own that lives as long as the benchmark.
+//! The cluster that a benchmark runs on: either the configured one or a temporary one.
 
 use std::path::{Path as FilePath, PathBuf};
 use std::time::{Duration, Instant};
@@ -8,24 +8,24 @@ use client::{Client, Config, LogStatistics};
 use tempfile::TempDir;
 use types::{Name, Path};
 
-use super::cost::{Meter, local_servers};
-use super::report::Reporter;
-use crate::serve::quickstart::{Cluster, Options};
+use super::cost::{CostMeter, local_servers};
+use super::report::BenchReporter;
+use crate::serve::quickstart::{QuickstartCluster, QuickstartOptions};
 
 /// How long the removal of deleted files may take.
-const REMOVAL: Duration = Duration::from_secs(60);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Where temporary files go.
+/// The location of temporary files.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Place {
+pub(crate) struct ScratchDirArgs {
     /// Directory for temporary files, and for the temporary cluster if none is given [default: the system's temporary directory]
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
 }
 
-impl Place {
-    /// A directory of our own, which goes when it is dropped.
-    pub(crate) fn make(&self, reporter: &Reporter) -> anyhow::Result<TempDir> {
+impl ScratchDirArgs {
+    /// Creates a temporary directory, and warns if it is on tmpfs.
+    pub(crate) fn create(&self, reporter: &BenchReporter) -> anyhow::Result<TempDir> {
         let parent = self.dir.clone().unwrap_or_else(std::env::temp_dir);
         let dir = tempfile::Builder::new()
             .prefix("ashlar-bench-")
@@ -47,17 +47,17 @@ fn in_memory(dir: &FilePath) -> anyhow::Result<bool> {
     Ok(rustix::fs::statfs(dir)?.f_type as i64 == TMPFS)
 }
 
-/// How large a cluster of our own is.
+/// The number of nodes in a temporary cluster.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shape {
+pub(crate) struct BenchClusterSize {
     pub(crate) namenodes: usize,
     pub(crate) datanodes: usize,
 }
 
-/// A cluster to work on, a place in it, and a local directory.
+/// A cluster, with a scratch directory in it and another on the local disk.
 pub(crate) struct Testbed {
     config: Config,
-    own: Option<Cluster>,
+    temporary: Option<QuickstartCluster>,
     servers: Vec<u32>,
     local: TempDir,
     base: Path,
@@ -65,34 +65,34 @@ pub(crate) struct Testbed {
 
 impl Testbed {
     pub(crate) async fn start(
-        named: Option<Config>,
-        shape: Shape,
-        place: &Place,
-        reporter: &Reporter,
+        configured: Option<Config>,
+        shape: BenchClusterSize,
+        scratch: &ScratchDirArgs,
+        reporter: &BenchReporter,
     ) -> anyhow::Result<Self> {
-        let local = place.make(reporter)?;
+        let local = scratch.create(reporter)?;
         let base = Path::parse(format!("/ashlar-bench-{}", std::process::id()).as_bytes())?;
-        if let Some(config) = named {
-            return Ok(Self { config, own: None, servers: local_servers(), local, base });
+        if let Some(config) = configured {
+            return Ok(Self { config, temporary: None, servers: local_servers(), local, base });
         }
         let dir = local.path().join("cluster");
-        let cluster = Cluster::start(Options::unattended(dir, shape.namenodes, shape.datanodes))
+        let cluster = QuickstartCluster::start(QuickstartOptions::unattended(dir, shape.namenodes, shape.datanodes))
             .await
             .map_err(|failure| anyhow!("cannot start a cluster for the benchmark: {failure}"))?;
-        Ok(Self { config: cluster.client_config(), own: Some(cluster), servers: Vec::new(), local, base })
+        Ok(Self { config: cluster.client_config(), temporary: Some(cluster), servers: Vec::new(), local, base })
     }
 
-    /// The directory in the cluster under which everything is made.
+    /// Returns the scratch directory in the cluster.
     pub(crate) fn base(&self) -> &Path {
         &self.base
     }
 
-    /// A path of that name in it.
-    pub(crate) fn place(&self, name: &str) -> anyhow::Result<Path> {
+    /// Returns the path of `name` in the scratch directory.
+    pub(crate) fn path(&self, name: &str) -> anyhow::Result<Path> {
         Ok(self.base.join(Name::new(name.as_bytes())?)?)
     }
 
-    /// A directory on this machine, on the disk that a cluster of our own uses.
+    /// Returns the local scratch directory, which also holds a temporary cluster.
     pub(crate) fn local(&self) -> &FilePath {
         self.local.path()
     }
@@ -101,12 +101,12 @@ impl Testbed {
         self.config.clone()
     }
 
-    /// Where its namenodes are.
+    /// Returns the addresses of the namenodes.
     pub(crate) fn addresses(&self) -> &[String] {
         &self.config.namenodes
     }
 
-    /// Processes of this machine that serve the cluster, besides this one.
+    /// Returns the PIDs of the cluster's servers on this machine, excluding this process.
     pub(crate) fn servers(&self) -> &[u32] {
         &self.servers
     }
@@ -115,49 +115,52 @@ impl Testbed {
         Ok(Client::connect(self.config.clone()).await?)
     }
 
-    /// A client that reads from files of replicas on this machine, or one that reads over the network as if they were
-    /// elsewhere.
+    /// Connects a client that reads local replicas directly if `local_reads` is set, and over the network otherwise.
     pub(crate) async fn connect_to_read(&self, local_reads: bool) -> anyhow::Result<Client> {
         Ok(Client::connect(Config { local_reads, ..self.config.clone() }).await?)
     }
 
     /// Measures this process and every server of the cluster.
-    pub(crate) fn meter(&self) -> Meter {
-        Meter::start_with(&self.servers)
+    pub(crate) fn meter(&self) -> CostMeter {
+        CostMeter::start_with(&self.servers)
     }
 
-    /// Lets the disks finish what earlier work left them, so that it is not charged to the next.
+    /// Flushes dirty pages, so that earlier writes do not slow down the next measurement.
     pub(crate) async fn settle(&self) -> anyhow::Result<()> {
         Ok(tokio::task::spawn_blocking(rustix::fs::sync).await?)
     }
 
-    /// Waits until the datanodes of a cluster of our own have removed what was deleted: its memory is then free for the
-    /// next run, as that of a limit's files is. Elsewhere deleted files stay for a while, as they should.
-    pub(crate) async fn emptied(&self, client: &Client) -> anyhow::Result<()> {
-        let until = Instant::now() + REMOVAL;
-        while self.own.is_some() {
+    /// Waits until a temporary cluster has no replicas left, which frees their page cache for the next run, as deleting
+    /// a baseline's files does. Returns at once for other clusters, which keep their grace period.
+    pub(crate) async fn wait_until_empty(&self, client: &Client) -> anyhow::Result<()> {
+        let deadline = Instant::now() + REMOVAL_TIMEOUT;
+        while self.temporary.is_some() {
             let report = client.admin().report().await?;
             if report.iter().flat_map(|datanode| &datanode.storages).all(|storage| storage.replicas == 0) {
                 break;
             }
-            anyhow::ensure!(Instant::now() < until, "deleted files were not removed within {REMOVAL:?}");
+            anyhow::ensure!(Instant::now() < deadline, "deleted files were not removed within {REMOVAL_TIMEOUT:?}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
         Ok(())
     }
 
-    /// Runs `work`; Ctrl-C ends it. Whatever comes of it, what was made is removed and a cluster of our own is stopped.
-    pub(crate) async fn during(self, work: impl AsyncFnOnce(&Self) -> anyhow::Result<()>) -> anyhow::Result<()> {
-        let done = tokio::select! {
-            done = work(&self) => done,
+    /// Runs `work` until it ends or Ctrl-C is pressed. In every case, removes the scratch files and stops a temporary
+    /// cluster.
+    pub(crate) async fn run_and_clean_up(
+        self,
+        work: impl AsyncFnOnce(&Self) -> anyhow::Result<()>,
+    ) -> anyhow::Result<()> {
+        let result = tokio::select! {
+            result = work(&self) => result,
             _ = tokio::signal::ctrl_c() => Err(super::limits::Interrupted.into()),
         };
         let removed = self.remove().await;
-        done.and(removed)
+        result.and(removed)
     }
 
     async fn remove(self) -> anyhow::Result<()> {
-        match self.own {
+        match self.temporary {
             Some(cluster) => {
                 cluster.shutdown().await.map_err(|failure| anyhow!("cannot stop the cluster: {failure}"))?
             }
@@ -176,8 +179,8 @@ impl Testbed {
     }
 }
 
-/// The leader's log counters; none while there is no leader.
-pub(crate) async fn log_of_leader(client: &Client) -> Option<LogStatistics> {
+/// Returns the leader's log counters, or `None` if there is no leader.
+pub(crate) async fn leader_log_statistics(client: &Client) -> Option<LogStatistics> {
     let members = client.admin().status().await;
     members.into_iter().filter_map(|(_, status)| status.ok()).find(|m| m.leader == Some(m.node)).map(|m| m.log)
 }

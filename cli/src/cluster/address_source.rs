@@ -7,12 +7,12 @@ use std::sync::OnceLock;
 use client::health::AddressOrigin;
 
 /// The flags or the file that selected the cluster of this command.
-pub(crate) static SOURCE: OnceLock<Source> = OnceLock::new();
+pub(crate) static SOURCE: OnceLock<AddressSource> = OnceLock::new();
 
-/// Where the addresses of the namenodes are written, for people who may have to correct them.
+/// The origin of the namenode addresses, shown to users who may have to correct them.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Source {
-    /// None: on the command line, or in the environment.
+pub(crate) struct AddressSource {
+    /// The configuration file, or `None` if the addresses come from the command line or the environment.
     pub(crate) file: Option<PathBuf>,
     /// The flags that another command needs to reach the same cluster, except those that the environment supplies.
     pub(crate) flags: String,
@@ -20,10 +20,10 @@ pub(crate) struct Source {
     pub(crate) has_config_flag: bool,
 }
 
-impl Source {
-    /// Of the cluster that this process was started for.
+impl AddressSource {
+    /// Returns the source of the addresses that this process uses.
     pub(crate) fn of_process() -> &'static Self {
-        static NONE: Source = Source { file: None, flags: String::new(), has_config_flag: false };
+        static NONE: AddressSource = AddressSource { file: None, flags: String::new(), has_config_flag: false };
         SOURCE.get().unwrap_or(&NONE)
     }
 
@@ -32,7 +32,7 @@ impl Source {
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for AddressSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.origin().fmt(f)
     }

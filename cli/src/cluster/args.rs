@@ -1,4 +1,4 @@
-//! Which cluster a command talks to.
+//! The flags that select the cluster for a command.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -8,12 +8,12 @@ use client_config::{parse_read_from, select_file, select_namenodes};
 use tls::Credentials;
 use types::shell_word;
 
-use super::address_source::{SOURCE, Source};
+use super::address_source::{AddressSource, SOURCE};
 use super::session;
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::config;
 
-/// How to reach the cluster: the first of `--cluster`, `ASHLAR_CLUSTER` and a configuration file counts.
+/// Selects the cluster. `--cluster` takes precedence over `ASHLAR_CLUSTER`, and both over a configuration file.
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Cluster")]
 pub(crate) struct ClusterArgs {
@@ -34,8 +34,8 @@ const NO_CLUSTER: &str = "no cluster is named; specify one with `--cluster HOST:
                  quickstart` wrote";
 
 impl ClusterArgs {
-    /// Names the cluster where the command line did not.
-    pub(crate) fn name(&mut self, addresses: &str) {
+    /// Sets the namenode addresses, unless a flag or the environment has already set them.
+    pub(crate) fn set_default_addresses(&mut self, addresses: &str) {
         self.cluster.get_or_insert_with(|| addresses.to_owned());
     }
 
@@ -44,20 +44,20 @@ impl ClusterArgs {
         self.config = Some(path);
     }
 
-    /// What the library needs to know.
-    pub(crate) fn client_config(&self) -> Result<client::Config, Failure> {
-        Ok(self.load(config::File::use_credentials)?.0)
+    /// Loads the client configuration, and installs its credentials for the whole process.
+    pub(crate) fn client_config(&self) -> Result<client::Config, CliError> {
+        Ok(self.load(config::ConfigFile::use_credentials)?.0)
     }
 
     /// Like [`Self::client_config`], but returns the credentials instead of setting them for the whole process.
-    pub(crate) fn config_and_credentials(&self) -> Result<(client::Config, Option<Credentials>), Failure> {
-        self.load(config::File::credentials)
+    pub(crate) fn config_and_credentials(&self) -> Result<(client::Config, Option<Credentials>), CliError> {
+        self.load(config::ConfigFile::credentials)
     }
 
     fn load(
         &self,
-        read_credentials: fn(&config::File, &Path) -> Result<Option<Credentials>, config::ConfigError>,
-    ) -> Result<(client::Config, Option<Credentials>), Failure> {
+        read_credentials: fn(&config::ConfigFile, &Path) -> Result<Option<Credentials>, config::ConfigError>,
+    ) -> Result<(client::Config, Option<Credentials>), CliError> {
         let mut credentials = None;
         let path = self.file();
         let (mut settings, listed) = match &path {
@@ -71,13 +71,13 @@ impl ClusterArgs {
         settings.read_from = self.read_from.unwrap_or(settings.read_from);
         SOURCE.get_or_init(|| self.source());
         settings.namenodes = match select_namenodes(self.cluster.as_deref(), listed, &settings, path.as_deref()) {
-            Err(config::ConfigError::NoCluster) => return Err(Failure::Usage(NO_CLUSTER.to_owned())),
+            Err(config::ConfigError::NoCluster) => return Err(CliError::Usage(NO_CLUSTER.to_owned())),
             selected => selected?,
         };
         Ok((settings, credentials))
     }
 
-    fn source(&self) -> Source {
+    fn source(&self) -> AddressSource {
         let cluster = self.cluster.clone().filter(|text| !text.is_empty()).map(OsString::from);
         let named_file = self.config.clone().filter(|path| !path.as_os_str().is_empty()).map(OsString::from);
         let values = [("--cluster", "ASHLAR_CLUSTER", &cluster), ("--config", "ASHLAR_CONFIG", &named_file)];
@@ -86,7 +86,7 @@ impl ClusterArgs {
             Some(format!(" {flag} {}", shell_word(&value.to_string_lossy())))
         });
         let has_config_flag = named_file.is_some() && std::env::var_os("ASHLAR_CONFIG") != named_file;
-        Source { flags: flags.collect(), has_config_flag, file: self.file().filter(|_| cluster.is_none()) }
+        AddressSource { flags: flags.collect(), has_config_flag, file: self.file().filter(|_| cluster.is_none()) }
     }
 
     /// Returns the configuration file that is named, or else a default one.
@@ -94,17 +94,17 @@ impl ClusterArgs {
         select_file(self.cluster.as_deref(), self.config.as_deref())
     }
 
-    /// As [`Self::client_config`], or nothing when no cluster is named.
-    pub(crate) fn named(&self) -> Result<Option<client::Config>, Failure> {
-        let given = |text: &std::ffi::OsStr| !text.is_empty();
-        let cluster = self.cluster.as_deref().is_some_and(|text| given(text.as_ref()));
-        match cluster || self.config.as_ref().is_some_and(|path| given(path.as_os_str())) {
+    /// Like [`Self::client_config`], but returns `None` if neither a flag nor the environment selects a cluster.
+    pub(crate) fn explicit_config(&self) -> Result<Option<client::Config>, CliError> {
+        let is_set = |text: &std::ffi::OsStr| !text.is_empty();
+        let cluster = self.cluster.as_deref().is_some_and(|text| is_set(text.as_ref()));
+        match cluster || self.config.as_ref().is_some_and(|path| is_set(path.as_os_str())) {
             true => self.client_config().map(Some),
             false => Ok(None),
         }
     }
 
-    pub(crate) async fn connect(&self) -> Result<Client, Failure> {
+    pub(crate) async fn connect(&self) -> Result<Client, CliError> {
         session::connect(self.client_config()?).await
     }
 }
@@ -118,17 +118,17 @@ mod tests {
     }
 
     #[test]
-    fn without_a_cluster_the_three_ways_are_said() {
+    fn missing_cluster_error_lists_all_options() {
         // An empty list of addresses keeps the default files of this machine out of the test.
         let failure = args(Some(","), None).client_config().expect_err("nothing is named");
-        assert!(matches!(&failure, Failure::Usage(line) if line == NO_CLUSTER), "{failure}");
-        for way in ["--cluster", "ASHLAR_CLUSTER", "--config", "ASHLAR_CONFIG"] {
-            assert!(NO_CLUSTER.contains(way), "{way}");
+        assert!(matches!(&failure, CliError::Usage(line) if line == NO_CLUSTER), "{failure}");
+        for option in ["--cluster", "ASHLAR_CLUSTER", "--config", "ASHLAR_CONFIG"] {
+            assert!(NO_CLUSTER.contains(option), "{option}");
         }
     }
 
     #[test]
-    fn addresses_win_over_the_file_which_still_gives_the_rest() {
+    fn cluster_flag_overrides_only_the_addresses() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("client.toml");
         std::fs::write(&path, "namenodes = [\"127.0.0.1:1\"]\n[client]\nhost = \"h1\"\n").expect("writes");
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_read_from_is_said_by_the_file_and_the_command_line_goes_over_it() {
+    fn read_from_flag_overrides_the_file() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("client.toml");
         std::fs::write(&path, "namenodes = [\"127.0.0.1:1\"]\n[client]\nread_from = \"any\"\n").expect("writes");
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn the_source_tells_how_to_reach_the_cluster_again() {
+    fn source_has_the_flags_that_select_the_cluster() {
         let by_file = args(None, Some("/a b/client.toml".into())).source();
         assert_eq!(
             (by_file.to_string().as_str(), by_file.flags.as_str()),
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_address_is_named() {
+    fn invalid_address_is_named_in_the_error() {
         let failure = args(Some("127.0.0.1"), None).client_config().expect_err("no port");
         assert_eq!(failure.to_string(), "\"127.0.0.1\" is not an address; write HOST:PORT, such as 127.0.0.1:8020");
     }

@@ -1,4 +1,4 @@
-//! Paths of the cluster as people write them, patterns included.
+//! Parses path arguments that refer to the cluster, and expands glob patterns in them.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -7,13 +7,13 @@ use client::{Attributes, Client, Kind, Place};
 use globset::{Candidate, GlobBuilder, GlobMatcher};
 use types::{ErrorKind, Name, Path, PathError};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
-/// A path argument: as it was written, and as it is meant.
+/// A path argument that refers to the cluster. It may contain patterns.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RemotePath {
     pub(crate) path: Path,
-    /// It ends in a slash: whoever wrote it means a directory.
+    /// Whether the argument ends in a slash, which requires a directory.
     pub(crate) trailing_slash: bool,
 }
 
@@ -37,7 +37,7 @@ impl RemotePath {
         Ok(Self { path: Path::parse(bytes)?, trailing_slash: bytes.len() > 1 && bytes.ends_with(b"/") })
     }
 
-    /// For clap.
+    /// Parses a command-line argument.
     pub(crate) fn from_argument(text: OsString) -> Result<Self, RemotePathError> {
         Self::parse(text.as_bytes())
     }
@@ -47,7 +47,7 @@ impl RemotePath {
     }
 }
 
-/// How clap reads a path of the cluster.
+/// Returns the clap value parser for paths in the cluster.
 pub(crate) fn argument() -> impl clap::builder::TypedValueParser<Value = RemotePath> {
     use clap::builder::TypedValueParser as _;
     clap::builder::OsStringValueParser::new().try_map(RemotePath::from_argument)
@@ -57,24 +57,24 @@ fn is_pattern(name: &Name) -> bool {
     name.as_bytes().iter().any(|byte| matches!(byte, b'*' | b'?' | b'[' | b'{'))
 }
 
-/// Matches one name; `*`, `?`, `[a-z]`, `{one,two}`, and a backslash in front of what is meant literally.
+/// Compiles a pattern for one name. Supports `*`, `?`, `[a-z]`, `{one,two}` and backslash escapes.
 fn matcher(name: &Name) -> Result<GlobMatcher, String> {
     let text = str::from_utf8(name.as_bytes()).map_err(|_| "a pattern must be UTF-8".to_owned())?;
     let glob = GlobBuilder::new(text).literal_separator(true).backslash_escape(true).build();
     Ok(glob.map_err(|error| format!("not a pattern: {}", error.kind()))?.compile_matcher())
 }
 
-/// Something in the cluster that an argument names.
+/// A file or directory that an argument resolved to.
 #[derive(Debug, Clone)]
-pub(crate) struct Found {
+pub(crate) struct ResolvedPath {
     pub(crate) path: Path,
     pub(crate) attributes: Attributes,
-    /// The path names a symbolic link, and the attributes are those of what it leads to.
+    /// Whether a final symbolic link was followed, so that `attributes` describe its target.
     pub(crate) followed: bool,
 }
 
-impl Found {
-    /// What is to be changed: where a symbolic link leads is known by its number.
+impl ResolvedPath {
+    /// Returns the place to operate on: the inode if a link was followed, otherwise the path.
     pub(crate) fn place(&self) -> Place {
         if self.followed { self.attributes.inode.into() } else { (&self.path).into() }
     }
@@ -84,19 +84,19 @@ impl Found {
     }
 }
 
-/// What an argument names: the object itself, or everything that the pattern matches, in byte order. Never nothing: that
-/// is an error. A name that is there literally is never taken for a pattern.
-pub(crate) async fn expand(client: &Client, argument: &RemotePath) -> Result<Vec<Found>, Failure> {
+/// Resolves an argument to the entry with that literal path if it exists, and otherwise to all matches of its pattern,
+/// in byte order. Fails if nothing matches.
+pub(crate) async fn expand(client: &Client, argument: &RemotePath) -> Result<Vec<ResolvedPath>, CliError> {
     let literal = match argument.trailing_slash {
         true => client.stat(&argument.path).await,
         false => client.lstat(&argument.path).await,
     };
     match literal {
         Ok(attributes) if argument.trailing_slash && !attributes.is_directory() => {
-            Err(Failure::Failed(format!("{}: not a directory", argument.path)))
+            Err(CliError::Failed(format!("{}: not a directory", argument.path)))
         }
         Ok(attributes) => {
-            Ok(vec![Found { path: argument.path.clone(), attributes, followed: argument.trailing_slash }])
+            Ok(vec![ResolvedPath { path: argument.path.clone(), attributes, followed: argument.trailing_slash }])
         }
         Err(error) if argument.is_pattern() && is_absent(&error) => {
             let mut found = matching(client, &argument.path).await?;
@@ -104,16 +104,16 @@ pub(crate) async fn expand(client: &Client, argument: &RemotePath) -> Result<Vec
                 found.retain(|found| found.attributes.is_directory());
             }
             match found.is_empty() {
-                true => Err(Failure::Failed(format!("{}: nothing matches this pattern", argument.path))),
+                true => Err(CliError::Failed(format!("{}: nothing matches this pattern", argument.path))),
                 false => Ok(found),
             }
         }
-        Err(error) => Err(Failure::Failed(error.brief())),
+        Err(error) => Err(CliError::Failed(error.brief())),
     }
 }
 
-/// The object, or nothing if no such object is there.
-pub(crate) async fn stat_if_there(client: &Client, path: &Path) -> Result<Option<Attributes>, Failure> {
+/// Returns the attributes of a path, following symbolic links, or `None` if it does not exist.
+pub(crate) async fn stat_if_exists(client: &Client, path: &Path) -> Result<Option<Attributes>, CliError> {
     match client.stat(path).await {
         Ok(attributes) => Ok(Some(attributes)),
         Err(error) if is_absent(&error) => Ok(None),
@@ -121,8 +121,8 @@ pub(crate) async fn stat_if_there(client: &Client, path: &Path) -> Result<Option
     }
 }
 
-/// The same, of a symbolic link itself.
-pub(crate) async fn lstat_if_there(client: &Client, path: &Path) -> Result<Option<Attributes>, Failure> {
+/// Returns the attributes of a path without following a final symbolic link, or `None` if it does not exist.
+pub(crate) async fn lstat_if_exists(client: &Client, path: &Path) -> Result<Option<Attributes>, CliError> {
     match client.lstat(path).await {
         Ok(attributes) => Ok(Some(attributes)),
         Err(error) if is_absent(&error) => Ok(None),
@@ -130,25 +130,25 @@ pub(crate) async fn lstat_if_there(client: &Client, path: &Path) -> Result<Optio
     }
 }
 
-/// Nothing is there, or cannot be because a name on the way is a file.
+/// Returns whether the error means that the path does not exist, including when an ancestor is not a directory.
 pub(crate) fn is_absent(error: &client::Error) -> bool {
     error.kind() == ErrorKind::NotFound || error.code() == types::Code::NotDirectory
 }
 
-/// Walks the pattern name by name, keeping every path that can still match. Links on the way are followed; the last name may
-/// be a link that leads nowhere. As in a shell, a directory that cannot be read holds nothing that matches.
-async fn matching(client: &Client, pattern: &Path) -> Result<Vec<Found>, Failure> {
-    let mut reached = vec![Found::new(Path::root(), client.stat(&Path::root()).await?)];
+/// Expands a pattern one component at a time. Intermediate symbolic links are followed; the last component may be a
+/// dangling one. As in a shell, unreadable directories are skipped; their error is returned only if nothing matches.
+async fn matching(client: &Client, pattern: &Path) -> Result<Vec<ResolvedPath>, CliError> {
+    let mut candidates = vec![ResolvedPath::new(Path::root(), client.stat(&Path::root()).await?)];
     let mut denied = None;
     let names = pattern.names();
-    for (at, name) in names.iter().enumerate() {
-        let last = at + 1 == names.len();
+    for (depth, name) in names.iter().enumerate() {
+        let last = depth + 1 == names.len();
         let glob = match is_pattern(name) {
-            true => Some(matcher(name).map_err(|reason| Failure::Usage(format!("{pattern}: {reason}")))?),
+            true => Some(matcher(name).map_err(|reason| CliError::Usage(format!("{pattern}: {reason}")))?),
             false => None,
         };
         let mut next = Vec::new();
-        for Found { path: directory, .. } in &reached {
+        for ResolvedPath { path: directory, .. } in &candidates {
             let found = match &glob {
                 None => named_entry(client, directory, name).await,
                 Some(glob) => matching_entries(client, directory, glob).await,
@@ -160,43 +160,49 @@ async fn matching(client: &Client, pattern: &Path) -> Result<Vec<Found>, Failure
                 Err(error) => return Err(error.into()),
             }
         }
-        reached = if last { next } else { directories(client, next).await? };
+        candidates = if last { next } else { directories(client, next).await? };
     }
     match denied {
-        Some(error) if reached.is_empty() => Err(error.into()),
-        _ => Ok(reached),
+        Some(error) if candidates.is_empty() => Err(error.into()),
+        _ => Ok(candidates),
     }
 }
 
-async fn named_entry(client: &Client, directory: &Path, name: &Name) -> Result<Vec<Found>, client::Error> {
+async fn named_entry(client: &Client, directory: &Path, name: &Name) -> Result<Vec<ResolvedPath>, client::Error> {
     let Some(path) = join(directory, name.clone()) else { return Ok(Vec::new()) };
     let attributes = client.lstat(&path).await?;
-    Ok(vec![Found::new(path, attributes)])
+    Ok(vec![ResolvedPath::new(path, attributes)])
 }
 
-async fn matching_entries(client: &Client, directory: &Path, glob: &GlobMatcher) -> Result<Vec<Found>, client::Error> {
+async fn matching_entries(
+    client: &Client,
+    directory: &Path,
+    glob: &GlobMatcher,
+) -> Result<Vec<ResolvedPath>, client::Error> {
     let mut found = Vec::new();
     let mut listing = client.list(directory).await?;
     while let Some(page) = listing.next_page().await? {
         let matching =
             page.into_iter().filter(|entry| glob.is_match_candidate(&Candidate::from_bytes(entry.name.as_bytes())));
-        found.extend(matching.filter_map(|entry| Some(Found::new(join(directory, entry.name)?, entry.attributes))));
+        found.extend(
+            matching.filter_map(|entry| Some(ResolvedPath::new(join(directory, entry.name)?, entry.attributes))),
+        );
     }
     Ok(found)
 }
 
-/// What lies deeper than a path is long is left out, with a line that says so.
+/// Appends `name` to `directory`. Prints a warning and returns `None` if the path would be too long.
 fn join(directory: &Path, name: Name) -> Option<Path> {
-    directory.join(name).map_err(|error| crate::base::exit::complain(&format!("{directory}: {error}"))).ok()
+    directory.join(name).map_err(|error| crate::base::exit::print_error(&format!("{directory}: {error}"))).ok()
 }
 
-/// Those that are directories, or lead to one.
-async fn directories(client: &Client, found: Vec<Found>) -> Result<Vec<Found>, Failure> {
+/// Keeps only directories and symbolic links to directories.
+async fn directories(client: &Client, found: Vec<ResolvedPath>) -> Result<Vec<ResolvedPath>, CliError> {
     let mut directories = Vec::new();
     for found in found {
         match found.attributes.kind {
             Kind::Directory => directories.push(found),
-            Kind::Symlink if stat_if_there(client, &found.path).await?.is_some_and(|there| there.is_directory()) => {
+            Kind::Symlink if stat_if_exists(client, &found.path).await?.is_some_and(|target| target.is_directory()) => {
                 directories.push(found);
             }
             _ => {}
@@ -205,23 +211,23 @@ async fn directories(client: &Client, found: Vec<Found>) -> Result<Vec<Found>, F
     Ok(directories)
 }
 
-/// Whether symbolic links that are named are followed.
+/// Whether to follow symbolic links that are given as arguments.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Follow {
-    /// One that leads nowhere is an error.
+pub(crate) enum FollowLinks {
+    /// Follows links, and fails on a dangling one.
     Always,
-    /// One that leads nowhere is meant itself.
+    /// Follows links, but uses a dangling link itself.
     IfPossible,
     Never,
 }
 
-/// As [`expand_as_named`], and symbolic links are followed to where they lead.
+/// Like [`expand_as_named`], but follows symbolic links.
 pub(crate) async fn expand_all(
     client: &Client,
     arguments: &[RemotePath],
-    failures: &mut crate::base::failures::Failures,
-) -> Result<Vec<Found>, Failure> {
-    expand_following(client, arguments, Follow::Always, failures).await
+    failures: &mut crate::base::failures::FailureTracker,
+) -> Result<Vec<ResolvedPath>, CliError> {
+    expand_following(client, arguments, FollowLinks::Always, failures).await
 }
 
 /// Returns the paths that the arguments name, for a command that may create them. An argument that names nothing is a new path, unless it
@@ -229,8 +235,8 @@ pub(crate) async fn expand_all(
 pub(crate) async fn expand_or_new(
     client: &Client,
     arguments: &[RemotePath],
-    failures: &mut crate::base::failures::Failures,
-) -> Result<Vec<Path>, Failure> {
+    failures: &mut crate::base::failures::FailureTracker,
+) -> Result<Vec<Path>, CliError> {
     let mut paths = Vec::new();
     for argument in arguments {
         if !argument.is_pattern() {
@@ -246,19 +252,19 @@ pub(crate) async fn expand_or_new(
     Ok(paths)
 }
 
-/// As [`expand_as_named`], with symbolic links followed or not.
+/// Like [`expand_as_named`], but treats symbolic links according to `follow`.
 pub(crate) async fn expand_following(
     client: &Client,
     arguments: &[RemotePath],
-    follow: Follow,
-    failures: &mut crate::base::failures::Failures,
-) -> Result<Vec<Found>, Failure> {
+    follow: FollowLinks,
+    failures: &mut crate::base::failures::FailureTracker,
+) -> Result<Vec<ResolvedPath>, CliError> {
     let mut all = Vec::new();
     for mut found in expand_as_named(client, arguments, failures).await? {
-        if found.attributes.kind == Kind::Symlink && follow != Follow::Never {
+        if found.attributes.kind == Kind::Symlink && follow != FollowLinks::Never {
             match client.stat(&found.path).await {
-                Ok(attributes) => found = Found { attributes, followed: true, ..found },
-                Err(error) if follow == Follow::IfPossible && is_absent(&error) => {}
+                Ok(attributes) => found = ResolvedPath { attributes, followed: true, ..found },
+                Err(error) if follow == FollowLinks::IfPossible && is_absent(&error) => {}
                 Err(error) => {
                     failures.add(error.into())?;
                     continue;
@@ -270,16 +276,16 @@ pub(crate) async fn expand_following(
     Ok(all)
 }
 
-/// What every argument names; arguments that name nothing are reported, and the others still done.
+/// Expands all arguments. Those that cannot be resolved are reported to `failures` and skipped.
 pub(crate) async fn expand_as_named(
     client: &Client,
     arguments: &[RemotePath],
-    failures: &mut crate::base::failures::Failures,
-) -> Result<Vec<Found>, Failure> {
+    failures: &mut crate::base::failures::FailureTracker,
+) -> Result<Vec<ResolvedPath>, CliError> {
     let mut found = Vec::new();
     for argument in arguments {
         match expand(client, argument).await {
-            Ok(mut more) => found.append(&mut more),
+            Ok(mut matches) => found.append(&mut matches),
             Err(failure) => failures.add(failure)?,
         }
     }
@@ -291,7 +297,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_are_absolute_and_know_their_slash() {
+    fn paths_must_be_absolute_and_keep_trailing_slash() {
         let parse = |text: &str| RemotePath::parse(text.as_bytes());
         assert_eq!(
             parse("/a//b/").map(|remote| (remote.path.to_string(), remote.trailing_slash)),
@@ -326,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_pattern_says_so() {
+    fn invalid_pattern_is_reported() {
         let name = Name::new(b"a[").expect("a legal name");
         assert_eq!(matcher(&name).expect_err("unclosed"), "not a pattern: unclosed character class; missing ']'");
     }

@@ -1,4 +1,4 @@
-//! Work that is done in a session with the cluster. The session ends with it, also when a signal ends the command.
+//! Runs a command in a client session, and closes the session afterwards, even if a signal interrupts the command.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -8,48 +8,51 @@ use client::{Client, Config};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::task::TaskTracker;
 
-use super::address_source::Source;
-use crate::base::exit::{self, Failure};
+use super::address_source::AddressSource;
+use crate::base::exit::{self, CliError};
 
-/// A person who waits for longer is told what for: longer than an election takes.
-const FIRST_NOTICE: Duration = Duration::from_secs(2);
-/// Between further notices.
-const NOTICE: Duration = Duration::from_secs(10);
-/// How long an interrupted command takes to end its session in order.
-const CLOSING: Duration = Duration::from_secs(5);
+/// The delay before the first notice about a slow connection. It is longer than an election.
+const FIRST_NOTICE_DELAY: Duration = Duration::from_secs(2);
+/// The interval between further notices.
+const NOTICE_INTERVAL: Duration = Duration::from_secs(10);
+/// The maximum time to wait for the session to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What [`uninterrupted`] has begun.
-static STEPS: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
+/// The tasks started by [`uninterrupted`], which must finish before the session closes.
+static UNINTERRUPTIBLE_TASKS: LazyLock<TaskTracker> = LazyLock::new(TaskTracker::new);
 
 /// Connects, does the work, and ends the session.
-pub(crate) async fn run(config: Config, work: impl AsyncFnOnce(&Client) -> Result<(), Failure>) -> Result<(), Failure> {
+pub(crate) async fn run(
+    config: Config,
+    work: impl AsyncFnOnce(&Client) -> Result<(), CliError>,
+) -> Result<(), CliError> {
     let client = until_interrupted(connect(config)).await?;
-    let done = until_interrupted(work(&client)).await;
+    let result = until_interrupted(work(&client)).await;
     close(&client).await;
-    done
+    result
 }
 
 /// Returns a client that creates files in the storage class of the option `--class`, if that is given.
-pub(crate) async fn with_class(client: &Client, class: Option<&str>) -> Result<Client, Failure> {
+pub(crate) async fn with_class(client: &Client, class: Option<&str>) -> Result<Client, CliError> {
     let Some(class) = class else { return Ok(client.clone()) };
     Ok(client.with_storage_class(&known_class(client, class).await?.name).await?)
 }
 
 /// Returns the storage class with this name, or an error that lists all classes.
-pub(crate) async fn known_class(client: &Client, name: &str) -> Result<client::StorageClass, Failure> {
+pub(crate) async fn known_class(client: &Client, name: &str) -> Result<client::StorageClass, CliError> {
     let catalog = client.admin().storage_classes().await?;
-    let unknown = || Failure::Failed(format!("{name:?} is not a storage class; use one of {}", catalog.names()));
+    let unknown = || CliError::Failed(format!("{name:?} is not a storage class; use one of {}", catalog.names()));
     catalog.find(name).cloned().ok_or_else(unknown)
 }
 
 /// Closes the session of a client. A session that cannot be closed expires by itself.
 pub(crate) async fn close(client: &Client) {
     let close = async {
-        STEPS.close();
-        STEPS.wait().await;
+        UNINTERRUPTIBLE_TASKS.close();
+        UNINTERRUPTIBLE_TASKS.wait().await;
         client.close().await
     };
-    let closing = async { Ok(tokio::time::timeout(CLOSING, close).await) };
+    let closing = async { Ok(tokio::time::timeout(CLOSE_TIMEOUT, close).await) };
     match until_interrupted(closing).await {
         Ok(Ok(Ok(()))) => {}
         other => tracing::debug!(?other, "cannot close the session"),
@@ -58,43 +61,43 @@ pub(crate) async fn close(client: &Client) {
 
 /// Completes a short step even if the work that waits for it is interrupted.
 pub(crate) async fn uninterrupted<T: Send + 'static>(step: impl Future<Output = T> + Send + 'static) -> T {
-    STEPS.spawn(step).await.expect("a step does not panic")
+    UNINTERRUPTIBLE_TASKS.spawn(step).await.expect("a step does not panic")
 }
 
 /// Connects, and reports what is missing when that takes long.
-pub(crate) async fn connect(config: Config) -> Result<Client, Failure> {
+pub(crate) async fn connect(config: Config) -> Result<Client, CliError> {
     let connected = Client::connect(config.clone());
     tokio::pin!(connected);
-    let mut patience = FIRST_NOTICE;
+    let mut delay = FIRST_NOTICE_DELAY;
     loop {
         let notice = async {
-            tokio::time::sleep(patience).await;
-            obstacle(&config).await
+            tokio::time::sleep(delay).await;
+            diagnose_connection(&config).await
         };
         tokio::select! {
             connected = &mut connected => return Ok(connected?),
-            notice = notice => notice.iter().for_each(|notice| exit::complain(notice)),
+            notice = notice => notice.iter().for_each(|notice| exit::print_error(notice)),
         }
-        patience = NOTICE;
+        delay = NOTICE_INTERVAL;
     }
 }
 
 /// Explains why there is no connection yet. Returns `None` if a leader answers: the connection is only slow.
-async fn obstacle(config: &Config) -> Option<String> {
+async fn diagnose_connection(config: &Config) -> Option<String> {
     let facts = Facts::ask_namenodes(config).await;
     if facts.leader().is_some() {
         return None;
     }
     let namenodes = facts.namenodes;
-    let silent =
+    let errors =
         namenodes.iter().filter_map(|answer| Some(format!("{}: {}", answer.address, answer.status.as_ref().err()?)));
-    let silent: Vec<String> = silent.collect();
+    let errors: Vec<String> = errors.collect();
     let timeout = humantime::format_duration(config.op_timeout);
-    Some(match namenodes.len() - silent.len() {
+    Some(match namenodes.len() - errors.len() {
         0 => format!(
             "no namenode answers: {}; are the addresses in {} right? Trying for up to {timeout}",
-            silent.join(", "),
-            Source::of_process()
+            errors.join(", "),
+            AddressSource::of_process()
         ),
         answering => {
             format!(
@@ -105,12 +108,12 @@ async fn obstacle(config: &Config) -> Option<String> {
     })
 }
 
-/// Ctrl-C, SIGTERM and the end of the terminal drop the work: what was not finished is cleaned up on the way out.
-pub(crate) async fn until_interrupted<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let listen = |kind| signal(kind).map_err(|error| Failure::Failed(exit::reason(&error)));
+/// Runs `work`, and cancels it on SIGINT, SIGTERM or SIGHUP. Its destructors clean up anything unfinished.
+pub(crate) async fn until_interrupted<T>(work: impl Future<Output = Result<T, CliError>>) -> Result<T, CliError> {
+    let listen = |kind| signal(kind).map_err(|error| CliError::Failed(exit::reason(&error)));
     let mut interrupt = listen(SignalKind::interrupt())?;
     let mut terminate = listen(SignalKind::terminate())?;
-    // nohup(1) starts commands that are to outlive their terminal.
+    // Under nohup(1) the command must outlive its terminal.
     let mut hangup = if ignores_hangup() { None } else { Some(listen(SignalKind::hangup())?) };
     let hung_up = async {
         match &mut hangup {
@@ -119,27 +122,27 @@ pub(crate) async fn until_interrupted<T>(work: impl Future<Output = Result<T, Fa
         }
     };
     tokio::select! {
-        // A signal counts, even if the work could go on at the same moment.
+        // Signals take priority if the work is ready at the same time.
         biased;
         _ = interrupt.recv() => Err(interrupted()),
         _ = terminate.recv() => Err(interrupted()),
         _ = hung_up => Err(interrupted()),
-        done = work => done,
+        result = work => result,
     }
 }
 
-fn interrupted() -> Failure {
-    Failure::Failed("interrupted".to_owned())
+fn interrupted() -> CliError {
+    CliError::Failed("interrupted".to_owned())
 }
 
-/// Whether whoever started this process had it ignore SIGHUP.
+/// Returns whether this process was started with SIGHUP ignored.
 fn ignores_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    ignored(&status, SignalKind::hangup().as_raw_value())
+    is_ignored(&status, SignalKind::hangup().as_raw_value())
 }
 
-/// Reads the set of ignored signals, a bit for each, from 1 on.
-fn ignored(status: &str, signal: i32) -> bool {
+/// Returns whether `signal` is in the `SigIgn` mask of a process status. Bit 0 is signal 1.
+fn is_ignored(status: &str, signal: i32) -> bool {
     let set = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let set = set.and_then(|digits| u64::from_str_radix(digits.trim(), 16).ok()).unwrap_or(0);
     set & (1 << (signal - 1)) != 0
@@ -152,7 +155,7 @@ mod tests {
     #[test]
     fn ignored_signals_are_read_from_the_status() {
         let status = "Name:\tashlar\nSigBlk:\t0000000000000001\nSigIgn:\t0000000000001002\n";
-        assert_eq!([1, 2, 13, 15].map(|signal| ignored(status, signal)), [false, true, true, false]);
-        assert!(!ignored("", 1));
+        assert_eq!([1, 2, 13, 15].map(|signal| is_ignored(status, signal)), [false, true, true, false]);
+        assert!(!is_ignored("", 1));
     }
 }

@@ -1,19 +1,19 @@
-//! The keys of a cluster that requires them: its own, and that of the node or the user whose file this is.
+//! Loads the keys in a configuration file: the cluster key, and the key pair of the node or user.
 
 use std::path::Path;
 
 use client::{Credentials, KeyPair};
 use tls::key_file;
 
-use super::{ConfigError, File};
+use super::{ConfigError, ConfigFile};
 
-impl File {
-    /// Reads the keys that the file at `path` has or names. None: the cluster uses no keys.
+impl ConfigFile {
+    /// Reads the keys that the file at `path` contains or refers to. Returns `None` if the cluster uses no keys.
     pub(crate) fn credentials(&self, path: &Path) -> Result<Option<Credentials>, ConfigError> {
         self.credentials.read(path, self.cluster_key)
     }
 
-    /// The same, and has every connection of this process to namenodes use them.
+    /// Reads the keys like [`Self::credentials`], and installs them for all namenode connections of this process.
     pub(crate) fn use_credentials(&self, path: &Path) -> Result<Option<Credentials>, ConfigError> {
         let credentials = self.credentials(path)?;
         credentials.iter().for_each(client::use_credentials);
@@ -35,7 +35,7 @@ mod tests {
     use super::*;
     use crate::config::load_as_written;
 
-    /// What a file with this text, of this mode, has in a directory with a `node.key`.
+    /// Loads the credentials from a file with the given text and mode, next to a `node.key` that holds `pair`.
     fn credentials(pair: &KeyPair, text: &str, mode: u32) -> Result<Option<Credentials>, String> {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("client.toml");
@@ -47,23 +47,23 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_in_the_file_or_beside_it() {
+    fn key_is_read_inline_or_from_key_file() {
         let pair = KeyPair::generate();
         let cluster_key = KeyPair::generate().public();
-        let found = Ok(Some(Credentials { cluster_key, key_pair: pair.clone() }));
+        let expected = Ok(Some(Credentials { cluster_key, key_pair: pair.clone() }));
         let cluster = format!("cluster_key = \"{cluster_key}\"\n");
         let inline = format!("{cluster}[credentials]\nkey = \"{}\"\n", *pair.to_base64());
-        let beside = format!("{cluster}[credentials]\nkey_file = \"node.key\"\n");
-        assert_eq!(credentials(&pair, &inline, 0o600), found);
-        assert_eq!(credentials(&pair, &beside, 0o644), found);
+        let external = format!("{cluster}[credentials]\nkey_file = \"node.key\"\n");
+        assert_eq!(credentials(&pair, &inline, 0o600), expected);
+        assert_eq!(credentials(&pair, &external, 0o644), expected);
         assert_eq!(credentials(&pair, "namenodes = [\"127.0.0.1:1\"]\n", 0o644), Ok(None));
 
-        let refused = |text: &str, mode| credentials(&pair, text, mode).expect_err("refused");
-        assert!(refused(&inline, 0o644).contains("chmod 600"));
-        assert!(refused(&cluster, 0o600).contains("credentials.key_file"));
-        assert!(refused(&beside.replace(&cluster, ""), 0o600).contains("cluster_key"));
-        assert!(refused(&format!("{inline}key_file = \"node.key\"\n"), 0o600).contains("one of them"));
-        let damaged = refused(&inline.replace("MC4C", "MC4"), 0o600);
+        let error_of = |text: &str, mode| credentials(&pair, text, mode).expect_err("refused");
+        assert!(error_of(&inline, 0o644).contains("chmod 600"));
+        assert!(error_of(&cluster, 0o600).contains("credentials.key_file"));
+        assert!(error_of(&external.replace(&cluster, ""), 0o600).contains("cluster_key"));
+        assert!(error_of(&format!("{inline}key_file = \"node.key\"\n"), 0o600).contains("one of them"));
+        let damaged = error_of(&inline.replace("MC4C", "MC4"), 0o600);
         assert!(damaged.contains("client.toml:3:7: credentials.key"), "{damaged}");
         assert!(!damaged.contains(&pair.to_base64()[8..24]), "a secret is not repeated: {damaged}");
     }

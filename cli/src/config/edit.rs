@@ -9,23 +9,23 @@ use client::KeyPair;
 use tls::key_file;
 use toml_edit::{DocumentMut, InlineTable, Item, TableLike, Value};
 
-use super::{ConfigError, File, load_as_written};
-use crate::base::exit::Failure;
-use crate::base::new_file::NewFile;
+use super::{ConfigError, ConfigFile, load_as_written};
+use crate::base::exit::CliError;
+use crate::base::new_file::AtomicFile;
 
-/// Has no `Debug`, because the text may contain a secret key.
+/// An editor for one configuration file. It omits `Debug`, because the text may contain a secret key.
 pub(crate) struct ConfigEditor {
     pub(crate) path: PathBuf,
     /// The values before any change.
-    pub(crate) file: File,
+    pub(crate) file: ConfigFile,
     document: DocumentMut,
 }
 
 impl ConfigEditor {
-    pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn open(path: &Path) -> Result<Self, CliError> {
         let file = load_as_written(path)?;
         let parsed = super::read_text(path)?.parse::<DocumentMut>();
-        let document = parsed.map_err(|error| Failure::Failed(format!("{}: {}", path.display(), error.message())))?;
+        let document = parsed.map_err(|error| CliError::Failed(format!("{}: {}", path.display(), error.message())))?;
         Ok(Self { path: path.to_owned(), file, document })
     }
 
@@ -38,7 +38,7 @@ impl ConfigEditor {
         item.as_table_like_mut().expect("the file was loaded, so sections are tables")
     }
 
-    /// Sets a value, and returns the one before.
+    /// Sets a value and returns the previous one.
     pub(crate) fn set(&mut self, section: &[&str], key: &str, value: impl Into<Value>) -> Option<Value> {
         let table = self.table(section);
         let mut value = value.into();
@@ -55,16 +55,16 @@ impl ConfigEditor {
     }
 
     /// Like [`Self::save`], but writes nothing if the file has this text, so that it works on a full disk.
-    pub(crate) fn save_if_changed(&self) -> Result<(), Failure> {
+    pub(crate) fn save_if_changed(&self) -> Result<(), CliError> {
         if super::read_text(&self.path)? == self.document.to_string() { Ok(()) } else { self.save() }
     }
 
-    /// Replaces the file in one durable step.
-    pub(crate) fn save(&self) -> Result<(), Failure> {
+    /// Replaces the file atomically and durably.
+    pub(crate) fn save(&self) -> Result<(), CliError> {
         let replace = || -> io::Result<()> {
             let path = self.path.canonicalize()?;
             let old = fs::metadata(&path)?;
-            let new = NewFile::create(&path, 0o600)?;
+            let new = AtomicFile::create(&path, 0o600)?;
             new.file().write_all(self.document.to_string().as_bytes())?;
             fchown(new.file(), Some(old.uid()), Some(old.gid()))?;
             new.file().set_permissions(old.permissions())?;
@@ -72,16 +72,17 @@ impl ConfigEditor {
             new.publish(true)?;
             fs::File::open(path.parent().expect("the path of a file is absolute"))?.sync_all()
         };
-        replace().map_err(|error| Failure::local(&self.path, &error))
+        replace().map_err(|error| CliError::local(&self.path, &error))
     }
 }
 
-/// Writes a key for the users who can read the file `model`: root may do this for the user of a server. May be repeated.
-pub(crate) fn write_key_like(path: &Path, pair: &KeyPair, model: &Path) -> Result<(), Failure> {
-    if !key_file::read(path).is_ok_and(|found| found == *pair) {
+/// Writes a key file with the owner of the file `model`, and with its mode if that is private. This lets root install a
+/// key for a server's user. Idempotent.
+pub(crate) fn write_key_like(path: &Path, pair: &KeyPair, model: &Path) -> Result<(), CliError> {
+    if !key_file::read(path).is_ok_and(|existing| existing == *pair) {
         key_file::write_new(path, pair).map_err(ConfigError::Key)?;
     }
-    let hand_over = || -> io::Result<()> {
+    let copy_ownership = || -> io::Result<()> {
         let metadata = fs::metadata(model)?;
         chown(path, Some(metadata.uid()), Some(metadata.gid()))?;
         if key_file::check_private(model, &metadata).is_ok() {
@@ -89,7 +90,7 @@ pub(crate) fn write_key_like(path: &Path, pair: &KeyPair, model: &Path) -> Resul
         }
         fs::File::open(path)?.sync_all()
     };
-    hand_over().map_err(|error| Failure::local(path, &error))
+    copy_ownership().map_err(|error| CliError::local(path, &error))
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
-//! The configuration of a node or a client: a TOML file, the environment over it, flags over both.
+//! The configuration of a node or a client: a TOML file, overridden by the environment and then by flags.
 //!
-//! A file serves one process; it holds `cluster` and `namenodes`, and a section for each part that reads it. A key that
-//! nobody knows is an error, never ignored.
+//! A file configures one process. It holds `cluster`, `namenodes` and one section for each component. Unknown keys are
+//! errors.
 
 mod credentials;
 mod edit;
@@ -17,23 +17,23 @@ use config_tree::Value;
 use serde::{Deserialize, Serialize};
 use types::ClusterId;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::logging::LogFormat;
 
 pub(crate) use client_config::ConfigError;
 pub(crate) use config_tree::{Node, Origin, Problem};
 pub(crate) use edit::{ConfigEditor, write_key_like};
-pub(crate) use explain::{Explained, explain};
+pub(crate) use explain::{EffectiveSetting, explain};
 #[cfg(feature = "servers")]
 pub(crate) use servers::addresses;
 
-/// Everything that a file may say. Sections of roles stay unread until a role asks for its own.
+/// The contents of a configuration file. The section of a role is used only by a process that runs that role.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct File {
+pub(crate) struct ConfigFile {
     pub(crate) cluster: Option<ClusterId>,
     pub(crate) namenodes: Vec<String>,
-    /// Of a cluster that requires keys: the public key of its namenodes.
+    /// The public key of the namenodes, if the cluster requires keys.
     pub(crate) cluster_key: Option<PublicKey>,
     pub(crate) credentials: CredentialsSection,
     pub(crate) namenode: Option<servers::NamenodeSection>,
@@ -42,54 +42,58 @@ pub(crate) struct File {
     pub(crate) hdfs: Option<servers::HdfsSection>,
     pub(crate) http: servers::HttpSection,
     pub(crate) client: client::Config,
-    pub(crate) log: Log,
+    pub(crate) log: LogSection,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub(crate) struct Log {
-    /// What is logged, in the syntax of `RUST_LOG`: a level, or levels by module.
+pub(crate) struct LogSection {
+    /// The log filter in the syntax of `RUST_LOG`: one level, or levels by module.
     pub(crate) level: Option<String>,
     pub(crate) format: LogFormat,
 }
 
-/// `--set SECTION.KEY=VALUE`
+/// An override given as `--set SECTION.KEY=VALUE`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Setting {
+pub(crate) struct SettingOverride {
     keys: Vec<String>,
     value: String,
 }
 
-impl std::str::FromStr for Setting {
+impl std::str::FromStr for SettingOverride {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let wrong = || "write SECTION.KEY=VALUE, such as datanode.rack=r1".to_owned();
-        let (keys, value) = text.split_once('=').ok_or_else(wrong)?;
+        let invalid = || "write SECTION.KEY=VALUE, such as datanode.rack=r1".to_owned();
+        let (keys, value) = text.split_once('=').ok_or_else(invalid)?;
         let keys: Vec<_> = keys.split('.').map(|key| key.trim().to_owned()).collect();
         match keys.iter().any(String::is_empty) {
-            true => Err(wrong()),
+            true => Err(invalid()),
             false => Ok(Self { keys, value: value.to_owned() }),
         }
     }
 }
 
-/// Reads a file, and what the environment and the flags put over it.
-pub(crate) fn load(path: &Path, flags: &[Setting]) -> Result<File, ConfigError> {
+/// Loads a file and applies the overrides from the environment and `flags`.
+pub(crate) fn load(path: &Path, flags: &[SettingOverride]) -> Result<ConfigFile, ConfigError> {
     load_with(path, environment::variables(std::env::vars_os()), flags)
 }
 
-/// Reads a file as it is, whatever the environment says.
-pub(crate) fn load_as_written(path: &Path) -> Result<File, ConfigError> {
+/// Loads a file without any overrides.
+pub(crate) fn load_as_written(path: &Path) -> Result<ConfigFile, ConfigError> {
     load_with(path, Vec::new(), &[])
 }
 
-fn load_with(path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<File, ConfigError> {
+fn load_with(
+    path: &Path,
+    variables: Vec<environment::Variable>,
+    flags: &[SettingOverride],
+) -> Result<ConfigFile, ConfigError> {
     Ok(read_tree(&load_tree(path, variables, flags)?, path)?)
 }
 
 /// Finds values that parse but are certainly mistakes: a file without settings, or an empty path for a directory.
-pub(crate) fn find_blank(path: &Path, flags: &[Setting]) -> Result<Option<&'static str>, ConfigError> {
+pub(crate) fn find_blank(path: &Path, flags: &[SettingOverride]) -> Result<Option<&'static str>, ConfigError> {
     fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
         if let Value::Table(table) = &node.value { table.get(key) } else { None }
     }
@@ -111,40 +115,54 @@ pub(crate) fn find_blank(path: &Path, flags: &[Setting]) -> Result<Option<&'stat
     Ok(candidates.into_iter().find(|(node, _)| node.is_some_and(is_blank)).map(|(_, problem)| problem))
 }
 
-/// A file with what was put over it.
-fn load_tree(path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<Node, ConfigError> {
+/// Parses a file into an untyped tree and applies the overrides.
+fn load_tree(
+    path: &Path,
+    variables: Vec<environment::Variable>,
+    flags: &[SettingOverride],
+) -> Result<Node, ConfigError> {
     Ok(tree_of(&read_text(path)?, path, variables, flags)?)
 }
 
-fn tree_of(text: &str, path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<Node, Problem> {
+fn tree_of(
+    text: &str,
+    path: &Path,
+    variables: Vec<environment::Variable>,
+    flags: &[SettingOverride],
+) -> Result<Node, Problem> {
     let mut tree = client_config::parse_tree(text, path, variables)?;
-    for Setting { keys, value } in flags {
+    for SettingOverride { keys, value } in flags {
         tree.set(keys, value.clone(), Origin::Flag(format!("--set {}", keys.join("."))));
     }
     Ok(tree)
 }
 
 #[cfg(all(test, feature = "servers"))]
-fn read(text: &str, path: &Path, variables: Vec<environment::Variable>, flags: &[Setting]) -> Result<File, Problem> {
+fn read(
+    text: &str,
+    path: &Path,
+    variables: Vec<environment::Variable>,
+    flags: &[SettingOverride],
+) -> Result<ConfigFile, Problem> {
     read_tree(&tree_of(text, path, variables, flags)?, path)
 }
 
-fn read_tree(tree: &Node, path: &Path) -> Result<File, Problem> {
-    let mut file: File = tree.read()?;
+fn read_tree(tree: &Node, path: &Path) -> Result<ConfigFile, Problem> {
+    let mut file: ConfigFile = tree.read()?;
     let base = path.parent().unwrap_or(Path::new(""));
     file.credentials.resolve_paths(base);
     file.resolve_server_paths(base);
     Ok(file)
 }
 
-impl File {
-    /// What is wrong with the values together, if anything is, as the server would find out.
+impl ConfigFile {
+    /// Checks that the settings are consistent, as the server does at startup.
     pub(crate) fn check(&self, path: &Path) -> Result<(), String> {
         let text = |error: ConfigError| error.to_string();
         self.check_servers(path, self.credentials(path).map_err(text)?, self.old_key().map_err(text)?)
     }
 
-    /// As [`Self::check`], with arbitrary keys in place of those in other files.
+    /// Like [`Self::check`], but substitutes generated keys for those in key files.
     pub(crate) fn check_without_files(&self, path: &Path) -> Result<(), String> {
         let (None, Some(_), Some(cluster_key)) = (&self.credentials.key, &self.credentials.key_file, self.cluster_key)
         else {
@@ -157,7 +175,7 @@ impl File {
     }
 }
 
-impl From<ConfigError> for Failure {
+impl From<ConfigError> for CliError {
     fn from(error: ConfigError) -> Self {
         Self::Usage(error.to_string())
     }

@@ -1,4 +1,4 @@
-//! The sections of servers.
+//! The configuration sections of the server roles.
 
 use std::path::{Path, PathBuf};
 
@@ -7,7 +7,7 @@ use client::{Credentials, KeyPair};
 use tls::NodeAddress;
 use types::ClusterId;
 
-use super::{ConfigError, File};
+use super::{ConfigError, ConfigFile};
 
 pub(super) type NamenodeSection = namenode::Settings;
 pub(super) type DatanodeSection = datanode::Settings;
@@ -22,17 +22,17 @@ pub(crate) fn addresses(path: &Path, texts: &[String]) -> Result<Vec<NodeAddress
     texts.iter().map(parse).collect()
 }
 
-impl File {
+impl ConfigFile {
     /// Resolves relative paths from `base`, the directory of the file.
     pub(super) fn resolve_server_paths(&mut self, base: &Path) {
         if let Some(settings) = &mut self.namenode {
             settings.member.dir = base.join(&settings.member.dir);
             settings.audit.audit_log = settings.audit.audit_log.take().map(|path| base.join(path));
-            // Releases before 0.2 saw these from the working directory: what is found only there still is.
-            let found =
+            // Releases before 0.2 resolved these from the working directory, which remains the fallback.
+            let resolve =
                 |path: PathBuf| if !base.join(&path).exists() && path.exists() { path } else { base.join(path) };
-            settings.datanodes.rack_map = settings.datanodes.rack_map.take().map(found);
-            settings.datanodes.rack_script = settings.datanodes.rack_script.take().map(found);
+            settings.datanodes.rack_map = settings.datanodes.rack_map.take().map(resolve);
+            settings.datanodes.rack_script = settings.datanodes.rack_script.take().map(resolve);
         }
         self.http.secrets_key = self.http.secrets_key.take().map(|path| base.join(path));
         self.http.tls.iter_mut().for_each(|tls| tls.resolve(base));
@@ -47,7 +47,7 @@ impl File {
         }
         if let Some(settings) = &mut self.datanode {
             for volume in &mut settings.volumes {
-                // Namenodes report these to people who do not know the working directory of this process.
+                // Make the path absolute: it is shown to operators, who do not know this process's working directory.
                 let path = base.join(&volume.path);
                 volume.path = std::path::absolute(&path).unwrap_or(path);
             }
@@ -61,7 +61,7 @@ impl File {
         }
     }
 
-    /// The cluster's id and the addresses, which namenodes and datanodes need.
+    /// Returns the cluster ID and the namenode addresses. Fails if either is missing.
     pub(crate) fn membership(&self, path: &Path) -> Result<(ClusterId, Vec<String>), ConfigError> {
         let needed = |key, example| ConfigError::Needed { path: path.to_owned(), key, example };
         let cluster = self.cluster.ok_or_else(|| {
@@ -125,7 +125,7 @@ impl File {
         problems
     }
 
-    /// Of its HTTP servers.
+    /// Returns the TLS settings of all configured HTTP servers.
     fn certificates(&self) -> impl Iterator<Item = &s3_gateway::TlsSettings> {
         self.http.tls.iter().chain(self.s3.iter().flat_map(|settings| &settings.tls))
     }

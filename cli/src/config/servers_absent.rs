@@ -6,7 +6,7 @@ use client::{Credentials, KeyPair};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
-use super::File;
+use super::ConfigFile;
 
 /// A section whose keys this build does not know.
 #[derive(Debug, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub(super) type S3Section = SkippedSection;
 pub(super) type HdfsSection = SkippedSection;
 pub(super) type HttpSection = Option<SkippedSection>;
 
-impl File {
+impl ConfigFile {
     pub(super) fn resolve_server_paths(&mut self, _base: &Path) {}
 
     /// Fails for the file of a server, which this build cannot check.

@@ -2,11 +2,11 @@ use std::path::PathBuf;
 
 use super::*;
 
-fn read_text(text: &str) -> Result<File, String> {
+fn read_text(text: &str) -> Result<ConfigFile, String> {
     read(text, Path::new("d/node.toml"), Vec::new(), &[]).map_err(|problem| problem.to_string())
 }
 
-fn wrong(text: &str) -> String {
+fn error_of(text: &str) -> String {
     read_text(text).expect_err("must be refused")
 }
 
@@ -16,51 +16,51 @@ fn variable(name: &str, value: &str) -> environment::Variable {
 }
 
 #[test]
-fn an_unknown_key_is_named_with_its_place_and_the_nearest_known_one() {
+fn unknown_key_error_has_position_and_suggestion() {
     assert_eq!(
-        wrong("[client]\nhost = \"h\"\nop_timeuot = \"3s\"\n"),
+        error_of("[client]\nhost = \"h\"\nop_timeuot = \"3s\"\n"),
         "d/node.toml:3:14: unknown key \"op_timeuot\" in [client]; did you mean \"op_timeout\"?"
     );
     assert_eq!(
-        wrong("[datanodes]\nlisten = \"x\"\n"),
+        error_of("[datanodes]\nlisten = \"x\"\n"),
         "d/node.toml:1:2: unknown key \"datanodes\"; did you mean \"datanode\"?"
     );
     assert_eq!(
-        wrong("[log]\nqqqqqqqqq = 1\n"),
+        error_of("[log]\nqqqqqqqqq = 1\n"),
         "d/node.toml:2:13: unknown key \"qqqqqqqqq\" in [log]; known keys: level, format"
     );
 }
 
 #[test]
-fn a_wrong_value_is_named_with_its_place() {
+fn invalid_value_error_has_position() {
     assert_eq!(
-        wrong("[client]\nop_timeout = 3\n"),
+        error_of("[client]\nop_timeout = 3\n"),
         "d/node.toml:2:14: client.op_timeout: 3 has no unit; write \"3s\" for seconds"
     );
     assert_eq!(
-        wrong("namenodes = [\"a:1\", 2]\n"),
+        error_of("namenodes = [\"a:1\", 2]\n"),
         "d/node.toml:1:21: namenodes: invalid type: integer `2`, expected a string"
     );
     assert_eq!(
-        wrong("[client]\nread_ahead = \"4XB\"\n"),
+        error_of("[client]\nread_ahead = \"4XB\"\n"),
         "d/node.toml:2:14: client.read_ahead: \"4XB\" is not a size; write a number with an optional unit, such as \
          128MiB, 1.5GiB or 512"
     );
     assert_eq!(
-        wrong("[log]\nformat = \"xml\"\n"),
+        error_of("[log]\nformat = \"xml\"\n"),
         "d/node.toml:2:10: log.format: unknown variant `xml`, expected one of `auto`, `human`, `json`"
     );
     assert_eq!(
-        wrong("cluster = \"12\"\n"),
+        error_of("cluster = \"12\"\n"),
         "d/node.toml:1:11: cluster: \"12\" is not a cluster id of 32 hexadecimal digits"
     );
 }
 
 #[test]
 fn characters_that_look_like_syntax_are_named() {
-    assert!(wrong("[log]\nlevel\u{a0}= \"info\"\n").contains("a no-break space (U+00A0)"));
-    assert!(wrong("[log]\nlevel = \u{201c}info\u{201d}\n").contains("a typographic quote (U+201C)"));
-    assert!(!wrong("[log]\nlevel = \"a\u{a0}b\n").contains("U+"), "a string may contain it");
+    assert!(error_of("[log]\nlevel\u{a0}= \"info\"\n").contains("a no-break space (U+00A0)"));
+    assert!(error_of("[log]\nlevel = \u{201c}info\u{201d}\n").contains("a typographic quote (U+201C)"));
+    assert!(!error_of("[log]\nlevel = \"a\u{a0}b\n").contains("U+"), "a string may contain it");
 }
 
 #[test]
@@ -96,16 +96,16 @@ fn values_are_checked_without_the_key_file() {
 }
 
 #[test]
-fn malformed_text_is_named_with_its_place() {
-    let line = wrong("cluster = \"\n");
+fn syntax_error_has_position() {
+    let line = error_of("cluster = \"\n");
     assert!(line.starts_with("d/node.toml:1:1"), "{line}");
     assert!(line.contains("not valid TOML: "), "{line}");
-    let line = wrong("[log]\nlevel \"info\"\n");
+    let line = error_of("[log]\nlevel \"info\"\n");
     assert!(line.starts_with("d/node.toml:2:"), "{line}");
 }
 
 #[test]
-fn relative_paths_are_seen_from_the_file() {
+fn relative_paths_resolve_from_the_file() {
     let text = "[namenode]\ndir = \"nn1\"\nrack_map = \"racks\"\n[datanode]\nvolumes = [\"a\", \"/b\"]\nlocal_socket = \"s\"\n";
     let file = read_text(text).expect("legal");
     let namenode = file.namenode.expect("given");
@@ -117,7 +117,7 @@ fn relative_paths_are_seen_from_the_file() {
 }
 
 #[test]
-fn the_environment_wins_over_the_file_and_a_flag_over_both() {
+fn flags_override_environment_which_overrides_file() {
     let text = "[client]\nwindow = 1\nop_timeout = \"1s\"\n[log]\nlevel = \"warn\"\n";
     let variables = vec![variable("ASHLAR_CLIENT__WINDOW", "2"), variable("ASHLAR_LOG__LEVEL", "info")];
     let flags = ["log.level=debug".parse().expect("legal")];
@@ -128,7 +128,7 @@ fn the_environment_wins_over_the_file_and_a_flag_over_both() {
 }
 
 #[test]
-fn text_from_outside_is_read_as_what_is_wanted() {
+fn environment_values_are_parsed_by_field_type() {
     let variables = vec![
         variable("ASHLAR_DATANODE__VOLUMES", "/a, /b"),
         variable("ASHLAR_DATANODE__RACK", "12"),
@@ -146,33 +146,33 @@ fn text_from_outside_is_read_as_what_is_wanted() {
 }
 
 #[test]
-fn wrong_text_from_outside_is_named_by_its_source() {
-    let wrong = |variables, flags: &[Setting]| {
+fn invalid_override_error_names_its_source() {
+    let error_of = |variables, flags: &[SettingOverride]| {
         read("[namenode]\n", Path::new("f"), variables, flags).expect_err("must be refused").to_string()
     };
     assert_eq!(
-        wrong(vec![variable("ASHLAR_NAMENODE__REPLICATION", "two")], &[]),
+        error_of(vec![variable("ASHLAR_NAMENODE__REPLICATION", "two")], &[]),
         "the environment variable ASHLAR_NAMENODE__REPLICATION: namenode.replication: \"two\" is not a whole number in \
          range"
     );
     assert_eq!(
-        wrong(Vec::new(), &["namenode.replicaton=2".parse().expect("legal")]),
+        error_of(Vec::new(), &["namenode.replicaton=2".parse().expect("legal")]),
         "--set namenode.replicaton: unknown key \"replicaton\" in [namenode]; did you mean \"replication\"?"
     );
     assert_eq!(
-        wrong(vec![variable("ASHLAR_NAMENODES__X", "1")], &[]),
+        error_of(vec![variable("ASHLAR_NAMENODES__X", "1")], &[]),
         "the environment variable ASHLAR_NAMENODES__X: namenodes: invalid type: map, expected a sequence"
     );
 }
 
 #[test]
-fn the_environment_of_another_role_is_none_of_our_business() {
+fn variables_of_other_roles_are_ignored() {
     let file = read("[datanode]\n", Path::new("f"), vec![variable("ASHLAR_NAMENODE__DIR", "/x")], &[]).expect("legal");
     assert!(file.namenode.is_none());
 }
 
 #[test]
-fn a_missing_file_and_a_file_of_another_role_say_what_to_do() {
+fn missing_file_and_wrong_role_errors_give_advice() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let path = dir.path().join("none.toml");
     assert_eq!(
@@ -193,7 +193,7 @@ fn a_missing_file_and_a_file_of_another_role_say_what_to_do() {
 #[test]
 fn every_key_is_documented() {
     let page = include_str!("../../../docs/operations/configuration.md");
-    // What is absent by default is not among the keys.
+    // Set the optional settings, which would otherwise not be serialized.
     let listen = || "127.0.0.1:8020".parse().ok();
     let rack_map = Some("racks".into());
     let rack_script = Some("racks.sh".into());
@@ -217,11 +217,11 @@ fn every_key_is_documented() {
         let (_, text) = page.split_once(&heading).unwrap_or_else(|| panic!("no heading for [{name}]"));
         let text = text.split("\n## ").next().expect("a split yields one part at least");
         let section = section.expect("settings are plain data");
-        let mut wanted: Vec<_> = section.as_object().expect("a table").keys().map(String::as_str).collect();
+        let mut expected: Vec<_> = section.as_object().expect("a table").keys().map(String::as_str).collect();
         let rows = text.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
         let mut documented: Vec<_> = rows.collect();
-        wanted.sort_unstable();
+        expected.sort_unstable();
         documented.sort_unstable();
-        assert_eq!(documented, wanted, "[{name}]");
+        assert_eq!(documented, expected, "[{name}]");
     }
 }

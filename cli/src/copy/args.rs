@@ -1,8 +1,8 @@
-//! What `put`, `get` and `cp` are asked alike.
+//! The flags that `put`, `get` and `cp` share.
 
 use types::Timestamp;
 
-use crate::cluster::remote::Follow;
+use crate::cluster::remote::FollowLinks;
 
 #[derive(Debug, Clone, Copy, clap::Args)]
 pub(crate) struct CopyArgs {
@@ -26,14 +26,14 @@ pub(crate) struct CopyArgs {
     no_target_directory: bool,
 }
 
-/// How much of a source its copy has, beside the content.
+/// The metadata that a copy preserves from its source.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Keep {
-    /// The permission bits that the umask leaves.
+pub(crate) enum PreserveLevel {
+    /// Only the permission bits, restricted by the umask.
     Permissions,
-    /// Mode, access control lists, owner, time of modification.
+    /// The mode, ACLs, owner and modification time.
     Attributes,
-    /// Extended attributes and the time of access too.
+    /// All of those, plus extended attributes and the access time.
     Everything,
 }
 
@@ -42,24 +42,24 @@ impl CopyArgs {
         self.recursive || self.archive
     }
 
-    /// Whether symbolic links that are named as sources are followed.
-    pub(crate) const fn follow_named(&self) -> Follow {
+    /// Returns how to treat sources that are symbolic links.
+    pub(crate) const fn follow_named(&self) -> FollowLinks {
         match (self.archive, self.recursive) {
-            (true, _) => Follow::Never,
-            (false, true) => Follow::IfPossible,
-            (false, false) => Follow::Always,
+            (true, _) => FollowLinks::Never,
+            (false, true) => FollowLinks::IfPossible,
+            (false, false) => FollowLinks::Always,
         }
     }
 
-    pub(crate) const fn keep(&self) -> Keep {
+    pub(crate) const fn keep(&self) -> PreserveLevel {
         match (self.archive, self.preserve) {
-            (true, _) => Keep::Everything,
-            (false, true) => Keep::Attributes,
-            (false, false) => Keep::Permissions,
+            (true, _) => PreserveLevel::Everything,
+            (false, true) => PreserveLevel::Attributes,
+            (false, false) => PreserveLevel::Permissions,
         }
     }
 
-    /// Whether what is at the destination may be replaced.
+    /// Returns whether an existing destination may be replaced.
     pub(crate) const fn overwrite(&self) -> bool {
         self.force || self.update
     }
@@ -72,7 +72,7 @@ impl CopyArgs {
         self.update
     }
 
-    /// Whether a copy that was modified then is as good as a new one.
+    /// Returns whether `--update` skips a file, given the modification times of its copy and its source.
     pub(crate) fn is_current(&self, copy: Timestamp, source: Timestamp) -> bool {
         self.update && copy >= source
     }

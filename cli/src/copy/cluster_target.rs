@@ -1,46 +1,46 @@
-//! What copies inside the cluster become.
+//! The destination side of a copy within the cluster.
 
 use std::fmt;
 
 use client::{AttrChange, Attributes, Client, CreateOptions, Kind, NodeOptions};
 use types::{Name, Path, PathError, Timestamp};
 
-use super::args::{CopyArgs, Keep};
-use super::extras::Extras;
-use super::node::{self, FILLING, NewNode, make_directory};
+use super::args::{CopyArgs, PreserveLevel};
+use super::extras::PreservedXattrs;
+use super::node::{self, NewNode, OWNER_RWX, make_directory};
 use super::parallel::TaskPool;
-use super::preserve::Source;
-use super::remote_trees::{Target, TargetPath};
+use super::preserve::SourceMetadata;
+use super::remote_trees::{CopyDestination, DestinationPath};
 use super::upload::failed;
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::mode::umask;
-use crate::base::progress::Progress;
-use crate::cluster::remote::{self, Found};
+use crate::base::progress::ProgressDisplay;
+use crate::cluster::remote::{self, ResolvedPath};
 
-/// The cluster, as the place that copies go to.
-pub(crate) struct Cluster {
-    task: Task,
-    /// Directories that get their attributes when they are full.
-    directories: Vec<Directory>,
+/// Creates the copies for `fs cp`.
+pub(crate) struct ClusterTarget {
+    task: ClusterCopyTask,
+    /// The directories whose attributes are set after their contents have been copied.
+    directories: Vec<PendingClusterDirectory>,
 }
 
-struct Directory {
-    from: Found,
+struct PendingClusterDirectory {
+    from: ResolvedPath,
     to: Path,
     copy: Attributes,
-    /// It was there before.
-    found: bool,
+    /// Whether the directory existed before the copy.
+    existed: bool,
 }
 
-/// What the copies of one command have in common.
+/// The state that all copy tasks of one command share.
 #[derive(Clone)]
-struct Task {
+struct ClusterCopyTask {
     client: Client,
     args: CopyArgs,
-    progress: Progress,
+    progress: ProgressDisplay,
 }
 
-impl TargetPath for Path {
+impl DestinationPath for Path {
     fn join(&self, name: &Name) -> Result<Self, PathError> {
         Path::join(self, name.clone())
     }
@@ -54,60 +54,60 @@ impl TargetPath for Path {
     }
 }
 
-impl Cluster {
-    pub(crate) fn new(client: Client, args: CopyArgs, progress: Progress) -> Self {
-        Self { task: Task { client, args, progress }, directories: Vec::new() }
+impl ClusterTarget {
+    pub(crate) fn new(client: Client, args: CopyArgs, progress: ProgressDisplay) -> Self {
+        Self { task: ClusterCopyTask { client, args, progress }, directories: Vec::new() }
     }
 }
 
-impl Target for Cluster {
+impl CopyDestination for ClusterTarget {
     type Path = Path;
 
-    async fn make_directory(&mut self, from: Found, to: Path, is_top: bool) -> Result<(), Failure> {
-        let (copy, found) = make_directory(&self.task.client, &to, from.attributes.mode, is_top).await?;
-        self.directories.push(Directory { from, to, copy, found });
+    async fn make_directory(&mut self, from: ResolvedPath, to: Path, is_top: bool) -> Result<(), CliError> {
+        let (copy, existed) = make_directory(&self.task.client, &to, from.attributes.mode, is_top).await?;
+        self.directories.push(PendingClusterDirectory { from, to, copy, existed });
         Ok(())
     }
 
-    fn copy(&self, from: Found, to: Path) -> impl Future<Output = Result<(), Failure>> + Send + 'static {
+    fn copy(&self, from: ResolvedPath, to: Path) -> impl Future<Output = Result<(), CliError>> + Send + 'static {
         let task = self.task.clone();
         async move { task.copy(&from, &to).await }
     }
 
-    async fn finish(self, links: Vec<(Path, Path)>, crew: &mut TaskPool) -> Result<(), Failure> {
+    async fn finish(self, links: Vec<(Path, Path)>, pool: &mut TaskPool) -> Result<(), CliError> {
         let Self { task, directories } = self;
         for (first, to) in links {
             let task = task.clone();
-            crew.start(0, async move {
+            pool.start(0, async move {
                 node::link(&task.client, &first, &to, task.args.overwrite()).await?;
                 task.progress.file_done();
                 Ok(())
             })
             .await?;
         }
-        crew.drain().await?;
+        pool.drain().await?;
         for directory in directories {
             let task = task.clone();
-            crew.start(0, async move { task.finish_directory(directory).await }).await?;
+            pool.start(0, async move { task.finish_directory(directory).await }).await?;
         }
         Ok(())
     }
 }
 
-impl Task {
-    async fn copy(&self, from: &Found, to: &Path) -> Result<(), Failure> {
+impl ClusterCopyTask {
+    async fn copy(&self, from: &ResolvedPath, to: &Path) -> Result<(), CliError> {
         let Self { client, args, progress } = self;
         let attributes = &from.attributes;
-        let there = match args.overwrite() {
-            true => remote::lstat_if_there(client, to).await?,
+        let existing = match args.overwrite() {
+            true => remote::lstat_if_exists(client, to).await?,
             false => None,
         };
-        if there.as_ref().is_some_and(|there| args.is_current(there.mtime, attributes.mtime)) {
+        if existing.as_ref().is_some_and(|existing| args.is_current(existing.mtime, attributes.mtime)) {
             progress.up_to_date();
             return Ok(());
         }
-        let extras = Extras::of_remote(client, &from.place(), attributes, args.keep()).await?;
-        let mut source = Source::remote(attributes, extras);
+        let xattrs = PreservedXattrs::read_remote(client, &from.place(), attributes, args.keep()).await?;
+        let mut source = SourceMetadata::remote(attributes, xattrs);
         let mut keep = args.keep();
         if attributes.kind != Kind::File {
             let copy = self.node(attributes, to).await?;
@@ -115,9 +115,13 @@ impl Task {
             progress.file_done();
             return Ok(());
         }
-        if let Some(there) = there.filter(|there| keep == Keep::Permissions && there.kind == Kind::File) {
-            let extras = Extras::of_remote(client, &there.inode.into(), &there, Keep::Attributes).await?;
-            (source, keep) = (Source::replaced(&there, extras, source.mode), Keep::Attributes);
+        if let Some(existing) =
+            existing.filter(|existing| keep == PreserveLevel::Permissions && existing.kind == Kind::File)
+        {
+            let xattrs =
+                PreservedXattrs::read_remote(client, &existing.inode.into(), &existing, PreserveLevel::Attributes)
+                    .await?;
+            (source, keep) = (SourceMetadata::replaced(&existing, xattrs, source.mode), PreserveLevel::Attributes);
         }
         let task = Self { client: self.client_for_copy_of(from).await?, ..self.clone() };
         let copy = task.file(from, to, source.create_options(keep, self.options(attributes))).await?;
@@ -127,8 +131,8 @@ impl Task {
     }
 
     /// Returns a client that gives a copy the storage class of its source, if attributes are preserved.
-    async fn client_for_copy_of(&self, from: &Found) -> Result<Client, Failure> {
-        if self.args.keep() != Keep::Permissions
+    async fn client_for_copy_of(&self, from: &ResolvedPath) -> Result<Client, CliError> {
+        if self.args.keep() != PreserveLevel::Permissions
             && let Some(class) = self.client.status(from.place()).await?.storage_class
         {
             return Ok(self.client.with_storage_class(&class).await?);
@@ -143,7 +147,7 @@ impl Task {
             size_hint: Some(attributes.length.get()),
             ..CreateOptions::default()
         };
-        if self.args.keep() == Keep::Permissions {
+        if self.args.keep() == PreserveLevel::Permissions {
             return options;
         }
         let replication = Some(attributes.replication);
@@ -151,45 +155,48 @@ impl Task {
         CreateOptions { replication, block_size, ..options }
     }
 
-    /// The copy shares the blocks of the source, and costs no byte.
-    async fn file(&self, from: &Found, to: &Path, options: CreateOptions) -> Result<Attributes, Failure> {
+    /// Copies a regular file by sharing its blocks, without transferring data.
+    async fn file(&self, from: &ResolvedPath, to: &Path, options: CreateOptions) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
         let copy = self.client.copy(&from.path, to, options).await.map_err(|error| failed(&error, overwrite))?;
         self.progress.bytes(usize::try_from(copy.length.get()).unwrap_or(usize::MAX));
         Ok(copy)
     }
 
-    /// Copies a symbolic link, a pipe, a socket or a device as such.
-    async fn node(&self, attributes: &Attributes, to: &Path) -> Result<Attributes, Failure> {
+    /// Recreates a symbolic link, a pipe, a socket or a device.
+    async fn node(&self, attributes: &Attributes, to: &Path) -> Result<Attributes, CliError> {
         let client = &self.client;
         let overwrite = self.args.overwrite();
         if let Some(target) = &attributes.target {
-            return node::make(client, to, overwrite, NewNode::Symlink(target.clone())).await;
+            return node::create(client, to, overwrite, NewNode::Symlink(target.clone())).await;
         }
         let device = attributes.device.unwrap_or(0);
         let options = NodeOptions { mode: attributes.mode & 0o777, umask: umask(), device };
-        node::make(client, to, overwrite, NewNode::Special(attributes.kind, options)).await
+        node::create(client, to, overwrite, NewNode::Special(attributes.kind, options)).await
     }
 
-    async fn finish_directory(&self, Directory { from, to, copy, found }: Directory) -> Result<(), Failure> {
+    async fn finish_directory(
+        &self,
+        PendingClusterDirectory { from, to, copy, existed }: PendingClusterDirectory,
+    ) -> Result<(), CliError> {
         let client = &self.client;
         let keep = self.args.keep();
-        if keep == Keep::Permissions {
-            return match FILLING & !from.attributes.mode {
+        if keep == PreserveLevel::Permissions {
+            return match OWNER_RWX & !from.attributes.mode {
                 0 => Ok(()),
-                // One that an interrupted copy has made may still have what was only there to fill it.
-                lent if !found || self.args.is_update() => {
-                    let change = AttrChange { mode: Some(copy.mode & !lent), ..AttrChange::default() };
+                // With `--update`, an existing directory may still have the temporary bits of an interrupted copy.
+                temporary_bits if !existed || self.args.is_update() => {
+                    let change = AttrChange { mode: Some(copy.mode & !temporary_bits), ..AttrChange::default() };
                     let changed = client.set_attr(copy.inode, change).await;
                     changed.map(drop).map_err(|error| error.about(to).into())
                 }
                 _ => Ok(()),
             };
         }
-        let extras = Extras::of_remote(client, &from.place(), &from.attributes, keep).await?;
-        // Its time has changed since it was made.
+        let xattrs = PreservedXattrs::read_remote(client, &from.place(), &from.attributes, keep).await?;
+        // Adding entries has changed the modification time, so force it to be set.
         let copy = Attributes { mtime: Timestamp::from_nanos(0), ..copy };
-        let preserved = Source::remote(&from.attributes, extras).preserve(client, copy, keep).await;
+        let preserved = SourceMetadata::remote(&from.attributes, xattrs).preserve(client, copy, keep).await;
         preserved.map_err(|error| error.about(to).into())
     }
 }

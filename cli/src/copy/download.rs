@@ -1,4 +1,4 @@
-//! One file of the cluster comes to this machine. It has its name there when it is complete.
+//! Downloads one file from the cluster. The local file appears only when it is complete.
 
 use std::fs::{File, FileTimes, Metadata, Permissions};
 use std::io::{self, Write as _};
@@ -12,16 +12,16 @@ use client::{Attributes, Client, FileReader, Place};
 use tokio::sync::{mpsc, oneshot};
 use types::Path;
 
-use super::args::{CopyArgs, Keep};
-use super::extras::Extras;
+use super::args::{CopyArgs, PreserveLevel};
+use super::extras::PreservedXattrs;
 use super::preserve::modified;
-use crate::base::exit::Failure;
-use crate::base::new_file::NewFile;
+use crate::base::exit::CliError;
+use crate::base::new_file::AtomicFile;
 use crate::base::output::stdout_failed;
-use crate::base::progress::Progress;
+use crate::base::progress::ProgressDisplay;
 
-/// Pieces that wait to be written.
-const BEHIND: usize = 8;
+/// The number of pieces that may wait for the writer thread.
+const QUEUE_CAPACITY: usize = 8;
 
 /// Copies a file to `to`.
 pub(crate) async fn download(
@@ -29,20 +29,20 @@ pub(crate) async fn download(
     from: &Path,
     to: PathBuf,
     args: CopyArgs,
-    progress: &Progress,
-) -> Result<(), Failure> {
+    progress: &ProgressDisplay,
+) -> Result<(), CliError> {
     let reader = client.open_pinned(from).await?;
     let attributes = reader.attributes().clone();
-    let extras = Extras::of_remote(client, &attributes.inode.into(), &attributes, args.keep()).await?;
+    let xattrs = PreservedXattrs::read_remote(client, &attributes.inode.into(), &attributes, args.keep()).await?;
     let target = tokio::task::spawn_blocking({
         let to = to.clone();
-        move || Target::open(&to, args, attributes, extras)
+        move || DownloadSink::open(&to, args, attributes, xattrs)
     });
     match target.await.expect("opening a file does not panic")? {
         Some(target) => {
             let holes = match &target {
-                Target::New(_) => holes(client, from, reader.attributes()).await?,
-                Target::Special(_) | Target::Stdout(_) => Vec::new(),
+                DownloadSink::New(_) => holes(client, from, reader.attributes()).await?,
+                DownloadSink::Special(_) | DownloadSink::Stdout(_) => Vec::new(),
             };
             receive(reader, &holes, target, to, progress).await?;
             progress.file_done();
@@ -52,19 +52,19 @@ pub(crate) async fn download(
     Ok(())
 }
 
-/// Prints a file.
-pub(crate) async fn to_stdout(client: &Client, from: &Path) -> Result<(), Failure> {
+/// Writes the content of a file to stdout.
+pub(crate) async fn to_stdout(client: &Client, from: &Path) -> Result<(), CliError> {
     let reader = client.open_pinned(from).await?;
     let stdout = io::stdout().as_fd().try_clone_to_owned().map_err(|error| stdout_failed(&error))?;
-    receive(reader, &[], Target::Stdout(File::from(stdout)), PathBuf::new(), &Progress::hidden()).await
+    receive(reader, &[], DownloadSink::Stdout(File::from(stdout)), PathBuf::new(), &ProgressDisplay::hidden()).await
 }
 
-/// Where the holes of a file begin and end, if it is still what was opened.
+/// Returns the start and end offsets of a file's holes. Returns none if the file has changed since it was opened.
 pub(crate) async fn holes(
     client: &Client,
     from: impl Into<Place>,
     opened: &Attributes,
-) -> Result<Vec<(u64, u64)>, Failure> {
+) -> Result<Vec<(u64, u64)>, CliError> {
     let from = from.into();
     let mut holes = Vec::new();
     let mut end = 0;
@@ -90,155 +90,172 @@ pub(crate) async fn holes(
     Ok(holes)
 }
 
-/// Where the bytes go.
-enum Target {
-    New(Box<Fetched>),
+/// The destination of the downloaded bytes.
+enum DownloadSink {
+    New(Box<PendingDownload>),
     /// A pipe or a device: it is written to, never replaced.
     Special(File),
     Stdout(File),
 }
 
-/// A new file, and what it will be like.
-struct Fetched {
-    file: NewFile,
+/// An unpublished local file, with the metadata that it will receive.
+struct PendingDownload {
+    file: AtomicFile,
     args: CopyArgs,
     attributes: Attributes,
-    extras: Extras,
-    replaced: Option<Replaced>,
+    xattrs: PreservedXattrs,
+    replaced: Option<ReplacedFile>,
 }
 
-/// The file that was there.
-struct Replaced {
+/// The owner and permissions of the file that is being overwritten.
+struct ReplacedFile {
     uid: u32,
     gid: u32,
     mode: u32,
-    extras: Extras,
+    xattrs: PreservedXattrs,
 }
 
-impl Replaced {
-    fn look(path: &LocalPath, metadata: &Metadata) -> Self {
-        let extras = File::open(path).and_then(|there| Extras::of_local(there, Keep::Attributes));
-        // The bits of the group may be the mask of a list that cannot be read.
-        let known = if extras.is_ok() { 0o777 } else { 0o700 };
+impl ReplacedFile {
+    fn inspect(path: &LocalPath, metadata: &Metadata) -> Self {
+        let xattrs =
+            File::open(path).and_then(|existing| PreservedXattrs::read_local(existing, PreserveLevel::Attributes));
+        // If the ACL cannot be read, keep only the owner's bits: the group bits may be its mask.
+        let mask = if xattrs.is_ok() { 0o777 } else { 0o700 };
         let uid = metadata.uid();
         let gid = metadata.gid();
-        let mode = metadata.mode() & known;
-        Self { uid, gid, mode, extras: extras.unwrap_or_default() }
+        let mode = metadata.mode() & mask;
+        Self { uid, gid, mode, xattrs: xattrs.unwrap_or_default() }
     }
 }
 
-impl Target {
-    /// None: what is there is as new.
-    fn open(to: &LocalPath, args: CopyArgs, attributes: Attributes, extras: Extras) -> Result<Option<Self>, Failure> {
-        let failed = |error: io::Error| Failure::local(to, &error);
+impl DownloadSink {
+    /// Opens the destination. Returns `None` if it is already up to date.
+    fn open(
+        to: &LocalPath,
+        args: CopyArgs,
+        attributes: Attributes,
+        xattrs: PreservedXattrs,
+    ) -> Result<Option<Self>, CliError> {
+        let failed = |error: io::Error| CliError::local(to, &error);
         let replaced = match std::fs::metadata(to) {
-            Ok(there) if there.is_dir() => return Err(Failure::Failed(format!("{}: is a directory", to.display()))),
-            Ok(there) if !there.is_file() => {
+            Ok(existing) if existing.is_dir() => {
+                return Err(CliError::Failed(format!("{}: is a directory", to.display())));
+            }
+            Ok(existing) if !existing.is_file() => {
                 return File::options().write(true).open(to).map(Self::Special).map(Some).map_err(failed);
             }
-            Ok(there) if args.is_current(modified(&there), attributes.mtime) => return Ok(None),
+            Ok(existing) if args.is_current(modified(&existing), attributes.mtime) => return Ok(None),
             Ok(_) if !args.overwrite() => return Err(exists(to)),
-            Ok(there) => Some(Replaced::look(to, &there)),
+            Ok(existing) => Some(ReplacedFile::inspect(to, &existing)),
             Err(_) => None,
         };
-        // Never more open than it will be in the end; the process's umask applies, as for every new file.
-        let mode = attributes.mode & if extras.has_acl() { 0o700 } else { 0o777 };
-        let file = NewFile::create(to, mode).map_err(failed)?;
-        Ok(Some(Self::New(Box::new(Fetched { file, args, attributes, extras, replaced }))))
+        // The file must never be more permissive than its final mode. The umask applies as usual.
+        let mode = attributes.mode & if xattrs.has_acl() { 0o700 } else { 0o777 };
+        let file = AtomicFile::create(to, mode).map_err(failed)?;
+        Ok(Some(Self::New(Box::new(PendingDownload { file, args, attributes, xattrs, replaced }))))
     }
 
-    /// Writes at the end, or where a hole has ended.
-    fn write(&mut self, piece: &Piece) -> io::Result<()> {
+    /// Writes a piece at its offset in a new file, and sequentially to other destinations.
+    fn write(&mut self, piece: &FilePiece) -> io::Result<()> {
         match self {
             Self::New(new) => new.file.file().write_all_at(&piece.content, piece.offset),
             Self::Special(file) | Self::Stdout(file) => file.write_all(&piece.content),
         }
     }
 
-    /// Every byte is there: the file gets its name.
-    fn finish(self, to: &LocalPath) -> Result<(), Failure> {
+    /// Sets the length and attributes of a fully written file, and publishes it.
+    fn finish(self, to: &LocalPath) -> Result<(), CliError> {
         let Self::New(new) = self else { return Ok(()) };
-        let Fetched { file, args, attributes, extras, replaced } = *new;
+        let PendingDownload { file, args, attributes, xattrs, replaced } = *new;
         let finished = file.file().set_len(attributes.length.get()).and_then(|()| match replaced {
-            Some(there) if args.keep() == Keep::Permissions => like(file.file(), &there, attributes.mode),
-            _ => preserve(file.file(), &attributes, &extras, args.keep()),
+            Some(existing) if args.keep() == PreserveLevel::Permissions => {
+                inherit_from_replaced(file.file(), &existing, attributes.mode)
+            }
+            _ => preserve(file.file(), &attributes, &xattrs, args.keep()),
         });
         match finished.and_then(|()| file.publish(args.overwrite())) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Err(exists(to)),
-            done => done.map_err(|error| Failure::local(to, &error)),
+            result => result.map_err(|error| CliError::local(to, &error)),
         }
     }
 
-    fn failed(&self, to: &LocalPath, error: &io::Error) -> Failure {
+    fn failed(&self, to: &LocalPath, error: &io::Error) -> CliError {
         match self {
             Self::Stdout(_) => stdout_failed(error),
-            Self::New(_) | Self::Special(_) => Failure::local(to, error),
+            Self::New(_) | Self::Special(_) => CliError::local(to, error),
         }
     }
 }
 
-pub(crate) fn exists(to: &LocalPath) -> Failure {
-    Failure::Failed(format!("{}: already exists (use -f to replace it)", to.display()))
+pub(crate) fn exists(to: &LocalPath) -> CliError {
+    CliError::Failed(format!("{}: already exists (use -f to replace it)", to.display()))
 }
 
-/// Gives a new file the owner of the one that it replaces, and no permission that one of the two does not have.
-fn like(file: &File, replaced: &Replaced, mode: u32) -> io::Result<()> {
+/// Gives a new file the ACL and, for root, the owner of the file it replaces. It gets only the permissions that both
+/// have.
+fn inherit_from_replaced(file: &File, replaced: &ReplacedFile, mode: u32) -> io::Result<()> {
     if rustix::process::geteuid().is_root() {
         std::os::unix::fs::fchown(file, Some(replaced.uid), Some(replaced.gid))?;
     }
-    replaced.extras.set_local(file)?;
+    replaced.xattrs.set_local(file)?;
     file.set_permissions(Permissions::from_mode(replaced.mode & mode))
 }
 
-/// Gives a local file or directory what is to be kept of its source: the owner if this process may, and else none of the
-/// privileges that the source lends to whoever runs it.
-pub(crate) fn preserve(file: &File, attributes: &Attributes, extras: &Extras, keep: Keep) -> io::Result<()> {
-    if keep == Keep::Permissions {
+/// Applies the preserved metadata to a local file or directory. Only root sets the owner; if it then differs from the
+/// source's, the setuid, setgid and sticky bits are dropped.
+pub(crate) fn preserve(
+    file: &File,
+    attributes: &Attributes,
+    xattrs: &PreservedXattrs,
+    keep: PreserveLevel,
+) -> io::Result<()> {
+    if keep == PreserveLevel::Permissions {
         return Ok(());
     }
+    // Change the owner first, because that clears setuid and setgid.
     if rustix::process::geteuid().is_root() {
         std::os::unix::fs::fchown(file, Some(attributes.uid), Some(attributes.gid))?;
     }
-    let now = file.metadata()?;
-    let same_owner = (now.uid(), now.gid()) == (attributes.uid, attributes.gid);
+    let current = file.metadata()?;
+    let same_owner = (current.uid(), current.gid()) == (attributes.uid, attributes.gid);
     let mode = attributes.mode & if same_owner { 0o7777 } else { 0o777 };
-    extras.set_local(file)?;
+    xattrs.set_local(file)?;
     file.set_permissions(Permissions::from_mode(mode))?;
     let times = FileTimes::new().set_modified(attributes.mtime.into());
     file.set_times(times.set_accessed(attributes.atime.into()))
 }
 
-struct Piece {
+struct FilePiece {
     offset: u64,
     content: Bytes,
 }
 
-/// Bytes for the writing thread. It gives the file its name only after `End`: a sender that is gone before was
-/// interrupted.
-enum Message {
-    Piece(Piece),
+/// A message to the writer thread. The file is published only after `End`; a channel that closes earlier means an
+/// interruption.
+enum SinkMessage {
+    Piece(FilePiece),
     End,
 }
 
 async fn receive(
     mut reader: FileReader,
     holes: &[(u64, u64)],
-    mut target: Target,
+    mut target: DownloadSink,
     to: PathBuf,
-    progress: &Progress,
-) -> Result<(), Failure> {
-    let (sender, mut pieces) = mpsc::channel(BEHIND);
-    let (done, ended) = oneshot::channel();
+    progress: &ProgressDisplay,
+) -> Result<(), CliError> {
+    let (sender, mut pieces) = mpsc::channel(QUEUE_CAPACITY);
+    let (result_sender, result_receiver) = oneshot::channel();
     tokio::task::spawn_blocking(move || {
-        let mut write = || -> Option<Result<(), Failure>> {
+        let mut write = || -> Option<Result<(), CliError>> {
             while let Some(message) = pieces.blocking_recv() {
                 match message {
-                    Message::Piece(piece) => {
+                    SinkMessage::Piece(piece) => {
                         if let Err(error) = target.write(&piece) {
                             return Some(Err(target.failed(&to, &error)));
                         }
                     }
-                    Message::End => return Some(Ok(())),
+                    SinkMessage::End => return Some(Ok(())),
                 }
             }
             None
@@ -250,8 +267,8 @@ async fn receive(
             None => return,
         };
         drop(pieces);
-        // Nobody listens any more when the command was interrupted.
-        let _ = done.send(result);
+        // The receiver is gone if the command was interrupted.
+        let _ = result_sender.send(result);
     });
     let mut holes = holes.iter().copied().peekable();
     loop {
@@ -263,9 +280,9 @@ async fn receive(
         }
         let Some(content) = reader.next_chunk().await? else { break };
         progress.bytes(content.len());
-        for piece in without_holes(Piece { offset, content }, &mut holes) {
-            // A thread that has stopped tells why below.
-            if sender.send(Message::Piece(piece)).await.is_err() {
+        for piece in without_holes(FilePiece { offset, content }, &mut holes) {
+            // If the writer thread has stopped, its error is returned below.
+            if sender.send(SinkMessage::Piece(piece)).await.is_err() {
                 break;
             }
         }
@@ -273,32 +290,32 @@ async fn receive(
             break;
         }
     }
-    sender.send(Message::End).await.ok();
-    ended.await.unwrap_or_else(|_| Err(Failure::Failed("interrupted".to_owned())))
+    sender.send(SinkMessage::End).await.ok();
+    result_receiver.await.unwrap_or_else(|_| Err(CliError::Failed("interrupted".to_owned())))
 }
 
-/// Cuts out the holes that begin in a piece. One that goes on behind it stays the next.
-fn without_holes(piece: Piece, holes: &mut Peekable<impl Iterator<Item = (u64, u64)>>) -> Vec<Piece> {
-    let Piece { offset, content } = piece;
+/// Splits a piece into the parts outside holes. A hole that extends past the piece stays in `holes`.
+fn without_holes(piece: FilePiece, holes: &mut Peekable<impl Iterator<Item = (u64, u64)>>) -> Vec<FilePiece> {
+    let FilePiece { offset, content } = piece;
     let end = offset + content.len() as u64;
-    let part = |from: u64, to: u64| Piece {
+    let part = |from: u64, to: u64| FilePiece {
         offset: from,
         content: content.slice((from - offset) as usize..(to - offset) as usize),
     };
     let mut data = Vec::new();
-    let mut at = offset;
+    let mut position = offset;
     while let Some((start, stop)) = holes.peek().copied().filter(|(start, _)| *start < end) {
-        if start > at {
-            data.push(part(at, start));
+        if start > position {
+            data.push(part(position, start));
         }
-        at = stop;
+        position = stop;
         if stop > end {
             return data;
         }
         holes.next();
     }
-    if at < end {
-        data.push(part(at, end));
+    if position < end {
+        data.push(part(position, end));
     }
     data
 }
@@ -311,12 +328,12 @@ mod tests {
     fn holes_are_cut_out_of_pieces() {
         let mut holes = [(10, 20), (30, 31), (45, 90)].into_iter().peekable();
         let mut cut = |offset: u64, length: usize| -> Vec<(u64, usize)> {
-            let pieces = without_holes(Piece { offset, content: vec![0; length].into() }, &mut holes);
+            let pieces = without_holes(FilePiece { offset, content: vec![0; length].into() }, &mut holes);
             pieces.iter().map(|piece| (piece.offset, piece.content.len())).collect()
         };
         assert_eq!(cut(0, 5), [(0, 5)]);
         assert_eq!(cut(5, 45), [(5, 5), (20, 10), (31, 14)]);
-        // What is behind the piece is found where it goes on.
+        // The hole that extends past the piece is left for the next call.
         assert_eq!(holes.next(), Some((45, 90)));
     }
 }

@@ -1,4 +1,4 @@
-//! Trees of this machine.
+//! Walks local directory trees.
 
 use std::ffi::OsStr;
 use std::fs::{FileType, Metadata};
@@ -10,12 +10,12 @@ use tokio::sync::mpsc;
 use types::Name;
 use walkdir::WalkDir;
 
-use crate::base::exit::{Failure, reason};
+use crate::base::exit::{CliError, reason};
 
-/// Entries that are found ahead of the copying.
-const AHEAD: usize = 256;
+/// The number of entries by which the walk may run ahead of the copy.
+const QUEUE_CAPACITY: usize = 256;
 
-/// What a tree holds, counted before anything is copied.
+/// The number of files and bytes in a tree, counted before the copy starts.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct SourceTotals {
     pub(crate) files: u64,
@@ -24,15 +24,15 @@ pub(crate) struct SourceTotals {
 
 impl SourceTotals {
     pub(crate) fn of(root: &LocalPath) -> Self {
-        let mut survey = Self::default();
-        // What cannot be read is reported by the walk that copies.
+        let mut totals = Self::default();
+        // Unreadable entries are reported later, by the walk that copies them.
         for entry in walk(root).into_iter().flatten().filter(|entry| !entry.file_type().is_dir()) {
-            survey.files += 1;
+            totals.files += 1;
             if entry.file_type().is_file() {
-                survey.bytes += entry.metadata().map_or(0, |metadata| metadata.len());
+                totals.bytes += entry.metadata().map_or(0, |metadata| metadata.len());
             }
         }
-        survey
+        totals
     }
 
     pub(crate) fn add(&mut self, other: &Self) {
@@ -45,7 +45,7 @@ fn walk(root: &LocalPath) -> WalkDir {
     WalkDir::new(root).sort_by_file_name()
 }
 
-/// What a file is that is neither a regular file nor a directory.
+/// Returns the display name of a file type other than a regular file or a directory.
 pub(crate) fn special_name(kind: FileType) -> &'static str {
     match kind {
         kind if kind.is_symlink() => "symbolic link",
@@ -56,22 +56,22 @@ pub(crate) fn special_name(kind: FileType) -> &'static str {
     }
 }
 
-/// Something in a local tree.
+/// An entry of a local tree.
 #[derive(Debug)]
-pub(crate) struct Entry {
+pub(crate) struct LocalTreeEntry {
     pub(crate) path: PathBuf,
-    /// Directories between the top and this; the top itself has none.
+    /// The depth below the root of the tree, which has depth 0.
     pub(crate) depth: usize,
-    /// Of a symbolic link itself.
+    /// The metadata of the entry, without following a symbolic link.
     pub(crate) metadata: Metadata,
 }
 
-/// Walks a tree, directories before what is in them. Runs until the receiver is gone.
-pub(crate) fn entries(root: PathBuf) -> mpsc::Receiver<Result<Entry, Failure>> {
-    let (found, receiver) = mpsc::channel(AHEAD);
+/// Walks a tree on a blocking thread, yielding each directory before its contents. Stops if the receiver is dropped.
+pub(crate) fn entries(root: PathBuf) -> mpsc::Receiver<Result<LocalTreeEntry, CliError>> {
+    let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
     tokio::task::spawn_blocking(move || {
         for entry in walk(&root) {
-            if found.blocking_send(describe(&root, entry)).is_err() {
+            if sender.blocking_send(describe(&root, entry)).is_err() {
                 return;
             }
         }
@@ -79,24 +79,24 @@ pub(crate) fn entries(root: PathBuf) -> mpsc::Receiver<Result<Entry, Failure>> {
     receiver
 }
 
-fn describe(root: &LocalPath, entry: walkdir::Result<walkdir::DirEntry>) -> Result<Entry, Failure> {
+fn describe(root: &LocalPath, entry: walkdir::Result<walkdir::DirEntry>) -> Result<LocalTreeEntry, CliError> {
     let described = entry.and_then(|entry| {
         let metadata = entry.metadata()?;
-        Ok(Entry { depth: entry.depth(), metadata, path: entry.into_path() })
+        Ok(LocalTreeEntry { depth: entry.depth(), metadata, path: entry.into_path() })
     });
     described.map_err(|error| {
         let reason = error.io_error().map_or_else(|| error.to_string(), reason);
-        Failure::Failed(format!("{}: {reason}", error.path().unwrap_or(root).display()))
+        CliError::Failed(format!("{}: {reason}", error.path().unwrap_or(root).display()))
     })
 }
 
-/// The name that a local source keeps in the cluster; none for `.`, `..` and `/`, whose content is meant.
+/// Returns the name of a local source in the cluster, or `None` for `.`, `..` and `/`, which stand for their contents.
 pub(crate) fn name_of(path: &LocalPath) -> Option<Name> {
     Name::new(path.file_name()?.as_bytes()).ok()
 }
 
-/// The local name of something in the cluster. A name there has no slash and is not `.` or `..`, so it never leaves the
-/// directory that it is joined to.
+/// Converts a cluster name to a local one. It has no slash and is not `.` or `..`, so it cannot escape the directory
+/// that it is joined to.
 pub(crate) fn local_name(name: &Name) -> &OsStr {
     OsStr::from_bytes(name.as_bytes())
 }
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_tree_is_walked_from_the_top_and_special_files_are_told_apart() {
+    async fn walk_is_top_down_and_does_not_follow_links() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         std::fs::create_dir(dir.path().join("d")).expect("makes");
         std::fs::write(dir.path().join("d/f"), b"12345").expect("writes");
@@ -124,13 +124,13 @@ mod tests {
         let mut entries = entries(dir.path().to_owned());
         let mut seen = Vec::new();
         while let Some(entry) = entries.recv().await {
-            let Entry { path, depth, metadata } = entry.expect("readable");
+            let LocalTreeEntry { path, depth, metadata } = entry.expect("readable");
             let name = path.strip_prefix(dir.path()).expect("below the top").display().to_string();
             let kind = if metadata.is_dir() { "directory" } else { special_name(metadata.file_type()) };
             seen.push((name, depth, kind));
         }
-        let wanted =
+        let expected =
             [("", 0, "directory"), ("d", 1, "directory"), ("d/f", 2, "special file"), ("d/l", 2, "symbolic link")];
-        assert_eq!(seen, wanted.map(|(name, depth, kind)| (name.to_owned(), depth, kind)));
+        assert_eq!(seen, expected.map(|(name, depth, kind)| (name.to_owned(), depth, kind)));
     }
 }

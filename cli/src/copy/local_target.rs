@@ -1,4 +1,4 @@
-//! What copies of the cluster's files become on this machine.
+//! The destination side of a copy from the cluster to this machine.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -12,39 +12,39 @@ use client::{Attributes, Client, Kind};
 use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, Timespec, Timestamps, Uid, chownat, mknodat, utimensat};
 use types::{Name, PathError, Timestamp};
 
-use super::args::{CopyArgs, Keep};
+use super::args::{CopyArgs, PreserveLevel};
 use super::download::{download, exists, preserve};
-use super::extras::Extras;
+use super::extras::PreservedXattrs;
 use super::local::{local_name, special_name};
 use super::parallel::TaskPool;
 use super::preserve::modified;
-use super::remote_trees::{Target, TargetPath};
-use crate::base::exit::Failure;
+use super::remote_trees::{CopyDestination, DestinationPath};
+use crate::base::exit::CliError;
 use crate::base::mode::umask;
 use crate::base::new_file;
-use crate::base::progress::Progress;
-use crate::cluster::remote::Found;
+use crate::base::progress::ProgressDisplay;
+use crate::cluster::remote::ResolvedPath;
 
-/// What its owner needs to fill a directory, whatever the directory's mode will be.
-const FILLING: u32 = 0o700;
+/// The permissions that the owner needs to fill a directory, whatever its final mode.
+const OWNER_RWX: u32 = 0o700;
 
-/// This machine, as the place that copies go to.
-pub(crate) struct ThisMachine {
+/// Creates the local copies for `fs get`.
+pub(crate) struct LocalTarget {
     client: Client,
     args: CopyArgs,
-    progress: Progress,
-    /// Directories that get their attributes when they are full.
-    directories: Vec<Directory>,
+    progress: ProgressDisplay,
+    /// The directories whose attributes are set after their contents have been copied.
+    directories: Vec<PendingLocalDirectory>,
 }
 
-struct Directory {
-    from: Found,
+struct PendingLocalDirectory {
+    from: ResolvedPath,
     to: PathBuf,
-    /// It was there before.
-    found: bool,
+    /// Whether the directory existed before the copy.
+    existed: bool,
 }
 
-impl TargetPath for PathBuf {
+impl DestinationPath for PathBuf {
     fn join(&self, name: &Name) -> Result<Self, PathError> {
         Ok(LocalPath::join(self, local_name(name)))
     }
@@ -58,22 +58,22 @@ impl TargetPath for PathBuf {
     }
 }
 
-impl ThisMachine {
-    pub(crate) fn new(client: Client, args: CopyArgs, progress: Progress) -> Self {
+impl LocalTarget {
+    pub(crate) fn new(client: Client, args: CopyArgs, progress: ProgressDisplay) -> Self {
         Self { client, args, progress, directories: Vec::new() }
     }
 }
 
-impl Target for ThisMachine {
+impl CopyDestination for LocalTarget {
     type Path = PathBuf;
 
-    async fn make_directory(&mut self, from: Found, to: PathBuf, is_top: bool) -> Result<(), Failure> {
-        let found = make_directory(&to, from.attributes.mode, is_top)?;
-        self.directories.push(Directory { from, to, found });
+    async fn make_directory(&mut self, from: ResolvedPath, to: PathBuf, is_top: bool) -> Result<(), CliError> {
+        let existed = make_directory(&to, from.attributes.mode, is_top)?;
+        self.directories.push(PendingLocalDirectory { from, to, existed });
         Ok(())
     }
 
-    fn copy(&self, from: Found, to: PathBuf) -> impl Future<Output = Result<(), Failure>> + Send + 'static {
+    fn copy(&self, from: ResolvedPath, to: PathBuf) -> impl Future<Output = Result<(), CliError>> + Send + 'static {
         let client = self.client.clone();
         let args = self.args;
         let progress = self.progress.clone();
@@ -81,8 +81,8 @@ impl Target for ThisMachine {
             if from.attributes.kind == Kind::File {
                 return download(&client, &from.path, to, args, &progress).await;
             }
-            let made = tokio::task::spawn_blocking(move || get_node(&from.attributes, &to, args));
-            match made.await.expect("making a file does not panic")? {
+            let created = tokio::task::spawn_blocking(move || get_node(&from.attributes, &to, args));
+            match created.await.expect("making a file does not panic")? {
                 true => progress.file_done(),
                 false => progress.up_to_date(),
             }
@@ -90,84 +90,96 @@ impl Target for ThisMachine {
         }
     }
 
-    async fn finish(self, links: Vec<(PathBuf, PathBuf)>, crew: &mut TaskPool) -> Result<(), Failure> {
+    async fn finish(self, links: Vec<(PathBuf, PathBuf)>, pool: &mut TaskPool) -> Result<(), CliError> {
         for (first, to) in &links {
             match link(first, to, self.args.overwrite()) {
                 Ok(()) => self.progress.file_done(),
-                Err(failure) => crew.failed(failure)?,
+                Err(failure) => pool.failed(failure)?,
             }
         }
-        // Those of the deepest first: a directory may be closed then.
-        for Directory { from, to, found } in self.directories.iter().rev() {
-            let done = match self.args.keep() {
-                Keep::Permissions if *found && !self.args.is_update() => Ok(()),
-                Keep::Permissions => close(to, from.attributes.mode).map_err(|error| Failure::local(to, &error)),
+        // Finish children first, because the final mode of a parent may deny access to them.
+        for PendingLocalDirectory { from, to, existed } in self.directories.iter().rev() {
+            let result = match self.args.keep() {
+                PreserveLevel::Permissions if *existed && !self.args.is_update() => Ok(()),
+                PreserveLevel::Permissions => {
+                    remove_temporary_bits(to, from.attributes.mode).map_err(|error| CliError::local(to, &error))
+                }
                 keep => preserve_directory(&self.client, from, to, keep).await,
             };
-            if let Err(failure) = done {
-                crew.failed(failure)?;
+            if let Err(failure) = result {
+                pool.failed(failure)?;
             }
         }
         Ok(())
     }
 }
 
-/// Makes a directory that can be filled; one that is there will do, which is told. Below the top a link to one will not: who
-/// made it would decide where files go.
-fn make_directory(path: &LocalPath, mode: u32, is_top: bool) -> Result<bool, Failure> {
-    let error = match DirBuilder::new().mode(mode & 0o777 | FILLING).create(path) {
+/// Creates a directory that its owner can fill, and returns whether it already existed.
+///
+/// Only the top of a tree may be a symbolic link to a directory. Otherwise the link's creator could redirect the copy.
+fn make_directory(path: &LocalPath, mode: u32, is_top: bool) -> Result<bool, CliError> {
+    let error = match DirBuilder::new().mode(mode & 0o777 | OWNER_RWX).create(path) {
         Ok(()) => return Ok(false),
         Err(error) => error,
     };
-    let there = if is_top { std::fs::metadata(path) } else { std::fs::symlink_metadata(path) };
-    match there {
-        Ok(there) if there.is_dir() => Ok(true),
-        Ok(there) if error.kind() == io::ErrorKind::AlreadyExists => {
-            let kind = there.file_type();
-            let what = if kind.is_file() { "file" } else { special_name(kind) };
-            Err(Failure::Failed(format!("{}: cannot overwrite a {what} with a directory", path.display())))
+    let existing = if is_top { std::fs::metadata(path) } else { std::fs::symlink_metadata(path) };
+    match existing {
+        Ok(existing) if existing.is_dir() => Ok(true),
+        Ok(existing) if error.kind() == io::ErrorKind::AlreadyExists => {
+            let kind = existing.file_type();
+            let type_name = if kind.is_file() { "file" } else { special_name(kind) };
+            Err(CliError::Failed(format!("{}: cannot overwrite a {type_name} with a directory", path.display())))
         }
-        _ => Err(Failure::local(path, &error)),
+        _ => Err(CliError::local(path, &error)),
     }
 }
 
-/// Takes from a directory what was only there to fill it.
-fn close(path: &LocalPath, mode: u32) -> io::Result<()> {
-    let lent = FILLING & !mode;
-    if lent == 0 {
+/// Removes the owner permissions that were added only to fill the directory.
+fn remove_temporary_bits(path: &LocalPath, mode: u32) -> io::Result<()> {
+    let temporary_bits = OWNER_RWX & !mode;
+    if temporary_bits == 0 {
         return Ok(());
     }
-    let now = std::fs::metadata(path)?.mode() & 0o7777;
-    std::fs::set_permissions(path, Permissions::from_mode(now & !lent))
+    let current = std::fs::metadata(path)?.mode() & 0o7777;
+    std::fs::set_permissions(path, Permissions::from_mode(current & !temporary_bits))
 }
 
-async fn preserve_directory(client: &Client, from: &Found, to: &LocalPath, keep: Keep) -> Result<(), Failure> {
-    let extras = Extras::of_remote(client, &from.place(), &from.attributes, keep).await?;
-    let kept = File::open(to).and_then(|directory| preserve(&directory, &from.attributes, &extras, keep));
-    kept.map_err(|error| Failure::local(to, &error))
+async fn preserve_directory(
+    client: &Client,
+    from: &ResolvedPath,
+    to: &LocalPath,
+    keep: PreserveLevel,
+) -> Result<(), CliError> {
+    let xattrs = PreservedXattrs::read_remote(client, &from.place(), &from.attributes, keep).await?;
+    let result = File::open(to).and_then(|directory| preserve(&directory, &from.attributes, &xattrs, keep));
+    result.map_err(|error| CliError::local(to, &error))
 }
 
-fn link(first: &LocalPath, to: &LocalPath, overwrite: bool) -> Result<(), Failure> {
+fn link(first: &LocalPath, to: &LocalPath, overwrite: bool) -> Result<(), CliError> {
     let inode = |path| std::fs::symlink_metadata(path).map(|metadata| (metadata.dev(), metadata.ino()));
-    let copy = inode(first).map_err(|error| Failure::local(first, &error))?;
+    let copy = inode(first).map_err(|error| CliError::local(first, &error))?;
     // A rename over another name of the same file does nothing, and would leave both.
-    if inode(to).is_ok_and(|there| there == copy) {
+    if inode(to).is_ok_and(|existing| existing == copy) {
         return Ok(());
     }
-    place(to, overwrite, |path| std::fs::hard_link(first, path))
+    create_entry(to, overwrite, |path| std::fs::hard_link(first, path))
 }
 
-fn place(to: &LocalPath, overwrite: bool, make: impl Fn(&LocalPath) -> io::Result<()>) -> Result<(), Failure> {
-    new_file::make(to, overwrite, make).map_err(|error| match error.kind() {
+fn create_entry(
+    to: &LocalPath,
+    overwrite: bool,
+    create: impl Fn(&LocalPath) -> io::Result<()>,
+) -> Result<(), CliError> {
+    new_file::create_atomically(to, overwrite, create).map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => exists(to),
-        _ => Failure::local(to, &error),
+        _ => CliError::local(to, &error),
     })
 }
 
-/// Makes a symbolic link, a pipe, a socket or a device as the cluster has it; false if what is there is as new.
-fn get_node(attributes: &Attributes, to: &LocalPath, args: CopyArgs) -> Result<bool, Failure> {
-    let there = std::fs::symlink_metadata(to);
-    if there.is_ok_and(|there| args.is_current(modified(&there), attributes.mtime)) {
+/// Recreates a symbolic link, a pipe, a socket or a device locally. Returns `false` if it is already up to date.
+fn get_node(attributes: &Attributes, to: &LocalPath, args: CopyArgs) -> Result<bool, CliError> {
+    let existing = std::fs::symlink_metadata(to);
+    if existing.is_ok_and(|existing| args.is_current(modified(&existing), attributes.mtime)) {
         return Ok(false);
     }
     let mode = Mode::from_raw_mode(attributes.mode & 0o777 & !umask());
@@ -179,16 +191,16 @@ fn get_node(attributes: &Attributes, to: &LocalPath, args: CopyArgs) -> Result<b
     match attributes.kind {
         Kind::Symlink => {
             let target = OsStr::from_bytes(attributes.target.as_deref().unwrap_or_default());
-            place(to, overwrite, |path| std::os::unix::fs::symlink(target, path))?;
+            create_entry(to, overwrite, |path| std::os::unix::fs::symlink(target, path))?;
         }
-        Kind::Fifo => place(to, overwrite, special(FileType::Fifo))?,
-        Kind::Socket => place(to, overwrite, special(FileType::Socket))?,
-        Kind::CharDevice => place(to, overwrite, special(FileType::CharacterDevice))?,
-        Kind::BlockDevice => place(to, overwrite, special(FileType::BlockDevice))?,
+        Kind::Fifo => create_entry(to, overwrite, special(FileType::Fifo))?,
+        Kind::Socket => create_entry(to, overwrite, special(FileType::Socket))?,
+        Kind::CharDevice => create_entry(to, overwrite, special(FileType::CharacterDevice))?,
+        Kind::BlockDevice => create_entry(to, overwrite, special(FileType::BlockDevice))?,
         Kind::File | Kind::Directory => unreachable!("they have content"),
     }
-    if args.keep() > Keep::Permissions {
-        preserve_node(attributes, to).map_err(|error| Failure::local(to, &error))?;
+    if args.keep() > PreserveLevel::Permissions {
+        preserve_node(attributes, to).map_err(|error| CliError::local(to, &error))?;
     }
     Ok(true)
 }

@@ -1,4 +1,4 @@
-//! Local trees on their way into the cluster, many files at a time.
+//! Uploads local trees to the cluster, many files in parallel.
 
 use std::collections::HashMap;
 use std::fs::Metadata;
@@ -11,69 +11,70 @@ use rustix::fs::OFlags;
 use tokio::sync::watch;
 use types::{Path, Timestamp};
 
-use super::args::Keep;
-use super::destination::JustMade;
-use super::extras::Extras;
-use super::local::{self, Entry};
-use super::node::{self, FILLING, NewNode, make_directory};
+use super::args::PreserveLevel;
+use super::destination::ClaimedDestinations;
+use super::extras::PreservedXattrs;
+use super::local::{self, LocalTreeEntry};
+use super::node::{self, NewNode, OWNER_RWX, make_directory};
 use super::parallel::TaskPool;
-use super::preserve::{Source, modified};
-use super::upload::{LocalFile, Uploader};
-use crate::base::exit::{Failure, complain};
+use super::preserve::{SourceMetadata, modified};
+use super::upload::{FileUploader, LocalFile};
+use crate::base::exit::{CliError, print_error};
 use crate::base::mode::umask;
 use crate::cluster::remote;
 
-/// A directory on its way: what is in it waits until it is there, and is left out if it cannot be.
-type Directory = watch::Receiver<State>;
+/// Watches the creation of a directory. Its entries wait for it, and are skipped if it fails.
+type DirectoryWatch = watch::Receiver<MkdirState>;
 
 #[derive(Debug, Clone)]
-pub(crate) enum State {
+pub(crate) enum MkdirState {
     Waiting,
-    Made(Box<Made>),
+    Created(Box<CreatedDirectory>),
     Failed,
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Made {
+pub(crate) struct CreatedDirectory {
     attributes: Attributes,
-    /// It was there before.
-    found: bool,
+    /// Whether the directory existed before the copy.
+    existed: bool,
 }
 
-/// The directory as it was made; none if it was not.
-async fn made(mut directory: Directory) -> Option<Made> {
-    match &*directory.wait_for(|state| !matches!(state, State::Waiting)).await.ok()? {
-        State::Made(made) => Some((**made).clone()),
-        State::Waiting | State::Failed => None,
+/// Waits until a directory has been created. Returns `None` if that failed.
+async fn wait_for_directory(mut directory: DirectoryWatch) -> Option<CreatedDirectory> {
+    match &*directory.wait_for(|state| !matches!(state, MkdirState::Waiting)).await.ok()? {
+        MkdirState::Created(created) => Some((**created).clone()),
+        MkdirState::Waiting | MkdirState::Failed => None,
     }
 }
 
-fn failed() -> Directory {
-    watch::channel(State::Failed).1
+fn failed() -> DirectoryWatch {
+    watch::channel(MkdirState::Failed).1
 }
 
-pub(crate) struct Putter {
-    uploader: Uploader,
+/// Schedules the uploads of one `fs put` command.
+pub(crate) struct TreeUploader {
+    uploader: FileUploader,
     skip_special: bool,
-    just_made: JustMade<Path>,
-    /// Files with several names, by device and inode: where the first of them goes.
-    several_names: HashMap<(u64, u64), Path>,
-    /// Further names, which wait for all files.
+    claims: ClaimedDestinations<Path>,
+    /// The destination of the first name of each hard-linked file, by device and inode.
+    first_links: HashMap<(u64, u64), Path>,
+    /// The hard links to create after all files, as pairs of existing and new path.
     links: Vec<(Path, Path)>,
-    /// Directories that get their attributes when they are full.
-    directories: Vec<(PathBuf, Path, Metadata, Directory)>,
+    /// The directories whose attributes are set after their contents have been copied.
+    directories: Vec<(PathBuf, Path, Metadata, DirectoryWatch)>,
 }
 
-impl Putter {
-    pub(crate) fn new(uploader: Uploader, skip_special: bool, just_made: JustMade<Path>) -> Self {
-        let several_names = HashMap::new();
+impl TreeUploader {
+    pub(crate) fn new(uploader: FileUploader, skip_special: bool, claims: ClaimedDestinations<Path>) -> Self {
+        let first_links = HashMap::new();
         let links = Vec::new();
         let directories = Vec::new();
-        Self { uploader, skip_special, just_made, several_names, links, directories }
+        Self { uploader, skip_special, claims, first_links, links, directories }
     }
 
-    pub(crate) async fn stdin(&mut self, to: &Path) -> Result<(), Failure> {
-        self.just_made.note(to).map_err(|reason| Failure::Failed(format!("standard input: {reason}")))?;
+    pub(crate) async fn stdin(&mut self, to: &Path) -> Result<(), CliError> {
+        self.claims.claim(to).map_err(|reason| CliError::Failed(format!("standard input: {reason}")))?;
         self.uploader.stdin(to).await
     }
 
@@ -82,16 +83,16 @@ impl Putter {
         file: LocalFile,
         to: Path,
         length: u64,
-        parent: Option<Directory>,
-        crew: &mut TaskPool,
-    ) -> Result<(), Failure> {
-        if let Err(reason) = self.just_made.note(&to) {
-            return crew.failed(Failure::Failed(format!("{}: not copied to {to}: {reason}", file.path.display())));
+        parent: Option<DirectoryWatch>,
+        pool: &mut TaskPool,
+    ) -> Result<(), CliError> {
+        if let Err(reason) = self.claims.claim(&to) {
+            return pool.failed(CliError::Failed(format!("{}: not copied to {to}: {reason}", file.path.display())));
         }
         let uploader = self.uploader.clone();
-        crew.start(length, async move {
+        pool.start(length, async move {
             if let Some(parent) = parent
-                && made(parent).await.is_none()
+                && wait_for_directory(parent).await.is_none()
             {
                 return Ok(());
             }
@@ -100,26 +101,26 @@ impl Putter {
         .await
     }
 
-    /// Copies a directory with all that is in it. One that is there is filled.
-    pub(crate) async fn tree(&mut self, from: PathBuf, top: &Path, crew: &mut TaskPool) -> Result<(), Failure> {
+    /// Copies a directory recursively, merging it with an existing one.
+    pub(crate) async fn tree(&mut self, from: PathBuf, top: &Path, pool: &mut TaskPool) -> Result<(), CliError> {
         let mut entries = local::entries(from);
-        // The directories between the top and the entry, with it.
-        let mut above: Vec<(Path, Directory)> = Vec::new();
+        // The ancestors of the current entry, starting at `top`.
+        let mut ancestors: Vec<(Path, DirectoryWatch)> = Vec::new();
         while let Some(entry) = entries.recv().await {
-            let Entry { path, depth, metadata } = match entry {
+            let LocalTreeEntry { path, depth, metadata } = match entry {
                 Ok(entry) => entry,
                 Err(failure) => {
-                    crew.failed(failure)?;
+                    pool.failed(failure)?;
                     continue;
                 }
             };
-            above.truncate(depth);
-            let (to, parent) = match above.last() {
+            ancestors.truncate(depth);
+            let (to, parent) = match ancestors.last() {
                 None => (Ok(top.clone()), None),
-                Some((_, parent)) if matches!(*parent.borrow(), State::Failed) => {
-                    // Said once, for the directory.
+                Some((_, parent)) if matches!(*parent.borrow(), MkdirState::Failed) => {
+                    // The failure was already reported for the directory.
                     if metadata.is_dir() {
-                        above.push((top.clone(), failed()));
+                        ancestors.push((top.clone(), failed()));
                     }
                     continue;
                 }
@@ -131,18 +132,18 @@ impl Putter {
             let to = match to {
                 Ok(to) => to,
                 Err(error) => {
-                    crew.failed(Failure::Failed(format!("{}: {error}", path.display())))?;
+                    pool.failed(CliError::Failed(format!("{}: {error}", path.display())))?;
                     if metadata.is_dir() {
-                        above.push((top.clone(), failed()));
+                        ancestors.push((top.clone(), failed()));
                     }
                     continue;
                 }
             };
             if metadata.is_dir() {
-                let directory = self.directory(path, to.clone(), metadata, parent, crew).await?;
-                above.push((to, directory));
+                let directory = self.directory(path, to.clone(), metadata, parent, pool).await?;
+                ancestors.push((to, directory));
             } else {
-                self.entry(path, to, &metadata, parent, crew).await?;
+                self.entry(path, to, &metadata, parent, pool).await?;
             }
         }
         Ok(())
@@ -153,51 +154,53 @@ impl Putter {
         from: PathBuf,
         to: Path,
         metadata: Metadata,
-        parent: Option<Directory>,
-        crew: &mut TaskPool,
-    ) -> Result<Directory, Failure> {
-        let (tell, directory) = watch::channel(State::Waiting);
+        parent: Option<DirectoryWatch>,
+        pool: &mut TaskPool,
+    ) -> Result<DirectoryWatch, CliError> {
+        let (sender, directory) = watch::channel(MkdirState::Waiting);
         let client = self.uploader.client.clone();
         let path = to.clone();
         let mode = metadata.mode();
         let is_top = parent.is_none();
-        crew.start(0, async move {
+        pool.start(0, async move {
             if let Some(parent) = parent
-                && made(parent).await.is_none()
+                && wait_for_directory(parent).await.is_none()
             {
-                tell.send_replace(State::Failed);
+                sender.send_replace(MkdirState::Failed);
                 return Ok(());
             }
-            let made = make_directory(&client, &path, mode, is_top)
+            let created = make_directory(&client, &path, mode, is_top)
                 .await
-                .map(|(attributes, found)| Made { attributes, found });
-            tell.send_replace(made.as_ref().map_or(State::Failed, |made| State::Made(Box::new(made.clone()))));
-            made.map(drop)
+                .map(|(attributes, existed)| CreatedDirectory { attributes, existed });
+            sender.send_replace(
+                created.as_ref().map_or(MkdirState::Failed, |created| MkdirState::Created(Box::new(created.clone()))),
+            );
+            created.map(drop)
         })
         .await?;
-        if self.uploader.args.keep() > Keep::Permissions || metadata.mode() & FILLING != FILLING {
+        if self.uploader.args.keep() > PreserveLevel::Permissions || metadata.mode() & OWNER_RWX != OWNER_RWX {
             self.directories.push((from, to, metadata, directory.clone()));
         }
         Ok(directory)
     }
 
-    /// Copies what is not a directory, and not followed if it is a link.
+    /// Copies an entry other than a directory, without following a symbolic link.
     pub(crate) async fn entry(
         &mut self,
         from: PathBuf,
         to: Path,
         metadata: &Metadata,
-        parent: Option<Directory>,
-        crew: &mut TaskPool,
-    ) -> Result<(), Failure> {
+        parent: Option<DirectoryWatch>,
+        pool: &mut TaskPool,
+    ) -> Result<(), CliError> {
         let kind = metadata.file_type();
         if self.skip_special && !kind.is_file() {
-            let what = local::special_name(kind);
-            self.uploader.progress.suspend(|| complain(&format!("{}: skipped: is a {what}", from.display())));
+            let type_name = local::special_name(kind);
+            self.uploader.progress.suspend(|| print_error(&format!("{}: skipped: is a {type_name}", from.display())));
             return Ok(());
         }
         if metadata.nlink() > 1 {
-            let first = self.several_names.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.clone());
+            let first = self.first_links.entry((metadata.dev(), metadata.ino())).or_insert_with(|| to.clone());
             if *first != to {
                 self.links.push((first.clone(), to));
                 return Ok(());
@@ -205,16 +208,16 @@ impl Putter {
         }
         if kind.is_file() {
             let file = LocalFile { path: from, modified: modified(metadata), follow: false };
-            return self.file(file, to, metadata.len(), parent, crew).await;
+            return self.file(file, to, metadata.len(), parent, pool).await;
         }
-        if let Err(reason) = self.just_made.note(&to) {
-            return crew.failed(Failure::Failed(format!("{}: not copied to {to}: {reason}", from.display())));
+        if let Err(reason) = self.claims.claim(&to) {
+            return pool.failed(CliError::Failed(format!("{}: not copied to {to}: {reason}", from.display())));
         }
         let uploader = self.uploader.clone();
         let metadata = metadata.clone();
-        crew.start(0, async move {
+        pool.start(0, async move {
             if let Some(parent) = parent
-                && made(parent).await.is_none()
+                && wait_for_directory(parent).await.is_none()
             {
                 return Ok(());
             }
@@ -223,30 +226,30 @@ impl Putter {
         .await
     }
 
-    /// What has to wait until all files are there: their other names, and the attributes of directories, which change with
-    /// what is put into them.
-    pub(crate) async fn finish(self, crew: &mut TaskPool) -> Result<(), Failure> {
-        let Self { uploader, mut just_made, links, directories, .. } = self;
-        crew.drain().await?;
+    /// Waits for all files, creates the hard links, and then sets the attributes of directories. These come last,
+    /// because adding an entry changes them.
+    pub(crate) async fn finish(self, pool: &mut TaskPool) -> Result<(), CliError> {
+        let Self { uploader, mut claims, links, directories, .. } = self;
+        pool.drain().await?;
         for (first, to) in links {
-            if let Err(reason) = just_made.note(&to) {
-                crew.failed(Failure::Failed(format!("{to}: {reason}")))?;
+            if let Err(reason) = claims.claim(&to) {
+                pool.failed(CliError::Failed(format!("{to}: {reason}")))?;
                 continue;
             }
             let uploader = uploader.clone();
-            crew.start(0, async move {
+            pool.start(0, async move {
                 node::link(&uploader.client, &first, &to, uploader.options.overwrite).await?;
                 uploader.progress.file_done();
                 Ok(())
             })
             .await?;
         }
-        crew.drain().await?;
+        pool.drain().await?;
         for (from, to, metadata, directory) in directories {
             let uploader = uploader.clone();
-            crew.start(0, async move {
-                match made(directory).await {
-                    Some(made) => finish_directory(&uploader, &from, &to, &metadata, made).await,
+            pool.start(0, async move {
+                match wait_for_directory(directory).await {
+                    Some(created) => finish_directory(&uploader, &from, &to, &metadata, created).await,
                     None => Ok(()),
                 }
             })
@@ -257,18 +260,18 @@ impl Putter {
 }
 
 async fn finish_directory(
-    uploader: &Uploader,
+    uploader: &FileUploader,
     from: &LocalPath,
     to: &Path,
     metadata: &Metadata,
-    Made { attributes, found }: Made,
-) -> Result<(), Failure> {
+    CreatedDirectory { attributes, existed }: CreatedDirectory,
+) -> Result<(), CliError> {
     let client = &uploader.client;
     let keep = uploader.args.keep();
-    if keep == Keep::Permissions {
-        // One that an interrupted copy has made may still have what was only there to fill it.
-        if !found || uploader.args.is_update() {
-            let mode = Some(attributes.mode & !(FILLING & !metadata.mode()));
+    if keep == PreserveLevel::Permissions {
+        // With `--update`, an existing directory may still have the temporary bits of an interrupted copy.
+        if !existed || uploader.args.is_update() {
+            let mode = Some(attributes.mode & !(OWNER_RWX & !metadata.mode()));
             let changed = client.set_attr(attributes.inode, AttrChange { mode, ..AttrChange::default() }).await;
             changed.map_err(|error| error.about(to))?;
         }
@@ -279,30 +282,33 @@ async fn finish_directory(
         move || {
             let flags = OFlags::DIRECTORY.bits().cast_signed();
             let directory = std::fs::File::options().read(true).custom_flags(flags).open(from)?;
-            Extras::of_local(&directory, keep)
+            PreservedXattrs::read_local(&directory, keep)
         }
     };
-    let extras = tokio::task::spawn_blocking(read).await.expect("reading attributes does not panic");
-    let extras = extras.map_err(|error| Failure::local(from, &error))?;
-    // Its time has changed since it was made.
+    let xattrs = tokio::task::spawn_blocking(read).await.expect("reading attributes does not panic");
+    let xattrs = xattrs.map_err(|error| CliError::local(from, &error))?;
+    // Adding entries has changed the modification time, so force it to be set.
     let attributes = Attributes { mtime: Timestamp::from_nanos(0), ..attributes };
-    Ok(Source::local(metadata, extras).preserve(client, attributes, keep).await.map_err(|error| error.about(to))?)
+    Ok(SourceMetadata::local(metadata, xattrs)
+        .preserve(client, attributes, keep)
+        .await
+        .map_err(|error| error.about(to))?)
 }
 
-/// Copies a symbolic link, a pipe, a socket or a device as such.
-async fn put_node(uploader: &Uploader, from: &LocalPath, to: &Path, metadata: &Metadata) -> Result<(), Failure> {
-    let Uploader { client, args, options: CreateOptions { overwrite, .. }, progress } = uploader;
+/// Recreates a symbolic link, a pipe, a socket or a device in the cluster.
+async fn put_node(uploader: &FileUploader, from: &LocalPath, to: &Path, metadata: &Metadata) -> Result<(), CliError> {
+    let FileUploader { client, args, options: CreateOptions { overwrite, .. }, progress } = uploader;
     if args.overwrite()
-        && let Some(there) = remote::lstat_if_there(client, to).await?
-        && args.is_current(there.mtime, modified(metadata))
+        && let Some(existing) = remote::lstat_if_exists(client, to).await?
+        && args.is_current(existing.mtime, modified(metadata))
     {
         progress.up_to_date();
         return Ok(());
     }
     let kind = metadata.file_type();
     let copy = if kind.is_symlink() {
-        let target = std::fs::read_link(from).map_err(|error| Failure::local(from, &error))?;
-        node::make(client, to, *overwrite, NewNode::Symlink(target.into_os_string().into_vec())).await?
+        let target = std::fs::read_link(from).map_err(|error| CliError::local(from, &error))?;
+        node::create(client, to, *overwrite, NewNode::Symlink(target.into_os_string().into_vec())).await?
     } else {
         let kind = match kind {
             kind if kind.is_fifo() => Kind::Fifo,
@@ -312,9 +318,9 @@ async fn put_node(uploader: &Uploader, from: &LocalPath, to: &Path, metadata: &M
         };
         let device = if matches!(kind, Kind::CharDevice | Kind::BlockDevice) { metadata.rdev() } else { 0 };
         let options = NodeOptions { mode: metadata.mode() & 0o777, umask: umask(), device };
-        node::make(client, to, *overwrite, NewNode::Special(kind, options)).await?
+        node::create(client, to, *overwrite, NewNode::Special(kind, options)).await?
     };
-    let source = Source::local(metadata, Extras::default());
+    let source = SourceMetadata::local(metadata, PreservedXattrs::default());
     source.preserve(client, copy, args.keep()).await.map_err(|error| error.about(to))?;
     progress.file_done();
     Ok(())

@@ -1,40 +1,40 @@
-//! Many files at a time, a bounded number of them in flight; trouble with one does not stop the others.
+//! Processes a bounded number of files concurrently. A failure on one file does not stop the others.
 
 use tokio::task::JoinSet;
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
 
-/// What is in flight at a time: so many small files, or a quarter of that of large ones, which each keep megabytes in
-/// memory. A small file mostly waits for disks to sync, and those syncs serve many files at once.
-const WIDTH: usize = 64;
-/// What a large file counts for.
-const LARGE: usize = 4;
-/// A longer file is large, in bytes.
-const SMALL_LENGTH: u64 = 1 << 20;
+/// The maximum total weight of the tasks in flight. A small file weighs 1: it mostly waits for disk syncs, which many
+/// files can share.
+const MAX_WEIGHT: usize = 64;
+/// The weight of a large file, which buffers megabytes in memory.
+const LARGE_FILE_WEIGHT: usize = 4;
+/// The maximum length of a small file in bytes.
+const MAX_SMALL_FILE_BYTES: u64 = 1 << 20;
 
-/// Runs work side by side. Dropping it aborts what is in flight.
+/// Runs tasks concurrently up to a weight limit. Dropping the pool aborts them.
 #[derive(Debug)]
 pub(crate) struct TaskPool {
-    running: JoinSet<(usize, Result<(), Failure>)>,
-    /// The sum of what the running ones count for.
+    running: JoinSet<(usize, Result<(), CliError>)>,
+    /// The total weight of the running tasks.
     load: usize,
-    failures: Failures,
+    failures: FailureTracker,
 }
 
 impl TaskPool {
-    pub(crate) fn new(failures: Failures) -> Self {
+    pub(crate) fn new(failures: FailureTracker) -> Self {
         Self { running: JoinSet::new(), load: 0, failures }
     }
 
-    /// Starts work on one more file of `length` bytes as soon as there is room.
+    /// Waits for capacity, and starts a task for a file of `length` bytes.
     pub(crate) async fn start(
         &mut self,
         length: u64,
-        work: impl Future<Output = Result<(), Failure>> + Send + 'static,
-    ) -> Result<(), Failure> {
-        let weight = if length > SMALL_LENGTH { LARGE } else { 1 };
-        while self.load + weight > WIDTH {
+        work: impl Future<Output = Result<(), CliError>> + Send + 'static,
+    ) -> Result<(), CliError> {
+        let weight = if length > MAX_SMALL_FILE_BYTES { LARGE_FILE_WEIGHT } else { 1 };
+        while self.load + weight > MAX_WEIGHT {
             self.join_one().await?;
         }
         self.load += weight;
@@ -42,31 +42,31 @@ impl TaskPool {
         Ok(())
     }
 
-    /// Reports something that failed before it could be started.
-    pub(crate) fn failed(&mut self, failure: Failure) -> Result<(), Failure> {
+    /// Reports a failure that occurred outside a task.
+    pub(crate) fn failed(&mut self, failure: CliError) -> Result<(), CliError> {
         self.failures.add(failure)
     }
 
-    /// Waits for what is in flight.
-    pub(crate) async fn drain(&mut self) -> Result<(), Failure> {
+    /// Waits for all running tasks.
+    pub(crate) async fn drain(&mut self) -> Result<(), CliError> {
         while !self.running.is_empty() {
             self.join_one().await?;
         }
         Ok(())
     }
 
-    /// Waits for everything.
-    pub(crate) async fn finish(mut self) -> Result<Failures, Failure> {
+    /// Waits for all running tasks and returns the collected failures.
+    pub(crate) async fn finish(mut self) -> Result<FailureTracker, CliError> {
         self.drain().await?;
         Ok(self.failures)
     }
 
-    async fn join_one(&mut self) -> Result<(), Failure> {
+    async fn join_one(&mut self) -> Result<(), CliError> {
         match self.running.join_next().await {
             None => Ok(()),
-            Some(Ok((weight, done))) => {
+            Some(Ok((weight, result))) => {
                 self.load -= weight;
-                done.or_else(|failure| self.failures.add(failure))
+                result.or_else(|failure| self.failures.add(failure))
             }
             Some(Err(error)) => match error.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
@@ -82,17 +82,17 @@ mod tests {
 
     #[tokio::test]
     async fn one_failure_does_not_stop_the_others() {
-        let mut crew = TaskPool::new(Failures::default());
+        let mut pool = TaskPool::new(FailureTracker::default());
         let (done, mut count) = tokio::sync::mpsc::unbounded_channel();
         for number in 0..40 {
             let done = done.clone();
             let work = async move {
                 done.send(number).expect("the receiver lives");
-                if number == 3 { Err(Failure::Failed("3: odd".into())) } else { Ok(()) }
+                if number == 3 { Err(CliError::Failed("3: odd".into())) } else { Ok(()) }
             };
-            crew.start(0, work).await.expect("one failure is not too many");
+            pool.start(0, work).await.expect("one failure is not too many");
         }
-        assert!(matches!(crew.finish().await.expect("not too many").result(), Err(Failure::Reported)));
+        assert!(matches!(pool.finish().await.expect("not too many").result(), Err(CliError::Reported)));
         drop(done);
         let mut seen = 0;
         while count.recv().await.is_some() {

@@ -1,4 +1,4 @@
-//! What a copy in the cluster has of its source beside the content.
+//! Applies the metadata of a source to its copy in the cluster.
 
 use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
@@ -6,20 +6,20 @@ use std::os::unix::fs::MetadataExt as _;
 use client::{AttrChange, Attributes, Client, CreateOptions, Kind, Place};
 use types::{ErrorKind, Timestamp};
 
-use super::args::Keep;
-use super::extras::Extras;
+use super::args::PreserveLevel;
+use super::extras::PreservedXattrs;
 use crate::base::mode::umask;
 
-/// Attributes of a source, wherever it is.
+/// The metadata of a local or remote source.
 #[derive(Debug, Clone)]
-pub(crate) struct Source {
+pub(crate) struct SourceMetadata {
     pub(crate) mode: u32,
     uid: u32,
     gid: u32,
-    /// None: the time at which the copy was made.
+    /// The modification time, or `None` to keep the time of the copy.
     mtime: Option<Timestamp>,
     atime: Option<Timestamp>,
-    extras: Extras,
+    xattrs: PreservedXattrs,
 }
 
 fn time(seconds: i64, nanos: i64) -> Timestamp {
@@ -30,67 +30,73 @@ pub(crate) fn modified(metadata: &Metadata) -> Timestamp {
     time(metadata.mtime(), metadata.mtime_nsec())
 }
 
-impl Source {
-    pub(crate) fn local(metadata: &Metadata, extras: Extras) -> Self {
+impl SourceMetadata {
+    pub(crate) fn local(metadata: &Metadata, xattrs: PreservedXattrs) -> Self {
         Self {
             mode: metadata.mode() & 0o7777,
             uid: metadata.uid(),
             gid: metadata.gid(),
             mtime: Some(modified(metadata)),
             atime: Some(time(metadata.atime(), metadata.atime_nsec())),
-            extras,
+            xattrs,
         }
     }
 
-    pub(crate) fn remote(attributes: &Attributes, extras: Extras) -> Self {
+    pub(crate) fn remote(attributes: &Attributes, xattrs: PreservedXattrs) -> Self {
         let Attributes { mode, uid, gid, mtime, atime, .. } = *attributes;
-        Self { mode, uid, gid, mtime: Some(mtime), atime: Some(atime), extras }
+        Self { mode, uid, gid, mtime: Some(mtime), atime: Some(atime), xattrs }
     }
 
-    /// What a new file has of the one that it replaces, and no permission that `mode` does not give.
-    pub(crate) fn replaced(attributes: &Attributes, extras: Extras, mode: u32) -> Self {
+    /// Returns the metadata that a new file inherits from the one it replaces, with permissions limited to `mode`.
+    pub(crate) fn replaced(attributes: &Attributes, xattrs: PreservedXattrs, mode: u32) -> Self {
         let Attributes { uid, gid, .. } = *attributes;
-        Self { mode: attributes.mode & mode & 0o777, uid, gid, mtime: None, atime: None, extras }
+        Self { mode: attributes.mode & mode & 0o777, uid, gid, mtime: None, atime: None, xattrs }
     }
 
-    /// How a copy of it is created: never more open than it will be in the end.
-    pub(crate) fn create_options(&self, keep: Keep, options: CreateOptions) -> CreateOptions {
-        if keep == Keep::Permissions {
+    /// Returns the options for creating the copy, which is never more permissive than its final state.
+    pub(crate) fn create_options(&self, keep: PreserveLevel, options: CreateOptions) -> CreateOptions {
+        if keep == PreserveLevel::Permissions {
             return CreateOptions { mode: self.mode & 0o777, umask: umask(), ..options };
         }
-        // The bits of the group are the mask of a list that is not there yet.
-        let mode = self.mode & if self.extras.has_acl() { 0o700 } else { 0o777 };
-        // A copy that is interrupted before it has the rest must not look up to date.
-        let complete = self.extras == Extras::default() && mode == self.mode;
+        // The group bits are the mask of an ACL that is not set yet.
+        let mode = self.mode & if self.xattrs.has_acl() { 0o700 } else { 0o777 };
+        // A copy that is interrupted before all metadata is set must not look up to date.
+        let complete = self.xattrs == PreservedXattrs::default() && mode == self.mode;
         let mtime = if complete { self.mtime } else { self.mtime.and(Some(Timestamp::from_nanos(0))) };
         CreateOptions { mode, uid: Some(self.uid), gid: Some(self.gid), mtime, ..options }
     }
 
-    /// Gives a copy, as it has become by now, what it lacks. Who may not give things away keeps them, without the
-    /// privileges that the source lends to whoever runs it.
-    pub(crate) async fn preserve(&self, client: &Client, copy: Attributes, keep: Keep) -> Result<(), client::Error> {
-        if keep == Keep::Permissions {
+    /// Sets the metadata in which `copy` still differs from the source. If the user may not change the owner, the copy
+    /// keeps its owner and loses the setuid, setgid and sticky bits.
+    pub(crate) async fn preserve(
+        &self,
+        client: &Client,
+        copy: Attributes,
+        keep: PreserveLevel,
+    ) -> Result<(), client::Error> {
+        if keep == PreserveLevel::Permissions {
             return Ok(());
         }
         let place = Place::from(copy.inode);
-        let copy = self.give_away(client, &place, copy).await?;
+        let copy = self.try_chown(client, &place, copy).await?;
         if copy.kind == Kind::Symlink {
             return self.set_times(client, &place, &copy, keep, None).await;
         }
-        match copy.access_acl && !self.extras.has_acl() {
-            true => self.extras.clone().with_acl_of_mode(self.mode).set_remote(client, &place).await?,
-            false => self.extras.set_remote(client, &place).await?,
+        match copy.access_acl && !self.xattrs.has_acl() {
+            true => self.xattrs.clone().with_acl_of_mode(self.mode).set_remote(client, &place).await?,
+            false => self.xattrs.set_remote(client, &place).await?,
         }
-        if copy.default_acl && !self.extras.has_default_acl() {
+        if copy.default_acl && !self.xattrs.has_default_acl() {
             client.set_default_acl(&place, None).await?;
         }
         let same_owner = (copy.uid, copy.gid) == (self.uid, self.gid);
         let mode = if same_owner { self.mode } else { self.mode & 0o777 };
-        let changed = mode != copy.mode || self.extras.has_acl() || copy.access_acl;
+        let changed = mode != copy.mode || self.xattrs.has_acl() || copy.access_acl;
         self.set_times(client, &place, &copy, keep, changed.then_some(mode)).await
     }
 
-    async fn give_away(&self, client: &Client, place: &Place, copy: Attributes) -> Result<Attributes, client::Error> {
+    /// Sets the owner and group, or only the group, or neither, as far as the user is permitted.
+    async fn try_chown(&self, client: &Client, place: &Place, copy: Attributes) -> Result<Attributes, client::Error> {
         let uid = (copy.uid != self.uid).then_some(self.uid);
         let gid = (copy.gid != self.gid).then_some(self.gid);
         for (uid, gid) in [(uid, gid), (None, gid)] {
@@ -99,7 +105,7 @@ impl Source {
             }
             match client.set_attr(place, AttrChange { uid, gid, ..AttrChange::default() }).await {
                 Err(error) if error.kind() == ErrorKind::Denied => {}
-                given => return given,
+                result => return result,
             }
         }
         Ok(copy)
@@ -110,11 +116,11 @@ impl Source {
         client: &Client,
         place: &Place,
         copy: &Attributes,
-        keep: Keep,
+        keep: PreserveLevel,
         mode: Option<u32>,
     ) -> Result<(), client::Error> {
         let mtime = self.mtime.filter(|mtime| copy.mtime != *mtime);
-        let atime = self.atime.filter(|atime| keep == Keep::Everything && copy.atime != *atime);
+        let atime = self.atime.filter(|atime| keep == PreserveLevel::Everything && copy.atime != *atime);
         let change = AttrChange { mode, mtime, atime, ..AttrChange::default() };
         if change != AttrChange::default() {
             client.set_attr(place, change).await?;

@@ -1,4 +1,4 @@
-//! Files and directories of the cluster on their way to another place, many at a time: what `cp` and `get` have in common.
+//! Copies files and trees from the cluster in parallel. Shared by `cp` and `get`.
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -8,128 +8,129 @@ use client::Client;
 use types::{InodeId, Name, PathError};
 
 use super::args::CopyArgs;
-use super::destination::JustMade;
+use super::destination::ClaimedDestinations;
 use super::parallel::TaskPool;
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::progress::Progress;
-use crate::cluster::remote::{self, Found, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::progress::ProgressDisplay;
+use crate::cluster::remote::{self, RemotePath, ResolvedPath};
 
-/// A path that copies go to, in the cluster or on this machine.
-pub(crate) trait TargetPath: Clone + Ord + Hash {
+/// A destination path, in the cluster or on this machine.
+pub(crate) trait DestinationPath: Clone + Ord + Hash {
     fn join(&self, name: &Name) -> Result<Self, PathError>;
     fn starts_with(&self, other: &Self) -> bool;
     fn show(&self) -> impl fmt::Display;
 }
 
-/// The side that copies go to.
-pub(crate) trait Target {
-    type Path: TargetPath;
+/// The destination side of a copy.
+pub(crate) trait CopyDestination {
+    type Path: DestinationPath;
 
-    /// Makes a directory that can be filled, or takes the one that is there. The top of a tree may be a link to one.
-    async fn make_directory(&mut self, from: Found, to: Self::Path, is_top: bool) -> Result<(), Failure>;
+    /// Creates a writable directory or reuses an existing one. Only the top of a tree may be a symbolic link to one.
+    async fn make_directory(&mut self, from: ResolvedPath, to: Self::Path, is_top: bool) -> Result<(), CliError>;
 
-    /// Copies what is not a directory.
-    fn copy(&self, from: Found, to: Self::Path) -> impl Future<Output = Result<(), Failure>> + Send + 'static;
+    /// Copies an entry other than a directory.
+    fn copy(&self, from: ResolvedPath, to: Self::Path) -> impl Future<Output = Result<(), CliError>> + Send + 'static;
 
-    /// Does what has to wait until all files are there: gives them their other names, each behind the first one, and
-    /// directories their attributes, which change with what is put into them.
-    async fn finish(self, links: Vec<(Self::Path, Self::Path)>, crew: &mut TaskPool) -> Result<(), Failure>;
+    /// Runs after all files are copied. Creates the hard `links`, given as pairs of existing and new path, and then
+    /// sets the attributes of directories, which adding entries changes.
+    async fn finish(self, links: Vec<(Self::Path, Self::Path)>, pool: &mut TaskPool) -> Result<(), CliError>;
 }
 
-/// What the arguments name, each once.
+/// Expands the source arguments and removes duplicates.
 pub(crate) async fn sources(
     client: &Client,
-    named: &[RemotePath],
+    arguments: &[RemotePath],
     args: CopyArgs,
-    failures: &mut Failures,
-) -> Result<Vec<Found>, Failure> {
-    let mut sources = remote::expand_following(client, named, args.follow_named(), failures).await?;
+    failures: &mut FailureTracker,
+) -> Result<Vec<ResolvedPath>, CliError> {
+    let mut sources = remote::expand_following(client, arguments, args.follow_named(), failures).await?;
     let mut seen = HashSet::new();
     sources.retain(|source| seen.insert(source.path.clone()));
     Ok(sources)
 }
 
-/// Copies each source to its place, and ends the command. `failures` are those of the planning.
-pub(crate) async fn copy<T: Target>(
+/// Copies each source to its destination and returns the result of the command, including earlier `failures`.
+pub(crate) async fn copy<T: CopyDestination>(
     client: &Client,
-    copies: Vec<(Found, T::Path)>,
+    copies: Vec<(ResolvedPath, T::Path)>,
     args: CopyArgs,
     verb: &'static str,
-    failures: Failures,
-    target: impl FnOnce(Progress) -> T,
-) -> Result<(), Failure> {
-    let progress = Progress::new(verb, Some(total(copies.iter().map(|(from, _)| from))));
+    failures: FailureTracker,
+    target: impl FnOnce(ProgressDisplay) -> T,
+) -> Result<(), CliError> {
+    let progress = ProgressDisplay::new(verb, Some(total(copies.iter().map(|(from, _)| from))));
     let has_trees = copies.iter().any(|(from, _)| from.attributes.is_directory());
-    let mut crew = TaskPool::new(failures.shown_on(&progress));
-    let just_made = JustMade::new(copies.iter().map(|(_, to)| to.clone()).collect(), T::Path::starts_with);
-    let several_names = HashMap::new();
+    let mut pool = TaskPool::new(failures.with_progress(&progress));
+    let claims = ClaimedDestinations::new(copies.iter().map(|(_, to)| to.clone()).collect(), T::Path::starts_with);
+    let first_links = HashMap::new();
     let links = Vec::new();
     let client = client.clone();
     let target = target(progress.clone());
-    let copier = Copier { client, args, target, just_made, several_names, links };
-    let copied = match copier.run(copies, &mut crew).await {
-        Ok(()) => crew.finish().await,
+    let copier = RemoteTreeCopier { client, args, target, claims, first_links, links };
+    let copied = match copier.run(copies, &mut pool).await {
+        Ok(()) => pool.finish().await,
         Err(failure) => Err(failure),
     };
     progress.end(has_trees);
     copied?.result()
 }
 
-/// Files and bytes to come. The cluster keeps the sums of a directory with it.
-fn total<'a>(sources: impl Iterator<Item = &'a Found>) -> (u64, u64) {
-    sources.fold((0, 0), |(files, bytes), Found { attributes, .. }| match attributes.usage {
+/// Returns the total number of files and bytes, from the usage that the cluster stores with each directory.
+fn total<'a>(sources: impl Iterator<Item = &'a ResolvedPath>) -> (u64, u64) {
+    sources.fold((0, 0), |(files, bytes), ResolvedPath { attributes, .. }| match attributes.usage {
         Some(usage) => (files + usage.files, bytes + usage.bytes),
         None => (files + 1, bytes + attributes.length.get()),
     })
 }
 
-struct Copier<T: Target> {
+struct RemoteTreeCopier<T: CopyDestination> {
     client: Client,
     args: CopyArgs,
     target: T,
-    just_made: JustMade<T::Path>,
-    /// Files with several names: where the first of them goes.
-    several_names: HashMap<InodeId, T::Path>,
-    /// Further names, which wait for all files.
+    claims: ClaimedDestinations<T::Path>,
+    /// The destination of the first name of each hard-linked file.
+    first_links: HashMap<InodeId, T::Path>,
+    /// The hard links to create after all files, as pairs of existing and new path.
     links: Vec<(T::Path, T::Path)>,
 }
 
-impl<T: Target> Copier<T> {
-    async fn run(mut self, copies: Vec<(Found, T::Path)>, crew: &mut TaskPool) -> Result<(), Failure> {
+impl<T: CopyDestination> RemoteTreeCopier<T> {
+    async fn run(mut self, copies: Vec<(ResolvedPath, T::Path)>, pool: &mut TaskPool) -> Result<(), CliError> {
         for (from, to) in copies {
             if from.attributes.is_directory() {
-                self.tree(from, to, crew).await?;
+                self.tree(from, to, pool).await?;
             } else {
-                self.entry(from, to, crew).await?;
+                self.entry(from, to, pool).await?;
             }
         }
-        crew.drain().await?;
-        self.target.finish(self.links, crew).await
+        pool.drain().await?;
+        self.target.finish(self.links, pool).await
     }
 
-    /// Copies a directory with all that is in it. One that is there is filled.
-    async fn tree(&mut self, from: Found, to: T::Path, crew: &mut TaskPool) -> Result<(), Failure> {
-        let mut left = vec![(from, to)];
+    /// Copies a directory recursively, merging it with an existing one.
+    async fn tree(&mut self, from: ResolvedPath, to: T::Path, pool: &mut TaskPool) -> Result<(), CliError> {
+        let mut pending = vec![(from, to)];
         let mut is_top = true;
-        while let Some((from, to)) = left.pop() {
-            if let Err(failure) = self.directory(from, to, is_top, &mut left, crew).await {
-                crew.failed(failure)?;
+        while let Some((from, to)) = pending.pop() {
+            if let Err(failure) = self.directory(from, to, is_top, &mut pending, pool).await {
+                pool.failed(failure)?;
             }
             is_top = false;
         }
         Ok(())
     }
 
-    /// Copies what is in a directory, and leaves the directories below for later. Fails for the directory alone.
+    /// Copies the entries of one directory and adds its subdirectories to `pending`. An error affects only this
+    /// directory.
     async fn directory(
         &mut self,
-        from: Found,
+        from: ResolvedPath,
         to: T::Path,
         is_top: bool,
-        left: &mut Vec<(Found, T::Path)>,
-        crew: &mut TaskPool,
-    ) -> Result<(), Failure> {
+        pending: &mut Vec<(ResolvedPath, T::Path)>,
+        pool: &mut TaskPool,
+    ) -> Result<(), CliError> {
         let path = from.path.clone();
         let mut listing = self.client.list(&path).await?;
         self.target.make_directory(from, to.clone(), is_top).await?;
@@ -139,33 +140,33 @@ impl<T: Target> Copier<T> {
                 let (path, to) = match paths {
                     Ok(paths) => paths,
                     Err(error) => {
-                        crew.failed(Failure::Failed(format!("{path}: {error}")))?;
+                        pool.failed(CliError::Failed(format!("{path}: {error}")))?;
                         continue;
                     }
                 };
-                let found = Found::new(path, entry.attributes);
-                if found.attributes.is_directory() {
-                    left.push((found, to));
+                let child = ResolvedPath::new(path, entry.attributes);
+                if child.attributes.is_directory() {
+                    pending.push((child, to));
                 } else {
-                    self.entry(found, to, crew).await?;
+                    self.entry(child, to, pool).await?;
                 }
             }
         }
         Ok(())
     }
 
-    /// Copies what is not a directory.
-    async fn entry(&mut self, from: Found, to: T::Path, crew: &mut TaskPool) -> Result<(), Failure> {
-        if let Err(reason) = self.just_made.note(&to) {
-            return crew.failed(Failure::Failed(format!("{}: not copied to {}: {reason}", from.path, to.show())));
+    /// Copies an entry other than a directory.
+    async fn entry(&mut self, from: ResolvedPath, to: T::Path, pool: &mut TaskPool) -> Result<(), CliError> {
+        if let Err(reason) = self.claims.claim(&to) {
+            return pool.failed(CliError::Failed(format!("{}: not copied to {}: {reason}", from.path, to.show())));
         }
         if self.args.recursive() && from.attributes.links > 1 {
-            let first = self.several_names.entry(from.attributes.inode).or_insert_with(|| to.clone());
+            let first = self.first_links.entry(from.attributes.inode).or_insert_with(|| to.clone());
             if *first != to {
                 self.links.push((first.clone(), to));
                 return Ok(());
             }
         }
-        crew.start(from.attributes.length.get(), self.target.copy(from, to)).await
+        pool.start(from.attributes.length.get(), self.target.copy(from, to)).await
     }
 }

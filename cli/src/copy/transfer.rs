@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use client::TransferProgress;
 
-use crate::base::exit::complain;
-use crate::base::output::{Sizes, count};
-use crate::base::progress::Progress;
+use crate::base::exit::print_error;
+use crate::base::output::{SizeFormat, count};
+use crate::base::progress::ProgressDisplay;
 
 const REFRESH: Duration = Duration::from_millis(200);
 
@@ -16,7 +16,7 @@ pub(crate) async fn with_progress<T>(
     counters: &TransferProgress,
     work: impl Future<Output = T>,
 ) -> T {
-    let progress = Progress::new(verb, None);
+    let progress = ProgressDisplay::new(verb, None);
     let mut entries = 0;
     let mut bytes = 0;
     let mut has_waited = false;
@@ -43,12 +43,14 @@ pub(crate) async fn with_progress<T>(
 
 fn report_lock_wait(timeout: Duration) {
     let timeout = humantime::format_duration(timeout);
-    complain(&format!("waiting up to {timeout} for the lock of another mirror or restore, which may have been killed"));
+    print_error(&format!(
+        "waiting up to {timeout} for the lock of another mirror or restore, which may have been killed"
+    ));
 }
 
 /// Formats the counters, such as `3 entries, 1.00KiB`.
 pub(crate) fn totals(counters: &TransferProgress) -> String {
-    format!("{}, {}", count(counters.entries(), "entry", "entries"), Sizes::Human.show(counters.bytes()))
+    format!("{}, {}", count(counters.entries(), "entry", "entries"), SizeFormat::Human.show(counters.bytes()))
 }
 
 /// Prints what the transfer could not copy.
@@ -56,7 +58,9 @@ pub(crate) fn warn_of_omissions(counters: &TransferProgress) {
     let entries = counters.owners_not_kept();
     if entries > 0 {
         let entries = count(entries, "entry", "entries");
-        complain(&format!("the owner or group of {entries} differs from the original; only the superuser can set it"));
+        print_error(&format!(
+            "the owner or group of {entries} differs from the original; only the superuser can set it"
+        ));
     }
-    counters.notices().iter().for_each(|notice| complain(notice));
+    counters.notices().iter().for_each(|notice| print_error(notice));
 }

@@ -1,4 +1,4 @@
-//! Local files go into the cluster. Each appears there complete or not at all.
+//! Uploads local files. Each file appears in the cluster atomically.
 
 mod content;
 
@@ -10,19 +10,19 @@ use client::{Attributes, Client, CreateOptions};
 use tokio::sync::mpsc;
 use types::{Code, Path, Timestamp};
 
-use self::content::{Content, OpenedSource, open};
-use super::args::{CopyArgs, Keep};
-use super::extras::Extras;
-use super::preserve::Source;
-use crate::base::exit::{Failure, advise};
+use self::content::{OpenedSource, SourceContent, open};
+use super::args::{CopyArgs, PreserveLevel};
+use super::extras::PreservedXattrs;
+use super::preserve::SourceMetadata;
+use crate::base::exit::{CliError, advise};
 use crate::base::mode::umask;
-use crate::base::progress::Progress;
+use crate::base::progress::ProgressDisplay;
 use crate::cluster::remote;
 
 pub(crate) use self::content::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
 
-/// What a file may fail with that a flag answers.
-pub(crate) fn failed(error: &client::Error, overwrite: bool) -> Failure {
+/// Converts the error of a create, adding the flag or command that would avoid it.
+pub(crate) fn failed(error: &client::Error, overwrite: bool) -> CliError {
     match overwrite {
         true => advise(error, &[(Code::NotFound, "make the directory first, with mkdir -p")]),
         false => advise(
@@ -32,16 +32,16 @@ pub(crate) fn failed(error: &client::Error, overwrite: bool) -> Failure {
     }
 }
 
-/// What the copies of one command have in common.
+/// The state that all uploads of one command share.
 #[derive(Debug, Clone)]
-pub(crate) struct Uploader {
+pub(crate) struct FileUploader {
     pub(crate) client: Client,
     pub(crate) args: CopyArgs,
     pub(crate) options: CreateOptions,
-    pub(crate) progress: Progress,
+    pub(crate) progress: ProgressDisplay,
 }
 
-/// A local file that is to be copied.
+/// A local file to upload.
 #[derive(Debug)]
 pub(crate) struct LocalFile {
     pub(crate) path: PathBuf,
@@ -50,11 +50,11 @@ pub(crate) struct LocalFile {
     pub(crate) follow: bool,
 }
 
-impl Uploader {
-    /// Copies a file's content, and what else is to be kept of it.
-    pub(crate) async fn file(&self, from: LocalFile, to: &Path) -> Result<(), Failure> {
+impl FileUploader {
+    /// Uploads the content and the preserved metadata of a file.
+    pub(crate) async fn file(&self, from: LocalFile, to: &Path) -> Result<(), CliError> {
         let replaced = self.replaced(to).await?;
-        if replaced.as_ref().is_some_and(|there| self.args.is_current(there.mtime, from.modified)) {
+        if replaced.as_ref().is_some_and(|existing| self.args.is_current(existing.mtime, from.modified)) {
             self.progress.up_to_date();
             return Ok(());
         }
@@ -65,19 +65,19 @@ impl Uploader {
             move || open(&path, follow, keep)
         });
         let opened = opened.await.expect("opening a file does not panic");
-        let OpenedSource { source, length, content } = opened.map_err(|error| Failure::local(&from.path, &error))?;
-        let (source, keep) = match replaced.filter(|_| keep == Keep::Permissions) {
-            Some(there) => (self.like(&there, source.mode).await?, Keep::Attributes),
+        let OpenedSource { source, length, content } = opened.map_err(|error| CliError::local(&from.path, &error))?;
+        let (source, keep) = match replaced.filter(|_| keep == PreserveLevel::Permissions) {
+            Some(existing) => (self.inherited_metadata(&existing, source.mode).await?, PreserveLevel::Attributes),
             None => (source, keep),
         };
         let options = source.create_options(keep, self.options.clone());
         let copy = match content {
-            Content::Whole(bytes) => self.put(to, bytes, options).await?,
-            Content::Stream(reader) => {
+            SourceContent::Whole(bytes) => self.put(to, bytes, options).await?,
+            SourceContent::Stream(reader) => {
                 let options = CreateOptions { size_hint: length, ..options };
                 self.send(pieces(reader), &from.path, to, options).await?
             }
-            Content::Sparse(file, length) => {
+            SourceContent::Sparse(file, length) => {
                 self.send_sparse(sparse_pieces(file, length), &from.path, to, length, options).await?
             }
         };
@@ -87,15 +87,18 @@ impl Uploader {
     }
 
     /// Copies the standard input.
-    pub(crate) async fn stdin(&self, to: &Path) -> Result<(), Failure> {
+    pub(crate) async fn stdin(&self, to: &Path) -> Result<(), CliError> {
         let replaced = self.replaced(to).await?;
         let from = LocalPath::new("standard input");
         match replaced {
-            Some(there) => {
-                let source = self.like(&there, 0o777).await?;
-                let options = source.create_options(Keep::Attributes, self.options.clone());
+            Some(existing) => {
+                let source = self.inherited_metadata(&existing, 0o777).await?;
+                let options = source.create_options(PreserveLevel::Attributes, self.options.clone());
                 let copy = self.send(pieces(StandardInput), from, to, options).await?;
-                source.preserve(&self.client, copy, Keep::Attributes).await.map_err(|error| error.about(to))?;
+                source
+                    .preserve(&self.client, copy, PreserveLevel::Attributes)
+                    .await
+                    .map_err(|error| error.about(to))?;
             }
             None => {
                 let options = CreateOptions { mode: 0o666, umask: umask(), ..self.options.clone() };
@@ -106,22 +109,24 @@ impl Uploader {
         Ok(())
     }
 
-    /// The file that is in the place of the copy, if it may be replaced.
-    async fn replaced(&self, to: &Path) -> Result<Option<Attributes>, Failure> {
+    /// Returns the regular file at `to` that the upload would overwrite. Returns `None` if overwriting is not allowed.
+    async fn replaced(&self, to: &Path) -> Result<Option<Attributes>, CliError> {
         if !self.args.overwrite() {
             return Ok(None);
         }
-        let there = remote::lstat_if_there(&self.client, to).await?;
-        Ok(there.filter(|there| there.kind == client::Kind::File))
+        let existing = remote::lstat_if_exists(&self.client, to).await?;
+        Ok(existing.filter(|existing| existing.kind == client::Kind::File))
     }
 
-    /// Owner and permissions of the file that is replaced.
-    async fn like(&self, there: &Attributes, mode: u32) -> Result<Source, Failure> {
-        let extras = Extras::of_remote(&self.client, &there.inode.into(), there, Keep::Attributes).await?;
-        Ok(Source::replaced(there, extras, mode))
+    /// Returns the owner and permissions to inherit from the overwritten file.
+    async fn inherited_metadata(&self, existing: &Attributes, mode: u32) -> Result<SourceMetadata, CliError> {
+        let xattrs =
+            PreservedXattrs::read_remote(&self.client, &existing.inode.into(), existing, PreserveLevel::Attributes)
+                .await?;
+        Ok(SourceMetadata::replaced(existing, xattrs, mode))
     }
 
-    async fn put(&self, to: &Path, content: Bytes, options: CreateOptions) -> Result<Attributes, Failure> {
+    async fn put(&self, to: &Path, content: Bytes, options: CreateOptions) -> Result<Attributes, CliError> {
         let length = content.len();
         let overwrite = options.overwrite;
         let copy = self.client.put(to, content, options).await.map_err(|error| failed(&error, overwrite))?;
@@ -135,7 +140,7 @@ impl Uploader {
         from: &LocalPath,
         to: &Path,
         options: CreateOptions,
-    ) -> Result<Attributes, Failure> {
+    ) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
         let failed = |error: client::Error| failed(&error, overwrite);
         let mut writer = self.client.create(to, CreateOptions { atomic: true, ..options }).await.map_err(failed)?;
@@ -145,10 +150,10 @@ impl Uploader {
                     self.progress.bytes(piece.len());
                     writer.write(piece).await.map_err(failed)
                 }
-                Err(error) => Err(Failure::local(from, &error)),
+                Err(error) => Err(CliError::local(from, &error)),
             };
             if let Err(failure) = written {
-                // The file has no name: if even this fails, it goes with the session.
+                // The file is still unnamed, so it is removed with the session even if the abort fails.
                 if let Err(error) = writer.abort().await {
                     tracing::debug!(%error, "cannot abort an unfinished file");
                 }
@@ -158,7 +163,7 @@ impl Uploader {
         writer.close().await.map_err(failed)
     }
 
-    /// Sends what is not a hole.
+    /// Uploads a sparse file without its holes.
     async fn send_sparse(
         &self,
         mut pieces: mpsc::Receiver<io::Result<SparsePiece>>,
@@ -166,7 +171,7 @@ impl Uploader {
         to: &Path,
         length: u64,
         options: CreateOptions,
-    ) -> Result<Attributes, Failure> {
+    ) -> Result<Attributes, CliError> {
         let overwrite = options.overwrite;
         let failed = |error: client::Error| failed(&error, overwrite);
         let writer = self.client.create_sparse(to, options).await.map_err(failed)?;
@@ -176,7 +181,7 @@ impl Uploader {
                     self.progress.bytes(content.len());
                     writer.write_at(offset, content).await.map_err(failed)
                 }
-                Err(error) => Err(Failure::local(from, &error)),
+                Err(error) => Err(CliError::local(from, &error)),
             };
             if let Err(failure) = written {
                 writer.abort().await;

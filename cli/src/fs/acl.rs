@@ -1,20 +1,20 @@
-//! `ashlar fs getfacl` and `ashlar fs setfacl`
+//! `ashlar fs getfacl` and `ashlar fs setfacl`: show and change POSIX ACLs.
 
 mod spec;
 
 use client::{Attributes, Client, Kind};
 use types::acl::{Acl, AclEntries, Permissions};
 
-use self::spec::Spec;
-use super::walk::{self, Visited};
+use self::spec::AclSpec;
+use super::walk::{self, VisitedEntry};
 use crate::base::accounts::{group, uid, user};
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Output, shown};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{CommandOutput, escape_name};
 use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct GetArgs {
+pub(crate) struct GetfaclArgs {
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
@@ -24,19 +24,19 @@ pub(crate) struct GetArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct SetArgs {
+pub(crate) struct SetfaclArgs {
     /// Entries to set, separated by commas: u:NAME:rwx, g:NAME:rx, u::rwx, g::rx, m::rx, o::-; the prefix d: selects the default ACL
     #[arg(
         short,
         long,
         value_name = "ENTRIES",
-        value_parser = Spec::modify,
+        value_parser = AclSpec::modify,
         required_unless_present_any = ["remove", "remove_all", "remove_default"]
     )]
-    modify: Option<Spec<String>>,
+    modify: Option<AclSpec<String>>,
     /// Entries to remove: u:NAME, g:NAME, m; the prefix d: selects the default ACL
-    #[arg(short = 'x', long, value_name = "ENTRIES", value_parser = Spec::remove)]
-    remove: Option<Spec<String>>,
+    #[arg(short = 'x', long, value_name = "ENTRIES", value_parser = AclSpec::remove)]
+    remove: Option<AclSpec<String>>,
     /// Remove the access and default ACLs; the permissions of owner, group and others are kept
     #[arg(short = 'b', long)]
     remove_all: bool,
@@ -54,13 +54,13 @@ pub(crate) struct SetArgs {
     paths: Vec<RemotePath>,
 }
 
-pub(crate) async fn get(client: &Client, args: GetArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
-    let mut out = Output::stdout();
+pub(crate) async fn get(client: &Client, args: GetfaclArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
+    let mut out = CommandOutput::stdout();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let print = async |visited: &Visited| {
+    let print = async |visited: &VisitedEntry| {
         if visited.attributes.kind == Kind::Symlink {
-            return Err(Failure::Failed(format!("{}: a symbolic link has no access control list", visited.path)));
+            return Err(CliError::Failed(format!("{}: a symbolic link has no access control list", visited.path)));
         }
         let failed = |error: client::Error| error.about(&visited.path);
         let acl = client.acl(&visited.place).await.map_err(failed)?;
@@ -68,7 +68,7 @@ pub(crate) async fn get(client: &Client, args: GetArgs) -> Result<(), Failure> {
             true => client.default_acl(&visited.place).await.map_err(failed)?,
             false => None,
         };
-        let path = shown(visited.path.as_bytes(), out.is_terminal());
+        let path = escape_name(visited.path.as_bytes(), out.is_terminal());
         out.line([b"# file: ".to_vec(), path].concat())?;
         listing(&visited.attributes, &acl, default.as_ref()).iter().try_for_each(|line| out.line(line))
     };
@@ -77,7 +77,7 @@ pub(crate) async fn get(client: &Client, args: GetArgs) -> Result<(), Failure> {
     failures.result()
 }
 
-/// In the form of getfacl(1), behind its first line.
+/// Formats ACLs like getfacl(1), without the leading `# file:` line.
 fn listing(attributes: &Attributes, acl: &Acl, default: Option<&Acl>) -> Vec<String> {
     let mut lines = vec![format!("# owner: {}", user(attributes.uid)), format!("# group: {}", group(attributes.gid))];
     if attributes.mode & 0o7000 != 0 {
@@ -92,7 +92,7 @@ fn listing(attributes: &Attributes, acl: &Acl, default: Option<&Acl>) -> Vec<Str
 
 fn entries(acl: &Acl) -> Vec<String> {
     let mask = acl.mask().unwrap_or(Permissions::ALL);
-    // What the mask takes away is said beside it.
+    // Show the effective permissions if the mask restricts an entry.
     let masked = |entry: String, permissions: Permissions| match mask.contain(permissions) {
         true => format!("{entry}:{permissions}"),
         false => format!("{entry}:{permissions}\t#effective:{}", permissions.and(mask)),
@@ -106,43 +106,44 @@ fn entries(acl: &Acl) -> Vec<String> {
     lines
 }
 
-pub(crate) async fn set(client: &Client, mut args: SetArgs) -> Result<(), Failure> {
-    let resolve =
-        async |spec: Option<Spec<String>>| spec.unwrap_or_default().resolve(async |name| uid(client, name).await).await;
+pub(crate) async fn set(client: &Client, mut args: SetfaclArgs) -> Result<(), CliError> {
+    let resolve = async |spec: Option<AclSpec<String>>| {
+        spec.unwrap_or_default().resolve(async |name| uid(client, name).await).await
+    };
     let modify = resolve(args.modify.take()).await?;
     let remove = resolve(args.remove.take()).await?;
-    let mut failures = Failures::default();
+    let mut failures = FailureTracker::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let change = async |visited: &Visited| set_one(client, &args, &modify, &remove, visited).await;
+    let change = async |visited: &VisitedEntry| set_one(client, &args, &modify, &remove, visited).await;
     walk::each(client, found, args.recursive, &mut failures, change).await?;
     failures.result()
 }
 
 async fn set_one(
     client: &Client,
-    args: &SetArgs,
-    modify: &Spec,
-    remove: &Spec,
-    visited: &Visited,
-) -> Result<(), Failure> {
+    args: &SetfaclArgs,
+    modify: &AclSpec,
+    remove: &AclSpec,
+    visited: &VisitedEntry,
+) -> Result<(), CliError> {
     let place = &visited.place;
     let attributes = &visited.attributes;
     let failed = |error: client::Error| error.about(&visited.path);
     let directory = attributes.is_directory();
-    let wanted = |default: bool| (modify.of(args.default, default), remove.of(args.default, default));
-    let access = wanted(false);
-    let default = wanted(true);
+    let edits = |default: bool| (modify.select(args.default, default), remove.select(args.default, default));
+    let access = edits(false);
+    let default = edits(true);
     let changes_default = !(default.0.is_empty() && default.1.is_empty());
     if changes_default && !directory && !args.recursive {
-        return Err(Failure::Failed(format!("{}: only a directory has a default list", visited.path)));
+        return Err(CliError::Failed(format!("{}: only a directory has a default list", visited.path)));
     }
-    let senseless = |reason| Failure::Failed(format!("{}: invalid access control list: {reason}", visited.path));
+    let invalid = |reason| CliError::Failed(format!("{}: invalid access control list: {reason}", visited.path));
     let before = client.acl(place).await.map_err(failed)?;
     let mut acl = before.clone();
     if args.remove_all {
-        acl = base(&acl).build().map_err(senseless)?;
+        acl = base_entries(&acl).build().map_err(invalid)?;
     }
-    acl = spec::changed(acl.into_entries(), &access.0, &access.1, directory).map_err(senseless)?;
+    acl = spec::apply_edits(acl.into_entries(), &access.0, &access.1, directory).map_err(invalid)?;
     if acl != before {
         client.set_acl(place, &acl).await.map_err(failed)?;
     }
@@ -154,9 +155,9 @@ async fn set_one(
         false => None,
     };
     if changes_default {
-        // What a default list does not say is taken from the list beside it.
-        let entries = kept.map_or_else(|| base(&acl), Acl::into_entries);
-        let list = spec::changed(entries, &default.0, &default.1, true).map_err(senseless)?;
+        // A new default ACL takes its base entries from the access ACL.
+        let entries = kept.map_or_else(|| base_entries(&acl), Acl::into_entries);
+        let list = spec::apply_edits(entries, &default.0, &default.1, true).map_err(invalid)?;
         client.set_default_acl(place, Some(&list)).await.map_err(failed)?;
     } else if attributes.default_acl && kept.is_none() {
         client.set_default_acl(place, None).await.map_err(failed)?;
@@ -164,8 +165,8 @@ async fn set_one(
     Ok(())
 }
 
-/// Owner, group and others alone.
-fn base(acl: &Acl) -> AclEntries {
+/// Returns only the entries for the owner, the group and others.
+fn base_entries(acl: &Acl) -> AclEntries {
     let owner = Some(acl.owner());
     let group = Some(acl.group());
     let others = Some(acl.others());

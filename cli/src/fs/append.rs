@@ -1,4 +1,4 @@
-//! `ashlar fs append`
+//! `ashlar fs append`: appends local files or stdin to a file in the cluster.
 
 use std::fs::File;
 use std::io;
@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::{AppendOptions, Client, Durability, FileWriter};
 use tokio::sync::mpsc;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::cluster::remote::{self, RemotePath};
 use crate::copy::upload::{StandardInput, pieces};
 
@@ -25,17 +25,18 @@ pub(crate) struct AppendArgs {
     durability: Option<Durability>,
 }
 
-pub(crate) async fn run(client: &Client, args: AppendArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, args: AppendArgs) -> Result<(), CliError> {
+    // Open all sources first, so that nothing is appended if one of them is missing.
     let mut opened = Vec::new();
     for source in &args.sources {
         opened.push(open(source)?);
     }
-    let failed = |error: client::Error| Failure::Failed(error.brief());
+    let failed = |error: client::Error| CliError::Failed(error.brief());
     let options = AppendOptions { durability: args.durability };
     let mut writer = client.append(&args.destination.path, options).await.map_err(failed)?;
     for (source, pieces) in args.sources.iter().zip(opened) {
         if let Err(failure) = send(&mut writer, source, pieces).await {
-            // What was appended so far stays, and the file is closed.
+            // Close the file. The data appended so far is kept.
             if let Err(error) = writer.abort().await {
                 tracing::debug!(%error, "cannot close the file");
             }
@@ -45,22 +46,22 @@ pub(crate) async fn run(client: &Client, args: AppendArgs) -> Result<(), Failure
     writer.close().await.map(|_| ()).map_err(failed)
 }
 
-/// Nothing is appended unless every source can be opened.
-fn open(source: &LocalPath) -> Result<mpsc::Receiver<io::Result<Bytes>>, Failure> {
+/// Opens a source, where `-` is stdin, and starts reading it.
+fn open(source: &LocalPath) -> Result<mpsc::Receiver<io::Result<Bytes>>, CliError> {
     if source.as_os_str() == "-" {
         return Ok(pieces(StandardInput));
     }
-    File::open(source).map(pieces).map_err(|error| Failure::local(source, &error))
+    File::open(source).map(pieces).map_err(|error| CliError::local(source, &error))
 }
 
 async fn send(
     writer: &mut FileWriter,
     source: &LocalPath,
     mut pieces: mpsc::Receiver<io::Result<Bytes>>,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     while let Some(piece) = pieces.recv().await {
-        let piece = piece.map_err(|error| Failure::local(source, &error))?;
-        writer.write(piece).await.map_err(|error| Failure::Failed(error.brief()))?;
+        let piece = piece.map_err(|error| CliError::local(source, &error))?;
+        writer.write(piece).await.map_err(|error| CliError::Failed(error.brief()))?;
     }
     Ok(())
 }

@@ -1,9 +1,9 @@
-//! `ashlar fs cat`
+//! `ashlar fs cat`: prints files.
 
 use client::Client;
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
 use crate::cluster::remote::{self, RemotePath};
 use crate::copy::download::to_stdout;
 
@@ -14,11 +14,11 @@ pub(crate) struct CatArgs {
     paths: Vec<RemotePath>,
 }
 
-pub(crate) async fn run(client: &Client, args: CatArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, args: CatArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for found in remote::expand_all(client, &args.paths, &mut failures).await? {
         if found.attributes.is_directory() {
-            failures.add(Failure::Failed(format!("{}: is a directory", found.path)))?;
+            failures.add(CliError::Failed(format!("{}: is a directory", found.path)))?;
         } else if let Err(failure) = to_stdout(client, &found.path).await {
             failures.add(failure)?;
         }

@@ -1,9 +1,9 @@
-//! `ashlar fs chmod`
+//! `ashlar fs chmod`: changes permission bits.
 
 use client::{AttrChange, Client};
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
 use crate::base::mode::{ModeChange, umask};
 use crate::cluster::remote::{self, RemotePath};
 use crate::fs::walk;
@@ -21,10 +21,10 @@ pub(crate) struct ChmodArgs {
     recursive: bool,
 }
 
-pub(crate) async fn run(client: &Client, args: ChmodArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, args: ChmodArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let change = async |visited: &walk::Visited| {
+    let change = async |visited: &walk::VisitedEntry| {
         let mode = args.mode.apply(visited.attributes.mode, visited.attributes.is_directory(), umask());
         let change = AttrChange { mode: Some(mode), ..AttrChange::default() };
         client.set_attr(&visited.place, change).await.map_err(|error| error.about(&visited.path))?;

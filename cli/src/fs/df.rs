@@ -1,12 +1,12 @@
-//! `ashlar fs df`
+//! `ashlar fs df`: shows the capacity and usage of the cluster.
 
 use client::Config;
 use client::health::Assessment;
 use serde::Serialize;
 use types::ByteSize;
 
-use crate::base::exit::Failure;
-use crate::base::output::{Align, Output, Sizes, Table};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, SizeFormat, Table};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -22,7 +22,7 @@ pub(crate) struct DfArgs {
     json: bool,
 }
 
-/// The space of the cluster in bytes. The keys are an interface.
+/// The space of the cluster in bytes. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct ClusterSpace {
     capacity: u64,
@@ -49,7 +49,7 @@ impl ClusterSpace {
         })
     }
 
-    fn table(&self, sizes: Sizes, heading: bool) -> Table {
+    fn table(&self, sizes: SizeFormat, heading: bool) -> Table {
         let mut table = Table::new(&[Align::Right; 6]);
         if heading {
             table.row(["CAPACITY", "USED", "SNAPSHOTS", "REMOVED", "FREE", "WRITABLE"]);
@@ -60,14 +60,14 @@ impl ClusterSpace {
     }
 }
 
-pub(crate) async fn run(config: &Config, args: DfArgs) -> Result<(), Failure> {
-    let unknown = || Failure::Failed("the leader did not report the space; run `ashlar admin doctor`".to_owned());
+pub(crate) async fn run(config: &Config, args: DfArgs) -> Result<(), CliError> {
+    let unknown = || CliError::Failed("the leader did not report the space; run `ashlar admin doctor`".to_owned());
     let space = ClusterSpace::of(&Assessment::ask(config).await).ok_or_else(unknown)?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     if args.json {
         out.json(&space)?;
     } else {
-        space.table(Sizes::exact(args.bytes), out.is_terminal()).print(&mut out)?;
+        space.table(SizeFormat::exact(args.bytes), out.is_terminal()).print(&mut out)?;
     }
     out.flush()
 }

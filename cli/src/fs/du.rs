@@ -1,14 +1,14 @@
-//! `ashlar fs du`
+//! `ashlar fs du`: shows the space that files and directories use.
 
 use client::{Attributes, Client};
 use serde::Serialize;
 
 use super::snapshot;
 use super::walk::LongPath;
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, Sizes, Table, print_lines, thousands};
-use crate::cluster::remote::{self, Follow, Found, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{Align, SizeFormat, Table, print_lines, thousands};
+use crate::cluster::remote::{self, FollowLinks, RemotePath, ResolvedPath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DuArgs {
@@ -29,19 +29,19 @@ pub(crate) struct DuArgs {
     json: bool,
 }
 
-/// The keys are an interface.
+/// The usage of one path. Its JSON keys are a stable interface.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Line {
+struct DiskUsageRow {
     path: String,
-    /// Lengths of all files.
+    /// The total length of all files.
     bytes: u64,
-    /// The same times the wanted replicas.
+    /// The total length multiplied by each file's replication.
     raw_bytes: u64,
     files: u64,
     directories: u64,
 }
 
-impl Line {
+impl DiskUsageRow {
     fn new(path: &LongPath, attributes: &Attributes) -> Self {
         let path = path.to_string();
         match attributes.usage {
@@ -61,35 +61,39 @@ impl Line {
     }
 }
 
-pub(crate) async fn run(client: &Client, args: DuArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, args: DuArgs) -> Result<(), CliError> {
     if args.snapshots {
-        return snapshot::usage::run(client, &args.paths, Sizes::exact(args.bytes), args.json).await;
+        return snapshot::usage::run(client, &args.paths, SizeFormat::exact(args.bytes), args.json).await;
     }
-    let mut failures = Failures::default();
+    let mut failures = FailureTracker::default();
     let mut lines = Vec::new();
-    for found in remote::expand_following(client, &args.paths, Follow::IfPossible, &mut failures).await? {
+    for found in remote::expand_following(client, &args.paths, FollowLinks::IfPossible, &mut failures).await? {
         if args.summarize || !found.attributes.is_directory() {
-            lines.push(Line::new(&(&found.path).into(), &found.attributes));
+            lines.push(DiskUsageRow::new(&(&found.path).into(), &found.attributes));
         } else if let Err(failure) = entries(client, &found, &mut lines).await {
             failures.add(failure)?;
         }
     }
-    print_lines(&lines, args.json, |heading| table(&lines, Sizes::exact(args.bytes), heading))?;
+    print_lines(&lines, args.json, |heading| table(&lines, SizeFormat::exact(args.bytes), heading))?;
     failures.result()
 }
 
-/// A line for each entry of a directory. The sums of a directory below are kept with it, so no tree is walked.
-async fn entries(client: &Client, Found { path, .. }: &Found, lines: &mut Vec<Line>) -> Result<(), Failure> {
+/// Appends a row for each entry of a directory. Directories store their totals, so no tree is walked.
+async fn entries(
+    client: &Client,
+    ResolvedPath { path, .. }: &ResolvedPath,
+    lines: &mut Vec<DiskUsageRow>,
+) -> Result<(), CliError> {
     let mut listing = client.list(path).await?;
     let path = LongPath::from(path);
     while let Some(page) = listing.next_page().await? {
-        lines.extend(page.iter().map(|entry| Line::new(&path.join(&entry.name), &entry.attributes)));
+        lines.extend(page.iter().map(|entry| DiskUsageRow::new(&path.join(&entry.name), &entry.attributes)));
     }
     Ok(())
 }
 
-/// The heading is for people: a program that reads columns finds only lines there.
-fn table(lines: &[Line], sizes: Sizes, heading: bool) -> Table {
+/// Builds the table. The header is optional, because scripts expect only data rows.
+fn table(lines: &[DiskUsageRow], sizes: SizeFormat, heading: bool) -> Table {
     let mut table = Table::new(&[Align::Right, Align::Right, Align::Right, Align::Left]);
     if heading && !lines.is_empty() {
         table.row(["BYTES", "WITH REPLICAS", "FILES", "PATH"]);
@@ -108,7 +112,7 @@ mod tests {
 
     #[test]
     fn columns_are_sizes_files_and_path() {
-        let line = |path: &str, bytes, files| Line {
+        let line = |path: &str, bytes, files| DiskUsageRow {
             path: path.to_owned(),
             bytes,
             raw_bytes: 3 * bytes,
@@ -117,13 +121,13 @@ mod tests {
         };
         let lines = [line("/a", 1024, 1), line("/b", 5, 2000)];
         assert_eq!(
-            table(&lines, Sizes::Human, true).lines(),
+            table(&lines, SizeFormat::Human, true).lines(),
             [
                 "  BYTES  WITH REPLICAS  FILES  PATH",
                 "1.00KiB        3.00KiB      1  /a",
                 "     5B            15B  2,000  /b"
             ]
         );
-        assert_eq!(table(&lines[..1], Sizes::Bytes, false).lines(), ["1024  3072  1  /a"]);
+        assert_eq!(table(&lines[..1], SizeFormat::Bytes, false).lines(), ["1024  3072  1  /a"]);
     }
 }

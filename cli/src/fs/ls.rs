@@ -1,15 +1,15 @@
-//! `ashlar fs ls`
+//! `ashlar fs ls`: lists directories.
 
 use client::{Attributes, Client, Entry, Kind, Place};
 use types::Code;
 
-use super::object::{Object, mode_text};
+use super::object::{InodeJson, mode_text};
 use super::walk::LongPath;
 use crate::base::accounts::{group, load_cluster_users, user};
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, shown};
-use crate::cluster::remote::{self, Follow, Found, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{Align, CommandOutput, JsonArray, SizeFormat, Table, escape_name, local_minutes};
+use crate::cluster::remote::{self, FollowLinks, RemotePath, ResolvedPath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct LsArgs {
@@ -33,26 +33,27 @@ pub(crate) struct LsArgs {
     json: bool,
 }
 
-pub(crate) async fn run(client: &Client, args: LsArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
-    let follow = if args.long || args.directory { Follow::Never } else { Follow::IfPossible };
+pub(crate) async fn run(client: &Client, args: LsArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
+    let follow = if args.long || args.directory { FollowLinks::Never } else { FollowLinks::IfPossible };
     let found = remote::expand_following(client, &args.paths, follow, &mut failures).await?;
     if args.long && !args.json && !found.is_empty() {
         load_cluster_users(client).await?;
     }
     let headings = found.len() > 1 || args.recursive;
-    let mut lister = Lister { client, args, out: Output::stdout(), json: JsonArray::default(), begun: false };
+    let mut lister =
+        DirectoryLister { client, args, out: CommandOutput::stdout(), json: JsonArray::default(), has_output: false };
 
     let (directories, files): (Vec<_>, Vec<_>) =
         found.into_iter().partition(|found| found.attributes.is_directory() && !lister.args.directory);
-    lister.named(&files)?;
+    lister.print_arguments(&files)?;
     for directory in directories {
         if let Err(failure) = lister.directory(&directory, headings, &mut failures).await {
             lister.out.flush()?;
             failures.add(failure)?;
         }
     }
-    let Lister { args, mut out, json, .. } = lister;
+    let DirectoryLister { args, mut out, json, .. } = lister;
     if args.json {
         json.end(&mut out)?;
     }
@@ -60,57 +61,62 @@ pub(crate) async fn run(client: &Client, args: LsArgs) -> Result<(), Failure> {
     failures.result()
 }
 
-/// A line to print.
-struct Row<'e> {
+/// One entry of a listing.
+struct ListingRow<'e> {
     name: Vec<u8>,
     path: LongPath,
     attributes: &'e Attributes,
 }
 
-struct Lister<'c> {
+struct DirectoryLister<'c> {
     client: &'c Client,
     args: LsArgs,
-    out: Output,
+    out: CommandOutput,
     json: JsonArray,
-    /// Something was printed, so that a heading needs an empty line before it.
-    begun: bool,
+    /// Whether anything has been printed, in which case a heading needs a blank line before it.
+    has_output: bool,
 }
 
-impl Lister<'_> {
-    /// What the arguments name themselves, by their whole paths.
-    fn named(&mut self, found: &[Found]) -> Result<(), Failure> {
+impl DirectoryLister<'_> {
+    /// Prints the arguments that are listed themselves, with their full paths.
+    fn print_arguments(&mut self, found: &[ResolvedPath]) -> Result<(), CliError> {
         let rows = found.iter().map(|found| {
             let path = LongPath::from(&found.path);
-            Row { name: path.as_bytes().to_vec(), path, attributes: &found.attributes }
+            ListingRow { name: path.as_bytes().to_vec(), path, attributes: &found.attributes }
         });
         self.print(&rows.collect::<Vec<_>>())
     }
 
-    async fn directory(&mut self, top: &Found, headings: bool, failures: &mut Failures) -> Result<(), Failure> {
-        let named = LongPath::from(&top.path);
+    async fn directory(
+        &mut self,
+        top: &ResolvedPath,
+        headings: bool,
+        failures: &mut FailureTracker,
+    ) -> Result<(), CliError> {
+        let top_path = LongPath::from(&top.path);
         // In reverse order: the next directory is at the end.
-        let mut left = vec![(top.place(), named.clone())];
-        while let Some((place, path)) = left.pop() {
-            let below = match self.one_directory(&place, &path, headings).await {
-                Ok(below) => below,
-                // The top was named; what is missing below it has been removed meanwhile.
-                Err(ListError::Client(error)) if path != named && remote::is_absent(&error) => continue,
+        let mut pending = vec![(top.place(), top_path.clone())];
+        while let Some((place, path)) = pending.pop() {
+            let subdirectories = match self.print_directory(&place, &path, headings).await {
+                Ok(subdirectories) => subdirectories,
+                // Skip subdirectories that were removed concurrently. A missing argument is an error.
+                Err(ListError::Client(error)) if path != top_path && remote::is_absent(&error) => continue,
                 Err(ListError::Client(error)) => {
                     self.out.flush()?;
                     failures.add(error.about(&path).into())?;
                     continue;
                 }
-                Err(ListError::Ours(failure)) => return Err(failure),
+                Err(ListError::Local(failure)) => return Err(failure),
             };
             if self.args.recursive {
-                left.extend(below.into_iter().rev());
+                pending.extend(subdirectories.into_iter().rev());
             }
         }
         Ok(())
     }
 
-    /// Prints one directory page by page; yields the directories in it.
-    async fn one_directory(
+    /// Prints one directory page by page. Returns its subdirectories if the listing is recursive.
+    async fn print_directory(
         &mut self,
         place: &Place,
         path: &LongPath,
@@ -123,20 +129,20 @@ impl Lister<'_> {
             listing => listing?,
         };
         self.heading(path, heading)?;
-        let mut below = Vec::new();
+        let mut subdirectories = Vec::new();
         while let Some(page) = listing.next_page().await? {
             let rows = page.iter().map(|Entry { name, attributes }| {
                 let slash: &[u8] = if attributes.is_directory() { b"/" } else { b"" };
-                Row { name: [name.as_bytes(), slash].concat(), path: path.join(name), attributes }
+                ListingRow { name: [name.as_bytes(), slash].concat(), path: path.join(name), attributes }
             });
             let rows: Vec<_> = rows.collect();
             self.print(&rows)?;
             if self.args.recursive {
                 let directories = rows.into_iter().filter(|row| row.attributes.is_directory());
-                below.extend(directories.map(|row| (row.attributes.inode.into(), row.path)));
+                subdirectories.extend(directories.map(|row| (row.attributes.inode.into(), row.path)));
             }
         }
-        Ok(below)
+        Ok(subdirectories)
     }
 
     /// Prints the names in a directory that may be read, but not searched.
@@ -145,62 +151,62 @@ impl Lister<'_> {
         self.heading(path, heading)?;
         loop {
             for entry in &entries {
-                self.out.line(shown(entry.name.as_bytes(), self.out.is_terminal()))?;
-                self.begun = true;
+                self.out.line(escape_name(entry.name.as_bytes(), self.out.is_terminal()))?;
+                self.has_output = true;
             }
             let Some(last) = entries.last().filter(|_| more) else { return Ok(()) };
             (entries, more) = self.client.list_readable(place, last.name.as_bytes()).await?;
         }
     }
 
-    fn heading(&mut self, path: &LongPath, wanted: bool) -> Result<(), Failure> {
-        if !wanted || self.args.json {
+    fn heading(&mut self, path: &LongPath, enabled: bool) -> Result<(), CliError> {
+        if !enabled || self.args.json {
             return Ok(());
         }
-        if self.begun {
+        if self.has_output {
             self.out.line("")?;
         }
-        self.begun = true;
-        self.out.line([&shown(path.as_bytes(), self.out.is_terminal()), &b":"[..]].concat())
+        self.has_output = true;
+        self.out.line([&escape_name(path.as_bytes(), self.out.is_terminal()), &b":"[..]].concat())
     }
 
-    fn print(&mut self, rows: &[Row<'_>]) -> Result<(), Failure> {
+    fn print(&mut self, rows: &[ListingRow<'_>]) -> Result<(), CliError> {
         if self.args.json {
-            return rows
-                .iter()
-                .try_for_each(|row| self.json.push(&mut self.out, &Object::new(row.path.as_bytes(), row.attributes)));
+            return rows.iter().try_for_each(|row| {
+                self.json.push(&mut self.out, &InodeJson::new(row.path.as_bytes(), row.attributes))
+            });
         }
-        self.begun |= !rows.is_empty();
+        self.has_output |= !rows.is_empty();
         let terminal = self.out.is_terminal();
         if !self.args.long {
-            return rows.iter().try_for_each(|row| self.out.line(shown(&row.name, terminal)));
+            return rows.iter().try_for_each(|row| self.out.line(escape_name(&row.name, terminal)));
         }
-        let sizes = Sizes::exact(self.args.bytes);
+        let sizes = SizeFormat::exact(self.args.bytes);
         let mut table = Table::new(&[Align::Left, Align::Right, Align::Left, Align::Left, Align::Right, Align::Left]);
         for row in rows {
             table.row(long_cells(row.attributes, sizes));
         }
-        for (line, Row { name, attributes, .. }) in table.lines().into_iter().zip(rows) {
+        for (line, ListingRow { name, attributes, .. }) in table.lines().into_iter().zip(rows) {
             self.out.text(line)?;
             self.out.text("  ")?;
             match &attributes.target {
                 Some(target) => {
-                    self.out.text(shown(name, terminal))?;
+                    self.out.text(escape_name(name, terminal))?;
                     self.out.text(" -> ")?;
-                    self.out.line(shown(target, terminal))?;
+                    self.out.line(escape_name(target, terminal))?;
                 }
-                None => self.out.line(shown(name, terminal))?,
+                None => self.out.line(escape_name(name, terminal))?,
             }
         }
         Ok(())
     }
 }
 
-/// Everything of a long line but the name, which need not be text.
-fn long_cells(attributes: &Attributes, sizes: Sizes) -> [String; 6] {
+/// Returns the columns of `ls -l` except the name, which may not be valid UTF-8.
+fn long_cells(attributes: &Attributes, sizes: SizeFormat) -> [String; 6] {
     let directory = attributes.is_directory();
     [
-        // As with coreutils: a plus says that there is more to know.
+        // As in coreutils, a plus sign marks an ACL.
         mode_text(attributes.kind, attributes.mode)
             + if attributes.access_acl || attributes.default_acl { "+" } else { "" },
         if attributes.kind == Kind::File { attributes.replication.to_string() } else { "-".to_owned() },
@@ -213,7 +219,7 @@ fn long_cells(attributes: &Attributes, sizes: Sizes) -> [String; 6] {
 
 enum ListError {
     Client(client::Error),
-    Ours(Failure),
+    Local(CliError),
 }
 
 impl From<client::Error> for ListError {
@@ -222,8 +228,8 @@ impl From<client::Error> for ListError {
     }
 }
 
-impl From<Failure> for ListError {
-    fn from(failure: Failure) -> Self {
-        Self::Ours(failure)
+impl From<CliError> for ListError {
+    fn from(failure: CliError) -> Self {
+        Self::Local(failure)
     }
 }

@@ -1,10 +1,10 @@
-//! `ashlar fs mkdir`
+//! `ashlar fs mkdir`: creates directories.
 
 use client::{Client, MkdirOptions};
 use types::Code;
 
-use crate::base::exit::{Failure, advise};
-use crate::base::failures::Failures;
+use crate::base::exit::{CliError, advise};
+use crate::base::failures::FailureTracker;
 use crate::base::mode::{ModeChange, umask};
 use crate::cluster::remote::{self, RemotePath};
 
@@ -21,8 +21,8 @@ pub(crate) struct MkdirArgs {
     mode: Option<ModeChange>,
 }
 
-pub(crate) async fn run(client: &Client, args: MkdirArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, args: MkdirArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for RemotePath { path, .. } in &args.paths {
         if path.is_root() && args.parents {
             continue;

@@ -1,4 +1,4 @@
-//! `ashlar fs`: files and directories of the cluster, with the manners of coreutils and `hdfs dfs`.
+//! `ashlar fs`: file and directory commands that follow the conventions of coreutils and `hdfs dfs`.
 
 mod acl;
 mod append;
@@ -29,7 +29,7 @@ mod ttl;
 mod walk;
 mod xattr;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::cluster::args::ClusterArgs;
 use crate::cluster::session;
 
@@ -40,14 +40,14 @@ Paths in the cluster start with a slash. They may contain the patterns * ? [a-z]
 #[derive(Debug, clap::Args)]
 pub(crate) struct FsArgs {
     #[command(subcommand)]
-    command: Command,
+    command: FsCommand,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = PATTERNS)]
-enum Command {
+enum FsCommand {
     /// List directories
     Ls(ls::LsArgs),
     /// Print files
@@ -83,13 +83,13 @@ enum Command {
     /// Show, set or clear the time to live of a directory
     Ttl(ttl::TtlArgs),
     /// Show extended attributes
-    Getfattr(xattr::GetArgs),
+    Getfattr(xattr::GetfattrArgs),
     /// Set or remove an extended attribute
-    Setfattr(xattr::SetArgs),
+    Setfattr(xattr::SetfattrArgs),
     /// Show access control lists
-    Getfacl(acl::GetArgs),
+    Getfacl(acl::GetfaclArgs),
     /// Change access control lists
-    Setfacl(acl::SetArgs),
+    Setfacl(acl::SetfaclArgs),
     /// Change permission bits
     Chmod(chmod::ChmodArgs),
     /// Change owner and group
@@ -106,38 +106,38 @@ enum Command {
     Recover(recover::RecoverArgs),
 }
 
-pub(crate) async fn run(args: FsArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: FsArgs) -> Result<(), CliError> {
     let FsArgs { command, cluster } = args;
     let config = cluster.client_config()?;
     session::run(config.clone(), async |client| match command {
-        Command::Ls(args) => ls::run(client, args).await,
-        Command::Cat(args) => cat::run(client, args).await,
-        Command::Put(args) => put::run(client, args).await,
-        Command::Append(args) => append::run(client, args).await,
-        Command::Get(args) => get::run(client, args).await,
-        Command::Cp(args) => cp::run(client, args).await,
-        Command::Mv(args) => mv::run(client, args).await,
-        Command::Ln(args) => ln::run(client, args).await,
-        Command::Rm(args) => rm::run(client, args).await,
-        Command::Trash(args) => trash::run(client, args).await,
-        Command::Snapshot(args) => snapshot::run(client, args).await,
-        Command::Mkdir(args) => mkdir::run(client, args).await,
-        Command::Stat(args) => stat::run(client, args).await,
-        Command::Du(args) => du::run(client, args).await,
-        Command::Df(args) => df::run(&config, args).await,
-        Command::Quota(args) => quota::run(client, args).await,
-        Command::Ttl(args) => ttl::run(client, args).await,
-        Command::Getfattr(args) => xattr::get(client, args).await,
-        Command::Setfattr(args) => xattr::set(client, args).await,
-        Command::Getfacl(args) => acl::get(client, args).await,
-        Command::Setfacl(args) => acl::set(client, args).await,
-        Command::Chmod(args) => chmod::run(client, args).await,
-        Command::Chown(args) => chown::run(client, args).await,
-        Command::Setrep(args) => setrep::run(client, &cluster, args).await,
-        Command::Setclass(args) => setclass::run(client, &config, args).await,
-        Command::Touch(args) => touch::run(client, args).await,
-        Command::Truncate(args) => truncate::run(client, args).await,
-        Command::Recover(args) => recover::run(client, args).await,
+        FsCommand::Ls(args) => ls::run(client, args).await,
+        FsCommand::Cat(args) => cat::run(client, args).await,
+        FsCommand::Put(args) => put::run(client, args).await,
+        FsCommand::Append(args) => append::run(client, args).await,
+        FsCommand::Get(args) => get::run(client, args).await,
+        FsCommand::Cp(args) => cp::run(client, args).await,
+        FsCommand::Mv(args) => mv::run(client, args).await,
+        FsCommand::Ln(args) => ln::run(client, args).await,
+        FsCommand::Rm(args) => rm::run(client, args).await,
+        FsCommand::Trash(args) => trash::run(client, args).await,
+        FsCommand::Snapshot(args) => snapshot::run(client, args).await,
+        FsCommand::Mkdir(args) => mkdir::run(client, args).await,
+        FsCommand::Stat(args) => stat::run(client, args).await,
+        FsCommand::Du(args) => du::run(client, args).await,
+        FsCommand::Df(args) => df::run(&config, args).await,
+        FsCommand::Quota(args) => quota::run(client, args).await,
+        FsCommand::Ttl(args) => ttl::run(client, args).await,
+        FsCommand::Getfattr(args) => xattr::get(client, args).await,
+        FsCommand::Setfattr(args) => xattr::set(client, args).await,
+        FsCommand::Getfacl(args) => acl::get(client, args).await,
+        FsCommand::Setfacl(args) => acl::set(client, args).await,
+        FsCommand::Chmod(args) => chmod::run(client, args).await,
+        FsCommand::Chown(args) => chown::run(client, args).await,
+        FsCommand::Setrep(args) => setrep::run(client, &cluster, args).await,
+        FsCommand::Setclass(args) => setclass::run(client, &config, args).await,
+        FsCommand::Touch(args) => touch::run(client, args).await,
+        FsCommand::Truncate(args) => truncate::run(client, args).await,
+        FsCommand::Recover(args) => recover::run(client, args).await,
     })
     .await
 }

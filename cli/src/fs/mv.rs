@@ -1,14 +1,14 @@
-//! `ashlar fs mv`
+//! `ashlar fs mv`: moves, renames and exchanges files and directories.
 
 use std::collections::HashSet;
 
 use client::Client;
 use types::Code;
 
-use crate::base::exit::{Failure, advise};
-use crate::base::failures::Failures;
+use crate::base::exit::{CliError, advise};
+use crate::base::failures::FailureTracker;
 use crate::cluster::remote::{self, RemotePath};
-use crate::copy::destination::{Existing, Placement, Wanted};
+use crate::copy::destination::{DestinationMode, DestinationSpec, ExistingKind};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MvArgs {
@@ -26,35 +26,36 @@ pub(crate) struct MvArgs {
     exchange: bool,
 }
 
-pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), CliError> {
     if args.exchange {
         return exchange(client, &args).await;
     }
-    let mut failures = Failures::default();
+    let mut failures = FailureTracker::default();
     let sources = remote::expand_as_named(client, &args.sources, &mut failures).await?;
-    let wanted = wanted(client, &args.destination, args.sources.len() > 1 || sources.len() > 1, false).await?;
+    let spec =
+        inspect_destination(client, &args.destination, args.sources.len() > 1 || sources.len() > 1, false).await?;
     let mut moved = HashSet::new();
     for source in sources {
         let to = &args.destination.path;
-        let to = match wanted.place(source.attributes.is_directory()) {
-            Ok(Placement::Itself) => to.clone(),
-            Ok(Placement::Below) => match source.path.last() {
-                Some(name) => to.join(name.clone()).map_err(|error| Failure::Failed(format!("{to}: {error}")))?,
+        let to = match spec.place(source.attributes.is_directory()) {
+            Ok(DestinationMode::Itself) => to.clone(),
+            Ok(DestinationMode::Below) => match source.path.last() {
+                Some(name) => to.join(name.clone()).map_err(|error| CliError::Failed(format!("{to}: {error}")))?,
                 None => {
-                    failures.add(Failure::Failed("/: the root directory cannot be moved".to_owned()))?;
+                    failures.add(CliError::Failed("/: the root directory cannot be moved".to_owned()))?;
                     continue;
                 }
             },
             Err(reason) => {
-                failures.add(Failure::Failed(format!("{to}: {reason}")))?;
+                failures.add(CliError::Failed(format!("{to}: {reason}")))?;
                 continue;
             }
         };
         if source.path == to {
-            failures.add(Failure::Failed(format!("{to}: is the source and the destination")))?;
+            failures.add(CliError::Failed(format!("{to}: is the source and the destination")))?;
         } else if moved.contains(&to) {
             let reason = "another source of this command went there too, and is not overwritten";
-            failures.add(Failure::Failed(format!("{}: not moved to {to}: {reason}", source.path)))?;
+            failures.add(CliError::Failed(format!("{}: not moved to {to}: {reason}", source.path)))?;
         } else if let Err(error) = client.rename(&source.path, &to, args.force).await {
             let advice = [(Code::Exists, "use -f to replace a file")];
             failures.add(advise(&error, if args.force { &[] } else { &advice }))?;
@@ -65,25 +66,25 @@ pub(crate) async fn run(client: &Client, args: MvArgs) -> Result<(), Failure> {
     failures.result()
 }
 
-async fn exchange(client: &Client, args: &MvArgs) -> Result<(), Failure> {
+async fn exchange(client: &Client, args: &MvArgs) -> Result<(), CliError> {
     let [source] = args.sources.as_slice() else {
-        return Err(Failure::Usage("--exchange takes two paths".to_owned()));
+        return Err(CliError::Usage("--exchange takes two paths".to_owned()));
     };
     Ok(client.exchange(&source.path, &args.destination.path).await?)
 }
 
-/// Looks at a destination in the cluster.
-pub(super) async fn wanted(
+/// Looks up a destination in the cluster and checks that it suits the number of sources.
+pub(super) async fn inspect_destination(
     client: &Client,
     to: &RemotePath,
     several_sources: bool,
     is_new_name: bool,
-) -> Result<Wanted, Failure> {
-    let existing = match remote::stat_if_there(client, &to.path).await? {
-        None => Existing::Nothing,
-        Some(attributes) if attributes.is_directory() => Existing::Directory,
-        Some(_) => Existing::File,
+) -> Result<DestinationSpec, CliError> {
+    let existing = match remote::stat_if_exists(client, &to.path).await? {
+        None => ExistingKind::Nothing,
+        Some(attributes) if attributes.is_directory() => ExistingKind::Directory,
+        Some(_) => ExistingKind::File,
     };
-    let wanted = Wanted { existing, trailing_slash: to.trailing_slash, several_sources, is_new_name };
-    wanted.check().map_err(|reason| Failure::Failed(format!("{}: {reason}", to.path)))
+    let spec = DestinationSpec { existing, trailing_slash: to.trailing_slash, several_sources, is_new_name };
+    spec.check().map_err(|reason| CliError::Failed(format!("{}: {reason}", to.path)))
 }

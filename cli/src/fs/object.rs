@@ -1,20 +1,20 @@
-//! How one object of the namespace is shown.
+//! Formats the attributes of an inode for output.
 
 use client::{Attributes, DirectoryPolicy, Kind, Quota, Spread, Usage};
 use serde::Serialize;
 
 use crate::base::output::rfc3339;
 
-/// An object as `--json` prints it. The keys are an interface.
+/// The `--json` output of a file or directory. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-pub(crate) struct Object {
+pub(crate) struct InodeJson {
     path: String,
-    /// The bytes of the path in hexadecimal, where they are not UTF-8.
+    /// The bytes of the path in hexadecimal, if they are not valid UTF-8.
     #[serde(skip_serializing_if = "Option::is_none")]
     path_hex: Option<String>,
     kind: Kind,
     length: u64,
-    /// Octal.
+    /// The permission bits in octal.
     mode: String,
     uid: u32,
     gid: u32,
@@ -28,31 +28,31 @@ pub(crate) struct Object {
     writing: bool,
     usage: Option<Usage>,
     quota: Option<Quota>,
-    /// Of files whose copies are not spread as the cluster does it.
+    /// The rack placement of a file, if it overrides the cluster's.
     #[serde(skip_serializing_if = "Option::is_none")]
     spread: Option<Spread>,
-    /// Of directories that have one of their own: what they say of the files that are made below.
+    /// The policy for new files, if this directory sets one itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     policy: Option<DirectoryPolicy>,
-    /// Of directories that have one of their own.
+    /// The time to live, if this directory sets one itself.
     #[serde(skip_serializing_if = "Option::is_none")]
     ttl_ms: Option<u64>,
-    /// It has an access control list beyond its mode.
+    /// Whether the inode has an ACL beyond its mode.
     acl: bool,
-    /// What is made in it inherits a list.
+    /// Whether the directory has a default ACL, which new entries inherit.
     default_acl: bool,
-    /// Of symbolic links.
+    /// The target of a symbolic link.
     #[serde(skip_serializing_if = "Option::is_none")]
     target: Option<String>,
-    /// Of devices.
+    /// The device number of a device file.
     #[serde(skip_serializing_if = "Option::is_none")]
     device: Option<u64>,
 }
 
-impl Object {
+impl InodeJson {
     pub(crate) fn new(bytes: &[u8], attributes: &Attributes) -> Self {
         let hex = || bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-        let of_file = attributes.kind == Kind::File;
+        let is_file = attributes.kind == Kind::File;
         Self {
             path: String::from_utf8_lossy(bytes).into_owned(),
             path_hex: str::from_utf8(bytes).is_err().then(hex),
@@ -66,8 +66,8 @@ impl Object {
             ctime: rfc3339(attributes.ctime),
             inode: attributes.inode.get(),
             links: attributes.links,
-            replication: of_file.then_some(attributes.replication),
-            block_size: of_file.then_some(attributes.block_size.get()),
+            replication: is_file.then_some(attributes.replication),
+            block_size: is_file.then_some(attributes.block_size.get()),
             writing: attributes.writing,
             usage: attributes.usage,
             quota: attributes.quota,
@@ -82,7 +82,7 @@ impl Object {
     }
 }
 
-/// `drwxr-xr-x`
+/// Formats a file type and mode as `ls -l` does, such as `drwxr-xr-x`.
 pub(crate) fn mode_text(kind: Kind, mode: u32) -> String {
     let mut text = String::with_capacity(10);
     text.push(match kind {

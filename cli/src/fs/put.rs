@@ -1,4 +1,4 @@
-//! `ashlar fs put`
+//! `ashlar fs put`: copies local files and trees into the cluster.
 
 use std::collections::HashSet;
 use std::fs::Metadata;
@@ -8,18 +8,18 @@ use std::path::{self, PathBuf};
 use client::{Client, CreateOptions, Durability};
 use types::{ByteSize, Path};
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::progress::Progress;
-use crate::cluster::remote::{self, Follow, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::progress::ProgressDisplay;
+use crate::cluster::remote::{self, FollowLinks, RemotePath};
 use crate::cluster::session;
 use crate::copy::args::CopyArgs;
-use crate::copy::destination::{JustMade, Placement, Wanted};
+use crate::copy::destination::{ClaimedDestinations, DestinationMode, DestinationSpec};
 use crate::copy::local::{self, SourceTotals};
-use crate::copy::local_trees::Putter;
+use crate::copy::local_trees::TreeUploader;
 use crate::copy::parallel::TaskPool;
 use crate::copy::preserve::modified;
-use crate::copy::upload::{LocalFile, Uploader};
+use crate::copy::upload::{FileUploader, LocalFile};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct PutArgs {
@@ -60,129 +60,131 @@ impl PutArgs {
     }
 }
 
-/// A source, and where it goes.
-struct Copy {
+/// A source with its resolved destination.
+struct PlannedUpload {
     from: PathBuf,
     to: Path,
-    /// Of the standard input there is none.
+    /// The metadata of the source, or `None` for stdin.
     metadata: Option<Metadata>,
-    /// The content of whatever it leads to is copied.
+    /// Whether symbolic links are followed, so that the content of the target is copied.
     followed: bool,
 }
 
-impl Copy {
+impl PlannedUpload {
     fn is_tree(&self) -> bool {
         self.metadata.as_ref().is_some_and(Metadata::is_dir)
     }
 }
 
-pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, args: PutArgs) -> Result<(), CliError> {
     let client = &session::with_class(client, args.class.as_deref()).await?;
     let is_new_name = args.copy.no_target_directory();
-    let wanted = super::mv::wanted(client, &args.destination, args.sources.len() > 1, is_new_name).await?;
-    let mut failures = Failures::default();
+    let spec = super::mv::inspect_destination(client, &args.destination, args.sources.len() > 1, is_new_name).await?;
+    let mut failures = FailureTracker::default();
     let mut copies = Vec::new();
-    let mut named = HashSet::new();
-    for source in args.sources.iter().filter(|source| named.insert(*source)) {
-        match plan(source, &args, wanted) {
+    let mut seen = HashSet::new();
+    for source in args.sources.iter().filter(|source| seen.insert(*source)) {
+        match plan(source, &args, spec) {
             Ok(copy) => copies.push(copy),
             Err(failure) => failures.add(failure)?,
         }
     }
-    let survey = survey(&copies).await;
-    let total = copies.iter().all(|copy| copy.metadata.is_some()).then_some((survey.files, survey.bytes));
-    let progress = Progress::new("stored", total);
-    let mut crew = TaskPool::new(failures.shown_on(&progress));
-    let trees = copies.iter().any(Copy::is_tree);
-    let copied = match copy_all(client, copies, &args, &progress, &mut crew).await {
-        Ok(()) => crew.finish().await,
+    let totals = count_sources(&copies).await;
+    let total = copies.iter().all(|copy| copy.metadata.is_some()).then_some((totals.files, totals.bytes));
+    let progress = ProgressDisplay::new("stored", total);
+    let mut pool = TaskPool::new(failures.with_progress(&progress));
+    let trees = copies.iter().any(PlannedUpload::is_tree);
+    let copied = match copy_all(client, copies, &args, &progress, &mut pool).await {
+        Ok(()) => pool.finish().await,
         Err(failure) => Err(failure),
     };
     progress.end(trees);
     copied?.result()
 }
 
-fn plan(source: &path::Path, args: &PutArgs, wanted: Wanted) -> Result<Copy, Failure> {
+fn plan(source: &path::Path, args: &PutArgs, spec: DestinationSpec) -> Result<PlannedUpload, CliError> {
     let to = &args.destination.path;
-    let place = |directory: bool| wanted.place(directory).map_err(|reason| Failure::Failed(format!("{to}: {reason}")));
+    let place = |directory: bool| spec.place(directory).map_err(|reason| CliError::Failed(format!("{to}: {reason}")));
     if source.as_os_str() == "-" {
         return match place(false)? {
-            Placement::Itself => Ok(Copy { from: source.to_owned(), to: to.clone(), metadata: None, followed: true }),
-            Placement::Below => {
-                Err(Failure::Failed(format!("{to}: is a directory; name the file that the standard input goes to")))
+            DestinationMode::Itself => {
+                Ok(PlannedUpload { from: source.to_owned(), to: to.clone(), metadata: None, followed: true })
+            }
+            DestinationMode::Below => {
+                Err(CliError::Failed(format!("{to}: is a directory; name the file that the standard input goes to")))
             }
         };
     }
     let (metadata, followed) =
-        look(source, args.copy.follow_named()).map_err(|error| Failure::local(source, &error))?;
+        stat_source(source, args.copy.follow_named()).map_err(|error| CliError::local(source, &error))?;
     let tree = metadata.is_dir();
     if tree && !args.copy.recursive() {
-        return Err(Failure::Failed(format!("{}: is a directory (use -r to copy it)", source.display())));
+        return Err(CliError::Failed(format!("{}: is a directory (use -r to copy it)", source.display())));
     }
     let to = match (place(tree)?, local::name_of(source)) {
-        (Placement::Below, Some(name)) => {
-            to.join(name).map_err(|error| Failure::Failed(format!("{}: {error}", source.display())))?
+        (DestinationMode::Below, Some(name)) => {
+            to.join(name).map_err(|error| CliError::Failed(format!("{}: {error}", source.display())))?
         }
         // The content of `.` or `/` goes into the directory itself.
-        (Placement::Below, None) | (Placement::Itself, _) => to.clone(),
+        (DestinationMode::Below, None) | (DestinationMode::Itself, _) => to.clone(),
     };
-    Ok(Copy { from: source.to_owned(), to, metadata: Some(metadata), followed })
+    Ok(PlannedUpload { from: source.to_owned(), to, metadata: Some(metadata), followed })
 }
 
-/// What a source is, and whether links were followed to find that out.
-fn look(source: &path::Path, follow: Follow) -> std::io::Result<(Metadata, bool)> {
-    let itself = || std::fs::symlink_metadata(source).map(|metadata| (metadata, false));
+/// Returns the metadata of a source, and whether symbolic links were followed.
+fn stat_source(source: &path::Path, follow: FollowLinks) -> std::io::Result<(Metadata, bool)> {
+    let lstat = || std::fs::symlink_metadata(source).map(|metadata| (metadata, false));
     match (follow, std::fs::metadata(source)) {
-        (Follow::Never, _) | (Follow::IfPossible, Err(_)) => itself(),
-        (Follow::Always | Follow::IfPossible, found) => found.map(|metadata| (metadata, true)),
+        (FollowLinks::Never, _) | (FollowLinks::IfPossible, Err(_)) => lstat(),
+        (FollowLinks::Always | FollowLinks::IfPossible, result) => result.map(|metadata| (metadata, true)),
     }
 }
 
-/// Counts everything first, for the progress.
-async fn survey(copies: &[Copy]) -> SourceTotals {
-    let mut survey = SourceTotals::default();
+/// Counts the files and bytes of all sources for the progress bar.
+async fn count_sources(copies: &[PlannedUpload]) -> SourceTotals {
+    let mut totals = SourceTotals::default();
     let mut trees = Vec::new();
     for copy in copies {
         match &copy.metadata {
             Some(metadata) if metadata.is_dir() => trees.push(copy.from.clone()),
-            Some(metadata) => survey.add(&SourceTotals { files: 1, bytes: metadata.len() }),
+            Some(metadata) => totals.add(&SourceTotals { files: 1, bytes: metadata.len() }),
             None => {}
         }
     }
     let counted = tokio::task::spawn_blocking(move || {
-        trees.iter().for_each(|tree| survey.add(&SourceTotals::of(tree)));
-        survey
+        trees.iter().for_each(|tree| totals.add(&SourceTotals::of(tree)));
+        totals
     });
     counted.await.expect("counting files does not panic")
 }
 
 async fn copy_all(
     client: &Client,
-    copies: Vec<Copy>,
+    copies: Vec<PlannedUpload>,
     args: &PutArgs,
-    progress: &Progress,
-    crew: &mut TaskPool,
-) -> Result<(), Failure> {
-    let tops = copies.iter().map(|copy| copy.to.clone()).collect();
+    progress: &ProgressDisplay,
+    pool: &mut TaskPool,
+) -> Result<(), CliError> {
+    let roots = copies.iter().map(|copy| copy.to.clone()).collect();
     let uploader =
-        Uploader { client: client.clone(), args: args.copy, options: args.options(), progress: progress.clone() };
-    let made = JustMade::new(tops, Path::starts_with);
-    let mut putter = Putter::new(uploader, args.skip_special, made);
-    for Copy { from, to, metadata, followed } in copies {
+        FileUploader { client: client.clone(), args: args.copy, options: args.options(), progress: progress.clone() };
+    let claims = ClaimedDestinations::new(roots, Path::starts_with);
+    let mut trees = TreeUploader::new(uploader, args.skip_special, claims);
+    for PlannedUpload { from, to, metadata, followed } in copies {
         match metadata {
-            Some(metadata) if metadata.is_dir() => putter.tree(from, &to, crew).await?,
-            // A link that is named is followed, and what is read is whatever it leads to.
+            Some(metadata) if metadata.is_dir() => trees.tree(from, &to, pool).await?,
+            // Read the content of a followed argument, whatever its file type.
             Some(metadata) if followed => {
                 let file = LocalFile { path: from, modified: modified(&metadata), follow: true };
-                putter.file(file, to, metadata.size(), None, crew).await?;
+                trees.file(file, to, metadata.size(), None, pool).await?;
             }
-            Some(metadata) => putter.entry(from, to, &metadata, None, crew).await?,
+            Some(metadata) => trees.entry(from, to, &metadata, None, pool).await?,
             None => {
-                if let Err(failure) = putter.stdin(&to).await {
-                    crew.failed(failure)?;
+                if let Err(failure) = trees.stdin(&to).await {
+                    pool.failed(failure)?;
                 }
             }
         }
     }
-    putter.finish(crew).await
+    trees.finish(pool).await
 }

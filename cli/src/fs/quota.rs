@@ -1,4 +1,4 @@
-//! `ashlar fs quota`
+//! `ashlar fs quota`: shows and sets the quotas of directories.
 
 use std::str::FromStr;
 
@@ -6,10 +6,10 @@ use client::{Attributes, Client, Quota};
 use serde::Serialize;
 use types::{ByteSize, Path};
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, Sizes, Table, print_lines, thousands};
-use crate::cluster::remote::{self, Found, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{Align, SizeFormat, Table, print_lines, thousands};
+use crate::cluster::remote::{self, RemotePath, ResolvedPath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct QuotaArgs {
@@ -17,11 +17,11 @@ pub(crate) struct QuotaArgs {
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
     /// Limit the space used, including replicas: a size such as 10TiB, or none
-    #[arg(long, value_name = "SIZE", value_parser = bound::<ByteSize>)]
-    space: Option<Bound<ByteSize>>,
+    #[arg(long, value_name = "SIZE", value_parser = parse_limit::<ByteSize>)]
+    space: Option<QuotaLimitArg<ByteSize>>,
     /// Limit the number of files and directories, or none
-    #[arg(long, value_name = "N", value_parser = bound::<u64>)]
-    inodes: Option<Bound<u64>>,
+    #[arg(long, value_name = "N", value_parser = parse_limit::<u64>)]
+    inodes: Option<QuotaLimitArg<u64>>,
     /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
@@ -30,32 +30,32 @@ pub(crate) struct QuotaArgs {
     json: bool,
 }
 
-/// What a flag asks for.
+/// The value of a quota flag: a limit, or `none` to remove it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Bound<T> {
+enum QuotaLimitArg<T> {
     None,
     At(T),
 }
 
-fn bound<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<Bound<T>, String> {
+fn parse_limit<T: FromStr<Err: std::fmt::Display>>(text: &str) -> Result<QuotaLimitArg<T>, String> {
     match text {
-        "none" => Ok(Bound::None),
-        _ => text.parse().map(Bound::At).map_err(|error| format!("{error}; or write none")),
+        "none" => Ok(QuotaLimitArg::None),
+        _ => text.parse().map(QuotaLimitArg::At).map_err(|error| format!("{error}; or write none")),
     }
 }
 
-/// The keys are an interface.
+/// The usage and quota of one directory. Its JSON keys are a stable interface.
 #[derive(Debug, PartialEq, Eq, Serialize)]
-struct Line {
+struct QuotaRow {
     path: String,
-    /// With replicas.
+    /// The space used, including replicas.
     raw_bytes: u64,
     raw_bytes_quota: Option<u64>,
     inodes: u64,
     inodes_quota: Option<u64>,
 }
 
-impl Line {
+impl QuotaRow {
     fn new(path: &Path, attributes: &Attributes) -> Self {
         let usage = attributes.usage.unwrap_or_default();
         let quota = attributes.quota.unwrap_or_default();
@@ -69,11 +69,11 @@ impl Line {
     }
 }
 
-pub(crate) async fn run(client: &Client, args: QuotaArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, args: QuotaArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     let mut lines = Vec::new();
     for found in remote::expand_all(client, &args.paths, &mut failures).await? {
-        match one(client, &args, found).await {
+        match apply_flags(client, &args, found).await {
             Ok(line) => lines.push(line),
             Err(failure) => failures.add(failure)?,
         }
@@ -81,45 +81,49 @@ pub(crate) async fn run(client: &Client, args: QuotaArgs) -> Result<(), Failure>
     if args.space.is_some() || args.inodes.is_some() {
         return failures.result();
     }
-    print_lines(&lines, args.json, |heading| table(&lines, Sizes::exact(args.bytes), heading))?;
+    print_lines(&lines, args.json, |heading| table(&lines, SizeFormat::exact(args.bytes), heading))?;
     failures.result()
 }
 
-/// Sets what is asked for; a bound that no flag names stays.
-async fn one(client: &Client, args: &QuotaArgs, Found { path, attributes, .. }: Found) -> Result<Line, Failure> {
+/// Applies the limits given by flags, keeps the others, and returns the directory's row.
+async fn apply_flags(
+    client: &Client,
+    args: &QuotaArgs,
+    ResolvedPath { path, attributes, .. }: ResolvedPath,
+) -> Result<QuotaRow, CliError> {
     if !attributes.is_directory() {
-        return Err(Failure::Failed(format!("{path}: not a directory; quotas apply to directories")));
+        return Err(CliError::Failed(format!("{path}: not a directory; quotas apply to directories")));
     }
     if args.space.is_none() && args.inodes.is_none() {
-        return Ok(Line::new(&path, &attributes));
+        return Ok(QuotaRow::new(&path, &attributes));
     }
     let mut quota: Quota = attributes.quota.unwrap_or_default();
     match args.space {
-        Some(Bound::At(size)) => quota.raw_bytes = Some(size.get()),
-        Some(Bound::None) => quota.raw_bytes = None,
+        Some(QuotaLimitArg::At(size)) => quota.raw_bytes = Some(size.get()),
+        Some(QuotaLimitArg::None) => quota.raw_bytes = None,
         None => {}
     }
     match args.inodes {
-        Some(Bound::At(inodes)) => quota.inodes = Some(inodes),
-        Some(Bound::None) => quota.inodes = None,
+        Some(QuotaLimitArg::At(inodes)) => quota.inodes = Some(inodes),
+        Some(QuotaLimitArg::None) => quota.inodes = None,
         None => {}
     }
-    Ok(Line::new(&path, &client.set_quota(&path, quota).await?))
+    Ok(QuotaRow::new(&path, &client.set_quota(&path, quota).await?))
 }
 
-/// The heading is for people: a program that reads columns finds only lines there.
-fn table(lines: &[Line], sizes: Sizes, heading: bool) -> Table {
+/// Builds the table. The header is optional, because scripts expect only data rows.
+fn table(lines: &[QuotaRow], sizes: SizeFormat, heading: bool) -> Table {
     let mut table = Table::new(&[Align::Right, Align::Right, Align::Right, Align::Right, Align::Left]);
     if heading && !lines.is_empty() {
         table.row(["WITH REPLICAS", "QUOTA", "FILES+DIRECTORIES", "QUOTA", "PATH"]);
     }
-    let bounded = |quota: Option<u64>, show: &dyn Fn(u64) -> String| quota.map_or("none".to_owned(), show);
+    let format_limit = |quota: Option<u64>, show: &dyn Fn(u64) -> String| quota.map_or("none".to_owned(), show);
     for line in lines {
         table.row([
             sizes.show(line.raw_bytes),
-            bounded(line.raw_bytes_quota, &|bytes| sizes.show(bytes)),
+            format_limit(line.raw_bytes_quota, &|bytes| sizes.show(bytes)),
             thousands(line.inodes),
-            bounded(line.inodes_quota, &thousands),
+            format_limit(line.inodes_quota, &thousands),
             line.path.clone(),
         ]);
     }
@@ -131,22 +135,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_are_sizes_numbers_or_none() {
-        assert_eq!(bound::<ByteSize>("1MiB"), Ok(Bound::At(ByteSize::mib(1))));
-        assert_eq!(bound::<u64>("12"), Ok(Bound::At(12)));
-        assert_eq!(bound::<u64>("none"), Ok(Bound::None));
-        assert!(bound::<u64>("many").is_err());
+    fn limits_are_sizes_numbers_or_none() {
+        assert_eq!(parse_limit::<ByteSize>("1MiB"), Ok(QuotaLimitArg::At(ByteSize::mib(1))));
+        assert_eq!(parse_limit::<u64>("12"), Ok(QuotaLimitArg::At(12)));
+        assert_eq!(parse_limit::<u64>("none"), Ok(QuotaLimitArg::None));
+        assert!(parse_limit::<u64>("many").is_err());
     }
 
     #[test]
-    fn what_is_used_stands_before_its_bound() {
-        let line = Line {
+    fn usage_column_precedes_its_limit() {
+        let line = QuotaRow {
             path: "/a".to_owned(),
             raw_bytes: 3072,
             raw_bytes_quota: Some(4096),
             inodes: 1000,
             inodes_quota: None,
         };
-        assert_eq!(table(&[line], Sizes::Human, false).lines(), ["3.00KiB  4.00KiB  1,000  none  /a"]);
+        assert_eq!(table(&[line], SizeFormat::Human, false).lines(), ["3.00KiB  4.00KiB  1,000  none  /a"]);
     }
 }

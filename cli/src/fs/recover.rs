@@ -1,10 +1,10 @@
-//! `ashlar fs recover`
+//! `ashlar fs recover`: recovers the lease of an open file and closes it.
 
 use client::Client;
 use types::Code;
 
-use crate::base::exit::{Failure, advise};
-use crate::base::failures::Failures;
+use crate::base::exit::{CliError, advise};
+use crate::base::failures::FailureTracker;
 use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
@@ -20,8 +20,8 @@ pub(crate) struct RecoverArgs {
     accept_loss: bool,
 }
 
-pub(crate) async fn run(client: &Client, args: RecoverArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, args: RecoverArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for path in &remote::expand_or_new(client, &args.paths, &mut failures).await? {
         let recovered = match args.accept_loss {
             true => client.accept_journal_loss(path).await,

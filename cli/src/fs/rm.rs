@@ -1,17 +1,17 @@
-//! `ashlar fs rm`
+//! `ashlar fs rm`: moves files to the trash or deletes them permanently.
 
 use std::io::{BufRead as _, IsTerminal as _};
 
 use client::{Attributes, Client};
 use types::ByteSize;
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
 use crate::base::output::count;
-use crate::cluster::remote::{self, Found, RemotePath};
+use crate::cluster::remote::{self, RemotePath, ResolvedPath};
 
-/// Removing more files than this at once is asked about.
-const ASK_ABOVE: u64 = 1000;
+/// Permanently deleting more files than this requires confirmation.
+const CONFIRM_THRESHOLD: u64 = 1000;
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -36,7 +36,7 @@ pub(crate) struct RmArgs {
     yes: bool,
 }
 
-/// What is to go for good.
+/// The number of files and bytes that a command would permanently delete.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct DeletionTotals {
     pub(super) files: u64,
@@ -58,25 +58,25 @@ impl std::iter::Sum for DeletionTotals {
     }
 }
 
-pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
-    let mut doomed = Vec::new();
+pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
+    let mut targets = Vec::new();
     for path in &args.paths {
         match remote::expand(client, path).await {
-            Ok(found) => doomed.extend(found),
-            Err(_) if args.force && remote::stat_if_there(client, &path.path).await?.is_none() => {}
+            Ok(found) => targets.extend(found),
+            Err(_) if args.force && remote::stat_if_exists(client, &path.path).await?.is_none() => {}
             Err(failure) => failures.add(failure)?,
         }
     }
     let mut removable = Vec::new();
-    for found in doomed {
-        match refusal(&found, args.recursive) {
-            Some(reason) => failures.add(Failure::Failed(format!("{}: {reason}", found.path)))?,
+    for found in targets {
+        match rejection_reason(&found, args.recursive) {
+            Some(reason) => failures.add(CliError::Failed(format!("{}: {reason}", found.path)))?,
             None => removable.push(found),
         }
     }
-    let for_good = args.skip_trash || client.defaults().trash.is_none();
-    if for_good && !args.yes {
+    let is_permanent = args.skip_trash || client.defaults().trash.is_none();
+    if is_permanent && !args.yes {
         confirm(removable.iter().map(|found| DeletionTotals::of(&found.attributes)).sum())?;
     }
     for found in removable {
@@ -93,7 +93,7 @@ pub(crate) async fn run(client: &Client, args: RmArgs) -> Result<(), Failure> {
     failures.result()
 }
 
-fn refusal(found: &Found, recursive: bool) -> Option<&'static str> {
+fn rejection_reason(found: &ResolvedPath, recursive: bool) -> Option<&'static str> {
     match (found.path.is_root(), found.attributes.is_directory()) {
         (true, _) => Some("the root directory cannot be removed (to empty it: ashlar fs rm -r '/*')"),
         (false, true) if !recursive => Some("is a directory (use -r to remove it with its contents)"),
@@ -101,20 +101,20 @@ fn refusal(found: &Found, recursive: bool) -> Option<&'static str> {
     }
 }
 
-/// Asks before much is removed.
-pub(super) fn confirm(DeletionTotals { files, bytes }: DeletionTotals) -> Result<(), Failure> {
-    if files <= ASK_ABOVE {
+/// Prompts for confirmation if more than [`CONFIRM_THRESHOLD`] files would be deleted.
+pub(super) fn confirm(DeletionTotals { files, bytes }: DeletionTotals) -> Result<(), CliError> {
+    if files <= CONFIRM_THRESHOLD {
         return Ok(());
     }
-    let what = format!("{} ({})", count(files, "file", "files"), ByteSize::new(bytes).human());
+    let amount = format!("{} ({})", count(files, "file", "files"), ByteSize::new(bytes).human());
     if !std::io::stdin().is_terminal() {
-        return Err(Failure::Failed(format!("this would permanently delete {what}; add --yes to do it")));
+        return Err(CliError::Failed(format!("this would permanently delete {amount}; add --yes to do it")));
     }
-    crate::base::exit::to_stderr(&format!("ashlar: permanently delete {what}? [y/N] "));
+    crate::base::exit::to_stderr(&format!("ashlar: permanently delete {amount}? [y/N] "));
     let mut answer = String::new();
     let read = std::io::stdin().lock().read_line(&mut answer);
     match (read, answer.trim().to_lowercase().as_str()) {
         (Ok(_), "y" | "yes") => Ok(()),
-        _ => Err(Failure::Failed("nothing was removed".to_owned())),
+        _ => Err(CliError::Failed("nothing was removed".to_owned())),
     }
 }

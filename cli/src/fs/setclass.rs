@@ -1,4 +1,4 @@
-//! `ashlar fs setclass`
+//! `ashlar fs setclass`: changes the storage class of files.
 
 mod wait;
 
@@ -7,10 +7,10 @@ use std::time::Duration;
 use client::{Client, Config, Kind};
 use futures::{StreamExt as _, stream};
 
-use super::walk::{self, Visited};
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::progress::Progress;
+use super::walk::{self, VisitedEntry};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::progress::ProgressDisplay;
 use crate::cluster::remote::{self, RemotePath};
 use crate::cluster::session;
 
@@ -39,23 +39,23 @@ pub(crate) struct SetclassArgs {
     timeout: Duration,
 }
 
-pub(crate) async fn run(client: &Client, config: &Config, args: SetclassArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, config: &Config, args: SetclassArgs) -> Result<(), CliError> {
     let is_default = args.class == DEFAULT;
     let name = if is_default { client.admin().storage_classes().await?.default } else { args.class };
     let class = &session::known_class(client, &name).await?;
     // Fails once below cluster level 3, instead of once for each file.
     client.with_storage_class(&class.name).await?;
-    let mut failures = Failures::default();
+    let mut failures = FailureTracker::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let progress = Progress::new("changed", None);
-    let mut failures = failures.shown_on(&progress);
+    let progress = ProgressDisplay::new("changed", None);
+    let mut failures = failures.with_progress(&progress);
     let name = (!is_default).then_some(&*class.name);
     let mut changer = ClassChanger { client, name, progress: &progress, queued: Vec::new(), changed: Vec::new() };
-    let mut refused = Failures::default().shown_on(&progress);
-    let change = async |visited: &Visited| match visited.attributes.kind {
+    let mut refused = FailureTracker::default().with_progress(&progress);
+    let change = async |visited: &VisitedEntry| match visited.attributes.kind {
         Kind::File => changer.push(visited, args.wait, &mut refused).await,
         Kind::Directory if !args.recursive => {
-            Err(Failure::Failed(format!("{}: is a directory; -R changes every file below it", visited.path)))
+            Err(CliError::Failed(format!("{}: is a directory; -R changes every file below it", visited.path)))
         }
         _ => Ok(()),
     };
@@ -75,22 +75,27 @@ pub(crate) async fn run(client: &Client, config: &Config, args: SetclassArgs) ->
 struct ClassChanger<'a> {
     client: &'a Client,
     name: Option<&'a str>,
-    progress: &'a Progress,
-    queued: Vec<Visited>,
+    progress: &'a ProgressDisplay,
+    queued: Vec<VisitedEntry>,
     /// The files to wait for.
     changed: Vec<client::Place>,
 }
 
 impl ClassChanger<'_> {
-    async fn push(&mut self, file: &Visited, keeps_files: bool, failures: &mut Failures) -> Result<(), Failure> {
+    async fn push(
+        &mut self,
+        file: &VisitedEntry,
+        keeps_files: bool,
+        failures: &mut FailureTracker,
+    ) -> Result<(), CliError> {
         self.queued.push(file.clone());
         if self.queued.len() < CONCURRENT_FILES { Ok(()) } else { self.flush(keeps_files, failures).await }
     }
 
-    async fn flush(&mut self, keeps_files: bool, failures: &mut Failures) -> Result<(), Failure> {
+    async fn flush(&mut self, keeps_files: bool, failures: &mut FailureTracker) -> Result<(), CliError> {
         let client = self.client;
         let name = self.name;
-        let change = async |file: Visited| (client.set_storage_class(&file.place, name).await, file);
+        let change = async |file: VisitedEntry| (client.set_storage_class(&file.place, name).await, file);
         let mut results = stream::iter(std::mem::take(&mut self.queued)).map(change).buffered(CONCURRENT_FILES);
         while let Some((result, file)) = results.next().await {
             if let Err(error) = result {

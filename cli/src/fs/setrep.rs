@@ -1,4 +1,4 @@
-//! `ashlar fs setrep`
+//! `ashlar fs setrep`: changes the replication of files.
 
 use std::time::Duration;
 
@@ -6,14 +6,14 @@ use client::{Admin, AttrChange, Client, DetailedFinding, Found, Kind};
 use types::Path;
 
 use super::walk;
-use crate::base::exit::{self, Failure};
-use crate::base::failures::Failures;
+use crate::base::exit::{self, CliError};
+use crate::base::failures::FailureTracker;
 use crate::base::output::count;
 use crate::cluster::args::ClusterArgs;
 use crate::cluster::remote::{self, RemotePath};
 
-/// Between two looks whether the replicas are there.
-const LOOK: Duration = Duration::from_secs(1);
+/// The interval between checks with `--wait`.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetrepArgs {
@@ -31,18 +31,18 @@ pub(crate) struct SetrepArgs {
     wait: bool,
 }
 
-pub(crate) async fn run(client: &Client, cluster: &ClusterArgs, args: SetrepArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, cluster: &ClusterArgs, args: SetrepArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     let found = remote::expand_all(client, &args.paths, &mut failures).await?;
-    let named: Vec<Path> = found.iter().map(|found| found.path.clone()).collect();
-    let change = async |visited: &walk::Visited| {
+    let paths: Vec<Path> = found.iter().map(|found| found.path.clone()).collect();
+    let change = async |visited: &walk::VisitedEntry| {
         match visited.attributes.kind {
             Kind::File => {}
             Kind::Directory if !args.recursive => {
                 let path = &visited.path;
-                return Err(Failure::Failed(format!("{path}: is a directory; -R changes every file below it")));
+                return Err(CliError::Failed(format!("{path}: is a directory; -R changes every file below it")));
             }
-            // What has no content has no copies.
+            // Links and special files have no replicas.
             _ => return Ok(()),
         }
         let change = AttrChange { replication: Some(args.replicas), ..AttrChange::default() };
@@ -51,12 +51,13 @@ pub(crate) async fn run(client: &Client, cluster: &ClusterArgs, args: SetrepArgs
     };
     walk::each(client, found, args.recursive, &mut failures, change).await?;
     if args.wait {
-        wait(&Admin::unconnected(&cluster.client_config()?), &named, args.replicas).await?;
+        wait(&Admin::unconnected(&cluster.client_config()?), &paths, args.replicas).await?;
     }
     failures.result()
 }
 
-/// Returns whether a block has another number of replicas than its files want, or a stripe that survives fewer losses than `replicas`.
+/// Returns whether a block has too few or too many replicas, or is in a stripe that survives fewer losses than
+/// `replicas` would.
 fn is_pending(found: &DetailedFinding, replicas: u8) -> bool {
     let Found::Block(block) = &found.finding.what else { return false };
     let is_weaker = found.stripe.is_some_and(|stripe| stripe.margin + 1 < replicas.into());
@@ -64,23 +65,23 @@ fn is_pending(found: &DetailedFinding, replicas: u8) -> bool {
 }
 
 /// Waits until no block is pending.
-async fn wait(admin: &Admin, paths: &[Path], replicas: u8) -> Result<(), Failure> {
-    let mut told = 0;
+async fn wait(admin: &Admin, paths: &[Path], replicas: u8) -> Result<(), CliError> {
+    let mut last_reported = 0;
     loop {
-        let mut left = 0;
+        let mut pending = 0;
         for path in paths {
             let mut fsck = admin.fsck(path, true, false).await?;
             while let Some((findings, _)) = fsck.next_detailed().await? {
-                left += findings.iter().filter(|found| is_pending(found, replicas)).count() as u64;
+                pending += findings.iter().filter(|found| is_pending(found, replicas)).count() as u64;
             }
         }
-        if left == 0 {
+        if pending == 0 {
             return Ok(());
         }
-        if left != told {
-            exit::complain(&format!("{} with too few or too many replicas", count(left, "block", "blocks")));
-            told = left;
+        if pending != last_reported {
+            exit::print_error(&format!("{} with too few or too many replicas", count(pending, "block", "blocks")));
+            last_reported = pending;
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar fs snapshot`
+//! `ashlar fs snapshot`: manages the snapshots of directories.
 
 mod diff;
 mod ls;
@@ -10,8 +10,8 @@ use client::{Client, Snapshot, TransferProgress};
 use types::{Path, shell_word};
 
 use crate::base::confirm::confirm;
-use crate::base::exit::{Failure, complain, to_stderr};
-use crate::base::output::{Output, Sizes, local_minutes};
+use crate::base::exit::{CliError, print_error, to_stderr};
+use crate::base::output::{CommandOutput, SizeFormat, local_minutes};
 use crate::cluster::remote::{self, RemotePath};
 use crate::copy::transfer;
 
@@ -21,17 +21,17 @@ const BEFORE_RESTORE: &str = "before-restore-";
 #[derive(Debug, clap::Args)]
 pub(crate) struct SnapshotArgs {
     #[command(subcommand)]
-    command: Command,
+    command: SnapshotCommand,
 }
 
 #[derive(Debug, clap::Args)]
-struct Directory {
+struct SnapshotDirArgs {
     /// Directory
     #[arg(value_name = "DIR", value_parser = remote::argument())]
     directory: RemotePath,
 }
 
-impl Directory {
+impl SnapshotDirArgs {
     const fn path(&self) -> &Path {
         &self.directory.path
     }
@@ -39,11 +39,11 @@ impl Directory {
 
 #[derive(Debug, clap::Subcommand)]
 #[command(after_help = "Every command that reads accepts DIR/.snapshot/NAME, and so does the mount.")]
-enum Command {
+enum SnapshotCommand {
     /// Allow the owner of a directory to take snapshots of it; requires the superuser
     Allow {
         #[command(flatten)]
-        at: Directory,
+        at: SnapshotDirArgs,
         /// Maximum number of snapshots of the directory [default: its current limit, or 256]
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..=1024))]
         limit: Option<u32>,
@@ -54,23 +54,23 @@ enum Command {
     /// Take a snapshot of a directory, and print its path
     Create {
         #[command(flatten)]
-        at: Directory,
+        at: SnapshotDirArgs,
         /// Name of the snapshot [default: the time in UTC]
         name: Option<String>,
     },
     /// List the snapshots of a directory, or the directories that allow snapshots
-    Ls(ls::LsArgs),
+    Ls(ls::SnapshotLsArgs),
     /// List the changes since a snapshot, or between two snapshots
     Diff(diff::DiffArgs),
     /// Change a directory back to one of its snapshots
     #[command(
         after_help = "The current state is kept in a new snapshot. Stop other writers first. After an interruption, run the command again."
     )]
-    Restore(RestoreArgs),
+    Restore(SnapshotRestoreArgs),
     /// Rename a snapshot; its schedule then no longer deletes it
     Rename {
         #[command(flatten)]
-        at: Directory,
+        at: SnapshotDirArgs,
         /// Name of the snapshot
         name: String,
         /// New name
@@ -79,7 +79,7 @@ enum Command {
     /// Permanently delete a snapshot
     Rm {
         #[command(flatten)]
-        at: Directory,
+        at: SnapshotDirArgs,
         /// Name of the snapshot
         name: String,
         /// Only show how much space the deletion would free
@@ -95,7 +95,7 @@ enum Command {
     )]
     Schedule {
         #[command(flatten)]
-        at: Directory,
+        at: SnapshotDirArgs,
         /// Interval, such as 1h or 7d
         #[arg(long, value_name = "DURATION", value_parser = types::duration::parse)]
         every: Duration,
@@ -109,9 +109,9 @@ enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-struct RestoreArgs {
+struct SnapshotRestoreArgs {
     #[command(flatten)]
-    at: Directory,
+    at: SnapshotDirArgs,
     /// Name of the snapshot
     #[arg(required_unless_present = "latest")]
     name: Option<String>,
@@ -123,22 +123,24 @@ struct RestoreArgs {
     yes: bool,
 }
 
-pub(crate) async fn run(client: &Client, args: SnapshotArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, args: SnapshotArgs) -> Result<(), CliError> {
     match args.command {
-        Command::Allow { at, limit, off } => allow(client, at.path(), if off { Some(0) } else { limit }).await,
-        Command::Create { at, name } => create(client, at.path(), name).await,
-        Command::Ls(args) => ls::run(client, args).await,
-        Command::Diff(args) => diff::run(client, args).await,
-        Command::Restore(args) => restore(client, args).await,
-        Command::Rename { at, name, new_name } => Ok(client.rename_snapshot(at.path(), &name, &new_name).await?),
-        Command::Rm { at, name, dry_run, yes } => remove(client, at.path(), &name, dry_run, yes).await,
-        Command::Schedule { at, every, keep, off: _ } => {
+        SnapshotCommand::Allow { at, limit, off } => allow(client, at.path(), if off { Some(0) } else { limit }).await,
+        SnapshotCommand::Create { at, name } => create(client, at.path(), name).await,
+        SnapshotCommand::Ls(args) => ls::run(client, args).await,
+        SnapshotCommand::Diff(args) => diff::run(client, args).await,
+        SnapshotCommand::Restore(args) => restore(client, args).await,
+        SnapshotCommand::Rename { at, name, new_name } => {
+            Ok(client.rename_snapshot(at.path(), &name, &new_name).await?)
+        }
+        SnapshotCommand::Rm { at, name, dry_run, yes } => remove(client, at.path(), &name, dry_run, yes).await,
+        SnapshotCommand::Schedule { at, every, keep, off: _ } => {
             Ok(client.schedule_snapshots(at.path(), every, keep.unwrap_or(0)).await?)
         }
     }
 }
 
-async fn allow(client: &Client, directory: &Path, limit: Option<u32>) -> Result<(), Failure> {
+async fn allow(client: &Client, directory: &Path, limit: Option<u32>) -> Result<(), CliError> {
     let limit = match limit {
         Some(limit) => limit,
         None => client.snapshots(directory).await?.map_or(DEFAULT_LIMIT, |allowed| allowed.limit),
@@ -146,23 +148,23 @@ async fn allow(client: &Client, directory: &Path, limit: Option<u32>) -> Result<
     Ok(client.allow_snapshots(directory, limit).await?)
 }
 
-async fn create(client: &Client, directory: &Path, name: Option<String>) -> Result<(), Failure> {
+async fn create(client: &Client, directory: &Path, name: Option<String>) -> Result<(), CliError> {
     let name = name
         .unwrap_or_else(|| humantime::format_rfc3339_millis(std::time::SystemTime::now()).to_string().replace(':', ""));
     let snapshot = client.create_snapshot(directory, &name).await?;
     let directory = directory.to_bytes();
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line([directory.strip_suffix(b"/").unwrap_or(&directory), b"/.snapshot/", snapshot.name.as_bytes()].concat())?;
     out.flush()
 }
 
-async fn remove(client: &Client, directory: &Path, name: &str, dry_run: bool, yes: bool) -> Result<(), Failure> {
+async fn remove(client: &Client, directory: &Path, name: &str, dry_run: bool, yes: bool) -> Result<(), CliError> {
     if dry_run || !yes {
         let snapshot = client.snapshot(directory, name).await?;
-        let freed = Sizes::Human.show(client.snapshot_space(&snapshot).await?.exclusive.get());
+        let freed = SizeFormat::Human.show(client.snapshot_space(&snapshot).await?.exclusive.get());
         let taken = local_minutes(snapshot.created);
         if dry_run {
-            let mut out = Output::stdout();
+            let mut out = CommandOutput::stdout();
             out.line(format!("deleting the snapshot {name} of {directory} would free about {freed}"))?;
             return out.flush();
         }
@@ -174,7 +176,7 @@ async fn remove(client: &Client, directory: &Path, name: &str, dry_run: bool, ye
     Ok(client.delete_snapshot(directory, name).await?)
 }
 
-async fn restore(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
+async fn restore(client: &Client, args: SnapshotRestoreArgs) -> Result<(), CliError> {
     let directory = args.at.path();
     let snapshot = match args.name {
         Some(name) => client.snapshot(directory, &name).await?,
@@ -196,7 +198,7 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
         && let Ok(before) = latest(client, directory, BEFORE_RESTORE).await
         && earlier.is_none_or(|earlier| earlier.id != before.id)
     {
-        complain(&format!(
+        print_error(&format!(
             "{directory} is partly restored; correct the error below and run the command again, or restore {} to undo it",
             before.name
         ));
@@ -214,8 +216,8 @@ async fn restore(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn latest(client: &Client, directory: &Path, prefix: &str) -> Result<Snapshot, Failure> {
+async fn latest(client: &Client, directory: &Path, prefix: &str) -> Result<Snapshot, CliError> {
     let mut snapshots = ls::of_directory(client, directory).await?.snapshots.into_iter();
-    let missing = || Failure::Failed(format!("{directory}: it has no snapshot whose name begins with {prefix:?}"));
+    let missing = || CliError::Failed(format!("{directory}: it has no snapshot whose name begins with {prefix:?}"));
     snapshots.rfind(|snapshot| snapshot.name.starts_with(prefix)).ok_or_else(missing)
 }

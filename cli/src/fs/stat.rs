@@ -1,15 +1,17 @@
-//! `ashlar fs stat`
+//! `ashlar fs stat`: shows the attributes of files and directories.
 
 use client::{ClassProgress, Client, Code, DirectoryPolicy, Kind};
 use serde::Serialize;
 use types::ByteSize;
 
-use super::object::{Object, mode_text};
+use super::object::{InodeJson, mode_text};
 use crate::base::accounts::{group, load_cluster_users, user};
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, JsonArray, Output, Sizes, Table, count, kind_text, local_exact, shown, thousands};
-use crate::cluster::remote::{self, Found, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{
+    Align, CommandOutput, JsonArray, SizeFormat, Table, count, escape_name, kind_text, local_exact, thousands,
+};
+use crate::cluster::remote::{self, RemotePath, ResolvedPath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct StatArgs {
@@ -24,7 +26,7 @@ pub(crate) struct StatArgs {
     json: bool,
 }
 
-/// The storage class of a file or directory. The keys are an interface.
+/// The storage class of a file or directory. Its JSON keys are a stable interface.
 #[derive(Debug, Default, Serialize)]
 struct ClassDetails {
     /// The class that a file names, or that a directory itself sets for new files.
@@ -37,7 +39,7 @@ struct ClassDetails {
 }
 
 impl ClassDetails {
-    async fn of(client: &Client, found: &Found, default: &mut Option<String>) -> Result<Self, client::Error> {
+    async fn of(client: &Client, found: &ResolvedPath, default: &mut Option<String>) -> Result<Self, client::Error> {
         let kind = found.attributes.kind;
         if kind != Kind::File && found.attributes.policy.is_none() {
             return Ok(Self::default());
@@ -61,21 +63,21 @@ impl ClassDetails {
 #[derive(Debug, Serialize)]
 struct StatView {
     #[serde(flatten)]
-    object: Object,
+    object: InodeJson,
     #[serde(flatten)]
     class: ClassDetails,
 }
 
-pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
-    let mut out = Output::stdout();
+pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
+    let mut out = CommandOutput::stdout();
     let mut json = JsonArray::default();
     let found = remote::expand_as_named(client, &args.paths, &mut failures).await?;
     if !args.json && !found.is_empty() {
         load_cluster_users(client).await?;
     }
     let mut default_class = None;
-    for (at, found) in found.iter().enumerate() {
+    for (index, found) in found.iter().enumerate() {
         let class = match ClassDetails::of(client, found, &mut default_class).await {
             Ok(class) => class,
             Err(error) => {
@@ -84,14 +86,17 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> 
             }
         };
         if args.json {
-            json.push(&mut out, &StatView { object: Object::new(&found.path.to_bytes(), &found.attributes), class })?;
+            json.push(
+                &mut out,
+                &StatView { object: InodeJson::new(&found.path.to_bytes(), &found.attributes), class },
+            )?;
             continue;
         }
-        if at > 0 {
+        if index > 0 {
             out.line("")?;
         }
-        out.line(shown(&found.path.to_bytes(), out.is_terminal()))?;
-        table(found, &class, Sizes::exact(args.bytes)).print(&mut out)?;
+        out.line(escape_name(&found.path.to_bytes(), out.is_terminal()))?;
+        table(found, &class, SizeFormat::exact(args.bytes)).print(&mut out)?;
     }
     if args.json {
         json.end(&mut out)?;
@@ -100,7 +105,7 @@ pub(crate) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> 
     failures.result()
 }
 
-fn coded_share(progress: ClassProgress, sizes: Sizes) -> String {
+fn coded_share(progress: ClassProgress, sizes: SizeFormat) -> String {
     let percent = u128::from(progress.coded_bytes) * 100 / u128::from(progress.bytes.max(1));
     let share = format!("{percent}% ({} of {})", sizes.show(progress.coded_bytes), sizes.show(progress.bytes));
     match progress.waiting_bytes {
@@ -109,17 +114,17 @@ fn coded_share(progress: ClassProgress, sizes: Sizes) -> String {
     }
 }
 
-fn table(Found { attributes, .. }: &Found, details: &ClassDetails, sizes: Sizes) -> Table {
+fn table(ResolvedPath { attributes, .. }: &ResolvedPath, details: &ClassDetails, sizes: SizeFormat) -> Table {
     let mut table = Table::new(&[Align::Left, Align::Left]).indented(2);
     let mut row = |name: &str, value: String| table.row([name.to_owned(), value]);
     let size = |bytes: u64| match sizes {
         // Small numbers of bytes are exact already.
-        Sizes::Human if bytes >= 1024 => format!("{} ({} bytes)", ByteSize::new(bytes).human(), thousands(bytes)),
+        SizeFormat::Human if bytes >= 1024 => format!("{} ({} bytes)", ByteSize::new(bytes).human(), thousands(bytes)),
         _ => sizes.show(bytes),
     };
     row("kind", kind_text(attributes.kind).to_owned());
     if let Some(target) = &attributes.target {
-        let target = shown(target, true);
+        let target = escape_name(target, true);
         row("leads to", String::from_utf8_lossy(&target).into_owned());
     }
     if let Some(device) = attributes.device {
@@ -158,9 +163,9 @@ fn table(Found { attributes, .. }: &Found, details: &ClassDetails, sizes: Sizes)
     }
     if let Some(DirectoryPolicy { replication, spread }) = attributes.policy {
         let copies = replication.map(|count| format!("replication {count}"));
-        let said = copies.into_iter().chain(spread.map(|spread| format!("spread {spread}")));
-        let said = said.chain(details.class.as_ref().map(|class| format!("class {class}")));
-        row("for new files below", said.collect::<Vec<_>>().join(", "));
+        let settings = copies.into_iter().chain(spread.map(|spread| format!("spread {spread}")));
+        let settings = settings.chain(details.class.as_ref().map(|class| format!("class {class}")));
+        row("for new files below", settings.collect::<Vec<_>>().join(", "));
     }
     if let Some(ttl) = attributes.ttl {
         row("time to live", format!("{} after the last modification", humantime::format_duration(ttl)));

@@ -1,11 +1,11 @@
-//! `ashlar fs touch`
+//! `ashlar fs touch`: updates timestamps and creates missing files.
 
 use bytes::Bytes;
 use client::{AttrChange, Client, CreateOptions};
 use types::{Code, Path};
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
 use crate::base::mode::umask;
 use crate::cluster::remote::{self, RemotePath};
 use crate::copy::upload::failed;
@@ -20,8 +20,8 @@ pub(crate) struct TouchArgs {
     no_create: bool,
 }
 
-pub(crate) async fn run(client: &Client, args: TouchArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, args: TouchArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for path in &remote::expand_or_new(client, &args.paths, &mut failures).await? {
         if let Err(failure) = touch(client, path, args.no_create).await {
             failures.add(failure)?;
@@ -30,28 +30,28 @@ pub(crate) async fn run(client: &Client, args: TouchArgs) -> Result<(), Failure>
     failures.result()
 }
 
-async fn touch(client: &Client, path: &Path, no_create: bool) -> Result<(), Failure> {
+async fn touch(client: &Client, path: &Path, no_create: bool) -> Result<(), CliError> {
     if set_times(client, path).await? || no_create {
         return Ok(());
     }
     match client.put(path, Bytes::new(), new_file()).await {
         Ok(_) => Ok(()),
-        // Somebody else was faster, and it is there.
+        // Another client created the file first.
         Err(error) if error.code() == Code::Exists => set_times(client, path).await.map(|_| ()),
         Err(error) => Err(failed(&error, true)),
     }
 }
 
-/// What a file gets that is made without a source.
+/// Returns the options for a new empty file: mode 0666, restricted by the umask.
 pub(super) fn new_file() -> CreateOptions {
     CreateOptions { mode: 0o666, umask: umask(), ..CreateOptions::default() }
 }
 
-/// False if nothing is there.
-async fn set_times(client: &Client, path: &Path) -> Result<bool, Failure> {
+/// Sets the timestamps to the current time. Returns `false` if the path does not exist.
+async fn set_times(client: &Client, path: &Path) -> Result<bool, CliError> {
     match client.set_attr(path, AttrChange { touch: true, ..AttrChange::default() }).await {
         Ok(_) => Ok(true),
         Err(error) if remote::is_absent(&error) => Ok(false),
-        Err(error) => Err(Failure::Failed(error.brief())),
+        Err(error) => Err(CliError::Failed(error.brief())),
     }
 }

@@ -1,4 +1,4 @@
-//! `ashlar fs trash`
+//! `ashlar fs trash`: lists, restores and permanently deletes items in the trash.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -9,37 +9,37 @@ use types::{Path, TrashId};
 
 use super::rm::{self, DeletionTotals};
 use crate::base::accounts::{uid, user};
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{Align, CommandOutput, JsonArray, SizeFormat, Table, escape_name, local_minutes, rfc3339};
 use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TrashArgs {
     #[command(subcommand)]
-    command: Command,
+    command: TrashCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum TrashCommand {
     /// List the items in the trash
-    Ls(LsArgs),
+    Ls(TrashLsArgs),
     /// Restore items from the trash
     #[command(after_help = "A path selects the item last removed from it. Existing files are never overwritten.")]
-    Restore(RestoreArgs),
+    Restore(TrashRestoreArgs),
     /// Permanently delete items in the trash
-    Empty(EmptyArgs),
+    Empty(TrashEmptyArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct Owner {
+struct TrashOwnerArgs {
     /// Use the trash of this user, a local or cluster name or a uid; only the superuser may name another user
     #[arg(long)]
     user: Option<String>,
 }
 
-impl Owner {
-    async fn of(&self, client: &Client) -> Result<u32, Failure> {
+impl TrashOwnerArgs {
+    async fn of(&self, client: &Client) -> Result<u32, CliError> {
         match &self.user {
             Some(user) => uid(client, user).await,
             None => Ok(client.uid()),
@@ -48,19 +48,19 @@ impl Owner {
 }
 
 #[derive(Debug, clap::Args)]
-struct LsArgs {
+struct TrashLsArgs {
     #[command(flatten)]
-    owner: Owner,
+    owner: TrashOwnerArgs,
     /// Use the trash of all users
     #[arg(long, conflicts_with = "user")]
     all: bool,
     #[command(flatten)]
-    form: Form,
+    format: TrashFormatArgs,
 }
 
-/// How items are shown.
+/// The output flags of a trash listing.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Form {
+pub(crate) struct TrashFormatArgs {
     /// Show sizes in bytes instead of KiB, MiB, GiB
     #[arg(long)]
     bytes: bool,
@@ -70,19 +70,19 @@ pub(crate) struct Form {
 }
 
 #[derive(Debug, clap::Args)]
-struct RestoreArgs {
+struct TrashRestoreArgs {
     #[command(flatten)]
-    owner: Owner,
+    owner: TrashOwnerArgs,
     #[command(flatten)]
-    what: Restored,
+    selection: RestoreSelectionArgs,
 }
 
-/// What to put back, and where.
+/// The items to restore, and their destination.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Restored {
+pub(crate) struct RestoreSelectionArgs {
     /// Items to restore: original paths, or IDs from `trash ls`
-    #[arg(required = true, value_name = "PATH|ITEM", value_parser = wanted())]
-    items: Vec<ItemName>,
+    #[arg(required = true, value_name = "PATH|ITEM", value_parser = selector_parser())]
+    items: Vec<TrashSelector>,
     /// Restore to this path instead of the original one
     #[arg(long, value_name = "PATH", value_parser = remote::argument())]
     to: Option<RemotePath>,
@@ -92,55 +92,55 @@ pub(crate) struct Restored {
 }
 
 #[derive(Debug, clap::Args)]
-struct EmptyArgs {
+struct TrashEmptyArgs {
     #[command(flatten)]
-    owner: Owner,
+    owner: TrashOwnerArgs,
     /// Delete only these items: original paths, or IDs from `trash ls`
-    #[arg(value_name = "PATH|ITEM", value_parser = wanted())]
-    items: Vec<ItemName>,
+    #[arg(value_name = "PATH|ITEM", value_parser = selector_parser())]
+    items: Vec<TrashSelector>,
     /// Do not ask for confirmation
     #[arg(short, long)]
     yes: bool,
 }
 
-/// How an argument names an item.
+/// A trash item, selected by its ID or its original path.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum ItemName {
+enum TrashSelector {
     Item(TrashId),
     Path(Path),
 }
 
-fn wanted() -> impl clap::builder::TypedValueParser<Value = ItemName> {
+fn selector_parser() -> impl clap::builder::TypedValueParser<Value = TrashSelector> {
     use clap::builder::TypedValueParser as _;
     clap::builder::OsStringValueParser::new().try_map(parse)
 }
 
-fn parse(text: OsString) -> Result<ItemName, String> {
+fn parse(text: OsString) -> Result<TrashSelector, String> {
     if text.as_bytes().starts_with(b"/") {
         return RemotePath::parse(text.as_bytes())
-            .map(|path| ItemName::Path(path.path))
+            .map(|path| TrashSelector::Path(path.path))
             .map_err(|error| error.to_string());
     }
     let number = text.to_str().and_then(|text| text.parse().ok().filter(|number| *number > 0));
-    number.map(|number: u64| ItemName::Item(TrashId::new(number))).ok_or_else(|| {
+    number.map(|number: u64| TrashSelector::Item(TrashId::new(number))).ok_or_else(|| {
         "neither a path, which starts with a slash, nor a number that `ashlar fs trash ls` shows".to_owned()
     })
 }
 
-pub(crate) async fn run(client: &Client, args: TrashArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, args: TrashArgs) -> Result<(), CliError> {
     match args.command {
-        Command::Ls(args) => {
+        TrashCommand::Ls(args) => {
             let uid = if args.all { None } else { Some(args.owner.of(client).await?) };
-            list(client, uid, &args.form).await
+            list(client, uid, &args.format).await
         }
-        Command::Restore(args) => restore(client, args.owner.of(client).await?, args.what).await,
-        Command::Empty(args) => empty(client, args).await,
+        TrashCommand::Restore(args) => restore(client, args.owner.of(client).await?, args.selection).await,
+        TrashCommand::Empty(args) => empty(client, args).await,
     }
 }
 
-/// The keys are an interface.
+/// The `--json` output of a trash item. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Line {
+struct TrashItemJson {
     item: u64,
     uid: u32,
     path: String,
@@ -152,7 +152,7 @@ struct Line {
     raw_bytes: u64,
 }
 
-impl Line {
+impl TrashItemJson {
     fn new(item: &TrashItem) -> Self {
         let DeletionTotals { files, bytes } = DeletionTotals::of(&item.attributes);
         let attributes = &item.attributes;
@@ -171,10 +171,10 @@ impl Line {
     }
 }
 
-/// Shows what a user has in the trash, or all have.
-pub(crate) async fn list(client: &Client, uid: Option<u32>, args: &Form) -> Result<(), Failure> {
-    let mut out = Output::stdout();
-    let sizes = Sizes::exact(args.bytes);
+/// Prints the trash of one user, or of all users if `uid` is `None`.
+pub(crate) async fn list(client: &Client, uid: Option<u32>, args: &TrashFormatArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
+    let sizes = SizeFormat::exact(args.bytes);
     let mut json = JsonArray::default();
     let mut table = Table::new(&[Align::Right, Align::Left, Align::Left, Align::Left, Align::Right, Align::Left]);
     if out.is_terminal() {
@@ -184,10 +184,10 @@ pub(crate) async fn list(client: &Client, uid: Option<u32>, args: &Form) -> Resu
     loop {
         for item in &page {
             if args.json {
-                json.push(&mut out, &Line::new(item))?;
+                json.push(&mut out, &TrashItemJson::new(item))?;
                 continue;
             }
-            let path = shown(item.from.to_string().as_bytes(), out.is_terminal());
+            let path = escape_name(item.from.to_string().as_bytes(), out.is_terminal());
             table.row([
                 item.item.get().to_string(),
                 user(item.uid),
@@ -210,43 +210,43 @@ pub(crate) async fn list(client: &Client, uid: Option<u32>, args: &Form) -> Resu
     out.flush()
 }
 
-/// All that a user has in the trash.
-async fn all(client: &Client, uid: u32) -> Result<Vec<TrashItem>, Failure> {
+/// Returns all items in a user's trash.
+async fn all_items(client: &Client, uid: u32) -> Result<Vec<TrashItem>, CliError> {
     let (mut items, mut more) = client.trash_page(Some(uid), None).await?;
     while more {
-        let (mut page, follow) = client.trash_page(Some(uid), items.last()).await?;
+        let (mut page, has_more) = client.trash_page(Some(uid), items.last()).await?;
         items.append(&mut page);
-        more = follow;
+        more = has_more;
     }
     Ok(items)
 }
 
-/// The item that is meant: of several that were at one path, the one removed last.
-fn find(items: &[TrashItem], wanted: &ItemName) -> Result<TrashId, Failure> {
-    match wanted {
-        ItemName::Item(item) => Ok(*item),
-        ItemName::Path(path) => {
+/// Resolves a selector. If several items came from the same path, the most recent one is chosen.
+fn find(items: &[TrashItem], selector: &TrashSelector) -> Result<TrashId, CliError> {
+    match selector {
+        TrashSelector::Item(item) => Ok(*item),
+        TrashSelector::Path(path) => {
             let found = items.iter().rfind(|item| item.from == path.into());
             let missing = || {
                 let text = format!("{path}: the trash has no item from this path; see ashlar fs trash ls");
-                Failure::Failed(text)
+                CliError::Failed(text)
             };
             found.map(|item| item.item).ok_or_else(missing)
         }
     }
 }
 
-/// Puts back what a user has in the trash.
-pub(crate) async fn restore(client: &Client, uid: u32, args: Restored) -> Result<(), Failure> {
+/// Restores items from a user's trash.
+pub(crate) async fn restore(client: &Client, uid: u32, args: RestoreSelectionArgs) -> Result<(), CliError> {
     if args.to.is_some() && args.items.len() > 1 {
-        return Err(Failure::Usage("--to takes one item; restore the others separately".to_owned()));
+        return Err(CliError::Usage("--to takes one item; restore the others separately".to_owned()));
     }
-    let by_path = args.items.iter().any(|wanted| matches!(wanted, ItemName::Path(_)));
-    let items = if by_path { all(client, uid).await? } else { Vec::new() };
+    let by_path = args.items.iter().any(|selector| matches!(selector, TrashSelector::Path(_)));
+    let items = if by_path { all_items(client, uid).await? } else { Vec::new() };
     let to = args.to.map(|to| to.path.into());
-    let mut failures = Failures::default();
-    for wanted in &args.items {
-        let item = match find(&items, wanted) {
+    let mut failures = FailureTracker::default();
+    for selector in &args.items {
+        let item = match find(&items, selector) {
             Ok(item) => item,
             Err(failure) => {
                 failures.add(failure)?;
@@ -260,20 +260,20 @@ pub(crate) async fn restore(client: &Client, uid: u32, args: Restored) -> Result
     failures.result()
 }
 
-async fn empty(client: &Client, args: EmptyArgs) -> Result<(), Failure> {
+async fn empty(client: &Client, args: TrashEmptyArgs) -> Result<(), CliError> {
     let uid = args.owner.of(client).await?;
-    let items = all(client, uid).await?;
-    let mut failures = Failures::default();
+    let items = all_items(client, uid).await?;
+    let mut failures = FailureTracker::default();
     let mut chosen = Vec::new();
-    for wanted in &args.items {
-        match find(&items, wanted) {
+    for selector in &args.items {
+        match find(&items, selector) {
             Ok(item) => chosen.push(item),
             Err(failure) => failures.add(failure)?,
         }
     }
     if !args.yes {
-        let doomed = items.iter().filter(|item| args.items.is_empty() || chosen.contains(&item.item));
-        rm::confirm(doomed.map(|item| DeletionTotals::of(&item.attributes)).sum())?;
+        let selected = items.iter().filter(|item| args.items.is_empty() || chosen.contains(&item.item));
+        rm::confirm(selected.map(|item| DeletionTotals::of(&item.attributes)).sum())?;
     }
     if args.items.is_empty() {
         client.empty_trash(uid, None).await?;
@@ -293,10 +293,10 @@ mod tests {
     #[test]
     fn items_are_named_by_path_or_number() {
         let path = Path::parse(b"/a/b").expect("a path");
-        assert_eq!(parse("/a//b".into()), Ok(ItemName::Path(path)));
-        assert_eq!(parse("17".into()), Ok(ItemName::Item(TrashId::new(17))));
-        for wrong in ["", "0", "-1", "a/b", "99999999999999999999999", "/../x"] {
-            assert!(parse(wrong.into()).is_err(), "{wrong:?}");
+        assert_eq!(parse("/a//b".into()), Ok(TrashSelector::Path(path)));
+        assert_eq!(parse("17".into()), Ok(TrashSelector::Item(TrashId::new(17))));
+        for invalid in ["", "0", "-1", "a/b", "99999999999999999999999", "/../x"] {
+            assert!(parse(invalid.into()).is_err(), "{invalid:?}");
         }
     }
 }

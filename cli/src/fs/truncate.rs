@@ -1,12 +1,12 @@
-//! `ashlar fs truncate`
+//! `ashlar fs truncate`: shrinks or extends files.
 
 use bytes::Bytes;
 use client::{Client, ContentOptions};
 use types::{ByteSize, Code, Path};
 
 use super::touch;
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
 use crate::cluster::remote::{self, RemotePath};
 use crate::copy::upload::failed;
 
@@ -23,8 +23,8 @@ pub(crate) struct TruncateArgs {
     paths: Vec<RemotePath>,
 }
 
-pub(crate) async fn run(client: &Client, args: TruncateArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn run(client: &Client, args: TruncateArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for path in remote::expand_or_new(client, &args.paths, &mut failures).await? {
         if let Err(failure) = truncate(client, &path, &args).await {
             failures.add(failure)?;
@@ -33,24 +33,24 @@ pub(crate) async fn run(client: &Client, args: TruncateArgs) -> Result<(), Failu
     failures.result()
 }
 
-async fn truncate(client: &Client, path: &Path, args: &TruncateArgs) -> Result<(), Failure> {
+async fn truncate(client: &Client, path: &Path, args: &TruncateArgs) -> Result<(), CliError> {
     if set_length(client, path, args.size).await? || args.no_create {
         return Ok(());
     }
     match client.put(path, Bytes::new(), touch::new_file()).await {
         Ok(_) => {}
-        // Somebody else was faster, and it is there.
+        // Another client created the file first.
         Err(error) if error.code() == Code::Exists => {}
         Err(error) => return Err(failed(&error, true)),
     }
     set_length(client, path, args.size).await.map(|_| ())
 }
 
-/// False if nothing is there.
-async fn set_length(client: &Client, path: &Path, size: ByteSize) -> Result<bool, Failure> {
+/// Sets the length of a file. Returns `false` if the path does not exist.
+async fn set_length(client: &Client, path: &Path, size: ByteSize) -> Result<bool, CliError> {
     match client.truncate(path, size.get(), ContentOptions::default()).await {
         Ok(_) => Ok(true),
         Err(error) if remote::is_absent(&error) => Ok(false),
-        Err(error) => Err(Failure::Failed(error.brief())),
+        Err(error) => Err(CliError::Failed(error.brief())),
     }
 }

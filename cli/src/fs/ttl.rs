@@ -1,4 +1,4 @@
-//! `ashlar fs ttl`
+//! `ashlar fs ttl`: shows and sets the time to live of directories.
 
 use std::time::Duration;
 
@@ -6,19 +6,19 @@ use client::Client;
 use serde::Serialize;
 use types::Path;
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, JsonArray, Output, Table, shown};
-use crate::cluster::remote::{self, Found, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{Align, CommandOutput, JsonArray, Table, escape_name};
+use crate::cluster::remote::{self, RemotePath, ResolvedPath};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TtlArgs {
     #[command(subcommand)]
-    command: Command,
+    command: TtlCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum TtlCommand {
     /// Show the time to live of a directory, and the directory that sets it
     Get {
         /// Directories
@@ -46,25 +46,25 @@ enum Command {
     },
 }
 
-/// The keys are an interface.
+/// The `--json` output of `ttl get`. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Line {
+struct TtlJson {
     path: String,
     ttl_ms: Option<u64>,
-    /// The directory that has it.
+    /// The directory that sets the time to live.
     by: Option<String>,
 }
 
-pub(crate) async fn run(client: &Client, args: TtlArgs) -> Result<(), Failure> {
+pub(crate) async fn run(client: &Client, args: TtlArgs) -> Result<(), CliError> {
     match args.command {
-        Command::Get { paths, json } => get(client, &paths, json).await,
-        Command::Set { time, paths } => set(client, &paths, Some(time)).await,
-        Command::Clear { paths } => set(client, &paths, None).await,
+        TtlCommand::Get { paths, json } => get(client, &paths, json).await,
+        TtlCommand::Set { time, paths } => set(client, &paths, Some(time)).await,
+        TtlCommand::Clear { paths } => set(client, &paths, None).await,
     }
 }
 
-async fn set(client: &Client, paths: &[RemotePath], ttl: Option<Duration>) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+async fn set(client: &Client, paths: &[RemotePath], ttl: Option<Duration>) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for found in remote::expand_all(client, paths, &mut failures).await? {
         if let Err(error) = client.set_ttl(found.place(), ttl).await {
             failures.add(error.into())?;
@@ -73,9 +73,9 @@ async fn set(client: &Client, paths: &[RemotePath], ttl: Option<Duration>) -> Re
     failures.result()
 }
 
-async fn get(client: &Client, paths: &[RemotePath], as_json: bool) -> Result<(), Failure> {
-    let mut failures = Failures::default();
-    let mut out = Output::stdout();
+async fn get(client: &Client, paths: &[RemotePath], as_json: bool) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
+    let mut out = CommandOutput::stdout();
     let mut json = JsonArray::default();
     let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
     if out.is_terminal() {
@@ -91,10 +91,11 @@ async fn get(client: &Client, paths: &[RemotePath], as_json: bool) -> Result<(),
         };
         if as_json {
             let (ttl_ms, by) = nearest.map(|(by, ttl)| (ttl.as_millis() as u64, by.to_string())).unzip();
-            json.push(&mut out, &Line { path: found.path.to_string(), ttl_ms, by })?;
+            json.push(&mut out, &TtlJson { path: found.path.to_string(), ttl_ms, by })?;
             continue;
         }
-        let text = |path: &Path| String::from_utf8_lossy(&shown(&path.to_bytes(), out.is_terminal())).into_owned();
+        let text =
+            |path: &Path| String::from_utf8_lossy(&escape_name(&path.to_bytes(), out.is_terminal())).into_owned();
         let (ttl, by) = match &nearest {
             Some((by, ttl)) => (humantime::format_duration(*ttl).to_string(), text(by)),
             None => ("for ever".to_owned(), "-".to_owned()),
@@ -110,8 +111,8 @@ async fn get(client: &Client, paths: &[RemotePath], as_json: bool) -> Result<(),
     failures.result()
 }
 
-/// The time to live that holds at a path, and the directory that has it.
-async fn nearest(client: &Client, found: &Found) -> Result<Option<(Path, Duration)>, Failure> {
+/// Returns the nearest directory at or above the path that sets a time to live, together with that time.
+async fn nearest(client: &Client, found: &ResolvedPath) -> Result<Option<(Path, Duration)>, CliError> {
     let mut path = found.path.clone();
     let mut attributes = found.attributes.clone();
     loop {

@@ -1,15 +1,15 @@
-//! A directory with everything below it, for the commands that change each object.
+//! Walks directory trees for the commands that take `-R`.
 
 use std::fmt;
 
 use client::{Attributes, Client, Kind, Place};
 use types::{Name, Path};
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::cluster::remote::{Found, is_absent};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::cluster::remote::{ResolvedPath, is_absent};
 
-/// Where a walk has found something, for people: directories can be deeper than a path may be long.
+/// A path for display only. Unlike [`Path`] it has no length limit, because trees can be nested more deeply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct LongPath(Vec<u8>);
 
@@ -36,33 +36,35 @@ impl fmt::Display for LongPath {
     }
 }
 
-/// One object to change.
+/// A file or directory that the walk has reached.
 #[derive(Clone)]
-pub(super) struct Visited {
-    /// What to change.
+pub(super) struct VisitedEntry {
+    /// The path or inode to operate on.
     pub(super) place: Place,
     pub(super) path: LongPath,
     pub(super) attributes: Attributes,
 }
 
-/// Calls `change` on what was found, and with `recursive` on everything below it. A directory is listed before it is
-/// changed: the change may take away the right to do so. What cannot be listed is a failure, and does not stop the rest.
+/// Calls `change` on each of `roots`, and with `recursive` on all their descendants. Errors go to `failures` and do not
+/// stop the walk.
+///
+/// A directory is listed before it is changed, because the change may remove the permission to list it.
 pub(super) async fn each(
     client: &Client,
-    found: Vec<Found>,
+    roots: Vec<ResolvedPath>,
     recursive: bool,
-    failures: &mut Failures,
-    mut change: impl AsyncFnMut(&Visited) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let mut left: Vec<_> = found
+    failures: &mut FailureTracker,
+    mut change: impl AsyncFnMut(&VisitedEntry) -> Result<(), CliError>,
+) -> Result<(), CliError> {
+    let mut pending: Vec<_> = roots
         .into_iter()
         .rev()
-        .map(|found| Visited { place: found.place(), path: (&found.path).into(), attributes: found.attributes })
+        .map(|root| VisitedEntry { place: root.place(), path: (&root.path).into(), attributes: root.attributes })
         .collect();
-    while let Some(visited) = left.pop() {
+    while let Some(visited) = pending.pop() {
         if recursive && visited.attributes.is_directory() {
             match entries(client, &visited).await {
-                Ok(below) => left.extend(below.into_iter().rev()),
+                Ok(children) => pending.extend(children.into_iter().rev()),
                 Err(failure) => failures.add(failure)?,
             }
         }
@@ -73,22 +75,24 @@ pub(super) async fn each(
     Ok(())
 }
 
-async fn entries(client: &Client, directory: &Visited) -> Result<Vec<Visited>, Failure> {
+async fn entries(client: &Client, directory: &VisitedEntry) -> Result<Vec<VisitedEntry>, CliError> {
     let failed = |error: client::Error| error.about(&directory.path);
-    let mut below = Vec::new();
+    let mut children = Vec::new();
     let mut listing = match client.list(&directory.place).await {
         Ok(listing) => listing,
-        // Removed meanwhile.
-        Err(error) if is_absent(&error) => return Ok(below),
+        // The directory was removed concurrently.
+        Err(error) if is_absent(&error) => return Ok(children),
         Err(error) => return Err(failed(error).into()),
     };
     while let Some(page) = listing.next_page().await.map_err(failed)? {
-        // Those below a directory are neither followed nor changed, as with coreutils.
-        below.extend(page.into_iter().filter(|entry| entry.attributes.kind != Kind::Symlink).map(|entry| Visited {
-            place: entry.attributes.inode.into(),
-            path: directory.path.join(&entry.name),
-            attributes: entry.attributes,
+        // As in coreutils, symbolic links inside a tree are neither followed nor changed.
+        children.extend(page.into_iter().filter(|entry| entry.attributes.kind != Kind::Symlink).map(|entry| {
+            VisitedEntry {
+                place: entry.attributes.inode.into(),
+                path: directory.path.join(&entry.name),
+                attributes: entry.attributes,
+            }
         }));
     }
-    Ok(below)
+    Ok(children)
 }

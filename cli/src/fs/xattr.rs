@@ -1,17 +1,17 @@
-//! `ashlar fs getfattr` and `ashlar fs setfattr`
+//! `ashlar fs getfattr` and `ashlar fs setfattr`: show and change extended attributes.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
 use client::{Client, XattrMode};
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Output, shown};
-use crate::cluster::remote::{self, Found, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{CommandOutput, escape_name};
+use crate::cluster::remote::{self, RemotePath, ResolvedPath};
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct GetArgs {
+pub(crate) struct GetfattrArgs {
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
@@ -24,7 +24,7 @@ pub(crate) struct GetArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct SetArgs {
+pub(crate) struct SetfattrArgs {
     /// Files and directories
     #[arg(required = true, value_parser = remote::argument())]
     paths: Vec<RemotePath>,
@@ -39,13 +39,13 @@ pub(crate) struct SetArgs {
     remove: Option<OsString>,
 }
 
-pub(crate) async fn get(client: &Client, args: GetArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
-    let mut out = Output::stdout();
+pub(crate) async fn get(client: &Client, args: GetfattrArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
+    let mut out = CommandOutput::stdout();
     for found in remote::expand_all(client, &args.paths, &mut failures).await? {
         let printed = match &args.name {
-            Some(name) => one(client, &found, name.as_bytes(), &mut out).await,
-            None => all(client, &found, args.dump, &mut out).await,
+            Some(name) => print_value(client, &found, name.as_bytes(), &mut out).await,
+            None => print_all(client, &found, args.dump, &mut out).await,
         };
         if let Err(failure) = printed {
             out.flush()?;
@@ -56,20 +56,25 @@ pub(crate) async fn get(client: &Client, args: GetArgs) -> Result<(), Failure> {
     failures.result()
 }
 
-async fn one(client: &Client, found: &Found, name: &[u8], out: &mut Output) -> Result<(), Failure> {
+async fn print_value(
+    client: &Client,
+    found: &ResolvedPath,
+    name: &[u8],
+    out: &mut CommandOutput,
+) -> Result<(), CliError> {
     out.raw(client.xattr(found.place(), name).await?)
 }
 
-/// In the form of getfattr(1), less its quoting of names.
-async fn all(client: &Client, found: &Found, dump: bool, out: &mut Output) -> Result<(), Failure> {
+/// Prints all attributes in the format of getfattr(1), but without quoting names.
+async fn print_all(client: &Client, found: &ResolvedPath, dump: bool, out: &mut CommandOutput) -> Result<(), CliError> {
     let names = client.xattr_names(found.place()).await?;
     if names.is_empty() {
         return Ok(());
     }
     let terminal = out.is_terminal();
-    out.line([b"# file: ".to_vec(), shown(&found.path.to_bytes(), terminal)].concat())?;
+    out.line([b"# file: ".to_vec(), escape_name(&found.path.to_bytes(), terminal)].concat())?;
     for name in names {
-        let mut line = shown(&name, terminal);
+        let mut line = escape_name(&name, terminal);
         if dump {
             line.push(b'=');
             line.extend(value_text(&client.xattr(found.place(), &name).await?).into_bytes());
@@ -86,17 +91,17 @@ fn value_text(value: &[u8]) -> String {
     }
 }
 
-pub(crate) async fn set(client: &Client, args: SetArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(crate) async fn set(client: &Client, args: SetfattrArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for found in remote::expand_all(client, &args.paths, &mut failures).await? {
-        let done = match (&args.remove, &args.name) {
+        let result = match (&args.remove, &args.name) {
             (Some(name), _) => client.remove_xattr(found.place(), name.as_bytes()).await,
             (None, Some(name)) => {
                 client.set_xattr(found.place(), name.as_bytes(), args.value.as_bytes(), XattrMode::Any).await
             }
             (None, None) => unreachable!("one of the two is required"),
         };
-        if let Err(error) = done {
+        if let Err(error) = result {
             failures.add(error.into())?;
         }
     }

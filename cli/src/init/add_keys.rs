@@ -1,6 +1,6 @@
-//! `ashlar init --add-keys`: gives a cluster on one machine keys, and an address on a network.
+//! `ashlar init --add-keys`: adds keys to a single-machine cluster, and optionally moves it to a network address.
 //!
-//! Every step can be repeated, and `client.toml` changes last: after an interruption, the same command finishes the work.
+//! Every step is idempotent and `client.toml` changes last, so repeating the command completes an interrupted run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -13,27 +13,27 @@ use walkdir::WalkDir;
 
 use super::keys::CLUSTER_KEY;
 use super::{hosts, layout, s3_files};
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 use crate::config::{ConfigEditor, ConfigError, addresses, write_key_like};
 
-/// The first level whose state has keys.
-const LEVEL: ClusterLevel = ClusterLevel::new(2);
+/// The first cluster level that supports keys.
+const MIN_LEVEL: ClusterLevel = ClusterLevel::new(2);
 
-pub(super) async fn run(dir: &Path, host: Option<&NodeAddress>) -> Result<(), Failure> {
+pub(super) async fn run(dir: &Path, host: Option<&NodeAddress>) -> Result<(), CliError> {
     let client = ConfigEditor::open(&layout::client_file(dir))?;
     if client.file.cluster_key.is_some() {
-        return Err(Failure::Failed(format!("{}: the cluster has keys already", dir.display())));
+        return Err(CliError::Failed(format!("{}: the cluster has keys already", dir.display())));
     }
     let mut files = other_files(dir, &client)?;
     check(&Config { namenodes: client.file.namenodes.clone(), ..Config::default() }, &files, host).await?;
     files.push(client);
 
-    let cluster = existing_or_new(&dir.join(CLUSTER_KEY))?;
+    let cluster = read_or_generate(&dir.join(CLUSTER_KEY))?;
     let mut node_keys = BTreeMap::new();
-    // The client's first: a repetition finds the key of the cluster beside it.
+    // Start with the client's file, so that a repeated run finds the cluster key next to it.
     for editor in files.iter_mut().rev() {
-        node_keys.extend(give_key(editor, &cluster)?);
+        node_keys.extend(install_key(editor, &cluster)?);
     }
     for editor in &mut files {
         if editor.file.namenode.is_some() {
@@ -46,7 +46,7 @@ pub(super) async fn run(dir: &Path, host: Option<&NodeAddress>) -> Result<(), Fa
     }
     files.iter().try_for_each(ConfigEditor::save)?;
 
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line(format!("{} configuration files in {} have keys", files.len(), dir.display()))?;
     out.line("stop all nodes, gateways and mounts now, and then start them again")?;
     out.line(format!("{} grants all rights: store it safely", dir.join(CLUSTER_KEY).display()))?;
@@ -54,12 +54,13 @@ pub(super) async fn run(dir: &Path, host: Option<&NodeAddress>) -> Result<(), Fa
     out.flush()
 }
 
-/// Opens the files of the same cluster in the directory and in those of its hosts.
-fn other_files(dir: &Path, client: &ConfigEditor) -> Result<Vec<ConfigEditor>, Failure> {
-    // Directories that cannot be read have data; `check` finds a node whose file is missing.
+/// Opens the cluster's other configuration files in `dir` and its direct subdirectories.
+fn other_files(dir: &Path, client: &ConfigEditor) -> Result<Vec<ConfigEditor>, CliError> {
+    // Unreadable directories hold data, so skip them. `check` detects a missing node file.
     let paths = WalkDir::new(dir).max_depth(2).sort_by_file_name().into_iter().flatten().map(|entry| entry.into_path());
-    let is_ours = |path: &PathBuf| node_name(path).is_some() || (path.ends_with("client.toml") && *path != client.path);
-    let mut files = paths.filter(is_ours).map(|path| ConfigEditor::open(&path)).collect::<Result<Vec<_>, _>>()?;
+    let is_config =
+        |path: &PathBuf| node_name(path).is_some() || (path.ends_with("client.toml") && *path != client.path);
+    let mut files = paths.filter(is_config).map(|path| ConfigEditor::open(&path)).collect::<Result<Vec<_>, _>>()?;
     files.retain(|editor| editor.file.cluster == client.file.cluster);
     Ok(files)
 }
@@ -69,11 +70,11 @@ fn node_name(path: &Path) -> Option<&str> {
 }
 
 /// Refuses a change after which the cluster would not work.
-async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddress>) -> Result<(), Failure> {
+async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddress>) -> Result<(), CliError> {
     let admin = Admin::unconnected(config);
-    let not_running = |error| Failure::Failed(format!("{error}; --add-keys needs a running cluster"));
-    if admin.upgrade().await.map_err(not_running)?.level < LEVEL {
-        return Err(Failure::Failed(
+    let not_running = |error| CliError::Failed(format!("{error}; --add-keys needs a running cluster"));
+    if admin.upgrade().await.map_err(not_running)?.level < MIN_LEVEL {
+        return Err(CliError::Failed(
             "keys need a finalized upgrade; run first: ashlar admin upgrade finalize".to_owned(),
         ));
     }
@@ -81,45 +82,46 @@ async fn check(config: &Config, files: &[ConfigEditor], host: Option<&NodeAddres
     let members: BTreeSet<_> = statuses.flat_map(|status| status.members).map(|member| member.address).collect();
     let in_use = admin.report().await?.into_iter().filter(|node| node.service != client::Service::Decommissioned);
     let datanodes: Vec<_> = in_use.map(|node| node.transfer).collect();
-    let of_datanodes = files.iter().filter(|editor| editor.file.datanode.is_some());
-    let names: Vec<_> = of_datanodes.filter_map(|editor| node_name(&editor.path)).collect();
-    let found = (files.iter().filter(|editor| editor.file.namenode.is_some()).count(), names.len());
-    if found.0 < members.len() || found.1 < datanodes.len() {
-        return Err(Failure::Failed(format!(
+    let datanode_files = files.iter().filter(|editor| editor.file.datanode.is_some());
+    let names: Vec<_> = datanode_files.filter_map(|editor| node_name(&editor.path)).collect();
+    let file_counts = (files.iter().filter(|editor| editor.file.namenode.is_some()).count(), names.len());
+    if file_counts.0 < members.len() || file_counts.1 < datanodes.len() {
+        return Err(CliError::Failed(format!(
             "the directory has files node-NAME.toml for {} of {} namenodes and {} of {} datanodes; move the directories of the \
              others into it",
-            found.0,
+            file_counts.0,
             members.len(),
-            found.1,
+            file_counts.1,
             datanodes.len()
         )));
     }
     let mut taken = BTreeSet::from(["cluster", "secrets"]);
     if let Some(name) = names.into_iter().find(|name| !hosts::is_key_name(name) || !taken.insert(name)) {
-        return Err(Failure::Failed(format!(
+        return Err(CliError::Failed(format!(
             "{name:?} cannot be the name of a datanode's key; rename node-{name}.toml"
         )));
     }
     let Some(host) = host else { return Ok(()) };
     let bound = host.resolve_own().await.and_then(std::net::TcpListener::bind);
-    bound.map_err(|error| Failure::Failed(format!("--host is not an address of this machine: {error}")))?;
+    bound.map_err(|error| CliError::Failed(format!("--host is not an address of this machine: {error}")))?;
     let mut ports = BTreeSet::new();
     match members.iter().chain(&datanodes).find(|address| !ports.insert(address.rsplit(':').next())) {
-        Some(address) => Err(Failure::Failed(format!("another node has the port of {address}; leave out --host"))),
+        Some(address) => Err(CliError::Failed(format!("another node has the port of {address}; leave out --host"))),
         None => Ok(()),
     }
 }
 
-fn existing_or_new(path: &Path) -> Result<KeyPair, ConfigError> {
+fn read_or_generate(path: &Path) -> Result<KeyPair, ConfigError> {
     Ok(if path.exists() { key_file::read(path)? } else { KeyPair::generate() })
 }
 
-/// Writes the key beside a file, and names it there. Returns the name and the public key of a datanode.
-fn give_key(editor: &mut ConfigEditor, cluster: &KeyPair) -> Result<Option<(String, PublicKey)>, Failure> {
+/// Writes a key file next to a configuration file and refers to it there. For a datanode, returns its name and public
+/// key.
+fn install_key(editor: &mut ConfigEditor, cluster: &KeyPair) -> Result<Option<(String, PublicKey)>, CliError> {
     let datanode = node_name(&editor.path).filter(|_| editor.file.datanode.is_some()).map(str::to_owned);
     let name = datanode.as_ref().map_or_else(|| CLUSTER_KEY.to_owned(), |name| format!("{name}.key"));
     let path = editor.path.with_file_name(&name);
-    let pair = if datanode.is_some() { existing_or_new(&path)? } else { cluster.clone() };
+    let pair = if datanode.is_some() { read_or_generate(&path)? } else { cluster.clone() };
     let secrets = editor.path.parent().map(s3_files::secrets_file).filter(|secrets| secrets.exists());
     write_key_like(&path, &pair, secrets.as_ref().unwrap_or(&editor.path))?;
     editor.set(&[], "cluster_key", cluster.public().to_string());
@@ -127,18 +129,18 @@ fn give_key(editor: &mut ConfigEditor, cluster: &KeyPair) -> Result<Option<(Stri
     Ok(datanode.map(|name| (name, pair.public())))
 }
 
-/// Gives all addresses of nodes another host. HTTP servers stay on loopback, because they have no certificates.
-fn move_to(editor: &mut ConfigEditor, host: &NodeAddress) -> Result<(), Failure> {
+/// Replaces the host in all node addresses. HTTP servers stay on loopback, because they have no certificates.
+fn move_to(editor: &mut ConfigEditor, host: &NodeAddress) -> Result<(), CliError> {
     let moved = |address: &NodeAddress| host.with_port(address.port()).to_string();
     let namenodes: Array = addresses(&editor.path, &editor.file.namenodes)?.iter().map(moved).collect();
     editor.set(&[], "namenodes", namenodes);
     let namenode = editor.file.namenode.as_ref();
     let datanode = editor.file.datanode.as_ref();
-    let own = [
+    let listeners = [
         ("namenode", namenode.and_then(|settings| settings.member.listen.as_ref()).map(moved)),
         ("datanode", datanode.map(|settings| moved(&settings.listen))),
     ];
-    for (section, listen) in own {
+    for (section, listen) in listeners {
         if let Some(listen) = listen {
             editor.set(&[section], "listen", listen);
             editor.remove(&[section], "advertise");

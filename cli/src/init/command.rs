@@ -1,4 +1,4 @@
-//! `ashlar init`
+//! `ashlar init`: creates the files of a new cluster, or of a node that joins one.
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, IsTerminal as _, Read as _};
@@ -9,15 +9,15 @@ use clap::builder::TypedValueParser as _;
 use client::{Credentials, Invitation, ParseInvitationError};
 use tls::NodeAddress;
 
-use super::hosts::{self, Host};
+use super::hosts::{self, HostSpec};
 use super::join::{self, NewNamenode};
 use super::join_datanode::{self, NewDatanode};
 use super::keys::{CLUSTER_KEY, ClusterKeys};
-use super::layout::{self, Layout};
-use super::ports::Ports;
+use super::layout::{self, ClusterLayout};
+use super::ports::PortChoice;
 use super::{add_keys, hdfs_files, s3_files};
-use crate::base::exit::{self, Failure};
-use crate::base::output::Output;
+use crate::base::exit::{self, CliError};
+use crate::base::output::CommandOutput;
 use crate::config;
 
 #[derive(Debug, clap::Args)]
@@ -62,7 +62,7 @@ pub(crate) struct InitArgs {
     volumes: Vec<PathBuf>,
     /// Host of a namenode in a multi-host cluster; give it 1, 3 or 5 times
     #[arg(long, value_name = "[NAME=]HOST[:PORT]", conflicts_with_all = ["namenodes", "datanodes", "ports", "join"])]
-    namenode_at: Vec<Host>,
+    namenode_at: Vec<HostSpec>,
     /// Port for metrics, health and the web page, on each host or with --join [default: the namenode's port + 10, or the datanode's port - 100]
     #[arg(long, value_name = "PORT", requires = "hosts")]
     http_port: Option<u16>,
@@ -71,7 +71,7 @@ pub(crate) struct InitArgs {
     keys: bool,
     /// Host of a datanode, once for each datanode; others can join later
     #[arg(long, value_name = "[NAME=]HOST[:PORT][,RACK]", requires = "namenode_at")]
-    datanode_at: Vec<Host>,
+    datanode_at: Vec<HostSpec>,
     /// Add keys to the existing cluster in DIR; all its nodes must be restarted afterwards
     #[arg(long, conflicts_with_all = ["namenodes", "datanodes", "ports", "hosts", "keys"])]
     add_keys: bool,
@@ -87,9 +87,9 @@ fn host_without_port(text: &str) -> Result<NodeAddress, &'static str> {
 }
 
 impl InitArgs {
-    /// The keys of the running cluster that a node is to join, if the configuration of a client has any.
-    fn credentials(&self) -> Result<Option<Credentials>, Failure> {
-        // The variable may be set for a cluster that is still to be made.
+    /// Loads the keys of the cluster to join from the client configuration, if it has any.
+    fn credentials(&self) -> Result<Option<Credentials>, CliError> {
+        // `ASHLAR_CONFIG` may refer to a cluster that does not exist yet.
         match self.config.as_deref().filter(|path| path.is_file()) {
             Some(path) => Ok(config::load(path, &[])?.use_credentials(path)?),
             None => Ok(None),
@@ -98,30 +98,30 @@ impl InitArgs {
 }
 
 /// Reads an invitation from a file or from the standard input, which may be a terminal.
-fn read_invitation(path: &Path) -> Result<Invitation, Failure> {
-    /// Nothing longer is an invitation.
-    const LONGEST: u64 = 1024;
+fn read_invitation(path: &Path) -> Result<Invitation, CliError> {
+    /// An upper bound on the length of an invitation.
+    const MAX_INVITATION_BYTES: u64 = 1024;
     if path.to_str().is_some_and(|text| text.parse::<Invitation>().is_ok()) {
         let text = "other users of this machine can read an invitation on the command line; write --invitation - and give it on \
                     the standard input";
-        return Err(Failure::Usage(text.to_owned()));
+        return Err(CliError::Usage(text.to_owned()));
     }
     let mut line = String::new();
     let is_stdin = path == Path::new("-");
     let read = if is_stdin {
         if std::io::stdin().is_terminal() {
-            exit::complain("paste the invitation that ashlar admin invite printed, and press Enter:");
+            exit::print_error("paste the invitation that ashlar admin invite printed, and press Enter:");
         }
-        std::io::stdin().lock().take(LONGEST).read_line(&mut line)
+        std::io::stdin().lock().take(MAX_INVITATION_BYTES).read_line(&mut line)
     } else {
-        File::open(path).and_then(|file| BufReader::new(file.take(LONGEST)).read_line(&mut line))
+        File::open(path).and_then(|file| BufReader::new(file.take(MAX_INVITATION_BYTES)).read_line(&mut line))
     };
     let source = if is_stdin { Path::new("standard input") } else { path };
-    read.map_err(|error| Failure::local(source, &error))?;
-    line.parse().map_err(|error: ParseInvitationError| Failure::Usage(format!("{}: {error}", source.display())))
+    read.map_err(|error| CliError::local(source, &error))?;
+    line.parse().map_err(|error: ParseInvitationError| CliError::Usage(format!("{}: {error}", source.display())))
 }
 
-pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: &InitArgs) -> Result<(), CliError> {
     if args.add_keys {
         return add_keys::run(&args.dir, args.host.as_ref()).await;
     }
@@ -132,11 +132,11 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
         let http_port = args.http_port;
         let rack = args.rack.as_deref();
         let volumes = &args.volumes[..];
-        let wanted = NewDatanode { seed, name, listen, http_port, rack, volumes, invitation, credentials };
-        return join_datanode::run(&args.dir, &wanted).await;
+        let request = NewDatanode { seed, name, listen, http_port, rack, volumes, invitation, credentials };
+        return join_datanode::run(&args.dir, &request).await;
     }
     if let Some(seed) = &args.join {
-        let beside = args
+        let default_secrets_key = args
             .config
             .as_deref()
             .and_then(Path::parent)
@@ -144,31 +144,31 @@ pub(crate) async fn run(args: &InitArgs) -> Result<(), Failure> {
             .filter(|path| SealingKey::load(path).is_ok());
         let listen = args.listen.as_ref();
         let http_port = args.http_port;
-        let secrets_key = args.secrets_key.as_deref().or(beside.as_deref());
+        let secrets_key = args.secrets_key.as_deref().or(default_secrets_key.as_deref());
         let credentials = args.credentials()?;
-        let wanted = NewNamenode { seed, listen, http_port, secrets_key, credentials: credentials.as_ref() };
-        return join::run(&args.dir, &wanted).await;
+        let request = NewNamenode { seed, listen, http_port, secrets_key, credentials: credentials.as_ref() };
+        return join::run(&args.dir, &request).await;
     }
     if !args.namenode_at.is_empty() {
         return hosts::run(&args.dir, &args.namenode_at, &args.datanode_at, args.http_port, args.keys);
     }
-    let dir = layout::make(&args.dir)?;
+    let dir = layout::create_dir(&args.dir)?;
     let _lock = layout::lock(&dir)?;
-    if Layout::exists(&dir)? {
-        return Err(Failure::Failed(format!(
+    if ClusterLayout::exists(&dir)? {
+        return Err(CliError::Failed(format!(
             "{}: holds a cluster already; choose another directory, or remove this one with all its data",
             dir.display()
         )));
     }
-    let ports = args.ports.map_or(Ports::Free, Ports::From);
-    let names = (1..=args.datanodes).map(|at| format!("dn{at}"));
+    let ports = args.ports.map_or(PortChoice::Free, PortChoice::From);
+    let names = (1..=args.datanodes).map(|number| format!("dn{number}"));
     let keys = args.keys.then(|| ClusterKeys::generate(names));
-    let layout = Layout::draw(ports.choose(args.namenodes, args.datanodes)?, keys.as_ref())?;
+    let layout = ClusterLayout::generate(ports.choose(args.namenodes, args.datanodes)?, keys.as_ref())?;
     layout.create(&dir, keys.as_ref())?;
     s3_files::prepare(&dir, &layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
     hdfs_files::prepare(&dir, &layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
 
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line(format!("created a cluster in {}; start each of its nodes:", dir.display()))?;
     for name in layout.namenode_names() {
         out.line(format!("  ashlar namenode -c {}", layout::node_file(&dir, &name).display()))?;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use hdfs_gateway::SigningKey;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
 /// The first line of the file.
 pub(crate) const FILE_HEADING: &str = "An HDFS gateway. Run it: ashlar hdfs -c node-hdfs.toml";
@@ -26,14 +26,14 @@ pub(crate) fn node_file(dir: &Path) -> PathBuf {
 }
 
 /// Writes the files of a gateway that are missing. `head` is the beginning that the files of all nodes share.
-pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), Failure> {
+pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), CliError> {
     let key = dir.join("hdfs.key");
     let path = node_file(dir);
     if !key.exists() {
-        SigningKey::create(&key).map_err(|error| Failure::Failed(error.to_string()))?;
+        SigningKey::create(&key).map_err(|error| CliError::Failed(error.to_string()))?;
     }
     if !path.exists() {
-        fs::write(&path, format!("{head}{SECTIONS}")).map_err(|error| Failure::local(&path, &error))?;
+        fs::write(&path, format!("{head}{SECTIONS}")).map_err(|error| CliError::local(&path, &error))?;
     }
     Ok(())
 }

@@ -1,10 +1,10 @@
-//! `ashlar init --namenode-at .. --datanode-at ..`: a cluster on several hosts. Each gets a directory that is brought there as a
-//! whole, with its configuration, its identity and the directories of its node.
+//! `ashlar init --namenode-at .. --datanode-at ..`: lays out a multi-host cluster. Each host gets one directory, to be
+//! copied there, with its configuration, identity and data directories.
 //!
 //! ```text
 //! D/nn1/node-nn1.toml, client.toml, nn1/    D/dn1/node-dn1.toml, client.toml, dn1/
 //! D/client.toml                             the last file to be written
-//! D/cluster.key, D/nn1/cluster.key, D/dn1/node.key    of a cluster with keys, whose datanodes have no client.toml
+//! D/cluster.key, D/nn1/cluster.key, D/dn1/node.key    only with keys; datanodes then have no client.toml
 //! ```
 
 use std::collections::BTreeSet;
@@ -16,37 +16,38 @@ use std::str::FromStr;
 use tls::NodeAddress;
 
 use super::keys::{self, CLUSTER_KEY, ClusterKeys};
-use super::layout::{self, Layout};
-use super::ports::Addresses;
+use super::layout::{self, ClusterLayout};
+use super::ports::ListenAddresses;
 use super::{hdfs_files, s3_files};
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
 /// The file with the key pair of a datanode, on its host.
 const NODE_KEY: &str = "node.key";
-/// The well-known ports, where none is named: each host has its own.
-const NAMENODE: u16 = 8020;
-const DATANODE: u16 = 9866;
-/// How far the ports of the HTTP servers are from these, on the same host.
-pub(super) const NAMENODE_HTTP: i16 = 10;
-pub(super) const DATANODE_HTTP: i16 = -100;
+/// The default port of a namenode.
+const NAMENODE_PORT: u16 = 8020;
+/// The default port of a datanode.
+const DATANODE_PORT: u16 = 9866;
+/// The offset of a node's HTTP port from its main port.
+pub(super) const NAMENODE_HTTP_OFFSET: i16 = 10;
+pub(super) const DATANODE_HTTP_OFFSET: i16 = -100;
 
-/// Where the HTTP server of a node listens: it has no certificate yet, so other machines do not reach it.
-pub(super) fn http_address(node: &NodeAddress, away: i16, port: Option<u16>) -> SocketAddr {
+/// Returns the HTTP address of a node. It is on loopback, because the server has no certificate yet.
+pub(super) fn http_address(node: &NodeAddress, offset: i16, port: Option<u16>) -> SocketAddr {
     let ip = node.socket().filter(|_| node.is_loopback()).map_or(Ipv4Addr::LOCALHOST.into(), |node| node.ip());
-    SocketAddr::from((ip, port.unwrap_or(node.port().wrapping_add_signed(away))))
+    SocketAddr::from((ip, port.unwrap_or(node.port().wrapping_add_signed(offset))))
 }
 
-/// `[NAME=]HOST[:PORT][,RACK]`
+/// A host argument: `[NAME=]HOST[:PORT][,RACK]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Host {
+pub(crate) struct HostSpec {
     name: Option<String>,
-    /// With port 0 where none is named.
+    /// The address of the node. Port 0 selects the default.
     address: NodeAddress,
     rack: Option<String>,
 }
 
-impl FromStr for Host {
+impl FromStr for HostSpec {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -62,13 +63,13 @@ impl FromStr for Host {
             Some((address, rack)) => (address, Some(rack.to_owned())),
             None => (rest, None),
         };
-        // The file quotes it as it is.
+        // The rack is written to the configuration file without escaping.
         let is_rack = |rack: &str| rack.starts_with('/') && rack.chars().all(|letter| plain(letter) || letter == '/');
         if rack.as_ref().is_some_and(|rack| !is_rack(rack)) {
             return Err(format!("{text:?}: invalid rack; write a path such as /room1/rack7"));
         }
-        let wrong = || format!("{text:?} is not [NAME=]HOST[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
-        let address = NodeAddress::parse_with_default_port(address, 0).map_err(|_| wrong())?;
+        let invalid = || format!("{text:?} is not [NAME=]HOST[:PORT][,RACK], such as dn1=127.0.2.1,/rack1");
+        let address = NodeAddress::parse_with_default_port(address, 0).map_err(|_| invalid())?;
         if let Some(ip) = address.socket().map(|address| address.ip()).filter(|ip| ip.is_unspecified()) {
             return Err(format!(
                 "{ip} is not the address of a host; you can set `listen` to {ip} in the node's file later"
@@ -78,73 +79,84 @@ impl FromStr for Host {
     }
 }
 
-/// The hosts of a cluster, with a name each.
+/// The validated layout of a multi-host cluster, with a name for each node.
 #[derive(Debug)]
-struct Plan {
-    layout: Layout,
+struct MultiHostPlan {
+    layout: ClusterLayout,
     namenodes: Vec<String>,
     datanodes: Vec<(String, Option<String>)>,
-    /// None: all hosts are this machine, and nobody asked for keys.
+    /// The generated keys, or `None` if all hosts are on loopback and `--keys` was not given.
     keys: Option<ClusterKeys>,
 }
 
-impl Plan {
-    fn of(namenodes: &[Host], datanodes: &[Host], http_port: Option<u16>, keys: bool) -> Result<Self, Failure> {
+impl MultiHostPlan {
+    fn of(
+        namenodes: &[HostSpec],
+        datanodes: &[HostSpec],
+        http_port: Option<u16>,
+        keys: bool,
+    ) -> Result<Self, CliError> {
         if ![1, 3, 5].contains(&namenodes.len()) {
-            return Err(Failure::Usage(format!("{} namenodes: a cluster has 1, 3 or 5 of them", namenodes.len())));
+            return Err(CliError::Usage(format!("{} namenodes: a cluster has 1, 3 or 5 of them", namenodes.len())));
         }
-        let address = |host: &Host, port| match host.address.port() {
+        let address = |host: &HostSpec, port| match host.address.port() {
             0 => host.address.with_port(port),
             _ => host.address.clone(),
         };
-        let addresses = |hosts: &[Host], port| hosts.iter().map(|host| address(host, port)).collect::<Vec<_>>();
-        let namenodes_at = addresses(namenodes, NAMENODE);
-        let datanodes_at = addresses(datanodes, DATANODE);
-        let all = || namenodes_at.iter().chain(&datanodes_at);
+        let addresses = |hosts: &[HostSpec], port| hosts.iter().map(|host| address(host, port)).collect::<Vec<_>>();
+        let namenode_addresses = addresses(namenodes, NAMENODE_PORT);
+        let datanode_addresses = addresses(datanodes, DATANODE_PORT);
+        let all = || namenode_addresses.iter().chain(&datanode_addresses);
         let remote = all().find(|address| !address.is_loopback());
-        if let (Some(here), Some(there)) = (all().find(|address| address.is_loopback()), remote) {
-            return Err(Failure::Usage(format!(
-                "{here} is a loopback address, so {there} cannot reach it; give each host its network address"
+        if let (Some(loopback), Some(remote)) = (all().find(|address| address.is_loopback()), remote) {
+            return Err(CliError::Usage(format!(
+                "{loopback} is a loopback address, so {remote} cannot reach it; give each host its network address"
             )));
         }
-        let http = namenodes_at.iter().map(|at| http_address(at, NAMENODE_HTTP, http_port)).collect::<Vec<_>>();
-        let http =
-            http.into_iter().chain(datanodes_at.iter().map(|at| http_address(at, DATANODE_HTTP, http_port))).collect();
-        let name = |host: &Host, prefix: &str, at: usize| host.name.clone().unwrap_or(format!("{prefix}{}", at + 1));
+        let http = namenode_addresses
+            .iter()
+            .map(|address| http_address(address, NAMENODE_HTTP_OFFSET, http_port))
+            .collect::<Vec<_>>();
+        let http = http
+            .into_iter()
+            .chain(datanode_addresses.iter().map(|address| http_address(address, DATANODE_HTTP_OFFSET, http_port)))
+            .collect();
+        let name =
+            |host: &HostSpec, prefix: &str, index: usize| host.name.clone().unwrap_or(format!("{prefix}{}", index + 1));
         let keys = (keys || remote.is_some())
-            .then(|| ClusterKeys::generate(datanodes.iter().enumerate().map(|(at, host)| name(host, "dn", at))));
-        let addresses = Addresses { namenodes: namenodes_at, datanodes: datanodes_at, http };
+            .then(|| ClusterKeys::generate(datanodes.iter().enumerate().map(|(index, host)| name(host, "dn", index))));
+        let addresses = ListenAddresses { namenodes: namenode_addresses, datanodes: datanode_addresses, http };
         let plan = Self {
-            layout: Layout::draw(addresses, keys.as_ref())?,
+            layout: ClusterLayout::generate(addresses, keys.as_ref())?,
             keys,
-            namenodes: namenodes.iter().enumerate().map(|(at, host)| name(host, "nn", at)).collect(),
+            namenodes: namenodes.iter().enumerate().map(|(index, host)| name(host, "nn", index)).collect(),
             datanodes: datanodes
                 .iter()
                 .enumerate()
-                .map(|(at, host)| (name(host, "dn", at), host.rack.clone()))
+                .map(|(index, host)| (name(host, "dn", index), host.rack.clone()))
                 .collect(),
         };
         let mut taken = BTreeSet::new();
         let nodes = || plan.layout.namenodes.iter().chain(&plan.layout.datanodes).cloned();
-        // Loopback addresses of several machines are the same.
+        // Compare HTTP ports per host, because every machine uses the same loopback address.
         let servers = nodes().zip(plan.layout.http.iter().flatten());
         let servers = servers.map(|(node, http)| node.with_port(http.port()));
         for address in nodes().chain(servers) {
             if !taken.insert(address.clone()) {
-                return Err(Failure::Usage(format!("{address} is named twice; give each node its own")));
+                return Err(CliError::Usage(format!("{address} is named twice; give each node its own")));
             }
         }
         let mut names = BTreeSet::new();
         for name in plan.names() {
             if !names.insert(name) {
-                return Err(Failure::Usage(format!("two nodes are called {name}; give each its own name")));
+                return Err(CliError::Usage(format!("two nodes are called {name}; give each its own name")));
             }
         }
         if let Some((name, _)) = plan.keys.iter().flat_map(|keys| &keys.datanodes).find(|(name, _)| !is_key_name(name))
         {
             let text = "in a cluster with keys, the name of a datanode has up to 64 letters, digits and - . _, begins with a \
                         letter or a digit, and is not a number";
-            return Err(Failure::Usage(format!("{name:?}: {text}")));
+            return Err(CliError::Usage(format!("{name:?}: {text}")));
         }
         Ok(plan)
     }
@@ -153,27 +165,28 @@ impl Plan {
         self.namenodes.iter().chain(self.datanodes.iter().map(|(name, _)| name))
     }
 
-    /// Makes the directories of all hosts.
-    fn create(&self, dir: &Path) -> Result<(), Failure> {
-        let home = |name: &String| dir.join(name).join(name);
-        self.names().try_for_each(|name| layout::make(&dir.join(name)).map(drop))?;
-        let homes: Vec<PathBuf> = self.namenodes.iter().map(home).collect();
-        namenode::found(&homes, self.layout.cluster).map_err(|error| Failure::Failed(error.to_string()))?;
+    /// Creates the directories of all hosts.
+    fn create(&self, dir: &Path) -> Result<(), CliError> {
+        let data_dir = |name: &String| dir.join(name).join(name);
+        self.names().try_for_each(|name| layout::create_dir(&dir.join(name)).map(drop))?;
+        let data_dirs: Vec<PathBuf> = self.namenodes.iter().map(data_dir).collect();
+        namenode::found(&data_dirs, self.layout.cluster).map_err(|error| CliError::Failed(error.to_string()))?;
         for (name, _) in &self.datanodes {
-            datanode::format(&home(name), self.layout.cluster).map_err(|error| Failure::Failed(error.to_string()))?;
+            datanode::format(&data_dir(name), self.layout.cluster)
+                .map_err(|error| CliError::Failed(error.to_string()))?;
         }
         let client = self.layout.client_text();
         let keys = self.keys.as_ref();
-        s3_files::make_sealing_key(dir)?;
+        s3_files::ensure_sealing_key(dir)?;
         let secrets = s3_files::secrets_file(dir);
         for (name, node) in self.namenodes.iter().zip(1..) {
-            // The web page of each opens the secrets of access keys. The copy is as private as the file.
+            // Each namenode's web page decrypts the secrets of access keys. The copy keeps the private mode.
             let copy = s3_files::secrets_file(&dir.join(name));
-            fs::copy(&secrets, &copy).map_err(|error| Failure::local(&copy, &error))?;
+            fs::copy(&secrets, &copy).map_err(|error| CliError::local(&copy, &error))?;
             if let Some(keys) = keys {
                 keys::write(&dir.join(name).join(CLUSTER_KEY), &keys.cluster)?;
             }
-            let head = self.layout.head(&run_it("namenode", name), CLUSTER_KEY);
+            let head = self.layout.head(&file_heading("namenode", name), CLUSTER_KEY);
             write_node(
                 &dir.join(name),
                 name,
@@ -181,17 +194,17 @@ impl Plan {
                 Some(&client),
             )?;
         }
-        for (at, ((name, rack), listen)) in self.datanodes.iter().zip(&self.layout.datanodes).enumerate() {
-            let server = self.layout.http_section(self.namenodes.len() + at, "");
+        for (index, ((name, rack), listen)) in self.datanodes.iter().zip(&self.layout.datanodes).enumerate() {
+            let server = self.layout.http_section(self.namenodes.len() + index, "");
             let rack = rack.as_ref().map_or_else(String::new, |rack| format!("rack = \"{rack}\"\n"));
             let section = format!(
                 "\n[datanode]\nhost = \"{name}\"\n{rack}listen = \"{listen}\"\nvolumes = [\"{name}\"]\n{server}"
             );
             if let Some(keys) = keys {
-                keys::write(&dir.join(name).join(NODE_KEY), &keys.datanodes[at].1)?;
+                keys::write(&dir.join(name).join(NODE_KEY), &keys.datanodes[index].1)?;
             }
-            let head = self.layout.head(&run_it("datanode", name), NODE_KEY);
-            // Its key is of no use to clients.
+            let head = self.layout.head(&file_heading("datanode", name), NODE_KEY);
+            // Clients cannot use a datanode's key, so a cluster with keys gets no `client.toml` here.
             write_node(&dir.join(name), name, &(head + &section), Some(&client).filter(|_| keys.is_none()))?;
         }
         if let Some(keys) = keys {
@@ -200,49 +213,49 @@ impl Plan {
         s3_files::prepare(dir, &self.layout.head(s3_files::FILE_HEADING, CLUSTER_KEY))?;
         hdfs_files::prepare(dir, &self.layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
         let last = layout::client_file(dir);
-        layout::write(&last, &client).map_err(|error| Failure::local(&last, &error))
+        layout::write(&last, &client).map_err(|error| CliError::local(&last, &error))
     }
 }
 
-/// Whether the cluster takes a key under this name.
+/// Returns whether `name` is valid as the name of a node's key.
 pub(super) fn is_key_name(name: &str) -> bool {
     let is_number = name.bytes().all(|byte| byte.is_ascii_digit());
     let is_plain = name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-._".contains(letter));
     name.len() <= 64 && is_plain && !is_number && name.starts_with(|first: char| first.is_ascii_alphanumeric())
 }
 
-fn run_it(role: &str, name: &str) -> String {
+fn file_heading(role: &str, name: &str) -> String {
     format!("Run it on its host: ashlar {role} -c node-{name}.toml")
 }
 
 /// Writes the files of a host.
-fn write_node(host: &Path, name: &str, node: &str, client: Option<&String>) -> Result<(), Failure> {
+fn write_node(host: &Path, name: &str, node: &str, client: Option<&String>) -> Result<(), CliError> {
     let client = client.map(|text| (layout::client_file(host), text.as_str()));
     for (path, text) in [(layout::node_file(host, name), node)].into_iter().chain(client) {
-        layout::write(&path, text).map_err(|error| Failure::local(&path, &error))?;
+        layout::write(&path, text).map_err(|error| CliError::local(&path, &error))?;
     }
     let sync = fs::File::open(host).and_then(|host| host.sync_all());
-    sync.map_err(|error| Failure::local(host, &error))
+    sync.map_err(|error| CliError::local(host, &error))
 }
 
 pub(super) fn run(
     dir: &Path,
-    namenodes: &[Host],
-    datanodes: &[Host],
+    namenodes: &[HostSpec],
+    datanodes: &[HostSpec],
     http_port: Option<u16>,
     keys: bool,
-) -> Result<(), Failure> {
-    let plan = Plan::of(namenodes, datanodes, http_port, keys)?;
-    let dir = layout::make(dir)?;
+) -> Result<(), CliError> {
+    let plan = MultiHostPlan::of(namenodes, datanodes, http_port, keys)?;
+    let dir = layout::create_dir(dir)?;
     let _lock = layout::lock(&dir)?;
-    let in_the_way = |name: &String| dir.join(name).exists();
-    if layout::client_file(&dir).exists() || plan.names().any(in_the_way) {
+    let exists = |name: &String| dir.join(name).exists();
+    if layout::client_file(&dir).exists() || plan.names().any(exists) {
         let text =
             "holds a cluster already, or part of one; choose another directory, or remove this one with all its data";
-        return Err(Failure::Failed(format!("{}: {text}", dir.display())));
+        return Err(CliError::Failed(format!("{}: {text}", dir.display())));
     }
     plan.create(&dir)?;
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     out.line(format!("created the directories of {} hosts in {}", plan.names().count(), dir.display()))?;
     out.line("copy each to its host, and start its node there:")?;
     for (name, page) in plan.namenodes.iter().zip(&plan.layout.http) {
@@ -277,18 +290,18 @@ mod tests {
         text.parse().expect("an address")
     }
 
-    fn host(text: &str) -> Host {
+    fn host(text: &str) -> HostSpec {
         text.parse().expect("it makes sense")
     }
 
     #[test]
-    fn hosts_are_named_with_address_and_rack() {
+    fn host_argument_has_name_address_and_rack() {
         let full =
-            Host { name: Some("dn1".to_owned()), address: address("127.0.2.1:99"), rack: Some("/r1".to_owned()) };
+            HostSpec { name: Some("dn1".to_owned()), address: address("127.0.2.1:99"), rack: Some("/r1".to_owned()) };
         assert_eq!(host("dn1=127.0.2.1:99,/r1"), full);
-        let least = Host { name: None, address: address("127.0.2.1:0"), rack: None };
-        assert_eq!(host("127.0.2.1"), least);
-        let refused = |text: &str| text.parse::<Host>().expect_err("it makes no sense");
+        let minimal = HostSpec { name: None, address: address("127.0.2.1:0"), rack: None };
+        assert_eq!(host("127.0.2.1"), minimal);
+        let refused = |text: &str| text.parse::<HostSpec>().expect_err("it makes no sense");
         for text in ["", "dn1=", "=127.0.0.1", "../x=127.0.0.1", "a/b=127.0.0.1", "127.0.0.1,r1", "127.0.0.1,/r\"1"] {
             refused(text);
         }
@@ -296,25 +309,25 @@ mod tests {
     }
 
     #[test]
-    fn names_and_addresses_are_given_once() {
+    fn invalid_or_duplicate_hosts_are_rejected() {
         let three = || ["127.0.1.1", "127.0.1.2", "127.0.1.3"].map(host);
-        let failed = |namenodes: &[Host], datanodes: &[Host]| {
-            Plan::of(namenodes, datanodes, None, false).expect_err("it makes no sense").to_string()
+        let failed = |namenodes: &[HostSpec], datanodes: &[HostSpec]| {
+            MultiHostPlan::of(namenodes, datanodes, None, false).expect_err("it makes no sense").to_string()
         };
         assert!(failed(&three()[..2], &[]).contains("1, 3 or 5"));
         assert!(failed(&three(), &[host("127.0.1.1:8020")]).contains("named twice"));
         assert!(failed(&three(), &[host("nn1=127.0.2.1")]).contains("called nn1"));
-        // Its key belongs to its name.
+        // The name of a datanode is also the name of its key.
         assert!(failed(&[host("10.0.1.1")], &[host("7=10.0.2.1")]).contains("is not a number"));
         assert!(failed(&three(), &[host("10.0.2.1")]).contains("10.0.2.1:9866 cannot reach it"));
     }
 
     #[test]
-    fn each_host_has_a_directory_that_reads() {
+    fn each_host_gets_a_loadable_directory() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let namenodes = [host("meta=127.0.1.1")];
         let datanodes = [host("127.0.2.1,/r1"), host("127.0.2.2:9000")];
-        let plan = Plan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
+        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
         plan.create(dir.path()).expect("makes them");
         let load =
             |name: &str| config::load_as_written(&layout::node_file(&dir.path().join(name), name)).expect("loads");
@@ -337,11 +350,11 @@ mod tests {
     }
 
     #[test]
-    fn hosts_of_a_network_have_keys() {
+    fn network_hosts_get_keys() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let namenodes = [host("10.0.0.1")];
         let datanodes = [host("10.0.1.1,/r1"), host("10.0.1.2")];
-        let plan = Plan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
+        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
         plan.create(dir.path()).expect("makes them");
         let load = |file: PathBuf| {
             let loaded = config::load_as_written(&file).expect("loads");

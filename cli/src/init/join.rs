@@ -1,4 +1,4 @@
-//! `ashlar init --join`: the directory of a namenode that is to be added to a running cluster.
+//! `ashlar init --join`: creates the directory of a new namenode for a running cluster.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
@@ -11,15 +11,15 @@ use types::DiskId;
 
 use super::keys::{self, CLUSTER_KEY};
 use super::{hosts, layout, s3_files};
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
-/// Where a new node listens: where somebody says, else on a free port, if the cluster is on this machine.
-pub(super) fn listen_address(wanted: Option<&NodeAddress>, seed: &str) -> Result<NodeAddress, Failure> {
-    match wanted {
+/// Returns the listen address of a new node: the requested one, or a free port if the cluster is on this machine.
+pub(super) fn listen_address(requested: Option<&NodeAddress>, seed: &str) -> Result<NodeAddress, CliError> {
+    match requested {
         Some(NodeAddress::Ip(listen)) if listen.ip().is_unspecified() => {
             let ip = listen.ip();
-            return Err(Failure::Usage(format!(
+            return Err(CliError::Usage(format!(
                 "{ip} is not the address of a host; you can set `listen` to {ip} in the node's file later"
             )));
         }
@@ -29,40 +29,41 @@ pub(super) fn listen_address(wanted: Option<&NodeAddress>, seed: &str) -> Result
     if !seed.starts_with("localhost:") && seed.parse().is_ok_and(|seed: NodeAddress| !seed.is_loopback()) {
         let text =
             format!("{seed} is another machine; specify the address at which it reaches this one: --listen HOST:PORT");
-        return Err(Failure::Usage(text));
+        return Err(CliError::Usage(text));
     }
     let bound = TcpListener::bind((std::net::Ipv4Addr::LOCALHOST, 0)).and_then(|listener| listener.local_addr());
-    bound.map(Into::into).map_err(|error| Failure::Failed(format!("no free port: {error}")))
+    bound.map(Into::into).map_err(|error| CliError::Failed(format!("no free port: {error}")))
 }
 
-/// Where the HTTP server of a new member listens: on `port`, else on the usual one, else on a free one of this machine.
-pub(super) fn http_address(node: &NodeAddress, away: i16, port: Option<u16>) -> Result<SocketAddr, Failure> {
-    let usual = hosts::http_address(node, away, port);
-    if port.is_some() || !node.is_loopback() || TcpListener::bind(usual).is_ok() {
-        return Ok(usual);
+/// Returns the HTTP address of a new node. Uses `port` if given, else the default port, or a free one if that is in use
+/// locally.
+pub(super) fn http_address(node: &NodeAddress, offset: i16, port: Option<u16>) -> Result<SocketAddr, CliError> {
+    let default = hosts::http_address(node, offset, port);
+    if port.is_some() || !node.is_loopback() || TcpListener::bind(default).is_ok() {
+        return Ok(default);
     }
-    let bound = TcpListener::bind((usual.ip(), 0)).and_then(|listener| listener.local_addr());
-    bound.map_err(|error| Failure::Failed(format!("{}: no free port: {error}", usual.ip())))
+    let bound = TcpListener::bind((default.ip(), 0)).and_then(|listener| listener.local_addr());
+    bound.map_err(|error| CliError::Failed(format!("{}: no free port: {error}", default.ip())))
 }
 
-/// What is said of the new namenode.
+/// The options for a new namenode.
 #[derive(Debug)]
 pub(super) struct NewNamenode<'a> {
     pub(super) seed: &'a str,
     pub(super) listen: Option<&'a NodeAddress>,
     pub(super) http_port: Option<u16>,
     pub(super) secrets_key: Option<&'a Path>,
-    /// Of a client of the cluster, if it has keys.
+    /// The operator's credentials, if the cluster has keys.
     pub(super) credentials: Option<&'a Credentials>,
 }
 
-/// Brings the key pair of the cluster into the directory: what the configuration file says of it.
-fn bring_cluster_key(dir: &Path, credentials: &Credentials) -> Result<String, Failure> {
+/// Writes the cluster's key pair into `dir`, and returns the configuration lines that refer to it.
+fn install_cluster_key(dir: &Path, credentials: &Credentials) -> Result<String, CliError> {
     let Credentials { cluster_key, key_pair } = credentials;
     if key_pair.public() != *cluster_key {
         let text = "a namenode needs the key of the cluster, and this configuration has another one; set ASHLAR_CONFIG to the \
                     client.toml that ashlar init wrote, or to the file of another namenode";
-        return Err(Failure::Failed(text.to_owned()));
+        return Err(CliError::Failed(text.to_owned()));
     }
     let path = dir.join(CLUSTER_KEY);
     if !path.exists() {
@@ -71,16 +72,16 @@ fn bring_cluster_key(dir: &Path, credentials: &Credentials) -> Result<String, Fa
     Ok(keys::credentials(*cluster_key, CLUSTER_KEY))
 }
 
-/// Brings the key that seals the secrets of access keys into the directory. No namenode gives it away over the network, where
-/// anybody could ask. False: there is none.
-fn bring_sealing_key(dir: &Path, from: Option<&Path>) -> Result<bool, Failure> {
-    let own = s3_files::secrets_file(dir);
-    if let Some(from) = from.filter(|_| !own.exists()) {
-        SealingKey::load(from).map_err(|error| Failure::Failed(error.to_string()))?;
-        // The copy is as private as the file.
-        fs::copy(from, &own).map_err(|error| Failure::local(&own, &error))?;
+/// Copies the sealing key into `dir`, and returns whether `dir` has one. It must come from a file: namenodes never
+/// serve it over the network, where anyone could request it.
+fn install_sealing_key(dir: &Path, from: Option<&Path>) -> Result<bool, CliError> {
+    let path = s3_files::secrets_file(dir);
+    if let Some(from) = from.filter(|_| !path.exists()) {
+        SealingKey::load(from).map_err(|error| CliError::Failed(error.to_string()))?;
+        // The copy keeps the private mode of the original.
+        fs::copy(from, &path).map_err(|error| CliError::local(&path, &error))?;
     }
-    Ok(own.exists())
+    Ok(path.exists())
 }
 
 /// A namenode whose directory is complete.
@@ -93,41 +94,42 @@ pub(super) struct CreatedNamenode {
     has_page: bool,
 }
 
-/// `choose_number` receives the least number above all that the cluster has had.
+/// Creates the directory and the configuration of a new namenode. `choose_number` picks its ID, given the lowest one
+/// above all that the cluster has used.
 pub(super) async fn create(
     dir: &Path,
-    wanted: &NewNamenode<'_>,
+    request: &NewNamenode<'_>,
     choose_number: impl FnOnce(u64) -> u64,
-) -> Result<CreatedNamenode, Failure> {
-    let seed = wanted.seed;
-    let listen = listen_address(wanted.listen, seed)?;
+) -> Result<CreatedNamenode, CliError> {
+    let seed = request.seed;
+    let listen = listen_address(request.listen, seed)?;
     let config = Config { namenodes: vec![seed.to_owned()], ..Config::default() };
     let mut statuses = Admin::unconnected(&config).status().await;
     let status = match statuses.pop() {
         Some((_, status)) => status?,
         None => unreachable!("one address is asked"),
     };
-    let (dir, _lock) = (layout::make(dir)?, layout::lock(dir)?);
-    let cluster = status.cluster.ok_or_else(|| Failure::Failed(format!("{seed}: has no cluster yet")))?;
+    let (dir, _lock) = (layout::create_dir(dir)?, layout::lock(dir)?);
+    let cluster = status.cluster.ok_or_else(|| CliError::Failed(format!("{seed}: has no cluster yet")))?;
     let founders: Vec<(u64, DiskId)> = status.founders.iter().map(|(node, disk)| (node.get(), *disk)).collect();
     if founders.is_empty() {
         let text = "the directories of its namenodes were made by an older program; its members cannot change";
-        return Err(Failure::Failed(format!("{seed}: {text}")));
+        return Err(CliError::Failed(format!("{seed}: {text}")));
     }
     let node = choose_number(next_number(&status));
     let name = format!("nn{node}");
     let file = layout::node_file(&dir, &name);
     if file.exists() {
-        return Err(Failure::Failed(format!("{}: already exists; choose another directory", file.display())));
+        return Err(CliError::Failed(format!("{}: already exists; choose another directory", file.display())));
     }
-    let http = http_address(&listen, hosts::NAMENODE_HTTP, wanted.http_port)?;
-    let credentials = wanted.credentials.map(|credentials| bring_cluster_key(&dir, credentials)).transpose()?;
+    let http = http_address(&listen, hosts::NAMENODE_HTTP_OFFSET, request.http_port)?;
+    let credentials = request.credentials.map(|credentials| install_cluster_key(&dir, credentials)).transpose()?;
     let credentials = credentials.unwrap_or_default();
-    let has_page = bring_sealing_key(&dir, wanted.secrets_key)?;
+    let has_page = install_sealing_key(&dir, request.secrets_key)?;
     let secrets_key = if has_page { "secrets_key = \"secrets.key\"\n" } else { "" };
     let founders: Vec<_> = founders.into_iter().map(|(node, disk)| namenode::Founder { node, disk }).collect();
-    namenode::join(&dir.join(&name), cluster, node, &founders).map_err(|error| Failure::Failed(error.to_string()))?;
-    let settings = settings_of(&config).await;
+    namenode::join(&dir.join(&name), cluster, node, &founders).map_err(|error| CliError::Failed(error.to_string()))?;
+    let settings = shared_settings(&config).await;
     let mut namenodes: Vec<String> = status.members.iter().map(|member| format!("\"{}\"", member.address)).collect();
     namenodes.push(format!("\"{listen}\""));
     let head = format!(
@@ -138,18 +140,18 @@ pub(super) async fn create(
         "# Namenode {name}. Run it: ashlar namenode -c node-{name}.toml\n{head}\n[namenode]\nnode = {node}\nlisten = \
          \"{listen}\"\ndir = \"{name}\"\n{settings}\n[http]\nlisten = \"{http}\"\n{secrets_key}",
     );
-    layout::write(&file, &text).map_err(|error| Failure::local(&file, &error))?;
+    layout::write(&file, &text).map_err(|error| CliError::local(&file, &error))?;
     let client = layout::client_file(&dir);
     if !client.exists() {
         let text = format!("# For commands on this host: ASHLAR_CONFIG=client.toml\n{head}");
-        layout::write(&client, &text).map_err(|error| Failure::local(&client, &error))?;
+        layout::write(&client, &text).map_err(|error| CliError::local(&client, &error))?;
     }
     Ok(CreatedNamenode { node, file, listen, http, has_page })
 }
 
-pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Failure> {
-    let CreatedNamenode { node, file, listen, http, has_page } = create(dir, wanted, |unused| unused).await?;
-    let mut out = Output::stdout();
+pub(super) async fn run(dir: &Path, request: &NewNamenode<'_>) -> Result<(), CliError> {
+    let CreatedNamenode { node, file, listen, http, has_page } = create(dir, request, |unused| unused).await?;
+    let mut out = CommandOutput::stdout();
     out.line(format!("created the directory of namenode {node}; start it:"))?;
     out.line(format!("  ashlar namenode -c {}", file.display()))?;
     let page = if has_page { "web page, metrics and health" } else { "metrics and health" };
@@ -165,17 +167,18 @@ pub(super) async fn run(dir: &Path, wanted: &NewNamenode<'_>) -> Result<(), Fail
     out.flush()
 }
 
-/// Lines for the settings that the cluster has and that are not the default. Whoever leads, the same should hold.
-async fn settings_of(config: &Config) -> String {
+/// Returns configuration lines for the cluster's non-default shared settings, which must not depend on which member
+/// leads.
+async fn shared_settings(config: &Config) -> String {
     let default = namenode::Settings::default().shared();
-    // Older namenodes do not tell.
-    let told = Admin::unconnected(config).describe().await.into_iter().find_map(|(_, details)| details.ok());
+    // Older namenodes do not report their settings.
+    let description = Admin::unconnected(config).describe().await.into_iter().find_map(|(_, details)| details.ok());
     let settings =
-        told.unwrap_or_default().settings.into_iter().filter(|(name, value)| default.get(name) != Some(value));
+        description.unwrap_or_default().settings.into_iter().filter(|(name, value)| default.get(name) != Some(value));
     settings.map(|(name, value)| format!("{name} = {value}\n")).collect()
 }
 
-/// A number that the cluster never had.
+/// Returns the lowest ID above those of all current and removed members.
 fn next_number(status: &MemberStatus) -> u64 {
     let members = status.members.iter().map(|member| member.node);
     members.chain(status.removed.iter().copied()).map(|node| node.get()).max().unwrap_or(0) + 1

@@ -1,4 +1,4 @@
-//! `ashlar init --join .. --datanode`: the directory of one more datanode of a running cluster.
+//! `ashlar init --join .. --datanode`: creates the directory of a new datanode for a running cluster.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,10 @@ use types::{ClusterId, Code};
 
 use super::join::{http_address, listen_address};
 use super::{hosts, keys, layout};
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
-/// What is said of the new datanode.
+/// The options for a new datanode.
 #[derive(Debug)]
 pub(super) struct NewDatanode<'a> {
     pub(super) seed: &'a str,
@@ -21,92 +21,95 @@ pub(super) struct NewDatanode<'a> {
     pub(super) listen: Option<&'a NodeAddress>,
     pub(super) http_port: Option<u16>,
     pub(super) rack: Option<&'a str>,
-    /// Absolute, or below the directory; none: one with the name of the node.
+    /// The volume directories, absolute or relative to the node's directory. If empty, one is named after the node.
     pub(super) volumes: &'a [PathBuf],
-    /// To a cluster with keys.
+    /// The invitation to a cluster with keys.
     pub(super) invitation: Option<Invitation>,
-    /// Of an operator, who needs no invitation.
+    /// The credentials of an operator, which replace an invitation.
     pub(super) credentials: Option<Credentials>,
 }
 
-/// What the configuration of the new datanode says of its cluster.
+/// The facts about the cluster that go into the new datanode's configuration.
 struct JoinedCluster {
     id: ClusterId,
     namenodes: Vec<String>,
-    /// The lines about keys, if it has any.
+    /// The configuration lines for the keys. Empty if the cluster has none.
     credentials: String,
 }
 
 impl JoinedCluster {
-    /// A cluster without keys tells everybody on its machine.
-    async fn without_keys(seed: &str, config: &Config) -> Result<Self, Failure> {
+    /// Queries a cluster without keys, which answers any client on its machine.
+    async fn without_keys(seed: &str, config: &Config) -> Result<Self, CliError> {
         let mut statuses = Admin::unconnected(config).status().await;
         let status = match statuses.pop() {
             Some((_, status)) => status?,
             None => unreachable!("one address is asked"),
         };
-        let id = status.cluster.ok_or_else(|| Failure::Failed(format!("{seed}: has no cluster yet")))?;
+        let id = status.cluster.ok_or_else(|| CliError::Failed(format!("{seed}: has no cluster yet")))?;
         let namenodes = status.members.iter().map(|member| member.address.clone()).collect();
         Ok(Self { id, namenodes, credentials: String::new() })
     }
 
-    /// Registers the key of the datanode. After an interruption the one that is there is registered again.
-    async fn with_keys(dir: &Path, seed: &str, name: &str, invitation: &Invitation) -> Result<Self, Failure> {
+    /// Registers the datanode's key. A key file left by an interrupted run is reused.
+    async fn with_keys(dir: &Path, seed: &str, name: &str, invitation: &Invitation) -> Result<Self, CliError> {
         let file = format!("{name}.key");
         let path = dir.join(&file);
         if !path.exists() {
             keys::write(&path, &KeyPair::generate())?;
         }
-        let pair = key_file::read(&path).map_err(|error| Failure::Failed(error.to_string()))?;
+        let pair = key_file::read(&path).map_err(|error| CliError::Failed(error.to_string()))?;
         let joined = invitation.join(seed, pair.public()).await?;
         if joined.name != name {
             let text = format!("the invitation is for {0}; run the same command with --datanode {0}", joined.name);
             std::fs::rename(&path, dir.join(format!("{}.key", joined.name)))
-                .map_err(|error| Failure::local(&path, &error))?;
-            return Err(Failure::Failed(text));
+                .map_err(|error| CliError::local(&path, &error))?;
+            return Err(CliError::Failed(text));
         }
         let credentials = keys::credentials(invitation.cluster_key, &file);
         Ok(Self { id: joined.cluster, namenodes: joined.namenodes, credentials })
     }
 }
 
-/// Returns the path of the configuration file, and the address of the metrics.
-pub(super) async fn create(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(PathBuf, SocketAddr), Failure> {
-    let NewDatanode { seed, name, .. } = *wanted;
+/// Formats the volumes and writes the configuration. Returns the path of the configuration file and the HTTP address.
+pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(PathBuf, SocketAddr), CliError> {
+    let NewDatanode { seed, name, .. } = *request;
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "-._".contains(letter);
     if name.is_empty() || name.starts_with('.') || !name.chars().all(plain) {
-        return Err(Failure::Usage(format!("{name:?}: a datanode name may contain letters, digits, and - . _")));
+        return Err(CliError::Usage(format!("{name:?}: a datanode name may contain letters, digits, and - . _")));
     }
-    // Its key would have the name of a file that namenodes and clients keep.
+    // The key file would collide with one that namenodes and clients use.
     if ["cluster", "secrets"].contains(&name) {
-        return Err(Failure::Usage(format!(
+        return Err(CliError::Usage(format!(
             "{name}: is not a valid name for a datanode, since {name}.key is another file"
         )));
     }
-    if wanted.rack.is_some_and(|rack| !rack.starts_with('/') || !rack.chars().all(|at| plain(at) || at == '/')) {
-        return Err(Failure::Usage("invalid rack; write a path such as /room1/rack7".to_owned()));
+    if request
+        .rack
+        .is_some_and(|rack| !rack.starts_with('/') || !rack.chars().all(|letter| plain(letter) || letter == '/'))
+    {
+        return Err(CliError::Usage("invalid rack; write a path such as /room1/rack7".to_owned()));
     }
-    let listen = listen_address(wanted.listen, seed)?;
+    let listen = listen_address(request.listen, seed)?;
     let config = Config { namenodes: vec![seed.to_owned()], ..Config::default() };
-    let (dir, _lock) = (layout::make(dir)?, layout::lock(dir)?);
+    let (dir, _lock) = (layout::create_dir(dir)?, layout::lock(dir)?);
     let file = layout::node_file(&dir, name);
     if file.exists() {
-        return Err(Failure::Failed(format!("{}: already exists; choose another name or directory", file.display())));
+        return Err(CliError::Failed(format!("{}: already exists; choose another name or directory", file.display())));
     }
-    let invitation = match (&wanted.invitation, &wanted.credentials) {
+    let invitation = match (&request.invitation, &request.credentials) {
         (Some(invitation), _) => Some(invitation.clone()),
         (None, Some(credentials)) => {
             let invitation = Invitation { cluster_key: credentials.cluster_key, key_pair: KeyPair::generate() };
             let admin = Admin::unconnected(&config);
             if let Err(error) = admin.invite_node(name, &invitation, false).await {
-                // A key without a configuration file is left of an interruption, and the cluster knows it.
+                // A key file without a configuration comes from an interrupted run that already registered it.
                 let key = dir.join(format!("{name}.key"));
                 if error.code() != Code::Exists || !key.exists() {
                     return Err(error.into());
                 }
-                // In this order, an interruption between the two leaves what this looks for.
+                // Invite before removing the key, so that an interruption in between leads back to this branch.
                 admin.invite_node(name, &invitation, true).await?;
-                std::fs::remove_file(&key).map_err(|error| Failure::local(&key, &error))?;
+                std::fs::remove_file(&key).map_err(|error| CliError::local(&key, &error))?;
             }
             Some(invitation)
         }
@@ -116,16 +119,16 @@ pub(super) async fn create(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(Path
         Some(invitation) => JoinedCluster::with_keys(&dir, seed, name, invitation).await?,
         None => JoinedCluster::without_keys(seed, &config).await?,
     };
-    let http = http_address(&listen, hosts::DATANODE_HTTP, wanted.http_port)?;
-    let own = [PathBuf::from(name)];
-    let volumes = if wanted.volumes.is_empty() { &own[..] } else { wanted.volumes };
+    let http = http_address(&listen, hosts::DATANODE_HTTP_OFFSET, request.http_port)?;
+    let default_volumes = [PathBuf::from(name)];
+    let volumes = if request.volumes.is_empty() { &default_volumes[..] } else { request.volumes };
     for volume in volumes {
         let path = dir.join(volume);
         match datanode::format(&path, cluster.id) {
             Ok(_) => {}
-            // The disks of a node that was installed anew belong to its key, which keeps others from them.
-            Err(IdentityError::Formatted { cluster: found, .. }) if found == cluster.id && invitation.is_some() => {}
-            Err(error) => return Err(Failure::Failed(error.to_string())),
+            // A reinstalled node keeps its disks. They are bound to its key, so no other node can claim them.
+            Err(IdentityError::Formatted { cluster: id, .. }) if id == cluster.id && invitation.is_some() => {}
+            Err(error) => return Err(CliError::Failed(error.to_string())),
         }
     }
     let quoted = |text: &str| toml::Value::String(text.to_owned()).to_string();
@@ -133,21 +136,21 @@ pub(super) async fn create(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(Path
     let JoinedCluster { id, namenodes, credentials } = cluster;
     let namenodes = list(namenodes);
     let volumes = list(volumes.iter().map(|volume| volume.display().to_string()).collect());
-    let rack = wanted.rack.map_or_else(String::new, |rack| format!("rack = {}\n", quoted(rack)));
+    let rack = request.rack.map_or_else(String::new, |rack| format!("rack = {}\n", quoted(rack)));
     let text = format!(
         "# Datanode {name}. Run it: ashlar datanode -c node-{name}.toml\n# Relative paths are seen from the directory of this \
          file.\ncluster = \"{id}\"\nnamenodes = [{namenodes}]\n{credentials}\n[datanode]\nhost = {}\n{rack}listen = \
          \"{listen}\"\nvolumes = [{volumes}]\n\n[http]\nlisten = \"{http}\"\n",
         quoted(name),
     );
-    layout::write(&file, &text).map_err(|error| Failure::local(&file, &error))?;
+    layout::write(&file, &text).map_err(|error| CliError::local(&file, &error))?;
     Ok((file, http))
 }
 
-pub(super) async fn run(dir: &Path, wanted: &NewDatanode<'_>) -> Result<(), Failure> {
-    let (file, http) = create(dir, wanted).await?;
-    let name = wanted.name;
-    let mut out = Output::stdout();
+pub(super) async fn run(dir: &Path, request: &NewDatanode<'_>) -> Result<(), CliError> {
+    let (file, http) = create(dir, request).await?;
+    let name = request.name;
+    let mut out = CommandOutput::stdout();
     out.line(format!("created the directory of datanode {name}; start it to join the cluster:"))?;
     out.line(format!("  ashlar datanode -c {}", file.display()))?;
     out.line(format!("    metrics and health: http://{http}/"))?;

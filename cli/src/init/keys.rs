@@ -1,8 +1,8 @@
-//! The key pairs of a cluster that `ashlar init` makes.
+//! The key pairs that `ashlar init` generates for a cluster.
 //!
 //! ```text
-//! D/cluster.key    of the cluster: its namenodes have it, and clients with all rights
-//! D/dn1.key ..     of each datanode; on a host of its own D/dn1/node.key
+//! D/cluster.key    the cluster key, held by namenodes and by clients with full rights
+//! D/dn1.key ..     one key per datanode; in a multi-host cluster, D/dn1/node.key
 //! ```
 
 use std::fmt::Write as _;
@@ -11,7 +11,7 @@ use std::path::Path;
 use client::{KeyPair, PublicKey};
 use tls::key_file;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
 /// The file with the key pair of the cluster, in the directory of each configuration that needs it.
 pub(crate) const CLUSTER_KEY: &str = "cluster.key";
@@ -20,7 +20,7 @@ pub(crate) const CLUSTER_KEY: &str = "cluster.key";
 #[derive(Debug)]
 pub(crate) struct ClusterKeys {
     pub(super) cluster: KeyPair,
-    /// In the order of the datanodes, with their names.
+    /// The name and key pair of each datanode, in the order of the datanodes.
     pub(super) datanodes: Vec<(String, KeyPair)>,
 }
 
@@ -30,7 +30,7 @@ impl ClusterKeys {
         Self { cluster: KeyPair::generate(), datanodes }
     }
 
-    /// What the file of a namenode says of the datanodes with which the cluster begins.
+    /// Returns the section of a namenode's configuration that lists the keys of the initial datanodes.
     pub(super) fn section(&self) -> String {
         let mut text = "\n[namenode.node_keys]\n".to_owned();
         for (name, pair) in &self.datanodes {
@@ -40,11 +40,11 @@ impl ClusterKeys {
     }
 }
 
-/// What a configuration file says of the keys: the public one of the cluster, and where the secret one of its user is.
+/// Returns the configuration lines with the cluster's public key and the path of the holder's secret key.
 pub(super) fn credentials(cluster: PublicKey, key_file: &str) -> String {
     format!("cluster_key = \"{cluster}\"\n\n[credentials]\nkey_file = \"{key_file}\"\n")
 }
 
-pub(super) fn write(path: &Path, pair: &KeyPair) -> Result<(), Failure> {
-    key_file::write_new(path, pair).map_err(|error| Failure::Failed(error.to_string()))
+pub(super) fn write(path: &Path, pair: &KeyPair) -> Result<(), CliError> {
+    key_file::write_new(path, pair).map_err(|error| CliError::Failed(error.to_string()))
 }

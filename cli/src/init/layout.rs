@@ -4,9 +4,9 @@
 //! D/client.toml        for clients; the last file to be written: without it, D holds no cluster
 //! D/node-nn1.toml ..   for each namenode     D/nn1/ ..  its log and state
 //! D/node-dn1.toml ..   for each datanode     D/dn1/ ..  its volume
-//! D/node-s3.toml       for an S3 gateway, and what belongs to it (see `s3.rs`)
-//! D/cluster.key ..     of a cluster with keys (see `keys.rs`)
-//! D/logs/              of quickstart
+//! D/node-s3.toml       for an S3 gateway (see `s3_files.rs`)
+//! D/cluster.key ..     only in a cluster with keys (see `keys.rs`)
+//! D/logs/              the logs of quickstart
 //! D/lock               held by the process that uses D
 //! ```
 
@@ -24,22 +24,22 @@ use tls::NodeAddress;
 use types::ClusterId;
 
 use super::keys::{self, CLUSTER_KEY, ClusterKeys};
-use super::ports::Addresses;
-use crate::base::exit::Failure;
+use super::ports::ListenAddresses;
+use crate::base::exit::CliError;
 use crate::config;
 
-/// A cluster keeps three copies of a block, or one on each datanode if there are fewer.
+/// The replication of a new cluster, unless it has fewer datanodes.
 const REPLICATION: usize = 3;
-/// There while the cluster is being made for the first time: what is in the directory was never used.
-const UNFINISHED: &str = ".unfinished";
+/// The marker file that exists while a cluster is being created. It shows that the directory holds no data yet.
+const UNFINISHED_MARKER: &str = ".unfinished";
 
-/// How many namenodes a cluster may have, for the command line.
+/// Returns the parser for the number of namenodes: 1, 3 or 5.
 pub(crate) fn namenode_count() -> impl TypedValueParser<Value = usize> {
     clap::builder::PossibleValuesParser::new(["1", "3", "5"])
         .map(|text| text.parse().expect("the possible values are numbers"))
 }
 
-/// How many datanodes a cluster in one directory may have, for the command line.
+/// Parses the number of datanodes of a single-directory cluster: 1 to 99.
 pub(crate) fn datanode_count(text: &str) -> Result<usize, String> {
     match text.parse() {
         Ok(count @ 1..=99) => Ok(count),
@@ -55,33 +55,33 @@ pub(crate) fn node_file(dir: &Path, name: &str) -> PathBuf {
     dir.join(format!("node-{name}.toml"))
 }
 
-/// Makes the directory if need be; its absolute path. Other users reach `client.toml` and the sockets of datanodes by their
-/// names, and see no others.
-pub(crate) fn make(dir: &Path) -> Result<PathBuf, Failure> {
-    let made = make_with_mode(dir, 0o711);
-    made.and_then(|()| dir.canonicalize()).map_err(|error| Failure::local(dir, &error))
+/// Creates the directory if necessary and returns its canonical path. Its mode lets other users open `client.toml` and
+/// the datanodes' sockets by name, but not list it.
+pub(crate) fn create_dir(dir: &Path) -> Result<PathBuf, CliError> {
+    let created = create_with_mode(dir, 0o711);
+    created.and_then(|()| dir.canonicalize()).map_err(|error| CliError::local(dir, &error))
 }
 
-/// Makes a directory and those above it, where they are missing; the process's umask applies.
-fn make_with_mode(dir: &Path, mode: u32) -> std::io::Result<()> {
+/// Creates a directory and any missing parents. The umask applies.
+fn create_with_mode(dir: &Path, mode: u32) -> std::io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(mode).create(dir)
 }
 
-/// Makes the directory for logs. One that everybody can read, as older releases created it, is restricted.
-pub(crate) fn make_logs(dir: &Path) -> std::io::Result<PathBuf> {
+/// Creates the log directory and returns its path. Restricts one that an older release left world-readable.
+pub(crate) fn create_log_dir(dir: &Path) -> std::io::Result<PathBuf> {
     let logs = dir.join("logs");
-    make_with_mode(&logs, 0o700)?;
-    let found = fs::metadata(&logs)?;
-    if found.mode() & 0o007 != 0 && found.uid() == rustix::process::geteuid().as_raw() {
+    create_with_mode(&logs, 0o700)?;
+    let metadata = fs::metadata(&logs)?;
+    if metadata.mode() & 0o007 != 0 && metadata.uid() == rustix::process::geteuid().as_raw() {
         fs::set_permissions(&logs, fs::Permissions::from_mode(0o700))?;
     }
     Ok(logs)
 }
 
-/// Takes the directory for this process, as long as the file lives.
-pub(crate) fn lock(dir: &Path) -> Result<File, Failure> {
+/// Locks the directory until the returned file is dropped. Fails if another process holds the lock.
+pub(crate) fn lock(dir: &Path) -> Result<File, CliError> {
     let path = dir.join("lock");
-    let failed = |error: std::io::Error| Failure::local(&path, &error);
+    let failed = |error: std::io::Error| CliError::local(&path, &error);
     let mut file = File::options().read(true).write(true).create(true).truncate(false).open(&path).map_err(failed)?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => {}
@@ -91,7 +91,7 @@ pub(crate) fn lock(dir: &Path) -> Result<File, Failure> {
                 Ok(1..) => format!(" (process {})", owner.trim()),
                 _ => String::new(),
             };
-            return Err(Failure::Failed(format!(
+            return Err(CliError::Failed(format!(
                 "{}: another ashlar{owner} uses this directory; stop it first, or choose another directory",
                 dir.display()
             )));
@@ -102,116 +102,117 @@ pub(crate) fn lock(dir: &Path) -> Result<File, Failure> {
     Ok(file)
 }
 
-/// What makes the cluster in a directory this one.
+/// The identity and the addresses of the cluster in a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Layout {
+pub(crate) struct ClusterLayout {
     pub(crate) cluster: ClusterId,
     pub(crate) namenodes: Vec<NodeAddress>,
     pub(crate) datanodes: Vec<NodeAddress>,
-    /// The HTTP servers of the namenodes, then of the datanodes. A cluster that an older program made has none.
+    /// The HTTP addresses of the namenodes, followed by those of the datanodes. `None` for nodes created by older
+    /// releases.
     pub(crate) http: Vec<Option<SocketAddr>>,
     /// The public key of a cluster with keys.
     pub(crate) cluster_key: Option<PublicKey>,
 }
 
-impl Layout {
-    /// A new cluster at these addresses.
-    pub(crate) fn draw(addresses: Addresses, keys: Option<&ClusterKeys>) -> Result<Self, Failure> {
-        let Addresses { namenodes, datanodes, http } = addresses;
+impl ClusterLayout {
+    /// Returns a layout with these addresses and a random cluster ID.
+    pub(crate) fn generate(addresses: ListenAddresses, keys: Option<&ClusterKeys>) -> Result<Self, CliError> {
+        let ListenAddresses { namenodes, datanodes, http } = addresses;
         let mut id = [0; 16];
-        getrandom::fill(&mut id).map_err(|error| Failure::Failed(format!("no source of randomness: {error}")))?;
+        getrandom::fill(&mut id).map_err(|error| CliError::Failed(format!("no source of randomness: {error}")))?;
         let http = http.into_iter().map(Some).collect();
         let cluster_key = keys.map(|keys| keys.cluster.public());
         Ok(Self { cluster: ClusterId::from_bytes(id), namenodes, datanodes, http, cluster_key })
     }
 
     pub(crate) fn namenode_names(&self) -> Vec<String> {
-        (1..=self.namenodes.len()).map(|at| format!("nn{at}")).collect()
+        (1..=self.namenodes.len()).map(|number| format!("nn{number}")).collect()
     }
 
     pub(crate) fn datanode_names(&self) -> Vec<String> {
-        (1..=self.datanodes.len()).map(|at| format!("dn{at}")).collect()
+        (1..=self.datanodes.len()).map(|number| format!("dn{number}")).collect()
     }
 
-    /// The copies of a block that this cluster keeps.
+    /// Returns the default replication of this cluster.
     pub(crate) fn replication(&self) -> usize {
         // Without datanodes, all of them join later.
         if self.datanodes.is_empty() { REPLICATION } else { REPLICATION.min(self.datanodes.len()) }
     }
 
-    /// Whether the directory holds a cluster. One that was never finished is cleared away; anything else that is in the
-    /// way is an error, so that nobody's data is taken for ours.
-    pub(crate) fn exists(dir: &Path) -> Result<bool, Failure> {
-        let unfinished = dir.join(UNFINISHED);
+    /// Returns whether the directory holds a cluster, after removing a partially created one. Fails if it has node
+    /// files without `client.toml`, so that unrelated data is never adopted.
+    pub(crate) fn exists(dir: &Path) -> Result<bool, CliError> {
+        let unfinished = dir.join(UNFINISHED_MARKER);
         if unfinished.exists() {
-            clear(dir).map_err(|error| Failure::local(dir, &error))?;
+            clear(dir).map_err(|error| CliError::local(dir, &error))?;
             return Ok(false);
         }
         if client_file(dir).exists() {
             return Ok(true);
         }
-        match ours(dir).map_err(|error| Failure::local(dir, &error))?.first() {
+        match node_entries(dir).map_err(|error| CliError::local(dir, &error))?.first() {
             None => Ok(false),
-            Some(found) => Err(Failure::Failed(format!(
+            Some(path) => Err(CliError::Failed(format!(
                 "{}: already exists, but {} is missing, which identifies its cluster; restore that file, or \
                  choose another directory",
-                found.display(),
+                path.display(),
                 client_file(dir).display()
             ))),
         }
     }
 
     /// Writes the files and formats the directories of a new cluster.
-    pub(crate) fn create(&self, dir: &Path, keys: Option<&ClusterKeys>) -> Result<(), Failure> {
-        let failed = |error: std::io::Error| Failure::local(dir, &error);
-        let unfinished = dir.join(UNFINISHED);
+    pub(crate) fn create(&self, dir: &Path, keys: Option<&ClusterKeys>) -> Result<(), CliError> {
+        let failed = |error: std::io::Error| CliError::local(dir, &error);
+        let unfinished = dir.join(UNFINISHED_MARKER);
         File::create(&unfinished).and_then(|file| file.sync_all()).map_err(failed)?;
-        make_logs(dir).map_err(failed)?;
-        let homes: Vec<PathBuf> = self.namenode_names().iter().map(|name| dir.join(name)).collect();
-        namenode::found(&homes, self.cluster).map_err(|error| Failure::Failed(error.to_string()))?;
+        create_log_dir(dir).map_err(failed)?;
+        let data_dirs: Vec<PathBuf> = self.namenode_names().iter().map(|name| dir.join(name)).collect();
+        namenode::found(&data_dirs, self.cluster).map_err(|error| CliError::Failed(error.to_string()))?;
         for name in self.datanode_names() {
-            let home = dir.join(name);
-            datanode::format(&home, self.cluster).map_err(|error| Failure::Failed(error.to_string()))?;
+            let data_dir = dir.join(name);
+            datanode::format(&data_dir, self.cluster).map_err(|error| CliError::Failed(error.to_string()))?;
         }
-        super::s3_files::make_sealing_key(dir)?;
+        super::s3_files::ensure_sealing_key(dir)?;
         if let Some(keys) = keys {
             keys::write(&dir.join(CLUSTER_KEY), &keys.cluster)?;
             keys.datanodes.iter().try_for_each(|(name, pair)| keys::write(&dir.join(format!("{name}.key")), pair))?;
         }
         for (path, text) in self.files(dir, keys) {
-            write(&path, &text).map_err(|error| Failure::local(&path, &error))?;
+            write(&path, &text).map_err(|error| CliError::local(&path, &error))?;
         }
-        // The files must survive a power cut before the mark goes, and the mark must not come back once there is data.
+        // The files must be durable before the marker is removed, and the removal before any data is written.
         let sync = || File::open(dir).and_then(|dir| dir.sync_all());
         sync().and_then(|()| fs::remove_file(&unfinished)).and_then(|()| sync()).map_err(failed)
     }
 
-    /// Every configuration file, the client's last.
+    /// Returns the path and text of every configuration file, with `client.toml` last.
     fn files(&self, dir: &Path, keys: Option<&ClusterKeys>) -> Vec<(PathBuf, String)> {
         let mut files = Vec::new();
         for (name, node) in self.namenode_names().iter().zip(1..) {
-            let says = format!("Namenode {name}. Run it: ashlar namenode -c node-{name}.toml");
-            let text = self.head(&says, CLUSTER_KEY) + &self.namenode_section(node, name, keys);
+            let heading = format!("Namenode {name}. Run it: ashlar namenode -c node-{name}.toml");
+            let text = self.head(&heading, CLUSTER_KEY) + &self.namenode_section(node, name, keys);
             files.push((node_file(dir, name), text));
         }
-        for (at, (name, listen)) in self.datanode_names().iter().zip(&self.datanodes).enumerate() {
-            let says = format!("Datanode {name}. Run it: ashlar datanode -c node-{name}.toml");
-            let mut text = self.head(&says, &format!("{name}.key"));
+        for (index, (name, listen)) in self.datanode_names().iter().zip(&self.datanodes).enumerate() {
+            let heading = format!("Datanode {name}. Run it: ashlar datanode -c node-{name}.toml");
+            let mut text = self.head(&heading, &format!("{name}.key"));
             let section = format!("\n[datanode]\nhost = \"{name}\"\nlisten = \"{listen}\"\nvolumes = [\"{name}\"]\n");
             text.push_str(&section);
-            text.push_str(&self.http_section(self.namenodes.len() + at, ""));
+            text.push_str(&self.http_section(self.namenodes.len() + index, ""));
             files.push((node_file(dir, name), text));
         }
         files.push((client_file(dir), self.client_text()));
         files
     }
 
-    /// The file of clients. If the cluster has keys, they have all rights.
+    /// Returns the text of `client.toml`. In a cluster with keys it grants full rights.
     pub(super) fn client_text(&self) -> String {
         self.head("For clients: ashlar fs --config client.toml ls /, or ASHLAR_CONFIG=client.toml", CLUSTER_KEY)
     }
 
-    /// What the file of a namenode says of it and of its HTTP server.
+    /// Returns the `[namenode]` and `[http]` sections of a namenode.
     pub(super) fn namenode_section(&self, node: usize, name: &str, keys: Option<&ClusterKeys>) -> String {
         let access = if keys.is_some() { "keys" } else { "checked" };
         let replication = self.replication();
@@ -223,23 +224,23 @@ impl Layout {
         )
     }
 
-    /// What the file of a node says of its HTTP server, if it has one.
-    pub(super) fn http_section(&self, at: usize, rest: &str) -> String {
-        let listen = self.http.get(at).copied().flatten();
+    /// Returns the `[http]` section of the node at `index`, followed by `rest`. Empty if the node has no HTTP server.
+    pub(super) fn http_section(&self, index: usize, rest: &str) -> String {
+        let listen = self.http.get(index).copied().flatten();
         listen.map_or_else(String::new, |listen| format!("\n[http]\nlisten = \"{listen}\"\n{rest}"))
     }
 
-    /// What a file begins with. In a cluster with keys, `key_file` is where its user has the secret one.
-    pub(crate) fn head(&self, what: &str, key_file: &str) -> String {
-        let mut text = format!("# {what}\n# Relative paths are seen from the directory of this file.\n");
+    /// Returns the preamble that all configuration files share. `key_file` is used only if the cluster has keys.
+    pub(crate) fn head(&self, heading: &str, key_file: &str) -> String {
+        let mut text = format!("# {heading}\n# Relative paths are seen from the directory of this file.\n");
         let quoted: Vec<_> = self.namenodes.iter().map(|address| format!("\"{address}\"")).collect();
         write!(text, "cluster = \"{}\"\nnamenodes = [{}]\n", self.cluster, quoted.join(", "))
             .expect("a String takes everything");
         text + &self.cluster_key.map_or_else(String::new, |key| keys::credentials(key, key_file))
     }
 
-    /// Reads what is in the directory.
-    pub(crate) fn load(dir: &Path) -> Result<Self, Failure> {
+    /// Reads the layout from the configuration files in `dir`.
+    pub(crate) fn load(dir: &Path) -> Result<Self, CliError> {
         let path = client_file(dir);
         let client = config::load_as_written(&path)?;
         let (cluster, texts) = client.membership(&path)?;
@@ -263,10 +264,10 @@ impl Layout {
         Ok(Self { cluster, namenodes, datanodes, http, cluster_key: client.cluster_key })
     }
 
-    /// Gives the cluster other addresses, in all files; whatever else people wrote there stays.
-    pub(crate) fn move_to(&mut self, dir: &Path, addresses: Addresses) -> Result<(), Failure> {
-        let Addresses { namenodes, datanodes, http } = addresses;
-        // Who has no HTTP server gets none.
+    /// Replaces the addresses in all configuration files, preserving any manual edits.
+    pub(crate) fn move_to(&mut self, dir: &Path, addresses: ListenAddresses) -> Result<(), CliError> {
+        let ListenAddresses { namenodes, datanodes, http } = addresses;
+        // Nodes without an HTTP server do not gain one.
         let http: Vec<_> = self.http.iter().zip(http).map(|(old, new)| old.map(|_| new)).collect();
         let quoted = |namenodes: &[NodeAddress], datanodes: &[NodeAddress], http: &[Option<SocketAddr>]| {
             let servers = http.iter().flatten().copied().map(NodeAddress::Ip);
@@ -279,14 +280,14 @@ impl Layout {
         let gateways = gateways.into_iter().filter(|file| file.exists());
         for path in self.files(dir, None).into_iter().map(|(path, _)| path).chain(gateways) {
             let moved = fs::read_to_string(&path).and_then(|text| write(&path, &replace_all(&text, &moves)));
-            moved.map_err(|error| Failure::local(&path, &error))?;
+            moved.map_err(|error| CliError::local(&path, &error))?;
         }
         (self.namenodes, self.datanodes, self.http) = (namenodes, datanodes, http);
         Ok(())
     }
 }
 
-/// Replaces each left text by its right one, in one pass: what was put in is not replaced again.
+/// Applies all `(old, new)` replacements in one pass, so that inserted text is not replaced again.
 fn replace_all(text: &str, moves: &[(String, String)]) -> String {
     let mut out = String::with_capacity(text.len());
     let mut rest = text;
@@ -306,7 +307,7 @@ fn replace_all(text: &str, moves: &[(String, String)]) -> String {
     out
 }
 
-/// Replaces a file as a whole.
+/// Replaces a file atomically.
 pub(super) fn write(path: &Path, text: &str) -> std::io::Result<()> {
     let new = path.with_extension("toml.new");
     let mut file = File::create(&new)?;
@@ -315,27 +316,27 @@ pub(super) fn write(path: &Path, text: &str) -> std::io::Result<()> {
     fs::rename(&new, path)
 }
 
-/// Whatever in the directory has one of our names.
-fn ours(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
+/// Returns the entries of `dir` that are named like node directories or files, sorted.
+fn node_entries(dir: &Path) -> std::io::Result<Vec<PathBuf>> {
     let numbered = |name: &str, prefix: &str| {
         name.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(|letter: char| letter.is_ascii_digit()))
     };
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
         let name = name.to_string_lossy();
         if ["nn", "dn", "node-nn", "node-dn"].iter().any(|prefix| numbered(&name, prefix)) {
-            found.push(entry.path());
+            paths.push(entry.path());
         }
     }
-    found.sort();
-    Ok(found)
+    paths.sort();
+    Ok(paths)
 }
 
-/// Removes what an interrupted creation left. The mark goes last.
+/// Removes a partially created cluster. The marker is removed last, so that this can be repeated.
 fn clear(dir: &Path) -> std::io::Result<()> {
-    for path in ours(dir)? {
+    for path in node_entries(dir)? {
         if path.is_dir() { fs::remove_dir_all(&path)? } else { fs::remove_file(&path)? }
     }
     for path in [dir.join(CLUSTER_KEY), client_file(dir)] {
@@ -344,7 +345,7 @@ fn clear(dir: &Path) -> std::io::Result<()> {
             _ => {}
         }
     }
-    fs::remove_file(dir.join(UNFINISHED))
+    fs::remove_file(dir.join(UNFINISHED_MARKER))
 }
 
 #[cfg(test)]

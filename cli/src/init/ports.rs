@@ -1,46 +1,47 @@
-//! Which ports the servers of one machine listen on.
+//! Chooses the ports for the servers of a single-machine cluster.
 
 use tls::NodeAddress;
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::ops::Range;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
 /// The well-known port of the first namenode; the others follow.
-const NAMENODE: u16 = 8020;
+const NAMENODE_PORT: u16 = 8020;
 /// The well-known port of the first datanode; the others follow.
-const DATANODE: u16 = 9866;
-/// The same for what they tell over HTTP.
-const NAMENODE_HTTP: u16 = 8030;
-const DATANODE_HTTP: u16 = 9766;
-/// Free ports are taken from here: below those that the kernel gives to outgoing connections, one of which could
-/// otherwise hold the port of a server that restarts.
-const FREE: Range<u16> = 10_000..32_000;
-/// A machine with so many blocks of ports in use has none to give.
+const DATANODE_PORT: u16 = 9866;
+/// The well-known HTTP port of the first namenode.
+const NAMENODE_HTTP_PORT: u16 = 8030;
+/// The well-known HTTP port of the first datanode.
+const DATANODE_HTTP_PORT: u16 = 9766;
+/// The range to search for free ports. It lies below the ephemeral range, where an outgoing connection could take the
+/// port of a restarting server.
+const SEARCH_RANGE: Range<u16> = 10_000..32_000;
+/// The number of random port ranges to try before giving up.
 const ATTEMPTS: usize = 200;
 
-/// How ports are chosen.
+/// The strategy for choosing ports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ports {
-    /// Namenodes from this one on, then datanodes, then the HTTP servers of both in the same order.
+pub(crate) enum PortChoice {
+    /// Consecutive ports from this one: namenodes, datanodes, and then their HTTP servers in the same order.
     From(u16),
-    /// The well-known ones, or free ones where one of them is taken.
+    /// The well-known ports, or free ports if any of them is in use.
     WellKnown,
-    /// Any free ones.
+    /// Any consecutive free ports.
     Free,
 }
 
-/// Where the servers of a cluster listen.
+/// The listen addresses of all servers of a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Addresses {
+pub(crate) struct ListenAddresses {
     pub(crate) namenodes: Vec<NodeAddress>,
     pub(crate) datanodes: Vec<NodeAddress>,
-    /// The HTTP servers: of the namenodes, then of the datanodes.
+    /// The HTTP addresses of the namenodes, followed by those of the datanodes.
     pub(crate) http: Vec<SocketAddr>,
 }
 
-impl Addresses {
+impl ListenAddresses {
     fn new(namenodes: Vec<SocketAddr>, datanodes: Vec<SocketAddr>, http: Vec<SocketAddr>) -> Self {
         let [namenodes, datanodes] = [namenodes, datanodes].map(|nodes| nodes.into_iter().map(Into::into).collect());
         Self { namenodes, datanodes, http }
@@ -51,57 +52,58 @@ impl Addresses {
     }
 }
 
-impl Ports {
-    pub(crate) fn choose(self, namenodes: usize, datanodes: usize) -> Result<Addresses, Failure> {
+impl PortChoice {
+    pub(crate) fn choose(self, namenodes: usize, datanodes: usize) -> Result<ListenAddresses, CliError> {
         let nodes = namenodes + datanodes;
         let split = |mut all: Vec<SocketAddr>| {
             let http = all.split_off(nodes);
             let datanodes = all.split_off(namenodes);
-            Addresses::new(all, datanodes, http)
+            ListenAddresses::new(all, datanodes, http)
         };
         match self {
             Self::From(base) => {
-                let all = run_from(base, 2 * nodes)
-                    .ok_or_else(|| Failure::Usage(format!("--ports {base}: there are not enough ports above it")))?;
+                let all = port_range(base, 2 * nodes)
+                    .ok_or_else(|| CliError::Usage(format!("--ports {base}: there are not enough ports above it")))?;
                 match all.iter().find(|address| !is_free(**address)) {
-                    Some(taken) => Err(Failure::Failed(format!("{taken} is taken; choose other ports with --ports"))),
+                    Some(taken) => Err(CliError::Failed(format!("{taken} is taken; choose other ports with --ports"))),
                     None => Ok(split(all)),
                 }
             }
             Self::WellKnown => {
                 let run =
-                    |base, count| run_from(base, count).expect("there are enough ports above the well-known ones");
-                let http = [run(NAMENODE_HTTP, namenodes), run(DATANODE_HTTP, datanodes)].concat();
-                let wanted = Addresses::new(run(NAMENODE, namenodes), run(DATANODE, datanodes), http);
-                let free = wanted.all().all(is_free);
-                if free { Ok(wanted) } else { Self::Free.choose(namenodes, datanodes) }
+                    |base, count| port_range(base, count).expect("there are enough ports above the well-known ones");
+                let http = [run(NAMENODE_HTTP_PORT, namenodes), run(DATANODE_HTTP_PORT, datanodes)].concat();
+                let preferred =
+                    ListenAddresses::new(run(NAMENODE_PORT, namenodes), run(DATANODE_PORT, datanodes), http);
+                let free = preferred.all().all(is_free);
+                if free { Ok(preferred) } else { Self::Free.choose(namenodes, datanodes) }
             }
-            Self::Free => free_run(2 * nodes).map(split),
+            Self::Free => free_port_range(2 * nodes).map(split),
         }
     }
 }
 
-/// Whether a server could listen there now.
+/// Returns whether the address can currently be bound.
 pub(crate) fn is_free(address: SocketAddr) -> bool {
     TcpListener::bind(address).is_ok()
 }
 
-fn run_from(base: u16, count: usize) -> Option<Vec<SocketAddr>> {
+fn port_range(base: u16, count: usize) -> Option<Vec<SocketAddr>> {
     let count = u16::try_from(count).ok()?;
     base.checked_add(count.saturating_sub(1))?;
-    Some((0..count).map(|at| SocketAddr::from((Ipv4Addr::LOCALHOST, base + at))).collect())
+    Some((0..count).map(|offset| SocketAddr::from((Ipv4Addr::LOCALHOST, base + offset))).collect())
 }
 
-/// Free ports in a row. The start is drawn, so that two clusters that are made at the same time do not choose the same.
-fn free_run(count: usize) -> Result<Vec<SocketAddr>, Failure> {
+/// Finds consecutive free ports. The start is random, so that concurrently created clusters are unlikely to collide.
+fn free_port_range(count: usize) -> Result<Vec<SocketAddr>, CliError> {
     for _ in 0..ATTEMPTS {
-        let drawn = getrandom::u32().map_err(|error| Failure::Failed(format!("no source of randomness: {error}")))?;
-        let base = FREE.start + (drawn % u32::from(FREE.end - FREE.start)) as u16;
-        if let Some(run) = run_from(base, count).filter(|run| run.iter().all(|address| is_free(*address))) {
+        let random = getrandom::u32().map_err(|error| CliError::Failed(format!("no source of randomness: {error}")))?;
+        let base = SEARCH_RANGE.start + (random % u32::from(SEARCH_RANGE.end - SEARCH_RANGE.start)) as u16;
+        if let Some(run) = port_range(base, count).filter(|run| run.iter().all(|address| is_free(*address))) {
             return Ok(run);
         }
     }
-    Err(Failure::Failed(format!("found no {count} free ports in a row; choose them with --ports")))
+    Err(CliError::Failed(format!("found no {count} free ports in a row; choose them with --ports")))
 }
 
 #[cfg(test)]
@@ -109,20 +111,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ports_that_are_taken_are_refused_or_avoided() {
+    fn ports_in_use_are_rejected_or_avoided() {
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = taken.local_addr().expect("it is bound");
-        let failure = Ports::From(address.port()).choose(1, 0).expect_err("it is taken");
+        let failure = PortChoice::From(address.port()).choose(1, 0).expect_err("it is taken");
         assert_eq!(failure.to_string(), format!("{address} is taken; choose other ports with --ports"));
 
-        let free = Ports::Free.choose(3, 2).expect("some are free");
+        let free = PortChoice::Free.choose(3, 2).expect("some are free");
         assert_eq!((free.namenodes.len(), free.datanodes.len(), free.http.len()), (3, 2, 5));
-        assert!(free.all().all(|at| at.ip().is_loopback() && is_free(at)));
+        assert!(free.all().all(|address| address.ip().is_loopback() && is_free(address)));
     }
 
     #[test]
-    fn a_run_ends_with_the_last_port() {
-        assert_eq!(run_from(65_535, 1).map(|run| run.len()), Some(1));
-        assert_eq!(run_from(65_535, 2), None);
+    fn port_range_cannot_exceed_65535() {
+        assert_eq!(port_range(65_535, 1).map(|run| run.len()), Some(1));
+        assert_eq!(port_range(65_535, 2), None);
     }
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use access_keys::SealingKey;
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
 /// The first line of the file.
 pub(crate) const FILE_HEADING: &str = "An S3 gateway. Run it: ashlar s3 -c node-s3.toml";
@@ -18,22 +18,22 @@ pub(crate) fn secrets_file(dir: &Path) -> PathBuf {
     dir.join("secrets.key")
 }
 
-/// Draws the key that seals the secrets of access keys, where there is none.
-pub(crate) fn make_sealing_key(dir: &Path) -> Result<(), Failure> {
+/// Generates the key that seals the secrets of access keys, unless it exists.
+pub(crate) fn ensure_sealing_key(dir: &Path) -> Result<(), CliError> {
     let secrets = secrets_file(dir);
     if !secrets.exists() {
-        SealingKey::create(&secrets).map_err(|error| Failure::Failed(error.to_string()))?;
+        SealingKey::create(&secrets).map_err(|error| CliError::Failed(error.to_string()))?;
     }
     Ok(())
 }
 
-/// Writes what a gateway needs, where it is missing. `head` is what the files of all nodes begin with.
-pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), Failure> {
-    make_sealing_key(dir)?;
+/// Writes the files of a gateway that are missing. `head` is the preamble that all configuration files share.
+pub(crate) fn prepare(dir: &Path, head: &str) -> Result<(), CliError> {
+    ensure_sealing_key(dir)?;
     let path = node_file(dir);
     if !path.exists() {
         let text = format!("{head}\n[s3]\nlisten = \"127.0.0.1:9000\"\nsecrets_key = \"secrets.key\"\n");
-        fs::write(&path, text).map_err(|error| Failure::local(&path, &error))?;
+        fs::write(&path, text).map_err(|error| CliError::local(&path, &error))?;
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The same command again, as a process of its own that outlives this one.
+//! Runs a mount in the background by re-executing the command as a detached process.
 
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
@@ -7,19 +7,20 @@ use std::process::{Command, Stdio};
 use rustix::process::{Signal, set_parent_process_death_signal};
 
 use super::{READY, helper_arguments};
-use crate::base::exit::{Failure, reason};
-use crate::base::output::Output;
+use crate::base::exit::{CliError, reason};
+use crate::base::output::CommandOutput;
 
-/// Starts the process and waits until it has mounted. It reports what goes wrong until then on our stderr.
-pub(super) fn start(log: Option<&Path>) -> Result<(), Failure> {
-    let failed = |error: std::io::Error| Failure::Failed(format!("cannot start in the background: {}", reason(&error)));
+/// Starts the daemon and waits until it has mounted. Its startup errors go to `log`, or else to this process's stderr.
+pub(super) fn start(log: Option<&Path>) -> Result<(), CliError> {
+    let failed =
+        |error: std::io::Error| CliError::Failed(format!("cannot start in the background: {}", reason(&error)));
     let program = std::env::current_exe().map_err(failed)?;
     let errors = match log {
         Some(path) => {
             let file = std::fs::File::options().create(true).append(true).open(path);
-            Stdio::from(file.map_err(|error| Failure::local(path, &error))?)
+            Stdio::from(file.map_err(|error| CliError::local(path, &error))?)
         }
-        // Not a copy: the new process would keep that for ever.
+        // Inherit instead of duplicating the descriptor, which the daemon would keep open forever.
         None => Stdio::inherit(),
     };
     let mut command = Command::new(program);
@@ -30,37 +31,37 @@ pub(super) fn start(log: Option<&Path>) -> Result<(), Failure> {
     let mut line = String::new();
     BufReader::new(stdout).read_line(&mut line).map_err(failed)?;
     if line.starts_with(READY) {
-        let mut out = Output::stdout();
+        let mut out = CommandOutput::stdout();
         return out.line(line.trim_end()).and_then(|()| out.flush());
     }
     child.wait().map_err(failed)?;
-    // It has said why on the stderr that is also ours, or in its log.
+    // The daemon has already printed the reason, to the shared stderr or to its log.
     Err(match log {
-        Some(path) => Failure::Failed(format!("nothing is mounted; see {}", path.display())),
-        None => Failure::Reported,
+        Some(path) => CliError::Failed(format!("nothing is mounted; see {}", path.display())),
+        None => CliError::Reported,
     })
 }
 
-/// What the new process does first: it gets a session of its own, so that what ends the terminal does not end the mount. Until it has
-/// mounted, it ends with the process that waits for it.
-pub(super) fn begin() -> Result<(), Failure> {
-    let begun = rustix::process::setsid().and_then(|_| set_parent_process_death_signal(Some(Signal::TERM)));
-    begun.map_err(|error| Failure::Failed(format!("cannot detach from the terminal: {}", reason(&error.into()))))
+/// Moves the daemon into its own session, so that closing the terminal does not end the mount. Until it has mounted, it
+/// is terminated if its parent exits.
+pub(super) fn start_session() -> Result<(), CliError> {
+    let result = rustix::process::setsid().and_then(|_| set_parent_process_death_signal(Some(Signal::TERM)));
+    result.map_err(|error| CliError::Failed(format!("cannot detach from the terminal: {}", reason(&error.into()))))
 }
 
-/// What it does before it says that it has mounted: from then on it goes on alone.
-pub(super) fn outlive() -> Result<(), Failure> {
-    let alone = set_parent_process_death_signal(None);
-    alone.map_err(|error| Failure::Failed(format!("cannot continue in the background: {}", reason(&error.into()))))
+/// Lets the daemon outlive its parent. Must be called before reporting readiness, after which the parent exits.
+pub(super) fn clear_parent_death_signal() -> Result<(), CliError> {
+    let result = set_parent_process_death_signal(None);
+    result.map_err(|error| CliError::Failed(format!("cannot continue in the background: {}", reason(&error.into()))))
 }
 
-/// What it does when it has mounted: it lets go of everything that others may wait for it to leave. Its log stays.
-pub(super) fn let_go(has_log: bool) -> Result<(), Failure> {
-    let failed = |error: std::io::Error| Failure::local(Path::new("/dev/null"), &error);
+/// Releases what other processes may wait on: stdout, the working directory, and stderr unless that is the log file.
+pub(super) fn detach_stdio(has_log: bool) -> Result<(), CliError> {
+    let failed = |error: std::io::Error| CliError::local(Path::new("/dev/null"), &error);
     let null = std::fs::File::options().read(true).write(true).open("/dev/null").map_err(failed)?;
     rustix::stdio::dup2_stdout(&null).map_err(|error| failed(error.into()))?;
     if !has_log {
         rustix::stdio::dup2_stderr(&null).map_err(|error| failed(error.into()))?;
     }
-    std::env::set_current_dir("/").map_err(|error| Failure::local(Path::new("/"), &error))
+    std::env::set_current_dir("/").map_err(|error| CliError::local(Path::new("/"), &error))
 }

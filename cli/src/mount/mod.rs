@@ -1,4 +1,4 @@
-//! `ashlar mount`: a directory of the cluster as a file system of this machine.
+//! `ashlar mount`: mounts a directory of the cluster through FUSE.
 
 mod background;
 mod options;
@@ -10,17 +10,17 @@ use std::path::{Path, PathBuf};
 use client::Client;
 use fuse_mount::{Mount, Options};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::logging;
-use crate::base::output::Output;
-use crate::base::stop::Stop;
+use crate::base::output::CommandOutput;
+use crate::base::stop::ShutdownSignal;
 use crate::cluster::args::ClusterArgs;
 use options::MountOption;
 
-/// What a script may wait for, and what the process that started this one in the background does wait for.
+/// The prefix of the line that reports a successful mount. Scripts and the daemon's parent wait for it.
 const READY: &str = "mounted on ";
 
-/// The library below complains of every mount that was taken away under it, which is how a mount ends.
+/// The default log filter. `fuser` is off, because it logs an error for every external unmount.
 const LOG_DEFAULT: &str = "warn,fuser=off";
 
 #[derive(Debug, clap::Args)]
@@ -55,55 +55,57 @@ pub(crate) struct MountArgs {
     pub(crate) cluster: ClusterArgs,
 }
 
-/// The command line of a mount helper, `mount.ashlar CLUSTER[:/DIRECTORY] MOUNTPOINT [-sfnv] [-N NAMESPACE] [-o OPTIONS] [-t TYPE]` (see
-/// mount(8)), as one of ours; any other as it is.
-pub(crate) fn helper_arguments(given: Vec<OsString>) -> Vec<OsString> {
-    let program = given.first().map(Path::new).and_then(Path::file_name);
+/// Translates the command line of a mount(8) helper into an `ashlar mount` command. Returns any other command line
+/// unchanged.
+///
+/// The syntax is `mount.ashlar CLUSTER[:/DIRECTORY] MOUNTPOINT [-sfnv] [-N NAMESPACE] [-o OPTIONS] [-t TYPE]`.
+pub(crate) fn helper_arguments(original: Vec<OsString>) -> Vec<OsString> {
+    let program = original.first().map(Path::new).and_then(Path::file_name);
     // For the type `fuse.ashlar`, which the mount table shows, the helper of fuse3 runs `ashlar DEVICE MOUNTPOINT -o OPTIONS`.
-    let is_from_fuse = matches!(&given[..], [_, device, _, flag, _]
+    let is_from_fuse = matches!(&original[..], [_, device, _, flag, _]
         if flag == "-o" && device.to_str().is_some_and(|device| device.contains(':') && !device.starts_with('-')));
     if program != Some("mount.ashlar".as_ref()) && !is_from_fuse {
-        return given;
+        return original;
     }
     let mut arguments = vec!["ashlar".into(), "mount".into()];
-    let mut words = given.into_iter().skip(1);
-    let mut places = 0;
+    let mut words = original.into_iter().skip(1);
+    let mut positionals = 0;
     while let Some(word) = words.next() {
         match word.to_str() {
             Some("-o") => arguments.extend(["-o".into()].into_iter().chain(words.next())),
-            // We are in that namespace already, and of that type.
+            // The process is already in that mount namespace, and the type is implied.
             Some("-N" | "-t") => drop(words.next()),
-            // About mtab, and what is said meanwhile. The letters may come together.
+            // These flags concern mtab and verbosity, and may be combined. Only `-f` has an effect.
             Some(flags) if flags.starts_with('-') && flags.chars().skip(1).all(|flag| "sfnv".contains(flag)) => {
                 if flags.contains('f') {
                     arguments.push("--fake".into());
                 }
             }
             _ => {
-                if places == 0 {
+                if positionals == 0 {
                     arguments.extend(["--device".into(), word.clone()]);
                 }
                 match word.to_str().and_then(|word| word.split_once(":/")) {
-                    // As the mount is called in /proc/mounts.
-                    Some((cluster, directory)) if places == 0 => {
+                    // This is the form that /proc/mounts shows.
+                    Some((cluster, directory)) if positionals == 0 => {
                         let subdir = format!("--subdir=/{directory}");
                         arguments.extend(["--cluster".into(), cluster.into(), subdir.into()]);
                     }
                     _ => {
-                        if places == 0 {
+                        if positionals == 0 {
                             arguments.push("--cluster".into());
                         }
                         arguments.push(word);
                     }
                 }
-                places += 1;
+                positionals += 1;
             }
         }
     }
     arguments
 }
 
-pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
+pub(crate) async fn run(mut args: MountArgs) -> Result<(), CliError> {
     let mut options = Options { device: args.device.clone(), ..Options::default() };
     let mut cluster = Vec::new();
     for option in &args.options {
@@ -114,12 +116,12 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
         }
     }
     if let Some(subdir) = &args.subdir {
-        options.subdir = options::path(subdir).map_err(Failure::Usage)?;
+        options.subdir = options::path(subdir).map_err(CliError::Usage)?;
     }
     if !cluster.is_empty() {
-        args.cluster.name(&cluster.join(","));
+        args.cluster.set_default_addresses(&cluster.join(","));
     }
-    // Found out before anything is started: a wrong command line is told here, with its exit code.
+    // Validate before starting the daemon, so that usage errors get their own exit code.
     let config = args.cluster.client_config()?;
     options.source = config.namenodes.join(",");
     if !args.options.iter().any(|option| matches!(option, MountOption::Timeout(_))) {
@@ -131,12 +133,12 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
     if args.options.contains(&MountOption::Remount) {
         return options::remount(&args.point, &options);
     }
-    // A mount that waits for its successor would not answer.
+    // With a keeper, a stat could block on a mount that is waiting for its next daemon.
     if options.keeper.is_none()
         && let Err(error) = std::fs::symlink_metadata(&args.point)
         && error.kind() == ErrorKind::NotFound
     {
-        return Err(Failure::Failed(format!(
+        return Err(CliError::Failed(format!(
             "{}: no such directory; make it first, with mkdir -p",
             args.point.display()
         )));
@@ -145,12 +147,12 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
         return background::start(args.log_file.as_deref());
     }
     if args.detached {
-        background::begin()?;
+        background::start_session()?;
     }
     match &args.log_file {
         Some(path) => {
             let file = std::fs::File::options().create(true).append(true).open(path);
-            let file = file.map_err(|error| Failure::local(path, &error))?;
+            let file = file.map_err(|error| CliError::local(path, &error))?;
             logging::to_file(file, logging::filter(None, None, LOG_DEFAULT)?);
         }
         None if args.detached => logging::to_system_log(logging::filter(None, None, LOG_DEFAULT)?),
@@ -159,73 +161,73 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), Failure> {
     serve(&args, options).await
 }
 
-/// Mounts, says so, and stays until somebody unmounts it or wants this process to end.
-async fn serve(args: &MountArgs, options: Options) -> Result<(), Failure> {
-    let mut stop = Stop::listen()?;
+/// Mounts, reports readiness, and serves until the file system is unmounted or a signal arrives.
+async fn serve(args: &MountArgs, options: Options) -> Result<(), CliError> {
+    let mut stop = ShutdownSignal::listen()?;
     let client = stop.or(args.cluster.connect()).await?;
-    let mut mounted = Mounted::new(client, &args.point, options).await?;
+    let mut mounted = ActiveMount::new(client, &args.point, options).await?;
     if args.detached {
-        background::outlive()?;
+        background::clear_parent_death_signal()?;
     }
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     match out.line(format!("{READY}{}", args.point.display())).and_then(|()| out.flush()) {
-        // Whoever asked for the mount has given up.
-        Err(Failure::OutputClosed) if args.detached => return mounted.unmount().await,
-        Ok(()) | Err(Failure::OutputClosed) => {}
+        // The parent has stopped waiting for the mount.
+        Err(CliError::OutputClosed) if args.detached => return mounted.unmount().await,
+        Ok(()) | Err(CliError::OutputClosed) => {}
         Err(failure) => return Err(failure),
     }
     if args.detached {
-        background::let_go(args.log_file.is_some())?;
+        background::detach_stdio(args.log_file.is_some())?;
     }
     tokio::select! {
         ended = mounted.ended() => return ended,
-        reason = stop.wanted() => tracing::info!(reason, "stopping"),
+        reason = stop.recv() => tracing::info!(reason, "stopping"),
     }
     if mounted.mount.is_kept() {
         let point = mounted.mount.point().to_owned();
-        return outcome(&point, Ok(mounted.mount.hand_over().await), &mounted.client).await;
+        return close_and_report(&point, Ok(mounted.mount.hand_over().await), &mounted.client).await;
     }
     mounted.unmount().await
 }
 
-/// A mount and the client that it uses, which nobody else does.
+/// A mount with its dedicated client.
 #[derive(Debug)]
-pub(crate) struct Mounted {
+pub(crate) struct ActiveMount {
     mount: Mount,
     client: Client,
 }
 
-impl Mounted {
-    pub(crate) async fn new(client: Client, point: &Path, options: Options) -> Result<Self, Failure> {
+impl ActiveMount {
+    pub(crate) async fn new(client: Client, point: &Path, options: Options) -> Result<Self, CliError> {
         // This process may change its directory later.
-        let point = std::path::absolute(point).map_err(|error| Failure::local(point, &error))?;
+        let point = std::path::absolute(point).map_err(|error| CliError::local(point, &error))?;
         let mount = Mount::new(client.clone(), &point, options).await;
-        let mount = mount.map_err(|error| Failure::Failed(error.to_string()))?;
+        let mount = mount.map_err(|error| CliError::Failed(error.to_string()))?;
         Ok(Self { mount, client })
     }
 
-    /// Resolves when somebody has unmounted it. Fails if something could not be written.
-    pub(crate) async fn ended(&mut self) -> Result<(), Failure> {
+    /// Waits for an external unmount. Fails if any data could not be stored.
+    pub(crate) async fn ended(&mut self) -> Result<(), CliError> {
         let lost = self.mount.ended().await;
-        outcome(self.mount.point(), lost, &self.client).await
+        close_and_report(self.mount.point(), lost, &self.client).await
     }
 
-    /// Writes what is left, and unmounts. Fails if something could not be written, ever.
-    pub(crate) async fn unmount(self) -> Result<(), Failure> {
+    /// Flushes pending writes and unmounts. Fails if any data could not be stored while it was mounted.
+    pub(crate) async fn unmount(self) -> Result<(), CliError> {
         let point = self.mount.point().to_owned();
         let lost = self.mount.unmount().await;
-        outcome(&point, lost, &self.client).await
+        close_and_report(&point, lost, &self.client).await
     }
 }
 
-async fn outcome(point: &Path, lost: std::io::Result<usize>, client: &Client) -> Result<(), Failure> {
-    let lost = lost.map_err(|error| Failure::local(point, &error))?;
+async fn close_and_report(point: &Path, lost: std::io::Result<usize>, client: &Client) -> Result<(), CliError> {
+    let lost = lost.map_err(|error| CliError::local(point, &error))?;
     if let Err(error) = client.close().await {
         tracing::debug!(%error, "cannot close the session");
     }
     match lost {
         0 => Ok(()),
-        files => Err(Failure::Failed(format!(
+        files => Err(CliError::Failed(format!(
             "{}: {files} written files or deferred changes could not be stored; the log names them",
             point.display()
         ))),
@@ -237,7 +239,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_line_of_fstab_becomes_a_command() {
+    fn mount_helper_arguments_are_translated() {
         let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();
         let helper = words("/sbin/mount.ashlar h:1,h:2 /mnt/a -n -o rw,_netdev");
         assert_eq!(
@@ -254,7 +256,7 @@ mod tests {
         );
         let helper = words("ashlar h:1 /mnt/a -o remount,ro");
         assert_eq!(helper_arguments(helper), words("ashlar mount --device h:1 --cluster h:1 /mnt/a -o remount,ro"));
-        let ours = words("ashlar mount /mnt/a -o ro");
-        assert_eq!(helper_arguments(ours.clone()), ours);
+        let direct = words("ashlar mount /mnt/a -o ro");
+        assert_eq!(helper_arguments(direct.clone()), direct);
     }
 }

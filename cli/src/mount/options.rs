@@ -1,4 +1,4 @@
-//! The words behind `-o`, as mount(8) and fstab(5) have them.
+//! Parses the `-o` options in the syntax of mount(8) and fstab(5).
 
 use std::path::PathBuf;
 use std::str::FromStr;
@@ -8,9 +8,9 @@ use fuse_mount::{AccessTimes, Durability, Options, PathChecks, Refused};
 use rustix::mount::MountFlags;
 use types::{ByteSize, Path};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
-/// One of them.
+/// One mount option.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum MountOption {
     ReadOnly(bool),
@@ -18,7 +18,7 @@ pub(super) enum MountOption {
     Synchronous(bool),
     Durability(Durability),
     Refuse(Refused),
-    /// Of a mount that is there: `ro`, `nosuid` and their like are as this line says from now on.
+    /// Applies `ro`, `nosuid` and similar flags to an existing mount.
     Remount,
     AllowOther,
     PathChecks(PathChecks),
@@ -32,11 +32,11 @@ pub(super) enum MountOption {
     Config(PathBuf),
     LogFile(PathBuf),
     Keeper(PathBuf),
-    /// For mount(8), or what we do anyway.
-    Nothing,
+    /// An option without effect; see [`IGNORED`].
+    NoOp,
 }
 
-/// Words that mean nothing to us: of mount(8), or what is always so.
+/// The options that are meant for mount(8) or are always in effect.
 const IGNORED: [&str; 16] = [
     "defaults",
     "default_permissions",
@@ -89,8 +89,8 @@ impl FromStr for MountOption {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let (word, value) = text.split_once('=').unwrap_or((text, ""));
-        let wants = |example: &str| format!("{word} needs a value; write {word}={example}");
-        let size = || value.parse::<ByteSize>().map_err(|_| wants("256MiB"));
+        let needs_value = |example: &str| format!("{word} needs a value; write {word}={example}");
+        let size = || value.parse::<ByteSize>().map_err(|_| needs_value("256MiB"));
         Ok(match word {
             "ro" => Self::ReadOnly(true),
             "rw" => Self::ReadOnly(false),
@@ -101,7 +101,7 @@ impl FromStr for MountOption {
             "sync" => Self::Synchronous(true),
             "async" => Self::Synchronous(false),
             "durability" if value == "fsync" => Self::Durability(Durability::Fsync),
-            "durability" if value != "close" => return Err(wants("fsync or durability=close")),
+            "durability" if value != "close" => return Err(needs_value("fsync or durability=close")),
             "durability" | "dirsync" => Self::Durability(Durability::Close),
             "nosuid" => Self::Refuse(Refused::Privileges),
             "nodev" => Self::Refuse(Refused::Devices),
@@ -111,28 +111,28 @@ impl FromStr for MountOption {
             "no_root_squash" => Self::RootSquash(false),
             "path_checks" if value == "kernel" => Self::PathChecks(PathChecks::Kernel),
             "path_checks" if value == "cluster" => Self::PathChecks(PathChecks::Cluster),
-            "path_checks" => return Err(wants("kernel or path_checks=cluster")),
+            "path_checks" => return Err(needs_value("kernel or path_checks=cluster")),
             "timeout" => match types::duration::parse(value) {
                 Ok(timeout) if !timeout.is_zero() => Self::Timeout(timeout),
-                _ => return Err(wants("30s")),
+                _ => return Err(needs_value("30s")),
             },
-            "attr_timeout" => Self::AttrTimeout(types::duration::parse(value).map_err(|_| wants("1s"))?),
+            "attr_timeout" => Self::AttrTimeout(types::duration::parse(value).map_err(|_| needs_value("1s"))?),
             "write_memory" => Self::WriteMemory(size()?),
             "threads" => match value.parse() {
                 Ok(threads @ 1..=64) => Self::Threads(threads),
-                _ => return Err(wants("4 (at most 64)")),
+                _ => return Err(needs_value("4 (at most 64)")),
             },
             "subdir" => Self::Subdir(path(value)?),
-            // Several addresses: commas separate options, so they come as options of their own.
+            // Commas separate options, so each address needs its own `cluster=`.
             "cluster" if !value.is_empty() => Self::Cluster(value.to_owned()),
-            "cluster" => return Err(wants("127.0.0.1:8020")),
-            "config" if value.is_empty() => return Err(wants("/etc/ashlar/client.toml")),
+            "cluster" => return Err(needs_value("127.0.0.1:8020")),
+            "config" if value.is_empty() => return Err(needs_value("/etc/ashlar/client.toml")),
             "config" => Self::Config(value.into()),
-            "log_file" if value.is_empty() => return Err(wants("/var/log/ashlar-mount.log")),
+            "log_file" if value.is_empty() => return Err(needs_value("/var/log/ashlar-mount.log")),
             "log_file" => Self::LogFile(value.into()),
-            "keeper" if value.is_empty() => return Err(wants("/run/csi.sock.keeper")),
+            "keeper" if value.is_empty() => return Err(needs_value("/run/csi.sock.keeper")),
             "keeper" => Self::Keeper(std::path::absolute(value).map_err(|error| error.to_string())?),
-            _ if IGNORED.contains(&word) || word.starts_with("x-") || word.starts_with("comment") => Self::Nothing,
+            _ if IGNORED.contains(&word) || word.starts_with("x-") || word.starts_with("comment") => Self::NoOp,
             _ => return Err(unknown(word)),
         })
     }
@@ -152,10 +152,10 @@ impl MountOption {
     pub(super) fn apply(&self, options: &mut Options, cluster: &mut Vec<String>) {
         match self {
             Self::ReadOnly(read_only) => options.read_only = *read_only,
-            Self::AccessTimes(kept) => options.access_times = *kept,
+            Self::AccessTimes(mode) => options.access_times = *mode,
             Self::Synchronous(is_synchronous) => options.synchronous = *is_synchronous,
             Self::Durability(durability) => options.durability = *durability,
-            Self::Refuse(what) => options.refused.push(*what),
+            Self::Refuse(feature) => options.refused.push(*feature),
             Self::AllowOther => options.allow_other = true,
             Self::RootSquash(squash) => options.root_squash = *squash,
             Self::PathChecks(checks) => options.path_checks = Some(*checks),
@@ -166,21 +166,21 @@ impl MountOption {
             Self::Keeper(socket) => options.keeper = Some(socket.clone()),
             Self::Subdir(path) => options.subdir = path.clone(),
             Self::Cluster(address) => cluster.push(address.clone()),
-            Self::Config(_) | Self::LogFile(_) | Self::Remount | Self::Nothing => {}
+            Self::Config(_) | Self::LogFile(_) | Self::Remount | Self::NoOp => {}
         }
     }
 }
 
-/// Has the kernel treat what is mounted on `point` as the options say. What the daemon does stays as it is.
-pub(super) fn remount(point: &std::path::Path, options: &Options) -> Result<(), Failure> {
-    let refused = options.refused.iter().map(|what| match what {
+/// Changes the kernel's flags for the mount at `point`. The daemon's settings are not affected.
+pub(super) fn remount(point: &std::path::Path, options: &Options) -> Result<(), CliError> {
+    let refused = options.refused.iter().map(|feature| match feature {
         Refused::Privileges => MountFlags::NOSUID,
         Refused::Devices => MountFlags::NODEV,
         Refused::Programs => MountFlags::NOEXEC,
     });
     let read_only = options.read_only.then_some(MountFlags::RDONLY);
     rustix::mount::mount_remount(point, refused.chain(read_only).collect(), c"")
-        .map_err(|error| Failure::local(point, &error.into()))
+        .map_err(|error| CliError::local(point, &error.into()))
 }
 
 #[cfg(test)]
@@ -188,14 +188,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn options_of_an_fstab_line_are_read() {
+    fn fstab_options_are_parsed() {
         let mut options = Options::default();
         let mut cluster = Vec::new();
         let line = "defaults,_netdev,noatime,durability=fsync,sync,nosuid,nodev,ro,write_memory=1GiB,timeout=9s,attr_timeout=5s,subdir=/a/b,cluster=h:1,cluster=h:2,x-systemd.automount";
         for word in line.split(',') {
             word.parse::<MountOption>().expect("legal").apply(&mut options, &mut cluster);
         }
-        let wanted = Options {
+        let expected = Options {
             read_only: true,
             access_times: AccessTimes::Ignored,
             synchronous: true,
@@ -207,11 +207,11 @@ mod tests {
             subdir: Path::parse(b"/a/b").expect("legal"),
             ..Options::default()
         };
-        assert_eq!((options, cluster), (wanted, vec!["h:1".to_owned(), "h:2".to_owned()]));
+        assert_eq!((options, cluster), (expected, vec!["h:1".to_owned(), "h:2".to_owned()]));
     }
 
     #[test]
-    fn a_wrong_option_is_told_with_the_nearest_or_an_example() {
+    fn invalid_option_error_has_suggestion_or_example() {
         let refused = |text: &str| text.parse::<MountOption>().expect_err("wrong");
         assert_eq!(
             refused("allow_others"),

@@ -1,21 +1,21 @@
-//! `ashlar object mb` and `rb`
+//! `ashlar object mb` and `rb`: create and remove buckets.
 
 use client::{Client, MkdirOptions};
 use types::{Code, Name, Path};
 
 use super::name;
-use crate::base::exit::{Failure, advise};
-use crate::base::failures::Failures;
+use crate::base::exit::{CliError, advise};
+use crate::base::failures::FailureTracker;
 
-/// Where gateways make buckets, unless they are told otherwise.
+/// The directory in which gateways create buckets by default.
 const ROOT: &str = s3_gateway::DEFAULT_ROOT;
-/// Everybody may make a bucket there, and remove only one's own.
+/// The mode of the root: all users may create buckets, but remove only their own.
 const ROOT_MODE: u32 = 0o1777;
-/// Others have no right in a bucket unless its owner gives it, by mode or by policy.
+/// The mode of a new bucket. Other users have no access until the owner grants it by mode or policy.
 const BUCKET_MODE: u32 = 0o700;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct MakeArgs {
+pub(super) struct MakeBucketArgs {
     /// Bucket names
     #[arg(required = true, value_name = "BUCKET", value_parser = name::bucket)]
     buckets: Vec<String>,
@@ -25,41 +25,41 @@ pub(super) struct MakeArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub(super) struct RemoveArgs {
+pub(super) struct RemoveBucketArgs {
     /// Bucket names
     #[arg(required = true, value_name = "BUCKET", value_parser = name::bucket)]
     buckets: Vec<String>,
 }
 
-pub(super) async fn make(client: &Client, args: MakeArgs) -> Result<(), Failure> {
-    let usage = |error: types::PathError| Failure::Usage(format!("{}: {error}", args.root));
+pub(super) async fn make(client: &Client, args: MakeBucketArgs) -> Result<(), CliError> {
+    let usage = |error: types::PathError| CliError::Usage(format!("{}: {error}", args.root));
     let root = Path::parse(args.root.as_bytes()).map_err(usage)?;
-    let mut failures = Failures::default();
+    let mut failures = FailureTracker::default();
     for bucket in &args.buckets {
-        let place = Name::new(bucket.as_bytes()).and_then(|name| root.join(name)).map_err(usage)?;
-        if let Err(failure) = make_one(client, bucket, &root, &place).await {
+        let path = Name::new(bucket.as_bytes()).and_then(|name| root.join(name)).map_err(usage)?;
+        if let Err(failure) = create_bucket(client, bucket, &root, &path).await {
             failures.add(failure)?;
         }
     }
     failures.result()
 }
 
-async fn make_one(client: &Client, bucket: &str, root: &Path, place: &Path) -> Result<(), Failure> {
+async fn create_bucket(client: &Client, bucket: &str, root: &Path, path: &Path) -> Result<(), CliError> {
     let objects = client.objects();
-    let made = match objects.create_bucket(bucket, place, BUCKET_MODE).await {
-        // Before the first gateway has started there is no place for buckets.
+    let result = match objects.create_bucket(bucket, path, BUCKET_MODE).await {
+        // The root does not exist until the first gateway has started.
         Err(error) if error.code() == Code::NotFound => {
             let options = MkdirOptions { parents: true, mode: ROOT_MODE, ..MkdirOptions::default() };
             client.mkdir(root, options).await?;
-            objects.create_bucket(bucket, place, BUCKET_MODE).await
+            objects.create_bucket(bucket, path, BUCKET_MODE).await
         }
-        made => made,
+        result => result,
     };
-    made.map(|_| ()).map_err(Failure::from)
+    result.map(|_| ()).map_err(CliError::from)
 }
 
-pub(super) async fn remove(client: &Client, args: RemoveArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(super) async fn remove(client: &Client, args: RemoveBucketArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for bucket in &args.buckets {
         if let Err(error) = client.objects().delete_bucket(bucket).await {
             failures.add(advise(&error, &[(Code::NotEmpty, "remove its objects first, with object rm -r")]))?;

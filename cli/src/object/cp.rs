@@ -1,14 +1,14 @@
-//! `ashlar object cp`
+//! `ashlar object cp`: copies an object within the cluster.
 
 use client::Client;
 use client::objects::Condition;
 use types::Code;
 
 use super::name::{ObjectName, Prefix};
-use crate::base::exit::{Failure, advise};
+use crate::base::exit::{CliError, advise};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct CpArgs {
+pub(super) struct ObjectCpArgs {
     /// Source object
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
@@ -20,9 +20,9 @@ pub(super) struct CpArgs {
     if_absent: bool,
 }
 
-/// The copy shares blocks with its source: no byte is read or written.
-pub(super) async fn run(client: &Client, args: CpArgs) -> Result<(), Failure> {
-    let CpArgs { from, to, if_absent } = args;
+/// Copies an object by sharing its blocks, without transferring data.
+pub(super) async fn run(client: &Client, args: ObjectCpArgs) -> Result<(), CliError> {
+    let ObjectCpArgs { from, to, if_absent } = args;
     let key = target(&from.key, &to.prefix);
     let condition = if_absent.then_some(Condition::Absent);
     let source = (from.bucket.as_str(), from.key.as_bytes());
@@ -52,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_target_without_a_last_name_gets_that_of_the_source() {
+    fn prefix_target_gets_last_component_of_source() {
         for (to, key) in [("", "c"), ("d/", "d/c"), ("d", "d"), ("d/e", "d/e")] {
             assert_eq!(target("a/b/c", to), key, "{to}");
         }

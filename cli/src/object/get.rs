@@ -1,4 +1,4 @@
-//! `ashlar object get`
+//! `ashlar object get`: downloads an object or a range of it.
 
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -10,13 +10,13 @@ use types::VersionId;
 
 use super::name::ObjectName;
 use super::versions;
-use crate::base::exit::Failure;
-use crate::base::new_file::NewFile;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::new_file::AtomicFile;
+use crate::base::output::CommandOutput;
 use crate::copy::download::holes;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct GetArgs {
+pub(super) struct ObjectGetArgs {
     /// Object to download
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
@@ -28,54 +28,55 @@ pub(super) struct GetArgs {
     force: bool,
     /// Byte range, counted from 0: FIRST-LAST, FIRST-, or -N for the last N bytes
     #[arg(long, value_name = "FIRST-LAST", allow_hyphen_values = true)]
-    range: Option<Range>,
+    range: Option<RangeArg>,
     /// Version to download; by default the current one
     #[arg(long, value_name = "ID", value_parser = versions::parse_id)]
     version_id: Option<VersionId>,
 }
 
-/// Shorter holes are read as zeros, rather than begin to read anew behind each.
-const LONG_HOLE: u64 = 1 << 20;
+/// The shortest hole that is skipped. Reading a shorter one as zeros is cheaper than restarting the read.
+const MIN_HOLE_BYTES: u64 = 1 << 20;
 
-/// Some bytes of an object.
+/// The byte range given by `--range`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Range {
+enum RangeArg {
     From { first: u64, last: Option<u64> },
     Last(u64),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("is not a range; write FIRST-LAST, FIRST- or -MANY, in bytes")]
-struct NoRange;
+struct ParseRangeError;
 
-impl FromStr for Range {
-    type Err = NoRange;
+impl FromStr for RangeArg {
+    type Err = ParseRangeError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let number = |digits: &str| digits.parse::<u64>().map_err(|_| NoRange);
-        let (first, last) = text.split_once('-').ok_or(NoRange)?;
+        let number = |digits: &str| digits.parse::<u64>().map_err(|_| ParseRangeError);
+        let (first, last) = text.split_once('-').ok_or(ParseRangeError)?;
         if first.is_empty() {
             return number(last).map(Self::Last);
         }
         let first = number(first)?;
         let last = if last.is_empty() { None } else { Some(number(last)?) };
-        if last.is_some_and(|last| last < first) { Err(NoRange) } else { Ok(Self::From { first, last }) }
+        if last.is_some_and(|last| last < first) { Err(ParseRangeError) } else { Ok(Self::From { first, last }) }
     }
 }
 
-impl Range {
-    /// Where it begins and ends in an object of this length; none if no byte of it is there.
+impl RangeArg {
+    /// Returns the start and the exclusive end within an object of `length` bytes, or `None` if the range is empty
+    /// there.
     fn within(self, length: u64) -> Option<(u64, u64)> {
         let (start, end) = match self {
             Self::From { first, last } => (first, last.map_or(length, |last| last.saturating_add(1).min(length))),
-            Self::Last(many) => (length.saturating_sub(many), length),
+            Self::Last(count) => (length.saturating_sub(count), length),
         };
         (start < end).then_some((start, end))
     }
 }
 
-pub(super) async fn run(client: &Client, args: GetArgs) -> Result<(), Failure> {
-    let GetArgs { from, to, force, range, version_id } = args;
+pub(super) async fn run(client: &Client, args: ObjectGetArgs) -> Result<(), CliError> {
+    let ObjectGetArgs { from, to, force, range, version_id } = args;
     let last = from.key.rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
     let to = to.unwrap_or_else(|| PathBuf::from(last));
     let mut reader = match version_id {
@@ -88,12 +89,12 @@ pub(super) async fn run(client: &Client, args: GetArgs) -> Result<(), Failure> {
     let length = reader.found().attributes.length.get();
     let (start, end) = match range {
         Some(range) => range.within(length).ok_or_else(|| {
-            Failure::Failed(format!("{}/{}: has {length} bytes, and none in this range", from.bucket, from.key))
+            CliError::Failed(format!("{}/{}: has {length} bytes, and none in this range", from.bucket, from.key))
         })?,
         None => (0, length),
     };
     if to.as_os_str() == "-" {
-        let mut out = Output::stdout();
+        let mut out = CommandOutput::stdout();
         reader.seek(start, end);
         while let Some(chunk) = reader.next_chunk().await? {
             out.raw(&chunk)?;
@@ -105,39 +106,39 @@ pub(super) async fn run(client: &Client, args: GetArgs) -> Result<(), Failure> {
     download(&mut reader, (start, end), &holes, &to, force).await
 }
 
-/// The file appears whole or not at all, with the holes of the object.
+/// Downloads a range into a local file that appears atomically, preserving long holes.
 async fn download(
     reader: &mut ObjectReader,
     (start, end): (u64, u64),
     holes: &[(u64, u64)],
     to: &Path,
     force: bool,
-) -> Result<(), Failure> {
-    let failed = |error: &std::io::Error| Failure::local(to, error);
+) -> Result<(), CliError> {
+    let failed = |error: &std::io::Error| CliError::local(to, error);
     if !force && to.exists() {
-        return Err(Failure::Failed(format!("{}: already exists (use -f to replace it)", to.display())));
+        return Err(CliError::Failed(format!("{}: already exists (use -f to replace it)", to.display())));
     }
-    let file = NewFile::create(to, 0o666).map_err(|error| failed(&error))?;
-    for (mut at, until) in without_holes((start, end), holes) {
-        reader.seek(at, until);
+    let file = AtomicFile::create(to, 0o666).map_err(|error| failed(&error))?;
+    for (mut offset, until) in without_holes((start, end), holes) {
+        reader.seek(offset, until);
         while let Some(chunk) = reader.next_chunk().await? {
-            file.file().write_all_at(&chunk, at - start).map_err(|error| failed(&error))?;
-            at += chunk.len() as u64;
+            file.file().write_all_at(&chunk, offset - start).map_err(|error| failed(&error))?;
+            offset += chunk.len() as u64;
         }
     }
     file.file().set_len(end - start).map_err(|error| failed(&error))?;
     file.publish(force).map_err(|error| failed(&error))
 }
 
-/// The parts of a range that lie outside of long holes.
+/// Returns the parts of a range that lie outside long holes.
 fn without_holes((start, end): (u64, u64), holes: &[(u64, u64)]) -> Vec<(u64, u64)> {
     let mut parts = Vec::new();
-    let mut at = start;
-    for (from, until) in holes.iter().copied().filter(|(from, until)| until - from >= LONG_HOLE) {
-        parts.push((at, from.min(end)));
-        at = at.max(until);
+    let mut offset = start;
+    for (from, until) in holes.iter().copied().filter(|(from, until)| until - from >= MIN_HOLE_BYTES) {
+        parts.push((offset, from.min(end)));
+        offset = offset.max(until);
     }
-    parts.push((at, end));
+    parts.push((offset, end));
     parts.retain(|(from, until)| from < until);
     parts
 }
@@ -158,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_of_bytes_that_are_there() {
+    fn ranges_are_clamped_to_the_object() {
         for (text, within) in [
             ("0-0", Some((0, 1))),
             ("2-", Some((2, 10))),
@@ -169,10 +170,10 @@ mod tests {
             ("-0", None),
             ("0-18446744073709551615", Some((0, 10))),
         ] {
-            assert_eq!(text.parse::<Range>().map(|range| range.within(10)), Ok(within), "{text}");
+            assert_eq!(text.parse::<RangeArg>().map(|range| range.within(10)), Ok(within), "{text}");
         }
-        for wrong in ["", "-", "5", "5-3", "a-b", "1-2-3"] {
-            assert!(wrong.parse::<Range>().is_err(), "{wrong}");
+        for invalid in ["", "-", "5", "5-3", "a-b", "1-2-3"] {
+            assert!(invalid.parse::<RangeArg>().is_err(), "{invalid}");
         }
     }
 }

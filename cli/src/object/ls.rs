@@ -1,4 +1,4 @@
-//! `ashlar object ls`
+//! `ashlar object ls`: lists buckets or objects.
 
 use client::Client;
 use client::objects::{KeyItem, ListKeys, MAX_KEYS};
@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use super::name::Prefix;
 use super::versions;
-use crate::base::exit::Failure;
-use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, JsonArray, SizeFormat, Table, escape_name, local_minutes, rfc3339};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct LsArgs {
+pub(super) struct ObjectLsArgs {
     /// Bucket and prefix to list; by default the buckets are listed
     #[arg(value_name = "BUCKET[/PREFIX]")]
     of: Option<Prefix>,
@@ -28,9 +28,9 @@ pub(super) struct LsArgs {
     json: bool,
 }
 
-/// The keys of the JSON are an interface.
+/// The `--json` output of a bucket. The keys of this and the following type are a stable interface.
 #[derive(Debug, Serialize)]
-struct Bucket {
+struct BucketJson {
     bucket: String,
     created: String,
     uid: u32,
@@ -38,51 +38,56 @@ struct Bucket {
 
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-enum Item {
+enum KeyItemJson {
     Object { key: String, length: u64, etag: String, modified: String, uid: u32 },
     Prefix { prefix: String },
 }
 
-pub(super) async fn run(client: &Client, args: LsArgs) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+pub(super) async fn run(client: &Client, args: ObjectLsArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     match &args.of {
         None => buckets(client, &args, &mut out).await?,
-        Some(of) => objects(client, &args, of, &mut out).await?,
+        Some(location) => objects(client, &args, location, &mut out).await?,
     }
     out.flush()
 }
 
-async fn buckets(client: &Client, args: &LsArgs, out: &mut Output) -> Result<(), Failure> {
-    let found = client.objects().buckets().await?;
+async fn buckets(client: &Client, args: &ObjectLsArgs, out: &mut CommandOutput) -> Result<(), CliError> {
+    let buckets = client.objects().buckets().await?;
     if args.json {
         let mut array = JsonArray::default();
-        for bucket in found {
+        for bucket in buckets {
             let created = rfc3339(bucket.created);
-            array.push(out, &Bucket { bucket: bucket.name, created, uid: bucket.attributes.uid })?;
+            array.push(out, &BucketJson { bucket: bucket.name, created, uid: bucket.attributes.uid })?;
         }
         return array.end(out);
     }
     let mut table = Table::new(&[Align::Left, Align::Right, Align::Left]);
-    for bucket in found {
+    for bucket in buckets {
         table.row([local_minutes(bucket.created), format!("uid {}", bucket.attributes.uid), bucket.name]);
     }
     table.print(out)
 }
 
-async fn objects(client: &Client, args: &LsArgs, of: &Prefix, out: &mut Output) -> Result<(), Failure> {
-    let sizes = Sizes::exact(args.bytes);
+async fn objects(
+    client: &Client,
+    args: &ObjectLsArgs,
+    location: &Prefix,
+    out: &mut CommandOutput,
+) -> Result<(), CliError> {
+    let sizes = SizeFormat::exact(args.bytes);
     let mut array = JsonArray::default();
     let mut list = ListKeys {
-        prefix: of.prefix.clone().into_bytes(),
+        prefix: location.prefix.clone().into_bytes(),
         delimiter: if args.recursive { Vec::new() } else { b"/".to_vec() },
         after: Vec::new(),
         max: MAX_KEYS,
     };
     if args.versions {
-        return versions::list(client, &of.bucket, list, (!args.json).then_some(sizes), out).await;
+        return versions::list(client, &location.bucket, list, (!args.json).then_some(sizes), out).await;
     }
     loop {
-        let page = client.objects().list(&of.bucket, list.clone()).await?;
+        let page = client.objects().list(&location.bucket, list.clone()).await?;
         let last = page.items.last().map(|item| item.name().to_vec());
         for item in &page.items {
             if args.json {
@@ -99,10 +104,10 @@ async fn objects(client: &Client, args: &LsArgs, of: &Prefix, out: &mut Output) 
     if args.json { array.end(out) } else { Ok(()) }
 }
 
-fn as_json(item: &KeyItem) -> Item {
+fn as_json(item: &KeyItem) -> KeyItemJson {
     match item {
-        KeyItem::Prefix(prefix) => Item::Prefix { prefix: String::from_utf8_lossy(prefix).into_owned() },
-        KeyItem::Object { key, attributes, etag } => Item::Object {
+        KeyItem::Prefix(prefix) => KeyItemJson::Prefix { prefix: String::from_utf8_lossy(prefix).into_owned() },
+        KeyItem::Object { key, attributes, etag } => KeyItemJson::Object {
             key: String::from_utf8_lossy(key).into_owned(),
             length: attributes.length.get(),
             etag: etag.clone(),
@@ -112,16 +117,16 @@ fn as_json(item: &KeyItem) -> Item {
     }
 }
 
-fn print(item: &KeyItem, sizes: Sizes, out: &mut Output) -> Result<(), Failure> {
+fn print(item: &KeyItem, sizes: SizeFormat, out: &mut CommandOutput) -> Result<(), CliError> {
     let terminal = out.is_terminal();
     match item {
         KeyItem::Prefix(prefix) => {
             out.text(format!("{:>16}  {:>10}  ", "", "-"))?;
-            out.line(shown(prefix, terminal))
+            out.line(escape_name(prefix, terminal))
         }
         KeyItem::Object { key, attributes, .. } => {
             out.text(format!("{}  {:>10}  ", local_minutes(attributes.mtime), sizes.show(attributes.length.get())))?;
-            out.line(shown(key, terminal))
+            out.line(escape_name(key, terminal))
         }
     }
 }

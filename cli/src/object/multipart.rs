@@ -1,23 +1,23 @@
-//! `ashlar object multipart`: uploads that were begun and are not complete.
+//! `ashlar object multipart`: lists and aborts incomplete multipart uploads.
 
 use client::Client;
 use client::objects::{ListUploads, MAX_KEYS, Part, Upload, UploadId, UploadItem, UploadName};
 use serde::Serialize;
 
 use super::name::{ObjectName, Prefix};
-use crate::base::exit::Failure;
-use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_minutes, rfc3339, shown};
+use crate::base::exit::CliError;
+use crate::base::output::{Align, CommandOutput, JsonArray, SizeFormat, Table, escape_name, local_minutes, rfc3339};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct MultipartArgs {
     #[command(subcommand)]
-    command: Command,
+    command: MultipartCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum MultipartCommand {
     /// List the incomplete uploads of a bucket
-    Ls(LsArgs),
+    Ls(MultipartLsArgs),
     /// List the parts of an upload
     Parts(PartsArgs),
     /// Abort uploads and delete their parts
@@ -25,7 +25,7 @@ enum Command {
 }
 
 #[derive(Debug, clap::Args)]
-struct LsArgs {
+struct MultipartLsArgs {
     /// Bucket, with an optional key prefix
     #[arg(value_name = "BUCKET[/PREFIX]")]
     of: Prefix,
@@ -60,7 +60,7 @@ struct AbortArgs {
     ids: Vec<UploadId>,
 }
 
-/// The keys of the JSON are an interface.
+/// The `--json` output of an upload. The keys of this and the following type are a stable interface.
 #[derive(Debug, Serialize)]
 struct ListedUpload {
     key: String,
@@ -77,33 +77,33 @@ struct ListedPart {
     modified: String,
 }
 
-pub(super) async fn run(client: &Client, args: MultipartArgs) -> Result<(), Failure> {
+pub(super) async fn run(client: &Client, args: MultipartArgs) -> Result<(), CliError> {
     match args.command {
-        Command::Ls(args) => list(client, args).await,
-        Command::Parts(args) => parts(client, args).await,
-        Command::Abort(args) => abort(client, args).await,
+        MultipartCommand::Ls(args) => list(client, args).await,
+        MultipartCommand::Parts(args) => parts(client, args).await,
+        MultipartCommand::Abort(args) => abort(client, args).await,
     }
 }
 
-async fn list(client: &Client, args: LsArgs) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+async fn list(client: &Client, args: MultipartLsArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     let mut array = JsonArray::default();
     let mut table = Table::new(&[Align::Left, Align::Right, Align::Left, Align::Left]);
     let mut list = ListUploads { prefix: args.of.prefix.into_bytes(), max: MAX_KEYS, ..ListUploads::default() };
     loop {
         let page = client.objects().uploads(&args.of.bucket, list.clone()).await?;
-        let found = page.items.into_iter().filter_map(|item| match item {
+        let uploads = page.items.into_iter().filter_map(|item| match item {
             UploadItem::Upload(upload) => Some(upload),
-            // Only with a delimiter.
+            // Prefixes are returned only if a delimiter is set.
             UploadItem::Prefix(_) => None,
         });
         let mut last = None;
-        for Upload { key, id, initiated, uid, .. } in found {
+        for Upload { key, id, initiated, uid, .. } in uploads {
             if args.json {
                 let key = String::from_utf8_lossy(&key).into_owned();
                 array.push(&mut out, &ListedUpload { key, id: id.to_string(), initiated: rfc3339(initiated), uid })?;
             } else {
-                let name = String::from_utf8_lossy(&shown(&key, out.is_terminal())).into_owned();
+                let name = String::from_utf8_lossy(&escape_name(&key, out.is_terminal())).into_owned();
                 table.row([local_minutes(initiated), format!("uid {uid}"), id.to_string(), name]);
             }
             last = Some((key, id));
@@ -121,12 +121,12 @@ async fn list(client: &Client, args: LsArgs) -> Result<(), Failure> {
     out.flush()
 }
 
-async fn parts(client: &Client, args: PartsArgs) -> Result<(), Failure> {
+async fn parts(client: &Client, args: PartsArgs) -> Result<(), CliError> {
     let upload = name(&args.object, args.id);
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let mut array = JsonArray::default();
     let mut table = Table::new(&[Align::Right, Align::Left, Align::Right, Align::Left]);
-    let sizes = Sizes::exact(args.bytes);
+    let sizes = SizeFormat::exact(args.bytes);
     let mut after = 0;
     loop {
         let page = client.objects().parts(&upload, after, MAX_KEYS).await?;
@@ -150,7 +150,7 @@ async fn parts(client: &Client, args: PartsArgs) -> Result<(), Failure> {
     out.flush()
 }
 
-async fn abort(client: &Client, args: AbortArgs) -> Result<(), Failure> {
+async fn abort(client: &Client, args: AbortArgs) -> Result<(), CliError> {
     for id in args.ids {
         client.objects().abort_upload(&name(&args.object, id)).await?;
     }

@@ -1,14 +1,14 @@
-//! `ashlar object mv`
+//! `ashlar object mv`: renames an object within its bucket.
 
 use client::Client;
 use client::objects::{Condition, RenameConditions};
 use types::Code;
 
 use super::name::ObjectName;
-use crate::base::exit::{Failure, advise};
+use crate::base::exit::{CliError, advise};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct MvArgs {
+pub(super) struct ObjectMvArgs {
     /// Object to rename
     #[arg(value_name = "BUCKET/KEY")]
     from: ObjectName,
@@ -20,12 +20,12 @@ pub(super) struct MvArgs {
     if_absent: bool,
 }
 
-pub(super) async fn run(client: &Client, args: MvArgs) -> Result<(), Failure> {
-    let MvArgs { from, to, if_absent } = args;
+pub(super) async fn run(client: &Client, args: ObjectMvArgs) -> Result<(), CliError> {
+    let ObjectMvArgs { from, to, if_absent } = args;
     if from.bucket != to.bucket {
         let message =
             format!("{} and {} are different buckets: copy the object, and remove it", from.bucket, to.bucket);
-        return Err(Failure::Usage(message));
+        return Err(CliError::Usage(message));
     }
     let conditions = RenameConditions { from: None, to: if_absent.then_some(Condition::Absent) };
     let moved = client.objects().rename(&from.bucket, from.key.as_bytes(), to.key.as_bytes(), conditions).await;

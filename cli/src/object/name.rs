@@ -1,15 +1,15 @@
-//! How objects and buckets are named on the command line.
+//! Parses the names of buckets and objects on the command line.
 
 use std::str::FromStr;
 
-/// `BUCKET/KEY`, with a key.
+/// An object argument: `BUCKET/KEY`, with a non-empty key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ObjectName {
     pub(super) bucket: String,
     pub(super) key: String,
 }
 
-/// `BUCKET`, or `BUCKET/PREFIX`.
+/// A bucket with an optional key prefix: `BUCKET` or `BUCKET/PREFIX`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Prefix {
     pub(super) bucket: String,
@@ -51,7 +51,7 @@ impl FromStr for ObjectName {
     }
 }
 
-/// A bucket alone.
+/// Parses a bucket name. Fails if a key follows it.
 pub(super) fn bucket(text: &str) -> Result<String, NameError> {
     let Prefix { bucket, prefix } = text.parse()?;
     if prefix.is_empty() { Ok(bucket) } else { Err(NameError::Path) }

@@ -1,12 +1,12 @@
-//! `ashlar object presign`
+//! `ashlar object presign`: creates a presigned URL.
 
 use std::time::{Duration, SystemTime};
 
 use s3_gateway::Presign;
 
 use super::name::ObjectName;
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PresignArgs {
@@ -30,12 +30,12 @@ pub(super) struct PresignArgs {
     access_key: String,
 }
 
-/// The secret comes from the environment alone: other processes see the command line.
+/// The variable that holds the secret key. There is no flag for it, because other processes can read the command line.
 const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
 
-pub(super) fn run(args: &PresignArgs) -> Result<(), Failure> {
+pub(super) fn run(args: &PresignArgs) -> Result<(), CliError> {
     let secret = std::env::var(SECRET)
-        .map_err(|_| Failure::Usage(format!("the secret of {} is expected in {SECRET}", args.access_key)))?;
+        .map_err(|_| CliError::Usage(format!("the secret of {} is expected in {SECRET}", args.access_key)))?;
     let presign = Presign {
         endpoint: &args.endpoint,
         region: &args.region,
@@ -48,8 +48,8 @@ pub(super) fn run(args: &PresignArgs) -> Result<(), Failure> {
         now: SystemTime::now(),
         lifetime: args.expires,
     };
-    let url = presign.url().map_err(|error| Failure::Usage(error.to_string()))?;
-    let mut out = Output::stdout();
+    let url = presign.url().map_err(|error| CliError::Usage(error.to_string()))?;
+    let mut out = CommandOutput::stdout();
     out.line(url)?;
     out.flush()
 }

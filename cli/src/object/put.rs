@@ -1,4 +1,4 @@
-//! `ashlar object put`
+//! `ashlar object put`: uploads a local file or stdin as an object.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -8,12 +8,12 @@ use client::objects::{Condition, PutOptions};
 use types::Code;
 
 use super::name::ObjectName;
-use crate::base::exit::{Failure, advise};
+use crate::base::exit::{CliError, advise};
 use crate::cluster::session;
 use crate::copy::upload::{SparsePiece, StandardInput, pieces, sparse_length, sparse_pieces};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct PutArgs {
+pub(super) struct ObjectPutArgs {
     /// Local file, or - for standard input
     #[arg(value_name = "FILE")]
     from: PathBuf,
@@ -31,22 +31,22 @@ pub(super) struct PutArgs {
     class: Option<String>,
 }
 
-pub(super) async fn run(client: &Client, args: PutArgs) -> Result<(), Failure> {
-    let PutArgs { from, to, if_absent, if_match, class } = args;
+pub(super) async fn run(client: &Client, args: ObjectPutArgs) -> Result<(), CliError> {
+    let ObjectPutArgs { from, to, if_absent, if_match, class } = args;
     let client = &session::with_class(client, class.as_deref()).await?;
     let condition = match if_match {
         Some(etag) => Some(Condition::Matches(vec![etag.trim_matches('"').to_owned()])),
         None => if_absent.then_some(Condition::Absent),
     };
     let options = PutOptions { condition, ..PutOptions::default() };
-    let local = |error: &std::io::Error| Failure::local(&from, error);
+    let local = |error: &std::io::Error| CliError::local(&from, error);
     let (mut pieces, length) = if from.as_os_str() == "-" {
         (pieces(StandardInput), None)
     } else {
         let file = File::open(&from).map_err(|error| local(&error))?;
         let metadata = file.metadata().map_err(|error| local(&error))?;
         if metadata.is_dir() {
-            return Err(Failure::Failed(format!("{}: is a directory; put takes one file at a time", from.display())));
+            return Err(CliError::Failed(format!("{}: is a directory; put takes one file at a time", from.display())));
         }
         if let Some(length) = sparse_length(&file, &metadata).map_err(|error| local(&error))? {
             return put_sparse(client, (&from, file, length), &to, options).await;
@@ -55,26 +55,26 @@ pub(super) async fn run(client: &Client, args: PutArgs) -> Result<(), Failure> {
     };
     let mut writer = client.objects().writer(&to.bucket, to.key.as_bytes(), length).await.map_err(failed)?;
     while let Some(piece) = pieces.recv().await {
-        // Dropped, the writer leaves nothing.
+        // On an error, dropping the writer discards the partial object.
         writer.write(piece.map_err(|error| local(&error))?).await.map_err(failed)?;
     }
     writer.finish(options).await.map_err(failed)?;
     Ok(())
 }
 
-/// Stores a file of this length with its holes.
+/// Uploads a sparse file, preserving its holes.
 async fn put_sparse(
     client: &Client,
     (from, file, length): (&Path, File, u64),
     to: &ObjectName,
     options: PutOptions,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let writer = client.objects().sparse_writer(&to.bucket, to.key.as_bytes()).await.map_err(failed)?;
     let mut pieces = sparse_pieces(file, length);
     while let Some(piece) = pieces.recv().await {
         let written = match piece {
             Ok(SparsePiece { offset, content }) => writer.write_at(offset, content).await.map_err(failed),
-            Err(error) => Err(Failure::local(from, &error)),
+            Err(error) => Err(CliError::local(from, &error)),
         };
         if let Err(failure) = written {
             writer.abort().await;
@@ -85,6 +85,6 @@ async fn put_sparse(
     Ok(())
 }
 
-fn failed(error: client::Error) -> Failure {
+fn failed(error: client::Error) -> CliError {
     advise(&error, &[(Code::NoSuchBucket, "make it first, with object mb"), (Code::NotFound, "nothing is there")])
 }

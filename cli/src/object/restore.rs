@@ -1,14 +1,14 @@
-//! `ashlar object restore`
+//! `ashlar object restore`: makes an earlier version of an object current.
 
 use client::Client;
 use types::VersionId;
 
 use super::name::ObjectName;
 use super::versions;
-use crate::base::exit::{Failure, to_stderr};
+use crate::base::exit::{CliError, to_stderr};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct RestoreArgs {
+pub(super) struct ObjectRestoreArgs {
     /// Object to restore
     #[arg(value_name = "BUCKET/KEY")]
     object: ObjectName,
@@ -17,7 +17,7 @@ pub(super) struct RestoreArgs {
     version_id: Option<VersionId>,
 }
 
-pub(super) async fn run(client: &Client, args: RestoreArgs) -> Result<(), Failure> {
+pub(super) async fn run(client: &Client, args: ObjectRestoreArgs) -> Result<(), CliError> {
     let ObjectName { bucket, key } = args.object;
     let (original, copy) = client.objects().restore_version(&bucket, key.as_bytes(), args.version_id).await?;
     let current = copy.version.map_or(VersionId::NULL, |version| version.id);

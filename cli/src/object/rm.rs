@@ -1,18 +1,18 @@
-//! `ashlar object rm`
+//! `ashlar object rm`: removes objects.
 
 use client::Client;
 use client::objects::{ListKeys, MAX_KEYS};
 use futures::{StreamExt as _, stream};
 
 use super::name::Prefix;
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
 
 /// Objects removed at a time.
 const AT_ONCE: usize = 16;
 
 #[derive(Debug, clap::Args)]
-pub(super) struct RmArgs {
+pub(super) struct ObjectRmArgs {
     /// Objects to remove, or key prefixes with -r
     #[arg(required = true, value_name = "BUCKET/KEY")]
     objects: Vec<Prefix>,
@@ -21,13 +21,13 @@ pub(super) struct RmArgs {
     recursive: bool,
 }
 
-pub(super) async fn run(client: &Client, args: RmArgs) -> Result<(), Failure> {
-    let mut failures = Failures::default();
+pub(super) async fn run(client: &Client, args: ObjectRmArgs) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
     for of in &args.objects {
         if args.recursive {
             remove_all(client, of, &mut failures).await?;
         } else if of.prefix.is_empty() {
-            failures.add(Failure::Usage(format!("{}: names no object (use -r for all of a bucket)", of.bucket)))?;
+            failures.add(CliError::Usage(format!("{}: names no object (use -r for all of a bucket)", of.bucket)))?;
         } else if let Err(error) = client.objects().delete(&of.bucket, of.prefix.as_bytes(), None).await {
             failures.add(error.into())?;
         }
@@ -35,7 +35,7 @@ pub(super) async fn run(client: &Client, args: RmArgs) -> Result<(), Failure> {
     failures.result()
 }
 
-async fn remove_all(client: &Client, of: &Prefix, failures: &mut Failures) -> Result<(), Failure> {
+async fn remove_all(client: &Client, of: &Prefix, failures: &mut FailureTracker) -> Result<(), CliError> {
     let mut list =
         ListKeys { prefix: of.prefix.clone().into_bytes(), delimiter: Vec::new(), after: Vec::new(), max: MAX_KEYS };
     loop {

@@ -1,4 +1,4 @@
-//! `ashlar object stat`
+//! `ashlar object stat`: shows the attributes of objects.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +9,12 @@ use types::VersionId;
 
 use super::name::ObjectName;
 use super::versions::{self, VersionFields};
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, JsonArray, Output, Sizes, Table, local_exact, rfc3339};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{Align, CommandOutput, JsonArray, SizeFormat, Table, local_exact, rfc3339};
 
 #[derive(Debug, clap::Args)]
-pub(super) struct StatArgs {
+pub(super) struct ObjectStatArgs {
     /// Objects to describe
     #[arg(required = true, value_name = "BUCKET/KEY")]
     objects: Vec<ObjectName>,
@@ -26,9 +26,9 @@ pub(super) struct StatArgs {
     json: bool,
 }
 
-/// The keys of the JSON are an interface.
+/// The `--json` output of an object. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
-struct Object<'a> {
+struct ObjectJson<'a> {
     bucket: &'a str,
     key: &'a str,
     length: u64,
@@ -39,21 +39,21 @@ struct Object<'a> {
     inode: u64,
     content_type: Option<String>,
     metadata: BTreeMap<String, String>,
-    /// As a query string.
+    /// The tags, encoded as a query string.
     tags: String,
-    /// Only in a bucket with versioning.
+    /// The version, if the bucket has versioning.
     #[serde(flatten)]
     version: Option<VersionFields>,
 }
 
-pub(super) async fn run(client: &Client, args: StatArgs) -> Result<(), Failure> {
-    let mut out = Output::stdout();
-    let mut failures = Failures::default();
+pub(super) async fn run(client: &Client, args: ObjectStatArgs) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
+    let mut failures = FailureTracker::default();
     let mut array = JsonArray::default();
     for name in &args.objects {
         match look_up(client, name, args.version_id).await {
-            Ok((found, version)) if args.json => array.push(&mut out, &as_json(name, &found, version))?,
-            Ok((found, version)) => table(name, &found, version).print(&mut out)?,
+            Ok((object, version)) if args.json => array.push(&mut out, &as_json(name, &object, version))?,
+            Ok((object, version)) => table(name, &object, version).print(&mut out)?,
             Err(failure) => failures.add(failure)?,
         }
     }
@@ -68,58 +68,58 @@ async fn look_up(
     client: &Client,
     name: &ObjectName,
     id: Option<VersionId>,
-) -> Result<(Found, Option<ObjectVersion>), Failure> {
-    let found = client.objects().head_version(&name.bucket, name.key.as_bytes(), id, false).await?;
-    if found.value.is_none() && id.is_none() {
-        // The error of a plain lookup is the one that scripts know.
+) -> Result<(Found, Option<ObjectVersion>), CliError> {
+    let object = client.objects().head_version(&name.bucket, name.key.as_bytes(), id, false).await?;
+    if object.value.is_none() && id.is_none() {
+        // Repeat as an unversioned lookup, to return the error that scripts expect.
         return Ok((client.objects().head(&name.bucket, name.key.as_bytes()).await?, None));
     }
-    let version = found.version;
-    Ok((versions::content(name, found)?, version))
+    let version = object.version;
+    Ok((versions::content(name, object)?, version))
 }
 
-fn as_json<'a>(name: &'a ObjectName, found: &'a Found, version: Option<ObjectVersion>) -> Object<'a> {
-    let properties = Properties::decode(&found.properties);
-    Object {
+fn as_json<'a>(name: &'a ObjectName, object: &'a Found, version: Option<ObjectVersion>) -> ObjectJson<'a> {
+    let properties = Properties::decode(&object.properties);
+    ObjectJson {
         bucket: &name.bucket,
         key: &name.key,
-        length: found.attributes.length.get(),
-        etag: &found.etag,
-        modified: rfc3339(found.attributes.mtime),
-        uid: found.attributes.uid,
-        gid: found.attributes.gid,
-        inode: found.attributes.inode.get(),
+        length: object.attributes.length.get(),
+        etag: &object.etag,
+        modified: rfc3339(object.attributes.mtime),
+        uid: object.attributes.uid,
+        gid: object.attributes.gid,
+        inode: object.attributes.inode.get(),
         content_type: properties.content_type,
         metadata: properties.metadata,
-        tags: String::from_utf8_lossy(&found.tags).into_owned(),
+        tags: String::from_utf8_lossy(&object.tags).into_owned(),
         version: version.map(VersionFields::from),
     }
 }
 
-fn table(name: &ObjectName, found: &Found, version: Option<ObjectVersion>) -> Table {
+fn table(name: &ObjectName, object: &Found, version: Option<ObjectVersion>) -> Table {
     let mut table = Table::new(&[Align::Left, Align::Left]);
-    let length = found.attributes.length.get();
+    let length = object.attributes.length.get();
     table.row(["object".to_owned(), format!("{}/{}", name.bucket, name.key)]);
-    table.row(["length".to_owned(), format!("{} ({length} bytes)", Sizes::Human.show(length))]);
-    table.row(["etag".to_owned(), found.etag.clone()]);
-    table.row(["modified".to_owned(), local_exact(found.attributes.mtime)]);
-    table.row(["owner".to_owned(), format!("{}:{}", found.attributes.uid, found.attributes.gid)]);
-    table.row(["inode".to_owned(), found.attributes.inode.get().to_string()]);
+    table.row(["length".to_owned(), format!("{} ({length} bytes)", SizeFormat::Human.show(length))]);
+    table.row(["etag".to_owned(), object.etag.clone()]);
+    table.row(["modified".to_owned(), local_exact(object.attributes.mtime)]);
+    table.row(["owner".to_owned(), format!("{}:{}", object.attributes.uid, object.attributes.gid)]);
+    table.row(["inode".to_owned(), object.attributes.inode.get().to_string()]);
     if let Some(version) = version {
         table.row(["version".to_owned(), version.id.label()]);
     }
     if let Some(lock) = version.and_then(|version| versions::describe_lock(version.lock)) {
         table.row(["lock".to_owned(), lock]);
     }
-    let properties = Properties::decode(&found.properties);
+    let properties = Properties::decode(&object.properties);
     if let Some(kind) = properties.content_type {
         table.row(["type".to_owned(), kind]);
     }
     for (name, value) in properties.metadata {
         table.row([format!("x-amz-meta-{name}"), value]);
     }
-    if !found.tags.is_empty() {
-        table.row(["tags".to_owned(), String::from_utf8_lossy(&found.tags).into_owned()]);
+    if !object.tags.is_empty() {
+        table.row(["tags".to_owned(), String::from_utf8_lossy(&object.tags).into_owned()]);
     }
     table
 }

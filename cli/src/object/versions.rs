@@ -6,19 +6,21 @@ use serde::Serialize;
 use types::VersionId;
 
 use super::name::ObjectName;
-use crate::base::exit::Failure;
-use crate::base::output::{JsonArray, Output, Sizes, local_minutes, rfc3339, shown};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, JsonArray, SizeFormat, escape_name, local_minutes, rfc3339};
 
 pub(super) fn parse_id(text: &str) -> Result<VersionId, &'static str> {
     VersionId::from_label(text).ok_or("expected an id that `ashlar object ls --versions` prints, or null")
 }
 
 /// Returns the content of a version, which a delete marker lacks.
-pub(super) fn content<T>(name: &ObjectName, found: Versioned<Option<T>>) -> Result<T, Failure> {
-    found.value.ok_or_else(|| Failure::Failed(format!("{}/{}: that version is a delete marker", name.bucket, name.key)))
+pub(super) fn content<T>(name: &ObjectName, found: Versioned<Option<T>>) -> Result<T, CliError> {
+    found
+        .value
+        .ok_or_else(|| CliError::Failed(format!("{}/{}: that version is a delete marker", name.bucket, name.key)))
 }
 
-/// The keys of the JSON are an interface.
+/// The version and lock of an object in the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 pub(super) struct VersionFields {
     version_id: String,
@@ -79,9 +81,9 @@ pub(super) async fn list(
     client: &Client,
     bucket: &str,
     mut list: ListKeys,
-    sizes: Option<Sizes>,
-    out: &mut Output,
-) -> Result<(), Failure> {
+    sizes: Option<SizeFormat>,
+    out: &mut CommandOutput,
+) -> Result<(), CliError> {
     let mut array = JsonArray::default();
     let mut after_version = None;
     loop {
@@ -113,8 +115,8 @@ fn as_json(item: &VersionItem) -> VersionLine {
     }
 }
 
-fn print(item: &VersionItem, sizes: Sizes, out: &mut Output) -> Result<(), Failure> {
-    let key = shown(&item.key, out.is_terminal());
+fn print(item: &VersionItem, sizes: SizeFormat, out: &mut CommandOutput) -> Result<(), CliError> {
+    let key = escape_name(&item.key, out.is_terminal());
     let Some(version) = item.version else {
         out.text(format!("{:>16}  {:>10}  {:<23}  {:<6}  ", "", "-", "", ""))?;
         return out.line(key);

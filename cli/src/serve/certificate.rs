@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use client::{Admin, Config};
 use web::ServerCertificate;
 
-/// A third of the time for which a namenode keeps a report.
+/// The interval between checks: a third of the time for which a namenode keeps a report.
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watches a certificate until the process ends.

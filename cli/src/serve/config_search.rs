@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
 /// Returns the file `node-NAME.toml` or, without a name, the only such file that has the section of `role`.
 ///
 /// The first directory with a match is used.
-pub(super) fn find(directories: &[&Path], role: &str, name: Option<&str>) -> Result<PathBuf, Failure> {
+pub(super) fn find(directories: &[&Path], role: &str, name: Option<&str>) -> Result<PathBuf, CliError> {
     for directory in directories {
         let mut matches = match name {
             Some(name) => Vec::from_iter(
@@ -16,9 +16,9 @@ pub(super) fn find(directories: &[&Path], role: &str, name: Option<&str>) -> Res
             None => files_of_role(directory, role)?,
         };
         if matches.len() > 1 {
-            let shown = directory.display();
-            return Err(Failure::Usage(format!(
-                "{shown} has {} files with a [{role}] section; select one with --node NAME",
+            let escape_name = directory.display();
+            return Err(CliError::Usage(format!(
+                "{escape_name} has {} files with a [{role}] section; select one with --node NAME",
                 matches.len()
             )));
         }
@@ -27,22 +27,22 @@ pub(super) fn find(directories: &[&Path], role: &str, name: Option<&str>) -> Res
         }
     }
     let places: Vec<_> = directories.iter().map(|directory| directory.display().to_string()).collect();
-    let wanted =
+    let expected =
         name.map_or_else(|| format!("node-NAME.toml with a [{role}] section"), |name| format!("node-{name}.toml"));
-    Err(Failure::Usage(format!(
-        "{} have no {wanted}; create one with `ashlar init`, or name a file with --config",
+    Err(CliError::Usage(format!(
+        "{} have no {expected}; create one with `ashlar init`, or name a file with --config",
         places.join(" and ")
     )))
 }
 
-fn files_of_role(directory: &Path, role: &str) -> Result<Vec<PathBuf>, Failure> {
+fn files_of_role(directory: &Path, role: &str) -> Result<Vec<PathBuf>, CliError> {
     let entries = match std::fs::read_dir(directory) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
-        entries => entries.map_err(|error| Failure::local(directory, &error))?,
+        entries => entries.map_err(|error| CliError::local(directory, &error))?,
     };
     let mut files = Vec::new();
     for entry in entries {
-        let entry = entry.map_err(|error| Failure::local(directory, &error))?;
+        let entry = entry.map_err(|error| CliError::local(directory, &error))?;
         if entry.file_name().to_str().is_some_and(|name| name.starts_with("node-") && name.ends_with(".toml")) {
             let path = entry.path();
             let tree = client_config::parse_tree(&client_config::read_text(&path)?, &path, Vec::new());

@@ -1,4 +1,4 @@
-//! `ashlar datanode`
+//! `ashlar datanode`: runs a datanode, or adds a volume to one.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -8,25 +8,25 @@ use futures::TryFutureExt as _;
 use prometheus_client::registry::Registry;
 
 use super::{ServerArgs, http};
-use crate::base::exit::Failure;
-use crate::base::output::Output;
+use crate::base::exit::CliError;
+use crate::base::output::CommandOutput;
 use crate::base::readiness;
-use crate::base::stop::Stop;
-use crate::config::{File, addresses};
+use crate::base::stop::ShutdownSignal;
+use crate::config::{ConfigFile, addresses};
 
-/// How long a datanode that has failed takes to end in order.
-const LAST_WORDS: Duration = Duration::from_secs(10);
+/// How long a failed datanode may take to shut down gracefully.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct DatanodeArgs {
     #[command(flatten)]
     server: ServerArgs,
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<VolumeCommand>,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Command {
+enum VolumeCommand {
     /// Format a directory as a new, empty volume of this datanode, for an added or replaced disk
     Format {
         /// Mount point of the disk
@@ -41,7 +41,7 @@ enum Command {
     },
 }
 
-pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) -> Result<(), Failure> {
+pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) -> Result<(), CliError> {
     let (file, path) = args.load("datanode")?;
     if let Some(command) = command {
         return add_volume(&file, &path, &command);
@@ -55,9 +55,9 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
         host => host.to_owned(),
     };
 
-    let failed = |error: datanode::StartError| Failure::Failed(format!("datanode {name}: {error}"));
+    let failed = |error: datanode::StartError| CliError::Failed(format!("datanode {name}: {error}"));
     let mut registry = Registry::default();
-    let mut stop = Stop::listen()?;
+    let mut stop = ShutdownSignal::listen()?;
     let starting = Datanode::start(Config { cluster, namenodes, credentials, settings }, &mut registry).map_err(failed);
     let server = stop.or(starting).await?;
     let client = client::Config { namenodes: texts, ..file.client };
@@ -72,11 +72,11 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
     tokio::select! {
         failure = server.failed() => {
             tracing::error!(%failure, "the datanode failed");
-            // It tells the namenodes. A disk that hangs does not keep the process.
-            tokio::time::timeout(LAST_WORDS, server.shutdown()).await.ok();
-            return Err(Failure::Failed(format!("datanode {name}: {failure}")));
+            // The shutdown notifies the namenodes. The timeout keeps a hung disk from blocking the exit.
+            tokio::time::timeout(SHUTDOWN_TIMEOUT, server.shutdown()).await.ok();
+            return Err(CliError::Failed(format!("datanode {name}: {failure}")));
         }
-        reason = stop.wanted() => tracing::info!(reason, "stopping"),
+        reason = stop.recv() => tracing::info!(reason, "stopping"),
     }
     if let Some(web) = web {
         web.close().await;
@@ -85,18 +85,20 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
     Ok(())
 }
 
-fn add_volume(file: &File, config: &Path, command: &Command) -> Result<(), Failure> {
-    let (Command::Format { directory } | Command::Adopt { directory }) = command;
+fn add_volume(file: &ConfigFile, config: &Path, command: &VolumeCommand) -> Result<(), CliError> {
+    let (VolumeCommand::Format { directory } | VolumeCommand::Adopt { directory }) = command;
     let (cluster, _) = file.membership(config)?;
     let Some(settings) = &file.datanode else { return Err(file.other_role(config, "datanode").into()) };
-    let directory = std::path::absolute(directory).map_err(|error| Failure::local(directory, &error))?;
+    let directory = std::path::absolute(directory).map_err(|error| CliError::local(directory, &error))?;
     let volumes: Vec<_> = settings.volumes.iter().map(|volume| volume.path.clone()).collect();
     let result = match command {
-        Command::Format { .. } => datanode::format(&directory, cluster).map(|_| "a new, empty volume"),
-        Command::Adopt { .. } => datanode::adopt(&directory, cluster, &volumes).map(|_| "adopted, with its replicas"),
+        VolumeCommand::Format { .. } => datanode::format(&directory, cluster).map(|_| "a new, empty volume"),
+        VolumeCommand::Adopt { .. } => {
+            datanode::adopt(&directory, cluster, &volumes).map(|_| "adopted, with its replicas")
+        }
     };
-    let result = result.map_err(|error| Failure::Failed(error.to_string()))?;
-    let mut out = Output::stdout();
+    let result = result.map_err(|error| CliError::Failed(error.to_string()))?;
+    let mut out = CommandOutput::stdout();
     out.line(format!("{} is {result}", directory.display()))?;
     if rustix::process::geteuid().is_root() {
         out.line(format!(

@@ -7,27 +7,27 @@ use std::path::{Path, PathBuf};
 use hdfs_gateway::{Gateway, Settings};
 
 use super::ServerArgs;
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::readiness;
-use crate::base::stop::Stop;
+use crate::base::stop::ShutdownSignal;
 use crate::config;
 use crate::init::hdfs_files;
 
-pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let (file, path) = args.load("hdfs")?;
     let namenodes = file.required_namenodes(&path)?;
     let Some(settings) = file.hdfs else { return Err(file.other_role(&path, "hdfs").into()) };
-    let mut stop = Stop::listen()?;
+    let mut stop = ShutdownSignal::listen()?;
     let gateway = stop.or(start(settings, client::Config { namenodes, ..file.client })).await?;
     readiness::announce("hdfs", "gateway", gateway.address())?;
-    let reason = stop.wanted().await;
+    let reason = stop.recv().await;
     tracing::info!(reason, "stopping");
     gateway.shutdown().await;
     Ok(())
 }
 
-async fn start(settings: Settings, config: client::Config) -> Result<Gateway, Failure> {
-    Gateway::start(settings, config).await.map_err(|error| Failure::Failed(format!("hdfs gateway: {error}")))
+async fn start(settings: Settings, config: client::Config) -> Result<Gateway, CliError> {
+    Gateway::start(settings, config).await.map_err(|error| CliError::Failed(format!("hdfs gateway: {error}")))
 }
 
 /// Returns the directory for `HADOOP_CONF_DIR`.
@@ -36,7 +36,7 @@ pub(crate) fn hadoop_directory(dir: &Path) -> PathBuf {
 }
 
 /// Starts the gateway of a cluster in one directory, and writes the configuration of Hadoop's clients.
-pub(crate) async fn quickstart(dir: &Path, listen: SocketAddr, client: client::Config) -> Result<Gateway, Failure> {
+pub(crate) async fn quickstart(dir: &Path, listen: SocketAddr, client: client::Config) -> Result<Gateway, CliError> {
     let path = hdfs_files::node_file(dir);
     let file = config::load(&path, &[])?;
     let Some(settings) = file.hdfs else { return Err(file.other_role(&path, "hdfs").into()) };
@@ -52,7 +52,7 @@ pub(crate) async fn quickstart(dir: &Path, listen: SocketAddr, client: client::C
     }
 }
 
-async fn write_hadoop_files(directory: &Path, mut address: SocketAddr, config: client::Config) -> Result<(), Failure> {
+async fn write_hadoop_files(directory: &Path, mut address: SocketAddr, config: client::Config) -> Result<(), CliError> {
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
@@ -60,7 +60,7 @@ async fn write_hadoop_files(directory: &Path, mut address: SocketAddr, config: c
     let client = client::Client::connect(config).await?;
     let replication = client.defaults().replication;
     client.close().await?;
-    fs::create_dir_all(directory).map_err(|error| Failure::local(directory, &error))?;
+    fs::create_dir_all(directory).map_err(|error| CliError::local(directory, &error))?;
     let files = [
         ("core-site.xml", "fs.defaultFS", format!("hdfs://{address}")),
         ("hdfs-site.xml", "dfs.replication", replication.to_string()),
@@ -70,7 +70,7 @@ async fn write_hadoop_files(directory: &Path, mut address: SocketAddr, config: c
             "<?xml version=\"1.0\"?>\n<!-- Written at each start of ashlar quickstart. -->\n<configuration>\n  \
              <property><name>{name}</name><value>{value}</value></property>\n</configuration>\n"
         );
-        fs::write(directory.join(file), text).map_err(|error| Failure::local(directory, &error))?;
+        fs::write(directory.join(file), text).map_err(|error| CliError::local(directory, &error))?;
     }
     Ok(())
 }

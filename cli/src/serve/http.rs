@@ -10,19 +10,19 @@ use tokio_util::sync::CancellationToken;
 use web::{Cluster, HttpServer, Pages, Role, Settings, Verdict};
 
 use super::certificate;
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
-fn failed(error: web::Error) -> Failure {
-    Failure::Failed(format!("http: {error}"))
+fn failed(error: web::Error) -> CliError {
+    CliError::Failed(format!("http: {error}"))
 }
 
-/// Starts the HTTP server of a namenode: its verdict is that on the cluster.
+/// Starts the HTTP server of a namenode, if configured. Its health endpoint covers the whole cluster.
 pub(super) async fn namenode(
     settings: &Settings,
     registry: Registry,
     server: &Namenode,
     config: client::Config,
-) -> Result<Option<HttpServer>, Failure> {
+) -> Result<Option<HttpServer>, CliError> {
     let stop = CancellationToken::new();
     let probe = server.probe();
     let cluster = Cluster::watch(config.clone(), stop.clone());
@@ -37,22 +37,22 @@ pub(super) async fn namenode(
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "namenode", http.address(), &config)))
 }
 
-/// Starts the HTTP server of a datanode: its verdict is that on itself.
+/// Starts the HTTP server of a datanode, if configured. Its health endpoint covers only that datanode.
 pub(super) async fn datanode(
     settings: &Settings,
     registry: Registry,
     server: &Datanode,
     config: &client::Config,
-) -> Result<Option<HttpServer>, Failure> {
+) -> Result<Option<HttpServer>, CliError> {
     let probe = server.probe();
-    let looked = server.probe();
+    let health_probe = server.probe();
     let observe = Arc::new(move || {
         probe.observe();
         async {}.boxed()
     });
     let judge = Arc::new(move || {
-        let (serves, reasons) = looked.complaints();
-        async move { Verdict::of(serves, reasons) }.boxed()
+        let (is_serving, reasons) = health_probe.complaints();
+        async move { Verdict::of(is_serving, reasons) }.boxed()
     });
     let role = Role { verdict_of: "datanode", registry, observe, judge, pages: None };
     let http = HttpServer::open(settings, role, CancellationToken::new()).await.map_err(failed)?;

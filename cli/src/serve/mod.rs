@@ -1,4 +1,4 @@
-//! The servers: every role in one process, or each in its own.
+//! The commands that run servers, either all roles in one process or one role per process.
 
 mod certificate;
 mod config_search;
@@ -14,11 +14,11 @@ mod superuser;
 
 use std::path::{Path, PathBuf};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::logging::{self, LogFormat};
-use crate::config::{self, File, Setting};
+use crate::config::{self, ConfigFile, SettingOverride};
 
-/// Ours, and of the libraries below what a person may have to look at.
+/// The default log filter: `info`, with noisy libraries limited to warnings or turned off.
 const LOG_DEFAULT: &str = "info,raft_engine=warn,raft=warn,s3s=off";
 
 #[derive(Debug, clap::Args)]
@@ -31,7 +31,7 @@ pub(crate) struct ServerArgs {
     node: Option<String>,
     /// Override one configuration value, such as datanode.rack=r1
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
-    set: Vec<Setting>,
+    set: Vec<SettingOverride>,
     #[command(flatten)]
     log: LogArgs,
 }
@@ -47,8 +47,8 @@ struct LogArgs {
 }
 
 impl ServerArgs {
-    /// Reads the configuration of a role and starts the log. Returns the path of the file too.
-    fn load(&self, role: &str) -> Result<(File, PathBuf), Failure> {
+    /// Loads the configuration of a role, sets up logging and installs the credentials. Returns the file and its path.
+    fn load(&self, role: &str) -> Result<(ConfigFile, PathBuf), CliError> {
         let path = match (&self.config, self.node.as_deref()) {
             (Some(path), None) => path.clone(),
             (_, name) => config_search::find(&client_config::SYSTEM_DIRECTORIES.map(Path::new), role, name)?,

@@ -1,16 +1,16 @@
-//! `ashlar namenode`
+//! `ashlar namenode`: runs a namenode.
 
 use futures::TryFutureExt as _;
 use namenode::{Config, Namenode};
 use prometheus_client::registry::Registry;
 
 use super::{ServerArgs, http};
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::readiness;
-use crate::base::stop::Stop;
+use crate::base::stop::ShutdownSignal;
 use crate::config::addresses;
 
-pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let (file, path) = args.load("namenode")?;
     let (cluster, texts) = file.membership(&path)?;
     let namenodes = addresses(&path, &texts)?;
@@ -19,9 +19,9 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
     let name = format!("nn{}", settings.member.node);
 
-    let failed = |error: namenode::StartError| Failure::Failed(format!("namenode {name}: {error}"));
+    let failed = |error: namenode::StartError| CliError::Failed(format!("namenode {name}: {error}"));
     let mut registry = Registry::default();
-    let mut stop = Stop::listen()?;
+    let mut stop = ShutdownSignal::listen()?;
     let starting =
         Namenode::start(Config { cluster, namenodes, credentials, old_key, settings }, &mut registry).map_err(failed);
     let server = stop.or(starting).await?;
@@ -37,9 +37,9 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
     tokio::select! {
         failure = server.failed() => {
             tracing::error!(part = failure.part, reason = failure.reason, "the namenode failed");
-            return Err(Failure::Failed(format!("namenode {name}: {failure}")));
+            return Err(CliError::Failed(format!("namenode {name}: {failure}")));
         }
-        reason = stop.wanted() => tracing::info!(reason, "stopping"),
+        reason = stop.recv() => tracing::info!(reason, "stopping"),
     }
     if let Some(web) = web {
         web.close().await;

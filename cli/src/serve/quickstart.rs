@@ -2,7 +2,7 @@
 //!
 //! Invariants:
 //! 1. `ashlar is ready` is printed only after a write has gone through a whole pipeline.
-//! 2. Whatever was started is stopped in order before the process ends, also when a later part does not start.
+//! 2. Every server that was started is stopped gracefully before the process exits, even if a later one fails to start.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -20,21 +20,21 @@ use s3_gateway::Gateway;
 use web::HttpServer;
 
 use super::{LOG_DEFAULT, hdfs, http, ready, s3, superuser};
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::logging;
-use crate::base::output::{Align, Output, Table};
-use crate::base::stop::Stop;
-use crate::config::{self, Setting};
+use crate::base::output::{Align, CommandOutput, Table};
+use crate::base::stop::ShutdownSignal;
+use crate::config::{self, SettingOverride};
 use crate::init::keys::CLUSTER_KEY;
-use crate::init::layout::{self, Layout};
-use crate::init::ports::{Ports, is_free};
+use crate::init::layout::{self, ClusterLayout};
+use crate::init::ports::{PortChoice, is_free};
 use crate::init::{hdfs_files, s3_files};
-use crate::mount::Mounted;
+use crate::mount::ActiveMount;
 
-/// A log that has grown beyond this is set aside at the next start.
+/// The size in bytes above which the log is rotated at startup.
 const LOG_LIMIT: u64 = 64 << 20;
-/// A server that does not stop by then is left to the end of the process.
-const STOP_PATIENCE: Duration = Duration::from_secs(30);
+/// How long to wait for a server to stop before abandoning it.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct QuickstartArgs {
@@ -64,17 +64,17 @@ pub(crate) struct QuickstartArgs {
     log_level: Option<String>,
 }
 
-pub(crate) async fn run(args: QuickstartArgs) -> Result<(), Failure> {
-    let dir = layout::make(&args.dir)?;
+pub(crate) async fn run(args: QuickstartArgs) -> Result<(), CliError> {
+    let dir = layout::create_dir(&args.dir)?;
     let lock = layout::lock(&dir)?;
     log_to(&dir, args.log_level.as_deref())?;
-    let ports = args.ports.map_or(Ports::WellKnown, Ports::From);
-    let QuickstartArgs { namenodes, datanodes, s3, hdfs, mount: point, .. } = args;
-    let options = Options { dir: dir.clone(), namenodes, datanodes, s3, hdfs, ports, settings: Vec::new() };
-    let mut stop = Stop::listen()?;
-    let mut cluster = stop.or(Cluster::start_locked(options, lock)).await?;
-    let mut mounted = match point.as_deref() {
-        Some(point) => match mount(&cluster, point).await {
+    let ports = args.ports.map_or(PortChoice::WellKnown, PortChoice::From);
+    let QuickstartArgs { namenodes, datanodes, s3, hdfs, mount: mountpoint, .. } = args;
+    let options = QuickstartOptions { dir: dir.clone(), namenodes, datanodes, s3, hdfs, ports, settings: Vec::new() };
+    let mut stop = ShutdownSignal::listen()?;
+    let mut cluster = stop.or(QuickstartCluster::start_locked(options, lock)).await?;
+    let mut mounted = match mountpoint.as_deref() {
+        Some(mountpoint) => match mount(&cluster, mountpoint).await {
             Ok(mounted) => Some(mounted),
             Err(failure) => {
                 cluster.stop().await;
@@ -83,24 +83,24 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), Failure> {
         },
         None => None,
     };
-    let supergroup = superuser::appoint(cluster.client_config()).await.unwrap_or_else(|failure| {
-        // The cluster serves all the same.
-        crate::base::exit::complain(&format!("you are not superuser of this cluster: {failure}"));
+    let supergroup = superuser::grant_to_current_user(cluster.client_config()).await.unwrap_or_else(|failure| {
+        // This is not fatal: the cluster still works.
+        crate::base::exit::print_error(&format!("you are not superuser of this cluster: {failure}"));
         None
     });
-    match announce(&cluster, &dir, point.as_deref(), supergroup.as_deref()) {
-        Ok(()) | Err(Failure::OutputClosed) => {}
+    match announce(&cluster, &dir, mountpoint.as_deref(), supergroup.as_deref()) {
+        Ok(()) | Err(CliError::OutputClosed) => {}
         Err(failure) => return Err(failure),
     }
     let ended = tokio::select! {
-        (name, reason) = cluster.failed() => Err(Failure::Failed(format!("{name} failed: {reason}; see {}", dir.join("logs").display()))),
-        reason = stop.wanted() => {
+        (name, reason) = cluster.failed() => Err(CliError::Failed(format!("{name} failed: {reason}; see {}", dir.join("logs").display()))),
+        reason = stop.recv() => {
             tracing::info!(reason, "stopping");
             Ok(())
         }
         failure = unmounted(&mut mounted) => Err(failure),
     };
-    // It is a client: the servers must hear of what it has left to write.
+    // Unmount first, because flushing pending writes needs the servers.
     let written = match mounted {
         Some(mounted) => mounted.unmount().await,
         None => Ok(()),
@@ -109,18 +109,18 @@ pub(crate) async fn run(args: QuickstartArgs) -> Result<(), Failure> {
     ended.and(written)
 }
 
-async fn mount(cluster: &Cluster, point: &Path) -> Result<Mounted, Failure> {
-    // A mount whose daemon was killed is there, and answers to nothing.
-    if std::fs::symlink_metadata(point).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-        std::fs::create_dir_all(point).map_err(|error| Failure::local(point, &error))?;
+async fn mount(cluster: &QuickstartCluster, mountpoint: &Path) -> Result<ActiveMount, CliError> {
+    // Check for `NotFound` only: a mount whose daemon was killed exists, but fails every call.
+    if std::fs::symlink_metadata(mountpoint).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        std::fs::create_dir_all(mountpoint).map_err(|error| CliError::local(mountpoint, &error))?;
     }
     let config = cluster.client_config();
     let options = fuse_mount::Options { source: config.namenodes.join(","), ..fuse_mount::Options::default() };
-    Mounted::new(Client::connect(config).await?, point, options).await
+    ActiveMount::new(Client::connect(config).await?, mountpoint, options).await
 }
 
-/// Waits for somebody to unmount it, which the cluster goes on without. Resolves only if something was lost by then.
-async fn unmounted(mounted: &mut Option<Mounted>) -> Failure {
+/// Waits for an external unmount, after which the cluster keeps running. Resolves only if the mount lost data.
+async fn unmounted(mounted: &mut Option<ActiveMount>) -> CliError {
     let ended = match mounted {
         Some(mount) => mount.ended().await,
         None => std::future::pending().await,
@@ -132,8 +132,8 @@ async fn unmounted(mounted: &mut Option<Mounted>) -> Failure {
     }
 }
 
-fn log_to(dir: &Path, level: Option<&str>) -> Result<(), Failure> {
-    let logs = layout::make_logs(dir).map_err(|error| Failure::local(dir, &error))?;
+fn log_to(dir: &Path, level: Option<&str>) -> Result<(), CliError> {
+    let logs = layout::create_log_dir(dir).map_err(|error| CliError::local(dir, &error))?;
     let path = logs.join("ashlar.log");
     let open = || {
         if std::fs::metadata(&path).is_ok_and(|log| log.len() > LOG_LIMIT) {
@@ -141,13 +141,18 @@ fn log_to(dir: &Path, level: Option<&str>) -> Result<(), Failure> {
         }
         File::options().create(true).append(true).open(&path)
     };
-    let file = open().map_err(|error| Failure::local(&path, &error))?;
+    let file = open().map_err(|error| CliError::local(&path, &error))?;
     logging::to_file(file, logging::filter(level, None, LOG_DEFAULT)?);
     Ok(())
 }
 
-fn announce(cluster: &Cluster, dir: &Path, point: Option<&Path>, supergroup: Option<&str>) -> Result<(), Failure> {
-    let mut out = Output::stdout();
+fn announce(
+    cluster: &QuickstartCluster,
+    dir: &Path,
+    mountpoint: Option<&Path>,
+    supergroup: Option<&str>,
+) -> Result<(), CliError> {
+    let mut out = CommandOutput::stdout();
     let mut table = Table::new(&[Align::Left, Align::Left, Align::Left]);
     for (name, address) in &cluster.addresses {
         table.row([name.split_at(2).1.parse::<u32>().map_or("", |_| role(name)), name, &address.to_string()]);
@@ -160,8 +165,8 @@ fn announce(cluster: &Cluster, dir: &Path, point: Option<&Path>, supergroup: Opt
     if let Some(group) = supergroup {
         out.line(format!("you are its superuser, like all members of the group {group}"))?;
     }
-    if let Some(point) = point {
-        out.line(format!("its files are in {}", point.display()))?;
+    if let Some(mountpoint) = mountpoint {
+        out.line(format!("its files are in {}", mountpoint.display()))?;
     }
     if let Some(gateway) = &cluster.gateway {
         out.line(format!("S3 clients find {} with", gateway.address()))?;
@@ -185,29 +190,29 @@ fn role(name: &str) -> &'static str {
     if name.starts_with("nn") { "namenode" } else { "datanode" }
 }
 
-/// What a cluster in one process is made of. Counts that are not given are those of what is there, or three.
+/// The options of a single-process cluster. Unset node counts default to those of the existing cluster, or to three.
 #[derive(Debug)]
-pub(crate) struct Options {
+pub(crate) struct QuickstartOptions {
     dir: PathBuf,
     namenodes: Option<usize>,
     datanodes: Option<usize>,
-    /// Where S3 is served, if it is.
+    /// The address of the S3 gateway, if one is to run.
     s3: Option<SocketAddr>,
     hdfs: Option<SocketAddr>,
-    ports: Ports,
-    /// Put over the files of the namenodes.
-    settings: Vec<Setting>,
+    ports: PortChoice,
+    /// Overrides for the configuration of the namenodes.
+    settings: Vec<SettingOverride>,
 }
 
-impl Options {
-    /// What is in the directory, or, if there is nothing, a cluster of that size.
-    pub(crate) fn found_or(dir: PathBuf, namenodes: usize, datanodes: usize) -> Result<Self, Failure> {
-        let counts = if Layout::exists(&dir)? { None } else { Some((namenodes, datanodes)) };
+impl QuickstartOptions {
+    /// Returns options that reuse the cluster in `dir`, or create one of the given size if there is none.
+    pub(crate) fn existing_or_new(dir: PathBuf, namenodes: usize, datanodes: usize) -> Result<Self, CliError> {
+        let counts = if ClusterLayout::exists(&dir)? { None } else { Some((namenodes, datanodes)) };
         let (namenodes, datanodes) = counts.unzip();
-        Ok(Self { dir, namenodes, datanodes, s3: None, hdfs: None, ports: Ports::Free, settings: Vec::new() })
+        Ok(Self { dir, namenodes, datanodes, s3: None, hdfs: None, ports: PortChoice::Free, settings: Vec::new() })
     }
 
-    /// A cluster that serves a benchmark or a test: on free ports, and what is deleted leaves the disks at once.
+    /// Returns options for a benchmark or test: free ports, and no grace period for deleted data.
     pub(crate) fn unattended(dir: PathBuf, namenodes: usize, datanodes: usize) -> Self {
         let settings = ["namenode.delete_grace=0s", "namenode.delete_holdoff=0s"]
             .map(|text| text.parse().expect("these are settings"))
@@ -218,14 +223,14 @@ impl Options {
             datanodes: Some(datanodes),
             s3: None,
             hdfs: None,
-            ports: Ports::Free,
+            ports: PortChoice::Free,
             settings,
         }
     }
 }
 
 /// A running cluster.
-pub(crate) struct Cluster {
+pub(crate) struct QuickstartCluster {
     namenodes: Vec<(String, Namenode)>,
     datanodes: Vec<(String, Datanode)>,
     gateway: Option<Gateway>,
@@ -236,21 +241,21 @@ pub(crate) struct Cluster {
     _lock: File,
 }
 
-impl std::fmt::Debug for Cluster {
+impl std::fmt::Debug for QuickstartCluster {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Cluster").field("addresses", &self.addresses).finish_non_exhaustive()
     }
 }
 
-impl Cluster {
-    /// Makes or finds the cluster, starts it and waits until it takes writes.
-    pub(crate) async fn start(options: Options) -> Result<Self, Failure> {
-        let options = Options { dir: layout::make(&options.dir)?, ..options };
+impl QuickstartCluster {
+    /// Creates or loads the cluster, starts it, and waits until it accepts writes.
+    pub(crate) async fn start(options: QuickstartOptions) -> Result<Self, CliError> {
+        let options = QuickstartOptions { dir: layout::create_dir(&options.dir)?, ..options };
         let lock = layout::lock(&options.dir)?;
         Self::start_locked(options, lock).await
     }
 
-    async fn start_locked(options: Options, lock: File) -> Result<Self, Failure> {
+    async fn start_locked(options: QuickstartOptions, lock: File) -> Result<Self, CliError> {
         let layout = prepare(&options)?;
         let client_file = layout::client_file(&options.dir);
         let client = config::load(&client_file, &[])?;
@@ -277,7 +282,7 @@ impl Cluster {
             Ok(()) => cluster.start_gateways(&options, &layout).await,
             Err(failure) => Err(failure),
         };
-        // Invariant 2.
+        // Stop the servers that did start (invariant 2).
         if let Err(failure) = started {
             cluster.stop().await;
             return Err(failure);
@@ -285,7 +290,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    async fn start_servers(&mut self, options: &Options, layout: &Layout) -> Result<(), Failure> {
+    async fn start_servers(&mut self, options: &QuickstartOptions, layout: &ClusterLayout) -> Result<(), CliError> {
         let dir = &options.dir;
         for name in layout.namenode_names() {
             let path = layout::node_file(dir, &name);
@@ -298,7 +303,7 @@ impl Cluster {
             let old_key = file.old_key()?;
             let config = namenode::Config { cluster, namenodes, credentials, old_key, settings };
             let started = Namenode::start(config, &mut registry).await;
-            let server = started.map_err(|error| Failure::Failed(format!("namenode {name}: {error}")))?;
+            let server = started.map_err(|error| CliError::Failed(format!("namenode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));
             let web = http::namenode(&file.http, registry, &server, self.client_config()).await;
             self.namenodes.push((name, server));
@@ -313,7 +318,7 @@ impl Cluster {
             let mut registry = Registry::default();
             let config = datanode::Config { cluster, namenodes, credentials: file.credentials(&path)?, settings };
             let started = Datanode::start(config, &mut registry).await;
-            let server = started.map_err(|error| Failure::Failed(format!("datanode {name}: {error}")))?;
+            let server = started.map_err(|error| CliError::Failed(format!("datanode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));
             let web = http::datanode(&file.http, registry, &server, &self.client).await;
             self.datanodes.push((name, server));
@@ -322,7 +327,7 @@ impl Cluster {
         Ok(())
     }
 
-    async fn start_gateways(&mut self, options: &Options, layout: &Layout) -> Result<(), Failure> {
+    async fn start_gateways(&mut self, options: &QuickstartOptions, layout: &ClusterLayout) -> Result<(), CliError> {
         if let Some(address) = options.hdfs {
             hdfs_files::prepare(&options.dir, &layout.head(hdfs_files::FILE_HEADING, CLUSTER_KEY))?;
             self.hdfs_gateway = Some(hdfs::quickstart(&options.dir, address, self.client_config()).await?);
@@ -333,12 +338,12 @@ impl Cluster {
         Ok(())
     }
 
-    /// How a client reaches it.
+    /// Returns the client configuration for this cluster.
     pub(crate) fn client_config(&self) -> client::Config {
         self.client.clone()
     }
 
-    /// Resolves when one of the servers had to stop: its name, and why.
+    /// Waits until a namenode or datanode fails, and returns its name and the reason.
     async fn failed(&mut self) -> (String, String) {
         let namenodes = self.namenodes.iter().map(|(name, server)| {
             let name = name.clone();
@@ -354,13 +359,14 @@ impl Cluster {
         failed
     }
 
-    /// Stops everything in order.
-    pub(crate) async fn shutdown(mut self) -> Result<(), Failure> {
+    /// Stops all servers gracefully.
+    pub(crate) async fn shutdown(mut self) -> Result<(), CliError> {
         self.stop().await;
         Ok(())
     }
 
-    /// The gateway and the HTTP servers first, which are clients; then the datanodes: they say good-bye to namenodes that still listen.
+    /// Stops the gateways and HTTP servers, which are clients, then the datanodes, which notify the namenodes, and then
+    /// the namenodes.
     async fn stop(&mut self) {
         if let Some(gateway) = self.gateway.take() {
             stop("s3".to_owned(), gateway.shutdown()).await;
@@ -377,49 +383,49 @@ impl Cluster {
 }
 
 async fn stop(name: String, shutdown: impl Future) {
-    if tokio::time::timeout(STOP_PATIENCE, shutdown).await.is_err() {
+    if tokio::time::timeout(STOP_TIMEOUT, shutdown).await.is_err() {
         tracing::error!(name, "did not stop in time");
     }
 }
 
-/// Makes the cluster, or finds it, for servers that run as processes of their own; takes the directory for this process,
-/// as long as the file lives.
-pub(crate) fn claim(options: &Options) -> Result<(Layout, File), Failure> {
+/// Creates or loads a cluster whose servers run as separate processes. The directory stays locked until the returned
+/// file is dropped.
+pub(crate) fn claim(options: &QuickstartOptions) -> Result<(ClusterLayout, File), CliError> {
     let lock = layout::lock(&options.dir)?;
     Ok((prepare(options)?, lock))
 }
 
-/// Makes the cluster, or finds it and sees to its ports.
-fn prepare(options: &Options) -> Result<Layout, Failure> {
-    let Options { dir, namenodes, datanodes, ports, .. } = options;
-    if !Layout::exists(dir)? {
-        let layout = Layout::draw(ports.choose(namenodes.unwrap_or(3), datanodes.unwrap_or(3))?, None)?;
+/// Creates the cluster, or loads it and moves it to other ports if necessary.
+fn prepare(options: &QuickstartOptions) -> Result<ClusterLayout, CliError> {
+    let QuickstartOptions { dir, namenodes, datanodes, ports, .. } = options;
+    if !ClusterLayout::exists(dir)? {
+        let layout = ClusterLayout::generate(ports.choose(namenodes.unwrap_or(3), datanodes.unwrap_or(3))?, None)?;
         layout.create(dir, None)?;
         return Ok(layout);
     }
-    let mut layout = Layout::load(dir)?;
-    let have_namenodes = layout.namenodes.len();
-    let have_datanodes = layout.datanodes.len();
-    if namenodes.is_some_and(|wanted| wanted != have_namenodes)
-        || datanodes.is_some_and(|wanted| wanted != have_datanodes)
+    let mut layout = ClusterLayout::load(dir)?;
+    let namenode_total = layout.namenodes.len();
+    let datanode_total = layout.datanodes.len();
+    if namenodes.is_some_and(|requested| requested != namenode_total)
+        || datanodes.is_some_and(|requested| requested != datanode_total)
     {
-        return Err(Failure::Usage(format!(
-            "{}: holds a cluster of {have_namenodes} namenodes and {have_datanodes} datanodes, which stay as they are; \
+        return Err(CliError::Usage(format!(
+            "{}: holds a cluster of {namenode_total} namenodes and {datanode_total} datanodes, which stay as they are; \
              leave out --namenodes and --datanodes, or choose another --dir",
             dir.display()
         )));
     }
-    let as_wanted = match ports {
-        Ports::From(base) => layout.namenodes.first().is_some_and(|first| first.port() == *base),
-        Ports::WellKnown | Ports::Free => true,
+    let ports_match = match ports {
+        PortChoice::From(base) => layout.namenodes.first().is_some_and(|first| first.port() == *base),
+        PortChoice::WellKnown | PortChoice::Free => true,
     };
     let free = || {
         let nodes = layout.namenodes.iter().chain(&layout.datanodes).filter_map(tls::NodeAddress::socket);
         nodes.chain(layout.http.iter().flatten().copied()).all(is_free)
     };
-    // Other hosts know the addresses of a cluster on a network.
-    if layout.namenodes.iter().all(tls::NodeAddress::is_loopback) && (!as_wanted || !free()) {
-        let addresses = ports.choose(have_namenodes, have_datanodes)?;
+    // Move only a loopback cluster: other hosts depend on the addresses of a networked one.
+    if layout.namenodes.iter().all(tls::NodeAddress::is_loopback) && (!ports_match || !free()) {
+        let addresses = ports.choose(namenode_total, datanode_total)?;
         tracing::info!(?addresses, "the cluster moves to other ports");
         layout.move_to(dir, addresses)?;
     }

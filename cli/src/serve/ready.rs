@@ -1,48 +1,48 @@
-//! When a cluster is ready: when a write succeeds, shown by one.
+//! Waits for a cluster to become ready, which a successful test write proves.
 
 use std::time::{Duration, Instant};
 
 use client::{Client, Config, CreateOptions, Liveness};
 use types::{ErrorKind, Path};
 
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 
-/// A cluster on one machine that is not ready by then has a reason that a person must look at.
-const PATIENCE: Duration = Duration::from_secs(120);
-/// Time between two looks.
-const PAUSE: Duration = Duration::from_millis(50);
+/// How long a single-machine cluster may take to become ready. A longer delay needs an operator's attention.
+const READY_TIMEOUT: Duration = Duration::from_secs(120);
+/// The interval between attempts.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Waits until a file with `replication` copies can be written.
-pub(crate) async fn wait(config: Config, replication: usize) -> Result<(), Failure> {
-    let until = Instant::now() + PATIENCE;
-    let config = Config { op_timeout: PATIENCE, ..config };
+/// Waits until `replication` datanodes are alive and a write succeeds.
+pub(crate) async fn wait(config: Config, replication: usize) -> Result<(), CliError> {
+    let deadline = Instant::now() + READY_TIMEOUT;
+    let config = Config { op_timeout: READY_TIMEOUT, ..config };
     let client = Client::connect(config).await?;
-    let waited = wait_for_writes(&client, replication, until).await;
-    // The probe's session is of no use any more; one that cannot be closed ends by itself.
+    let result = wait_for_writes(&client, replication, deadline).await;
+    // A session that cannot be closed expires by itself.
     if let Err(error) = client.close().await {
         tracing::debug!(%error, "cannot close the session of the probe");
     }
-    waited
+    result
 }
 
-async fn wait_for_writes(client: &Client, replication: usize, until: Instant) -> Result<(), Failure> {
+async fn wait_for_writes(client: &Client, replication: usize, deadline: Instant) -> Result<(), CliError> {
     loop {
         let reason = match datanodes_alive(client).await {
             Ok(alive) if alive < replication => format!("{alive} of {replication} datanodes have registered"),
             Ok(_) => match probe(client).await {
                 Ok(()) => return Ok(()),
-                // These may pass: a leader changes, a datanode registers again.
+                // These may be transient, as during a leader change or while a datanode registers again.
                 Err(error) if matches!(error.kind(), ErrorKind::Retry | ErrorKind::Full) => error.brief(),
                 Err(error) => return Err(error.into()),
             },
             Err(error) => error.brief(),
         };
-        if Instant::now() > until {
-            let after = PATIENCE.as_secs();
-            return Err(Failure::Failed(format!("the cluster is not ready after {after} s: {reason}; see its logs")));
+        if Instant::now() > deadline {
+            let after = READY_TIMEOUT.as_secs();
+            return Err(CliError::Failed(format!("the cluster is not ready after {after} s: {reason}; see its logs")));
         }
         tracing::debug!(reason, "not ready yet");
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -51,7 +51,7 @@ async fn datanodes_alive(client: &Client) -> Result<usize, client::Error> {
     Ok(report.iter().filter(|datanode| datanode.liveness == Liveness::Alive).count())
 }
 
-/// Writes a file that is never given its name, through a whole pipeline.
+/// Writes an unnamed file through a full pipeline and then discards it.
 async fn probe(client: &Client) -> Result<(), client::Error> {
     let path = Path::parse(b"/.ashlar-ready").expect("a legal path");
     let inline_max = client.defaults().inline_max.get() as usize;

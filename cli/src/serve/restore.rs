@@ -1,4 +1,4 @@
-//! `ashlar restore`
+//! `ashlar restore`: restores a namenode from a metadata backup.
 
 use std::fs::File;
 use std::io::{BufReader, Read, stdin};
@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use namenode::Config;
 
 use super::ServerArgs;
-use crate::base::exit::Failure;
-use crate::base::output::{Output, local_exact};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, local_exact};
 use crate::config::addresses;
 
 #[derive(Debug, clap::Args)]
@@ -23,7 +23,7 @@ pub(crate) struct RestoreArgs {
     backup: PathBuf,
 }
 
-pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(), Failure> {
+pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(), CliError> {
     let (file, path) = server.load("namenode")?;
     let (cluster, namenodes) = file.membership(&path)?;
     let namenodes = addresses(&path, &namenodes)?;
@@ -33,14 +33,14 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     };
     let source: Box<dyn Read + Send> = match backup.as_path() {
         path if path == Path::new("-") => Box::new(stdin()),
-        path => Box::new(BufReader::new(File::open(path).map_err(|error| Failure::local(path, &error))?)),
+        path => Box::new(BufReader::new(File::open(path).map_err(|error| CliError::local(path, &error))?)),
     };
     let node = settings.member.node;
     let dir = settings.member.dir.clone();
     let work = move || namenode::restore(&Config { cluster, namenodes, credentials, old_key: None, settings }, source);
-    let restored = tokio::task::spawn_blocking(work).await.map_err(|error| Failure::Failed(error.to_string()))?;
-    let restored = restored.map_err(|error| Failure::Failed(format!("{}: {error}", backup.display())))?;
-    let mut out = Output::stdout();
+    let restored = tokio::task::spawn_blocking(work).await.map_err(|error| CliError::Failed(error.to_string()))?;
+    let restored = restored.map_err(|error| CliError::Failed(format!("{}: {error}", backup.display())))?;
+    let mut out = CommandOutput::stdout();
     out.line(format!("namenode {node} has the metadata as of {}", local_exact(restored.time)))?;
     out.line(
         "Access that was revoked after that time is granted again. Review these, and revoke them again if necessary:",

@@ -1,8 +1,8 @@
-//! `ashlar s3`, and what a cluster in one directory needs for it.
+//! `ashlar s3`: runs an S3 gateway. Also sets one up for `quickstart`, with these files:
 //!
 //! ```text
 //! D/node-s3.toml   the gateway            D/secrets.key   seals the secrets of access keys
-//! D/s3.env         for S3 clients: the endpoint, and the key of whoever started the cluster
+//! D/s3.env         for S3 clients: the endpoint, and the key of the user who started the cluster
 //! ```
 
 use std::fs;
@@ -17,35 +17,35 @@ use s3_gateway::{Gateway, Settings};
 use types::Code;
 
 use super::{ServerArgs, certificate};
-use crate::base::exit::Failure;
+use crate::base::exit::CliError;
 use crate::base::readiness;
-use crate::base::stop::Stop;
+use crate::base::stop::ShutdownSignal;
 use crate::config;
 use crate::init::s3_files::{node_file, secrets_file};
 
-pub(crate) async fn run(args: ServerArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let (file, path) = args.load("s3")?;
     let namenodes = file.required_namenodes(&path)?;
     let Some(settings) = file.s3 else { return Err(file.other_role(&path, "s3").into()) };
     let config = client::Config { namenodes, ..file.client };
-    let mut stop = Stop::listen()?;
+    let mut stop = ShutdownSignal::listen()?;
     let server = stop.or(start(settings, config)).await?;
     readiness::announce("s3", "gateway", server.address())?;
-    let reason = stop.wanted().await;
+    let reason = stop.recv().await;
     tracing::info!(reason, "stopping");
     server.shutdown().await;
     Ok(())
 }
 
-pub(crate) async fn start(settings: Settings, config: client::Config) -> Result<Gateway, Failure> {
+pub(crate) async fn start(settings: Settings, config: client::Config) -> Result<Gateway, CliError> {
     let started = Gateway::start(settings, config.clone()).await;
-    let gateway = started.map_err(|error| Failure::Failed(format!("s3 gateway: {error}")))?;
+    let gateway = started.map_err(|error| CliError::Failed(format!("s3 gateway: {error}")))?;
     certificate::watch(gateway.certificate(), "S3 gateway", gateway.address(), &config);
     Ok(gateway)
 }
 
-/// Starts the gateway of a cluster in one directory, and gives whoever runs it a key.
-pub(crate) async fn quickstart(dir: &Path, address: SocketAddr, client: client::Config) -> Result<Gateway, Failure> {
+/// Starts the gateway of a quickstart cluster, and creates an access key for the current user.
+pub(crate) async fn quickstart(dir: &Path, address: SocketAddr, client: client::Config) -> Result<Gateway, CliError> {
     let path = node_file(dir);
     let file = config::load(&path, &[])?;
     let Some(settings) = file.s3 else { return Err(file.other_role(&path, "s3").into()) };
@@ -53,7 +53,7 @@ pub(crate) async fn quickstart(dir: &Path, address: SocketAddr, client: client::
     let gateway = start(Settings { listen: address, ..settings }, client.clone()).await?;
     let scheme = if file_has_tls(&path)? { "https" } else { "http" };
     let endpoint = format!("{scheme}://{}", gateway.address());
-    match give_key(dir, client, &endpoint, &region).await {
+    match ensure_access_key(dir, client, &endpoint, &region).await {
         Ok(()) => Ok(gateway),
         Err(failure) => {
             gateway.shutdown().await;
@@ -62,17 +62,18 @@ pub(crate) async fn quickstart(dir: &Path, address: SocketAddr, client: client::
     }
 }
 
-fn file_has_tls(path: &Path) -> Result<bool, Failure> {
+fn file_has_tls(path: &Path) -> Result<bool, CliError> {
     Ok(config::load(path, &[])?.s3.is_some_and(|settings| settings.tls.is_some()))
 }
 
-/// The key of the user who runs the cluster: drawn at the first start, kept in `s3.env`. Whatever was interrupted is done
-/// again.
-async fn give_key(dir: &Path, config: client::Config, endpoint: &str, region: &str) -> Result<(), Failure> {
+/// Registers an access key for the current user, which is generated at the first start and kept in `s3.env`.
+///
+/// The file is written first and both steps are idempotent, so the next start completes an interrupted one.
+async fn ensure_access_key(dir: &Path, config: client::Config, endpoint: &str, region: &str) -> Result<(), CliError> {
     let path = dir.join("s3.env");
-    let failed = |error: access_keys::SecretError| Failure::Failed(error.to_string());
-    let (id, secret) = match known(&path)? {
-        Some(known) => known,
+    let failed = |error: access_keys::SecretError| CliError::Failed(error.to_string());
+    let (id, secret) = match read_saved_key(&path)? {
+        Some(saved) => saved,
         None => {
             let (id, secret) = access_keys::generate().map_err(failed)?;
             (id, secret.to_string())
@@ -83,14 +84,14 @@ async fn give_key(dir: &Path, config: client::Config, endpoint: &str, region: &s
          export AWS_SECRET_ACCESS_KEY={secret}\nexport AWS_DEFAULT_REGION={region}\nexport AWS_REGION={region}\n",
         path.display()
     );
-    write_private(&path, &text).map_err(|error| Failure::local(&path, &error))?;
+    write_private(&path, &text).map_err(|error| CliError::local(&path, &error))?;
     let user = config.user.clone();
     let superuser = User { uid: 0, gid: 0, groups: Vec::new() };
     let client = Client::connect(client::Config { user: superuser, ..config }).await?;
     let sealing = SealingKey::load(&secrets_file(dir)).map_err(failed)?;
     let sealed = sealing.seal(&id, &secret).map_err(failed)?;
     let stored = match client.objects().put_access_key(&id, &user, sealed).await {
-        // An earlier start has done it.
+        // An earlier start has registered the key.
         Err(error) if error.code() == Code::Exists => Ok(()),
         stored => stored,
     };
@@ -98,29 +99,29 @@ async fn give_key(dir: &Path, config: client::Config, endpoint: &str, region: &s
     Ok(stored?)
 }
 
-/// The key in an `s3.env` of before.
-fn known(path: &Path) -> Result<Option<(String, String)>, Failure> {
+/// Reads the access key ID and the secret from `s3.env`. Returns `None` if the file or either value is missing.
+fn read_saved_key(path: &Path) -> Result<Option<(String, String)>, CliError> {
     let text = match fs::read_to_string(path) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(Failure::local(path, &error)),
+        Err(error) => return Err(CliError::local(path, &error)),
     };
-    Ok(value(&text, "AWS_ACCESS_KEY_ID").zip(value(&text, "AWS_SECRET_ACCESS_KEY")))
+    Ok(shell_variable(&text, "AWS_ACCESS_KEY_ID").zip(shell_variable(&text, "AWS_SECRET_ACCESS_KEY")))
 }
 
-/// Where S3 was served the last time that it was.
+/// Returns the address at which S3 was last served, according to `s3.env`.
 pub(crate) fn last_address(dir: &Path) -> Option<String> {
-    let endpoint = value(&fs::read_to_string(dir.join("s3.env")).ok()?, "AWS_ENDPOINT_URL")?;
+    let endpoint = shell_variable(&fs::read_to_string(dir.join("s3.env")).ok()?, "AWS_ENDPOINT_URL")?;
     endpoint.split_once("://").map(|(_, address)| address.to_owned())
 }
 
-/// A variable that a script sets.
-fn value(text: &str, name: &str) -> Option<String> {
+/// Returns the value that a shell script assigns to the variable `name`.
+fn shell_variable(text: &str, name: &str) -> Option<String> {
     let lines = text.lines().map(|line| line.trim_start_matches("export ").trim());
     lines.filter_map(|line| line.split_once('=')).find(|(key, _)| *key == name).map(|(_, value)| value.to_owned())
 }
 
-/// Replaces a file as a whole by one that only its owner reads.
+/// Atomically replaces a file with one that only its owner can read.
 fn write_private(path: &Path, text: &str) -> std::io::Result<()> {
     let new = path.with_extension("env.new");
     let mut file = fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
@@ -135,16 +136,16 @@ mod tests {
     use crate::init::s3_files::prepare;
 
     #[test]
-    fn a_key_is_found_again_and_a_gateway_s_files_are_made_once() {
+    fn saved_key_and_gateway_files_are_reused() {
         let dir = tempfile::tempdir().expect("a directory");
         let env = dir.path().join("s3.env");
-        assert_eq!(known(&env).expect("readable"), None);
+        assert_eq!(read_saved_key(&env).expect("readable"), None);
         assert_eq!(last_address(dir.path()), None);
         let text =
             "export AWS_ENDPOINT_URL=http://[::1]:9000\nexport AWS_ACCESS_KEY_ID=A\nexport AWS_SECRET_ACCESS_KEY=b=c\n";
         write_private(&env, text).expect("written");
         assert_eq!(last_address(dir.path()).as_deref(), Some("[::1]:9000"));
-        assert_eq!(known(&env).expect("readable"), Some(("A".to_owned(), "b=c".to_owned())));
+        assert_eq!(read_saved_key(&env).expect("readable"), Some(("A".to_owned(), "b=c".to_owned())));
         prepare(dir.path(), "namenodes = [\"127.0.0.1:1\"]\n").expect("made");
         let first = fs::read(secrets_file(dir.path())).expect("there");
         prepare(dir.path(), "").expect("there already");

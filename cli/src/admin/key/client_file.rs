@@ -1,4 +1,4 @@
-//! The configuration file of a user's clients, which has the user's key pair.
+//! Writes the client configuration file that holds a user's key pair.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -6,46 +6,46 @@ use std::path::{Path, PathBuf};
 
 use client::{KeyPair, PublicKey, User};
 
-use crate::base::exit::Failure;
-use crate::base::new_file::NewFile;
+use crate::base::exit::CliError;
+use crate::base::new_file::AtomicFile;
 use crate::config;
 
 /// Returns the public key of the cluster, if its configuration has one.
-pub(in crate::admin) fn cluster_key(file: Option<&Path>) -> Result<Option<PublicKey>, Failure> {
+pub(in crate::admin) fn cluster_key(file: Option<&Path>) -> Result<Option<PublicKey>, CliError> {
     Ok(match file {
         Some(file) => config::load(file, &[])?.cluster_key,
         None => None,
     })
 }
 
-/// A file that is complete and has no name yet: it gets one when the cluster knows its key.
-pub(super) struct ClientFile {
-    new: NewFile,
+/// A fully written configuration file that stays unnamed until the cluster has registered its key.
+pub(super) struct PendingClientFile {
+    new: AtomicFile,
     path: PathBuf,
 }
 
-impl ClientFile {
-    /// Writes a file that only its owner can read. `beside` is the configuration of this command, which knows the cluster.
+impl PendingClientFile {
+    /// Writes a file that only its owner can read. The namenodes and the cluster key are copied from `admin_config`.
     pub(super) fn write(
         path: &Path,
-        beside: Option<&Path>,
+        admin_config: Option<&Path>,
         pair: &KeyPair,
         access_key: &str,
         user: &User,
-    ) -> Result<Self, Failure> {
-        let failed = |error: std::io::Error| Failure::local(path, &error);
+    ) -> Result<Self, CliError> {
+        let failed = |error: std::io::Error| CliError::local(path, &error);
         let keyless = || {
             let text = "--client-file is for clusters with keys, and the configuration of this one has no cluster_key; clients \
                         on the machine of a namenode need no file";
-            Failure::Failed(text.to_owned())
+            CliError::Failed(text.to_owned())
         };
-        let known = beside.map(|file| config::load(file, &[])).transpose()?.ok_or_else(keyless)?;
-        let cluster_key = known.cluster_key.ok_or_else(keyless)?;
+        let settings = admin_config.map(|file| config::load(file, &[])).transpose()?.ok_or_else(keyless)?;
+        let cluster_key = settings.cluster_key.ok_or_else(keyless)?;
         if path.symlink_metadata().is_ok() {
-            return Err(Failure::Failed(format!("{}: already exists, and is not replaced", path.display())));
+            return Err(CliError::Failed(format!("{}: already exists, and is not replaced", path.display())));
         }
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        // A comment ends with its line.
+        // A line break in the name would end the TOML comment.
         let name = if name.chars().any(char::is_control) { "FILE".to_owned() } else { types::shell_word(&name) };
         let User { uid, gid, groups } = user;
         let text = format!(
@@ -53,19 +53,20 @@ impl ClientFile {
              # Use it: ASHLAR_CONFIG={name} ashlar fs ls /\n\
              namenodes = {:?}\ncluster_key = \"{cluster_key}\"\n\n[credentials]\nkey = \"{}\"\n\n\
              [client.user]\nuid = {uid}\ngid = {gid}\ngroups = {groups:?}\n",
-            known.namenodes,
+            settings.namenodes,
             *pair.to_base64(),
         );
-        let new = NewFile::create(path, 0o600).map_err(failed)?;
+        let new = AtomicFile::create(path, 0o600).map_err(failed)?;
         new.file().write_all(text.as_bytes()).and_then(|()| new.file().sync_all()).map_err(failed)?;
         Ok(Self { new, path: path.to_owned() })
     }
 
-    pub(super) fn publish(self) -> Result<(), Failure> {
+    /// Durably gives the file its name. Fails if the name already exists.
+    pub(super) fn publish(self) -> Result<(), CliError> {
         let Self { new, path } = self;
         let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
         let published = new.publish(false).and_then(|()| File::open(directory)?.sync_all());
-        published.map_err(|error| Failure::local(&path, &error))
+        published.map_err(|error| CliError::local(&path, &error))
     }
 }
 
@@ -76,18 +77,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_file_of_a_user_is_private_and_has_what_its_clients_need() {
+    fn client_file_is_private_and_complete() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let own = dir.path().join("client.toml");
+        let admin_config = dir.path().join("client.toml");
         let path = dir.path().join("ann's.toml");
         let cluster = KeyPair::generate().public();
         let pair = KeyPair::generate();
         let user = User { uid: 1001, gid: 100, groups: vec![4, 27] };
-        let write = || ClientFile::write(&path, Some(&own), &pair, "AKIA", &user);
-        std::fs::write(&own, "namenodes = [\"10.0.0.1:8020\"]\n").expect("written");
-        assert!(matches!(write(), Err(Failure::Failed(reason)) if reason.contains("no cluster_key")));
+        let write = || PendingClientFile::write(&path, Some(&admin_config), &pair, "AKIA", &user);
+        std::fs::write(&admin_config, "namenodes = [\"10.0.0.1:8020\"]\n").expect("written");
+        assert!(matches!(write(), Err(CliError::Failed(reason)) if reason.contains("no cluster_key")));
 
-        std::fs::write(&own, format!("namenodes = [\"10.0.0.1:8020\"]\ncluster_key = \"{cluster}\"\n"))
+        std::fs::write(&admin_config, format!("namenodes = [\"10.0.0.1:8020\"]\ncluster_key = \"{cluster}\"\n"))
             .expect("written");
         let new = write().expect("written");
         assert!(!path.exists(), "the cluster does not know the key yet");
@@ -97,6 +98,6 @@ mod tests {
         let credentials = file.credentials(&path).expect("readable").expect("it has a key");
         assert_eq!((credentials.cluster_key, credentials.key_pair), (cluster, pair.clone()));
         assert_eq!((file.namenodes, file.client.user), (vec!["10.0.0.1:8020".to_owned()], user.clone()));
-        assert!(matches!(write(), Err(Failure::Failed(reason)) if reason.contains("not replaced")));
+        assert!(matches!(write(), Err(CliError::Failed(reason)) if reason.contains("not replaced")));
     }
 }

@@ -4,10 +4,10 @@ use client::health::MediumSpace;
 use client::{CodingBacklog, StripeCount, StripeSummary};
 use types::storage_class::Medium;
 
-use crate::base::output::{Sizes, count, thousands};
+use crate::base::output::{SizeFormat, count, thousands};
 
 /// Returns one line for each medium, unless all volumes have the default one.
-pub(super) fn media(media: &[MediumSpace], summary: Option<&StripeSummary>, sizes: Sizes) -> Vec<String> {
+pub(super) fn media(media: &[MediumSpace], summary: Option<&StripeSummary>, sizes: SizeFormat) -> Vec<String> {
     let misplaced = summary.map_or(0, |summary| summary.misplaced_bytes);
     if misplaced == 0 && media.iter().all(|space| space.medium == Medium::default()) {
         return Vec::new();
@@ -36,7 +36,7 @@ pub(super) fn stripes(summary: &StripeSummary) -> Vec<String> {
     summary.stripes.iter().map(line).chain(work).collect()
 }
 
-pub(super) fn coded_bytes(summary: &StripeSummary, sizes: Sizes) -> Vec<String> {
+pub(super) fn coded_bytes(summary: &StripeSummary, sizes: SizeFormat) -> Vec<String> {
     if summary.total() == 0 {
         return Vec::new();
     }
@@ -53,7 +53,7 @@ pub(super) fn coded_bytes(summary: &StripeSummary, sizes: Sizes) -> Vec<String> 
     [line].into_iter().chain(ratio).collect()
 }
 
-pub(super) fn backlog(summary: &StripeSummary, sizes: Sizes) -> Vec<String> {
+pub(super) fn backlog(summary: &StripeSummary, sizes: SizeFormat) -> Vec<String> {
     let line = |CodingBacklog { class, reason, blocks, bytes, .. }: &CodingBacklog| {
         let blocks = count(*blocks, "block", "blocks");
         format!("{} in {blocks} of class {class}: {}", sizes.show(*bytes), reason.description())

@@ -1,4 +1,4 @@
-//! `ashlar bench compare`: the same system calls in any directories, whatever file systems they are on.
+//! `ashlar bench compare`: runs the same system calls in several directories, on any file systems.
 
 mod old_files;
 mod workloads;
@@ -13,9 +13,9 @@ use serde::Serialize;
 use tempfile::TempDir;
 use types::ByteSize;
 
-use super::limits::Stop;
-use super::report::{Measurement, Sample};
-use workloads::{Workload, Workspace};
+use super::limits::InterruptFlag;
+use super::report::{BenchSample, Measurement};
+use workloads::{Workload, WorkloadRunner};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -42,17 +42,17 @@ pub(super) struct CompareArgs {
 }
 
 /// The samples of one workload, by directory and run.
-type Samples = Vec<Vec<Sample>>;
+type Samples = Vec<Vec<BenchSample>>;
 
 #[derive(Serialize)]
-struct Row<'a> {
+struct ComparisonRowJson<'a> {
     directory: &'a str,
     #[serde(flatten)]
     measurement: Measurement,
 }
 
 impl CompareArgs {
-    pub(super) fn run(&self, json: bool, stop: &Stop) -> anyhow::Result<()> {
+    pub(super) fn run(&self, json: bool, stop: &InterruptFlag) -> anyhow::Result<()> {
         let mut out = std::io::stdout();
         let names: Vec<_> = self.directories.iter().map(|directory| directory.display().to_string()).collect();
         let line = |start: [&str; 2], cells: &[String]| {
@@ -67,10 +67,11 @@ impl CompareArgs {
             let measurements = samples.iter().map(|samples| Measurement::new(metric, unit, samples));
             if json {
                 for (measurement, directory) in measurements.zip(&names) {
-                    writeln!(out, "{}", serde_json::to_string(&Row { directory, measurement })?)?;
+                    writeln!(out, "{}", serde_json::to_string(&ComparisonRowJson { directory, measurement })?)?;
                 }
             } else {
-                let cells: Vec<_> = measurements.map(|found| types::thousands(found.value.round() as u64)).collect();
+                let cells: Vec<_> =
+                    measurements.map(|measurement| types::thousands(measurement.value.round() as u64)).collect();
                 writeln!(out, "{}", line([metric, unit], &cells))?;
             }
             anyhow::Ok(())
@@ -95,7 +96,7 @@ impl CompareArgs {
     }
 
     /// Measures a workload on files that are created immediately before each run.
-    fn measure(&self, workload: Workload, stop: &Stop) -> anyhow::Result<Samples> {
+    fn measure(&self, workload: Workload, stop: &InterruptFlag) -> anyhow::Result<Samples> {
         self.each_run(workload, |directory| {
             let root = self.prepare(workload, directory, stop)?;
             let sample = self.sample(workload, &root, stop)?;
@@ -110,8 +111,8 @@ impl CompareArgs {
     fn measure_old(
         &self,
         workloads: &[Workload],
-        stop: &Stop,
-        age: impl FnOnce(&Stop) -> anyhow::Result<()>,
+        stop: &InterruptFlag,
+        age: impl FnOnce(&InterruptFlag) -> anyhow::Result<()>,
         mut report: impl FnMut(Workload, Samples) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let mut roots = Vec::new();
@@ -144,18 +145,18 @@ impl CompareArgs {
         Ok(results)
     }
 
-    fn prepare(&self, workload: Workload, directory: &Path, stop: &Stop) -> anyhow::Result<TempDir> {
+    fn prepare(&self, workload: Workload, directory: &Path, stop: &InterruptFlag) -> anyhow::Result<TempDir> {
         let root = tempfile::Builder::new().prefix("ashlar-bench-").tempdir_in(directory)?;
         self.workspace(&root, stop).prepare(workload)?;
         Ok(root)
     }
 
-    fn sample(&self, workload: Workload, root: &TempDir, stop: &Stop) -> anyhow::Result<Sample> {
-        Ok(Sample { value: self.workspace(root, stop).measure(workload)?, ..Sample::default() })
+    fn sample(&self, workload: Workload, root: &TempDir, stop: &InterruptFlag) -> anyhow::Result<BenchSample> {
+        Ok(BenchSample { value: self.workspace(root, stop).measure(workload)?, ..BenchSample::default() })
     }
 
-    fn workspace<'a>(&self, root: &'a TempDir, stop: &'a Stop) -> Workspace<'a> {
-        Workspace { root: root.path(), files: self.files, size: self.size, stop }
+    fn workspace<'a>(&self, root: &'a TempDir, stop: &'a InterruptFlag) -> WorkloadRunner<'a> {
+        WorkloadRunner { root: root.path(), files: self.files, size: self.size, stop }
     }
 }
 
@@ -164,7 +165,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn workloads_measure_and_leave_the_directory_as_it_was() {
+    fn workloads_run_and_clean_up() {
         let dir = tempfile::tempdir().expect("a directory");
         let args = CompareArgs {
             directories: vec![dir.path().into()],
@@ -176,9 +177,9 @@ mod tests {
         // Other tests rely on the names that the kernel has cached.
         for workload in args.workloads().into_iter().filter(|workload| !workload.needs_root()) {
             assert_eq!(Workload::from_str(workload.label().0, false), Ok(workload));
-            assert!(args.measure(workload, &Stop::default()).expect("it runs")[0][0].value.is_normal());
+            assert!(args.measure(workload, &InterruptFlag::default()).expect("it runs")[0][0].value.is_normal());
         }
-        let interrupted = Stop::default();
+        let interrupted = InterruptFlag::default();
         interrupted.set();
         assert!(args.measure(Workload::Create, &interrupted).is_err());
         assert_eq!(dir.path().read_dir().expect("listed").count(), 0);
@@ -192,12 +193,12 @@ mod tests {
         let args = CompareArgs { directories, only: Vec::new(), runs: 2, files: 7, size: ByteSize::ZERO };
         let old: Vec<_> = Workload::value_variants().iter().copied().filter(|each| each.needs_old_files()).collect();
         let trees_when_aged = std::cell::Cell::new(None);
-        let age = |_: &Stop| {
+        let age = |_: &InterruptFlag| {
             trees_when_aged.set(Some(trees()));
             Ok(())
         };
         let mut reported = Vec::new();
-        args.measure_old(&old, &Stop::default(), age, |workload, samples| {
+        args.measure_old(&old, &InterruptFlag::default(), age, |workload, samples| {
             assert_eq!(trees_when_aged.get(), Some([2 * old.len(); 2]));
             assert_eq!(trees(), [2 * old.len(); 2]);
             assert_eq!(Workload::from_str(workload.label().0, false), Ok(workload));

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 
-use super::workloads::{PAGE, Workspace};
-use crate::bench::limits::Stop;
+use super::workloads::{PAGE, WorkloadRunner};
+use crate::bench::limits::InterruptFlag;
 
 /// A mount of Ashlar keeps an idle delegation for four seconds, and its hold on a closed file for up to eleven.
 const MIN_AGE: Duration = Duration::from_secs(12);
@@ -24,18 +24,18 @@ const LARGE_FILE: usize = 32 << 10;
 const LARGE_DIRECTORY: u32 = 1500;
 
 /// Waits until the files that exist are old, and then drops the kernel's caches.
-pub(super) fn age(stop: &Stop) -> anyhow::Result<()> {
-    let begun = Instant::now();
+pub(super) fn age(stop: &InterruptFlag) -> anyhow::Result<()> {
+    let started = Instant::now();
     // The kernel drops only clean pages.
     rustix::fs::sync();
-    while begun.elapsed() < MIN_AGE {
+    while started.elapsed() < MIN_AGE {
         stop.check()?;
         std::thread::sleep(POLL_INTERVAL);
     }
     fs::write(DROP_CACHES, "3").context(DROP_CACHES)
 }
 
-impl Workspace<'_> {
+impl WorkloadRunner<'_> {
     /// Creates the files of the tree with their directories, or replaces their content.
     pub(super) fn write_tree(&self, content: &[u8], create_directories: bool) -> anyhow::Result<u64> {
         self.each(1, |number| {
@@ -67,7 +67,7 @@ impl Workspace<'_> {
 
     pub(super) fn create_large_directory(&self) -> anyhow::Result<u64> {
         fs::create_dir(self.tree())?;
-        let all = Workspace { files: self.files.max(LARGE_DIRECTORY), ..*self };
+        let all = WorkloadRunner { files: self.files.max(LARGE_DIRECTORY), ..*self };
         all.each(1, |number| File::create_new(self.tree().join(number.to_string())))
     }
 
@@ -104,7 +104,8 @@ mod tests {
     #[test]
     fn tree_workloads_reach_every_file() -> anyhow::Result<()> {
         let dir = tempfile::tempdir()?;
-        let workspace = Workspace { root: dir.path(), files: 300, size: ByteSize::ZERO, stop: &Stop::default() };
+        let workspace =
+            WorkloadRunner { root: dir.path(), files: 300, size: ByteSize::ZERO, stop: &InterruptFlag::default() };
         let last = dir.path().join("tree/1/2/299");
         workspace.write_tree(&vec![1; LARGE_FILE], true)?;
         workspace.write_tree(&vec![2; LARGE_FILE], false)?;

@@ -1,4 +1,4 @@
-//! What programs do to file systems, one kind of call at a time.
+//! The workloads of `bench compare`, each of which exercises one kind of file system call.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
@@ -9,14 +9,15 @@ use std::time::{Instant, UNIX_EPOCH};
 use rustix::fs::{Advice, fadvise};
 use types::ByteSize;
 
-use crate::bench::limits::Stop;
-use crate::bench::mount::forget_names;
+use crate::bench::limits::InterruptFlag;
+use crate::bench::mount::drop_dentry_cache;
 
 pub(super) const PAGE: usize = 4096;
 /// The page size of PostgreSQL.
 const DATABASE_PAGE: usize = 8192;
 const MIB: usize = 1 << 20;
-/// Each has a directory of its own, because the kernel changes one name of a directory at a time.
+/// The number of threads in parallel workloads. Each uses its own directory, because the kernel serializes changes
+/// within a directory.
 const THREADS: u32 = 4;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
@@ -68,7 +69,7 @@ pub(super) enum Workload {
 }
 
 impl Workload {
-    /// Returns its name and the unit of its result.
+    /// Returns the name of the workload and the unit of its result.
     pub(super) const fn label(self) -> (&'static str, &'static str) {
         match self {
             Self::Create => ("create", "ops/s"),
@@ -116,24 +117,24 @@ impl Workload {
     }
 }
 
-/// An empty directory for one run.
-pub(super) struct Workspace<'a> {
+/// Prepares and runs one workload in an initially empty directory.
+pub(super) struct WorkloadRunner<'a> {
     pub(super) root: &'a Path,
     pub(super) files: u32,
     pub(super) size: ByteSize,
-    pub(super) stop: &'a Stop,
+    pub(super) stop: &'a InterruptFlag,
 }
 
-impl Workspace<'_> {
+impl WorkloadRunner<'_> {
     /// Runs a prepared workload, and returns its rate.
     pub(super) fn measure(&self, workload: Workload) -> anyhow::Result<f64> {
         let mut content = random_content()?;
-        let begun = Instant::now();
+        let started = Instant::now();
         let done = self.run(workload, &mut content)?;
         if workload.needs_old_files() {
             self.commit_deferred_changes()?;
         }
-        Ok(done as f64 / begun.elapsed().as_secs_f64())
+        Ok(done as f64 / started.elapsed().as_secs_f64())
     }
 
     /// Creates the files that a workload needs.
@@ -178,14 +179,14 @@ impl Workspace<'_> {
             self.commit_deferred_changes()?;
         }
         if workload == Workload::StatCold {
-            forget_names()?;
+            drop_dentry_cache()?;
         }
         Ok(())
     }
 
     /// Drops the large file from the page cache of the file system that is measured.
     fn evict_large_file(&self) -> io::Result<()> {
-        Ok(fadvise(File::open(self.large())?, 0, None, Advice::DontNeed)?)
+        Ok(fadvise(File::open(self.large_file())?, 0, None, Advice::DontNeed)?)
     }
 
     /// Syncs the directory, which on a mount of Ashlar waits for all earlier changes.
@@ -193,49 +194,53 @@ impl Workspace<'_> {
         File::open(self.root)?.sync_all()
     }
 
-    /// Returns how many operations it did, or how many MiB it moved.
+    /// Runs a workload and returns the number of operations or of MiB transferred.
     fn run(&self, workload: Workload, content: &mut [u8]) -> anyhow::Result<u64> {
         let page = &content[..PAGE];
         match workload {
-            Workload::Create => self.each(THREADS, |number| File::create_new(self.small(number))),
-            Workload::WriteSmall => self.each(THREADS, |number| open_to_write(&self.small(number))?.write_all(page)),
-            Workload::Open => self.each(THREADS, |number| File::open(self.small(number))),
-            Workload::StatCold | Workload::StatOld => self.each(THREADS, |number| fs::metadata(self.small(number))),
-            Workload::Rename => {
-                self.each(THREADS, |number| fs::rename(self.small(number), self.small(number).with_extension("new")))
+            Workload::Create => self.each(THREADS, |number| File::create_new(self.small_file(number))),
+            Workload::WriteSmall => {
+                self.each(THREADS, |number| open_to_write(&self.small_file(number))?.write_all(page))
             }
-            Workload::Unlink => self.each(THREADS, |number| fs::remove_file(self.small(number))),
-            Workload::Mkdir => self.each(THREADS, |number| fs::create_dir(self.small(number))),
-            Workload::Unpack => self.each(1, |number| unpack(&self.small(number), page)),
+            Workload::Open => self.each(THREADS, |number| File::open(self.small_file(number))),
+            Workload::StatCold | Workload::StatOld => {
+                self.each(THREADS, |number| fs::metadata(self.small_file(number)))
+            }
+            Workload::Rename => self.each(THREADS, |number| {
+                fs::rename(self.small_file(number), self.small_file(number).with_extension("new"))
+            }),
+            Workload::Unlink => self.each(THREADS, |number| fs::remove_file(self.small_file(number))),
+            Workload::Mkdir => self.each(THREADS, |number| fs::create_dir(self.small_file(number))),
+            Workload::Unpack => self.each(1, |number| unpack(&self.small_file(number), page)),
             Workload::AppendFsync => {
-                let file = File::options().create_new(true).append(true).open(self.large())?;
+                let file = File::options().create_new(true).append(true).open(self.large_file())?;
                 self.each(1, |_| (&file).write_all(page).and_then(|()| file.sync_all()))
             }
             Workload::OverwriteFsync => {
-                let file = open_to_write(&self.large())?;
+                let file = open_to_write(&self.large_file())?;
                 self.each(1, |number| {
-                    file.write_all_at(&content[..DATABASE_PAGE], self.scattered(number, DATABASE_PAGE))?;
+                    file.write_all_at(&content[..DATABASE_PAGE], self.scattered_offset(number, DATABASE_PAGE))?;
                     file.sync_all()
                 })
             }
             Workload::WriteRandom => {
-                let file = open_to_write(&self.large())?;
-                let done = self.each(1, |number| file.write_all_at(page, self.scattered(number, PAGE)))?;
+                let file = open_to_write(&self.large_file())?;
+                let done = self.each(1, |number| file.write_all_at(page, self.scattered_offset(number, PAGE)))?;
                 Ok(file.sync_all().map(|()| done)?)
             }
             Workload::WriteLarge => {
-                let file = File::create_new(self.large())?;
+                let file = File::create_new(self.large_file())?;
                 let done = self.each_mib(|offset| file.write_all_at(content, offset))?;
                 Ok(file.sync_all().map(|()| done)?)
             }
             Workload::ReadFirst | Workload::ReadLarge => {
-                let file = File::open(self.large())?;
+                let file = File::open(self.large_file())?;
                 self.each_mib(|offset| file.read_exact_at(content, offset))
             }
             Workload::ReadRandom => {
-                let file = File::open(self.large())?;
+                let file = File::open(self.large_file())?;
                 fadvise(&file, 0, None, Advice::Random)?;
-                self.each(THREADS, |number| file.read_exact_at(&mut [0; PAGE], self.scattered(number, PAGE)))
+                self.each(THREADS, |number| file.read_exact_at(&mut [0; PAGE], self.scattered_offset(number, PAGE)))
             }
             Workload::ReadOld => self.read_tree(),
             Workload::ChmodOld => self.chmod_tree(),
@@ -250,6 +255,7 @@ impl Workspace<'_> {
         }
     }
 
+    /// Calls `operation` for each file number, spread over `threads` threads. Returns the number of calls.
     pub(super) fn each<T>(&self, threads: u32, operation: impl Fn(u32) -> io::Result<T> + Sync) -> anyhow::Result<u64> {
         let work = &|first| {
             for number in (first..self.files).step_by(threads as usize) {
@@ -277,16 +283,16 @@ impl Workspace<'_> {
         self.size.get().div_ceil(MIB as u64).max(1)
     }
 
-    /// Returns the offset of a page. The factor is a prime, so no page comes twice before all have come.
-    fn scattered(&self, number: u32, page: usize) -> u64 {
+    /// Returns the offset of a pseudo-random page. The factor is prime, so every page is visited before any repeats.
+    fn scattered_offset(&self, number: u32, page: usize) -> u64 {
         u64::from(number) * 2_654_435_761 % (self.mib() * (MIB / page) as u64) * page as u64
     }
 
-    fn small(&self, number: u32) -> PathBuf {
+    fn small_file(&self, number: u32) -> PathBuf {
         self.root.join(format!("{}/{number}", number % THREADS))
     }
 
-    fn large(&self) -> PathBuf {
+    fn large_file(&self) -> PathBuf {
         self.root.join("large")
     }
 }

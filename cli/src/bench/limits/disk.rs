@@ -1,4 +1,4 @@
-//! Files: reading what the page cache holds, and how often the disk can promise something.
+//! File limits: reads from the page cache, sequential writes and the rate of syncs.
 
 use std::fs::File;
 use std::io::{Seek as _, Write as _};
@@ -7,53 +7,53 @@ use std::time::{Duration, Instant};
 
 use types::ByteSize;
 
-use super::{BenchTarget, PIECE, in_pieces};
-use crate::bench::cost::Meter;
-use crate::bench::report::{Sample, latencies};
+use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use crate::bench::cost::CostMeter;
+use crate::bench::report::{BenchSample, latencies};
 
-/// What one append adds before it is synced.
+/// The size of each synced append in bytes.
 pub(super) const APPEND: usize = 4096;
-/// How long one run appends and syncs.
+/// The maximum duration of one run of synced appends.
 const SYNC_TIME: Duration = Duration::from_secs(2);
 
-/// A file of `bytes` bytes without a name, all of it in the page cache.
-pub(super) fn cached_file(ground: &BenchTarget) -> anyhow::Result<File> {
-    let mut file = tempfile::tempfile_in(ground.dir)?;
-    let piece = vec![7_u8; PIECE];
-    in_pieces(ground.bytes, &ground.stop, |length| Ok(file.write_all(&piece[..length])?))?;
+/// Creates an unnamed file of the target's size that is entirely in the page cache.
+pub(super) fn cached_file(target: &BenchTarget) -> anyhow::Result<File> {
+    let mut file = tempfile::tempfile_in(target.dir)?;
+    let piece = vec![7_u8; PIECE_BYTES];
+    in_pieces(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
     file.rewind()?;
     Ok(file)
 }
 
-pub(super) fn pagecache_read(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    let file = cached_file(ground)?;
-    let mut buffer = vec![0_u8; PIECE];
-    let mut at = 0;
-    let meter = Meter::start();
-    in_pieces(ground.bytes, &ground.stop, |length| {
-        file.read_exact_at(&mut buffer[..length], at)?;
-        at += length as u64;
+pub(super) fn pagecache_read(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    let file = cached_file(target)?;
+    let mut buffer = vec![0_u8; PIECE_BYTES];
+    let mut offset = 0;
+    let meter = CostMeter::start();
+    in_pieces(target.bytes, &target.stop, |length| {
+        file.read_exact_at(&mut buffer[..length], offset)?;
+        offset += length as u64;
         Ok(())
     })?;
     let cost = meter.stop();
-    Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
-/// A file written from end to end, and synced.
-pub(super) fn disk_write(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    let mut file = tempfile::tempfile_in(ground.dir)?;
-    let piece = vec![7_u8; PIECE];
-    let meter = Meter::start();
-    in_pieces(ground.bytes, &ground.stop, |length| Ok(file.write_all(&piece[..length])?))?;
+/// Measures a sequential write followed by one sync.
+pub(super) fn disk_write(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    let mut file = tempfile::tempfile_in(target.dir)?;
+    let piece = vec![7_u8; PIECE_BYTES];
+    let meter = CostMeter::start();
+    in_pieces(target.bytes, &target.stop, |length| Ok(file.write_all(&piece[..length])?))?;
     file.sync_data()?;
     let cost = meter.stop();
-    Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
-/// Appends and syncs, one after the other, like a log that shares no sync between its writers.
-pub(super) fn fdatasync(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    let mut file = tempfile::tempfile_in(ground.dir)?;
-    repeat_append(ground, |record| {
+/// Measures appends that are each synced, like a log without group commit.
+pub(super) fn fdatasync(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    let mut file = tempfile::tempfile_in(target.dir)?;
+    repeat_append(target, |record| {
         file.write_all(record)?;
         Ok(file.sync_data()?)
     })
@@ -61,19 +61,19 @@ pub(super) fn fdatasync(ground: &BenchTarget) -> anyhow::Result<Sample> {
 
 /// Times calls of `append` for [`SYNC_TIME`], or until the bytes of the target are written.
 pub(super) fn repeat_append(
-    ground: &BenchTarget,
+    target: &BenchTarget,
     mut append: impl FnMut(&[u8]) -> anyhow::Result<()>,
-) -> anyhow::Result<Sample> {
+) -> anyhow::Result<BenchSample> {
     let record = [7_u8; APPEND];
     let mut histogram = latencies();
-    let most = ground.bytes.get().div_ceil(ByteSize::new(APPEND as u64).get());
-    let meter = Meter::start();
-    while histogram.is_empty() || (meter.elapsed() < SYNC_TIME && histogram.len() < most) {
-        ground.stop.check()?;
-        let began = Instant::now();
+    let max_appends = target.bytes.get().div_ceil(ByteSize::new(APPEND as u64).get());
+    let meter = CostMeter::start();
+    while histogram.is_empty() || (meter.elapsed() < SYNC_TIME && histogram.len() < max_appends) {
+        target.stop.check()?;
+        let started = Instant::now();
         append(&record)?;
-        histogram.record(began.elapsed().as_nanos() as u64)?;
+        histogram.record(started.elapsed().as_nanos() as u64)?;
     }
     let cost = meter.stop();
-    Ok(Sample::of_ops(histogram.len(), cost.seconds, cost.cpu).with_latencies(&histogram))
+    Ok(BenchSample::of_ops(histogram.len(), cost.seconds, cost.cpu).with_latencies(&histogram))
 }

@@ -6,14 +6,14 @@ use std::thread;
 use rustls::{ClientConnection, ServerConnection, StreamOwned};
 use tls::{Acceptor, Connector, KeyPair};
 
-use super::network::{await_arrival, connected_pair, joined, read_all};
-use super::{BenchTarget, PIECE, in_pieces};
-use crate::bench::cost::Meter;
-use crate::bench::report::Sample;
+use super::network::{await_arrival, connected_pair, join_thread, read_all};
+use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use crate::bench::cost::CostMeter;
+use crate::bench::report::BenchSample;
 
-/// The bound of every transfer between two machines: as `limit.tcp`, with the cipher that nodes use. Each byte is encrypted
-/// on one core and decrypted on another.
-pub(super) fn tls(ground: &BenchTarget) -> anyhow::Result<Sample> {
+/// Measures `limit.tcp` with the cipher that nodes use, which bounds every transfer between machines. Each byte is
+/// encrypted on one core and decrypted on another.
+pub(super) fn tls(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let pair = KeyPair::generate();
     let name = pair.public().to_string().try_into()?;
     let mut client = ClientConnection::new(Connector::anonymous().config().clone(), name)?;
@@ -22,15 +22,15 @@ pub(super) fn tls(ground: &BenchTarget) -> anyhow::Result<Sample> {
     let (sender, receiver) = connected_pair()?;
     let mut sender = StreamOwned::new(client, sender);
     let receiver = StreamOwned::new(server, receiver);
-    let piece = vec![7_u8; PIECE];
-    let meter = Meter::start();
+    let piece = vec![7_u8; PIECE_BYTES];
+    let meter = CostMeter::start();
     thread::scope(|scope| {
-        let reader = scope.spawn(move || read_all(receiver, ground.bytes));
-        let sent = in_pieces(ground.bytes, &ground.stop, |length| Ok(sender.write_all(&piece[..length])?))
+        let reader = scope.spawn(move || read_all(receiver, target.bytes));
+        let sent = in_pieces(target.bytes, &target.stop, |length| Ok(sender.write_all(&piece[..length])?))
             .and_then(|()| await_arrival(&mut sender));
         drop(sender); // an interrupted sender ends the reader as well
-        sent.and(joined(reader))
+        sent.and(join_thread(reader))
     })?;
     let cost = meter.stop();
-    Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }

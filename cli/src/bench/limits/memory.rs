@@ -4,37 +4,37 @@ use std::hint::black_box;
 
 use types::checksum::CHUNK;
 
-use super::{BenchTarget, PIECE, in_pieces};
-use crate::bench::cost::Meter;
-use crate::bench::report::Sample;
+use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use crate::bench::cost::CostMeter;
+use crate::bench::report::BenchSample;
 
-/// Larger than any cache, so that a copy goes from memory to memory.
+/// The size of the copy buffers. It exceeds any CPU cache, so that main memory is measured.
 const COPY_AREA: usize = 256 << 20;
 
-pub(super) fn memcpy(ground: &BenchTarget) -> anyhow::Result<Sample> {
+pub(super) fn memcpy(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let from = vec![7_u8; COPY_AREA];
     let mut to = vec![1_u8; COPY_AREA];
-    let mut at = 0;
-    let meter = Meter::start();
-    in_pieces(ground.bytes, &ground.stop, |length| {
-        black_box(&mut to)[at..at + length].copy_from_slice(&black_box(&from)[at..at + length]);
-        at = (at + PIECE) % COPY_AREA;
+    let mut offset = 0;
+    let meter = CostMeter::start();
+    in_pieces(target.bytes, &target.stop, |length| {
+        black_box(&mut to)[offset..offset + length].copy_from_slice(&black_box(&from)[offset..offset + length]);
+        offset = (offset + PIECE_BYTES) % COPY_AREA;
         Ok(())
     })?;
     let cost = meter.stop();
-    Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
-/// The CRC-32 of each chunk of a piece that is still in the cache, as it is when a packet has just arrived.
-pub(super) fn crc32(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    let piece = vec![7_u8; PIECE];
-    let meter = Meter::start();
-    in_pieces(ground.bytes, &ground.stop, |length| {
+/// Measures CRC-32 per chunk on a buffer in the CPU cache, as for a packet that has just arrived.
+pub(super) fn crc32(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    let piece = vec![7_u8; PIECE_BYTES];
+    let meter = CostMeter::start();
+    in_pieces(target.bytes, &target.stop, |length| {
         for chunk in black_box(&piece)[..length].chunks(CHUNK) {
             black_box(crc32fast::hash(chunk));
         }
         Ok(())
     })?;
     let cost = meter.stop();
-    Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }

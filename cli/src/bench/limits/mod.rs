@@ -1,9 +1,9 @@
-//! `bench limits`: what this machine gives without any of Ashlar, so that Ashlar's numbers can be read as shares of it.
+//! `bench limits`: measures the machine without Ashlar, as a baseline for Ashlar's results.
 //!
-//! 1. A limit does the least work that the machine needs for the job: no checksums, no framing, no locks.
-//! 2. Everything that moves bytes moves them in pieces of [`PIECE`], between ordinary blocking threads.
-//! 3. A first run is not counted: memory that a virtual machine has never used before is slow when it is first touched.
-//! 4. Files are in the page cache and are removed without ever being synced, except where the sync is the subject.
+//! 1. A limit does the minimum work for its task: no checksums, framing or locks.
+//! 2. Data is transferred in pieces of [`PIECE_BYTES`] bytes, between ordinary blocking threads.
+//! 3. The first run is a warm-up, because a virtual machine is slow when it first touches memory.
+//! 4. Files stay in the page cache and are never synced, unless the sync is being measured.
 
 mod disk;
 mod encrypted;
@@ -17,60 +17,65 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use types::ByteSize;
 
-use super::report::{Measurement, Reporter, Sample};
+use super::report::{BenchReporter, BenchSample, Measurement};
 
-/// The bytes that one call moves.
-pub(crate) const PIECE: usize = 1 << 20;
+/// The number of bytes transferred per call.
+pub(crate) const PIECE_BYTES: usize = 1 << 20;
 
-/// A limit: how it is called, its unit, and how one run of it is done.
+/// A baseline benchmark: its metric, its unit and the function that runs it once.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Limit {
+pub(crate) struct BaselineBenchmark {
     pub(crate) metric: &'static str,
     pub(crate) unit: &'static str,
-    run: fn(&BenchTarget) -> anyhow::Result<Sample>,
+    run: fn(&BenchTarget) -> anyhow::Result<BenchSample>,
 }
 
-pub(crate) const SENDFILE: Limit = Limit { metric: "limit.sendfile", unit: "MB/s", run: network::sendfile };
-pub(crate) const PAGECACHE_READ: Limit =
-    Limit { metric: "limit.pagecache_read", unit: "MB/s", run: disk::pagecache_read };
-pub(crate) const CHAIN3: Limit = Limit { metric: "limit.chain3", unit: "MB/s", run: network::chain3 };
-pub(crate) const FSYNC3: Limit = Limit { metric: "limit.fsync3", unit: "MB/s", run: network::fsync3 };
-pub(crate) const FDATASYNC: Limit = Limit { metric: "limit.fdatasync", unit: "syncs/s", run: disk::fdatasync };
+pub(crate) const SENDFILE: BaselineBenchmark =
+    BaselineBenchmark { metric: "limit.sendfile", unit: "MB/s", run: network::sendfile };
+pub(crate) const PAGECACHE_READ: BaselineBenchmark =
+    BaselineBenchmark { metric: "limit.pagecache_read", unit: "MB/s", run: disk::pagecache_read };
+pub(crate) const CHAIN3: BaselineBenchmark =
+    BaselineBenchmark { metric: "limit.chain3", unit: "MB/s", run: network::chain3 };
+pub(crate) const FSYNC3: BaselineBenchmark =
+    BaselineBenchmark { metric: "limit.fsync3", unit: "MB/s", run: network::fsync3 };
+pub(crate) const FDATASYNC: BaselineBenchmark =
+    BaselineBenchmark { metric: "limit.fdatasync", unit: "syncs/s", run: disk::fdatasync };
 
-pub(crate) const DISK_WRITE: Limit = Limit { metric: "limit.disk_write", unit: "MB/s", run: disk::disk_write };
+pub(crate) const DISK_WRITE: BaselineBenchmark =
+    BaselineBenchmark { metric: "limit.disk_write", unit: "MB/s", run: disk::disk_write };
 
-const ALL: [Limit; 12] = [
-    Limit { metric: "limit.memcpy", unit: "MB/s", run: memory::memcpy },
-    Limit { metric: "limit.crc32", unit: "MB/s", run: memory::crc32 },
-    Limit { metric: "limit.tcp", unit: "MB/s", run: network::tcp },
-    Limit { metric: "limit.tls", unit: "MB/s", run: encrypted::tls },
+const ALL: [BaselineBenchmark; 12] = [
+    BaselineBenchmark { metric: "limit.memcpy", unit: "MB/s", run: memory::memcpy },
+    BaselineBenchmark { metric: "limit.crc32", unit: "MB/s", run: memory::crc32 },
+    BaselineBenchmark { metric: "limit.tcp", unit: "MB/s", run: network::tcp },
+    BaselineBenchmark { metric: "limit.tls", unit: "MB/s", run: encrypted::tls },
     SENDFILE,
     PAGECACHE_READ,
     CHAIN3,
     FSYNC3,
     DISK_WRITE,
     FDATASYNC,
-    Limit { metric: "limit.sync_chain", unit: "syncs/s", run: sync_chain::one_hop },
-    Limit { metric: "limit.sync_chain3", unit: "syncs/s", run: sync_chain::three_hops },
+    BaselineBenchmark { metric: "limit.sync_chain", unit: "syncs/s", run: sync_chain::one_hop },
+    BaselineBenchmark { metric: "limit.sync_chain3", unit: "syncs/s", run: sync_chain::three_hops },
 ];
 
-/// Where and with how much a limit is measured.
+/// The directory and the amount of data with which a limit is measured.
 #[derive(Debug)]
 pub(crate) struct BenchTarget<'a> {
     pub(crate) dir: &'a Path,
     pub(crate) bytes: ByteSize,
-    pub(crate) stop: Stop,
+    pub(crate) stop: InterruptFlag,
 }
 
-/// Set when the person at the keyboard has had enough.
+/// A shared flag that is set when the user interrupts the benchmark.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Stop(Arc<AtomicBool>);
+pub(crate) struct InterruptFlag(Arc<AtomicBool>);
 
 #[derive(Debug, thiserror::Error)]
 #[error("interrupted")]
 pub(crate) struct Interrupted;
 
-impl Stop {
+impl InterruptFlag {
     pub(crate) fn set(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
@@ -80,33 +85,37 @@ impl Stop {
     }
 }
 
-impl Limit {
-    pub(crate) fn run_once(&self, ground: &BenchTarget) -> anyhow::Result<Sample> {
-        ground.stop.check()?;
-        (self.run)(ground)
+impl BaselineBenchmark {
+    pub(crate) fn run_once(&self, target: &BenchTarget) -> anyhow::Result<BenchSample> {
+        target.stop.check()?;
+        (self.run)(target)
     }
 
-    pub(crate) fn measurement(&self, samples: &[Sample]) -> Measurement {
+    pub(crate) fn measurement(&self, samples: &[BenchSample]) -> Measurement {
         Measurement::new(self.metric, self.unit, samples)
     }
 }
 
-/// Measures every limit `runs` times and prints each as it is done. Blocks.
-pub(crate) fn run(ground: &BenchTarget, runs: usize, reporter: &mut Reporter) -> anyhow::Result<()> {
+/// Measures every limit `runs` times and prints each result when it is ready. Blocks the thread.
+pub(crate) fn run(target: &BenchTarget, runs: usize, reporter: &mut BenchReporter) -> anyhow::Result<()> {
     for limit in ALL {
-        limit.run_once(ground)?;
-        let samples: Vec<Sample> = (0..runs).map(|_| limit.run_once(ground)).collect::<anyhow::Result<_>>()?;
+        limit.run_once(target)?;
+        let samples: Vec<BenchSample> = (0..runs).map(|_| limit.run_once(target)).collect::<anyhow::Result<_>>()?;
         reporter.print(&limit.measurement(&samples))?;
     }
     Ok(())
 }
 
-/// Calls `step` with the size of each piece until `bytes` are through or `stop` is set.
-fn in_pieces(bytes: ByteSize, stop: &Stop, mut step: impl FnMut(usize) -> anyhow::Result<()>) -> anyhow::Result<()> {
+/// Calls `step` with the length of each piece of `bytes`. Fails if `stop` is set.
+fn in_pieces(
+    bytes: ByteSize,
+    stop: &InterruptFlag,
+    mut step: impl FnMut(usize) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
     let mut left = bytes.get();
     while left > 0 {
         stop.check()?;
-        let piece = left.min(PIECE as u64);
+        let piece = left.min(PIECE_BYTES as u64);
         step(piece as usize)?;
         left -= piece;
     }
@@ -118,11 +127,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_limit_measures_something_and_leaves_nothing_behind() {
+    fn every_limit_runs_and_cleans_up() {
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
-        let ground = BenchTarget { dir: dir.path(), bytes: ByteSize::new(3 * PIECE as u64 + 5), stop: Stop::default() };
+        let target = BenchTarget {
+            dir: dir.path(),
+            bytes: ByteSize::new(3 * PIECE_BYTES as u64 + 5),
+            stop: InterruptFlag::default(),
+        };
         for limit in ALL {
-            let sample = limit.run_once(&ground).expect(limit.metric);
+            let sample = limit.run_once(&target).expect(limit.metric);
             assert!(sample.value > 0.0, "{}", limit.metric);
         }
         let left: Vec<_> = dir.path().read_dir().expect("the directory can be listed").collect();
@@ -130,12 +143,12 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_limit_ends_with_interrupted() {
+    fn stopped_limit_returns_interrupted() {
         let dir = tempfile::tempdir().expect("a temporary directory can be made");
-        let ground = BenchTarget { dir: dir.path(), bytes: ByteSize::mib(1), stop: Stop::default() };
-        ground.stop.set();
+        let target = BenchTarget { dir: dir.path(), bytes: ByteSize::mib(1), stop: InterruptFlag::default() };
+        target.stop.set();
         for limit in ALL {
-            assert!(limit.run_once(&ground).expect_err("stopped").is::<Interrupted>(), "{}", limit.metric);
+            assert!(limit.run_once(&target).expect_err("stopped").is::<Interrupted>(), "{}", limit.metric);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Loopback TCP: one stream, a file sent from the page cache, and the bare chain of a replicated write.
+//! Loopback TCP limits: one stream, a file sent from the page cache, and a minimal replication pipeline.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -9,23 +9,23 @@ use anyhow::{Context as _, anyhow};
 use types::ByteSize;
 
 use super::disk::cached_file;
-use super::{BenchTarget, PIECE, in_pieces};
-use crate::bench::cost::Meter;
-use crate::bench::report::Sample;
+use super::{BenchTarget, PIECE_BYTES, in_pieces};
+use crate::bench::cost::CostMeter;
+use crate::bench::report::BenchSample;
 
-/// What the last reader answers when everything has arrived: the clock stops then, not when the last piece was sent.
+/// The acknowledgement that the last receiver sends. Timing stops when it arrives, not when the last piece is sent.
 pub(super) const ARRIVED: [u8; 1] = [1];
 
-pub(super) fn tcp(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    let piece = vec![7_u8; PIECE];
-    transfer(ground, |mut to| in_pieces(ground.bytes, &ground.stop, |length| Ok(to.write_all(&piece[..length])?)))
+pub(super) fn tcp(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    let piece = vec![7_u8; PIECE_BYTES];
+    transfer(target, |mut to| in_pieces(target.bytes, &target.stop, |length| Ok(to.write_all(&piece[..length])?)))
 }
 
-/// The bare bound of a read: a file in the page cache, to a socket, to a reader's buffer.
-pub(super) fn sendfile(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    let file = cached_file(ground)?;
-    transfer(ground, |to| {
-        in_pieces(ground.bytes, &ground.stop, |length| {
+/// Measures the upper bound for reads: from the page cache through a socket into the reader's buffer.
+pub(super) fn sendfile(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    let file = cached_file(target)?;
+    transfer(target, |to| {
+        in_pieces(target.bytes, &target.stop, |length| {
             let mut left = length;
             while left > 0 {
                 let sent = rustix::fs::sendfile(to, &file, None, left)?;
@@ -37,21 +37,20 @@ pub(super) fn sendfile(ground: &BenchTarget) -> anyhow::Result<Sample> {
     })
 }
 
-/// The bare bound of a write with three replicas: A -> B -> C, each hop puts what it receives into a file of its own, in
-/// the page cache, and passes it on.
-pub(super) fn chain3(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    chain(ground, false)
+/// Measures the upper bound for writes with three replicas. Each hop of A -> B -> C writes the data to its own file in
+/// the page cache and forwards it.
+pub(super) fn chain3(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    chain(target, false)
 }
 
-/// The same, and each hop brings its file to the disk before it answers: the bare bound of a write that is safe when it is
-/// acknowledged.
-pub(super) fn fsync3(ground: &BenchTarget) -> anyhow::Result<Sample> {
-    chain(ground, true)
+/// Measures the upper bound for durable writes: like [`chain3`], but each hop syncs its file before it acknowledges.
+pub(super) fn fsync3(target: &BenchTarget) -> anyhow::Result<BenchSample> {
+    chain(target, true)
 }
 
-fn chain(ground: &BenchTarget, sync: bool) -> anyhow::Result<Sample> {
-    let piece = vec![7_u8; PIECE];
-    let files: Vec<File> = (0..3).map(|_| tempfile::tempfile_in(ground.dir)).collect::<Result<_, _>>()?;
+fn chain(target: &BenchTarget, sync: bool) -> anyhow::Result<BenchSample> {
+    let piece = vec![7_u8; PIECE_BYTES];
+    let files: Vec<File> = (0..3).map(|_| tempfile::tempfile_in(target.dir)).collect::<Result<_, _>>()?;
     let links: Vec<(TcpStream, TcpStream)> = (0..3).map(|_| connected_pair()).collect::<anyhow::Result<_>>()?;
     let mut senders = Vec::new();
     let mut receivers = Vec::new();
@@ -60,22 +59,22 @@ fn chain(ground: &BenchTarget, sync: bool) -> anyhow::Result<Sample> {
         receivers.push(receiver);
     }
     let mut first = senders.remove(0);
-    // Hop 0 and 1 send on; the last one answers.
-    let nexts = senders.into_iter().map(Some).chain([None]);
+    // Hops 0 and 1 forward the data; the last hop only acknowledges.
+    let downstreams = senders.into_iter().map(Some).chain([None]);
 
-    let meter = Meter::start();
+    let meter = CostMeter::start();
     thread::scope(|scope| {
-        let hops: Vec<_> = (receivers.into_iter().zip(nexts).zip(files))
-            .map(|((from, next), file)| scope.spawn(move || hop(from, next, file, sync, ground)))
+        let hops: Vec<_> = (receivers.into_iter().zip(downstreams).zip(files))
+            .map(|((from, next), file)| scope.spawn(move || hop(from, next, file, sync, target)))
             .collect();
-        let sent = in_pieces(ground.bytes, &ground.stop, |length| Ok(first.write_all(&piece[..length])?))
+        let sent = in_pieces(target.bytes, &target.stop, |length| Ok(first.write_all(&piece[..length])?))
             .and_then(|()| await_arrival(&mut first));
         drop(first); // an interrupted sender ends the hops as well
-        let received = hops.into_iter().map(joined).collect::<anyhow::Result<Vec<()>>>();
+        let received = hops.into_iter().map(join_thread).collect::<anyhow::Result<Vec<()>>>();
         sent.and(received.map(|_| ()))
     })?;
     let cost = meter.stop();
-    Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
 fn hop(
@@ -83,19 +82,19 @@ fn hop(
     mut next: Option<TcpStream>,
     mut file: File,
     sync: bool,
-    ground: &BenchTarget,
+    target: &BenchTarget,
 ) -> anyhow::Result<()> {
-    let mut buffer = vec![0_u8; PIECE];
-    let mut left = ground.bytes.get();
+    let mut buffer = vec![0_u8; PIECE_BYTES];
+    let mut left = target.bytes.get();
     while left > 0 {
-        ground.stop.check()?;
-        let got = from.read(&mut buffer)?;
-        anyhow::ensure!(got > 0, "the pipeline failed");
-        file.write_all(&buffer[..got])?;
+        target.stop.check()?;
+        let length = from.read(&mut buffer)?;
+        anyhow::ensure!(length > 0, "the pipeline failed");
+        file.write_all(&buffer[..length])?;
         if let Some(next) = &mut next {
-            next.write_all(&buffer[..got])?;
+            next.write_all(&buffer[..length])?;
         }
-        left -= got as u64;
+        left -= length as u64;
     }
     if sync {
         file.sync_data()?;
@@ -108,38 +107,38 @@ fn hop(
 }
 
 /// Runs `send` against a thread that reads everything into one buffer.
-fn transfer(ground: &BenchTarget, send: impl FnOnce(&TcpStream) -> anyhow::Result<()>) -> anyhow::Result<Sample> {
+fn transfer(target: &BenchTarget, send: impl FnOnce(&TcpStream) -> anyhow::Result<()>) -> anyhow::Result<BenchSample> {
     let (mut sender, receiver) = connected_pair()?;
-    let meter = Meter::start();
+    let meter = CostMeter::start();
     thread::scope(|scope| {
-        let reader = scope.spawn(move || read_all(receiver, ground.bytes));
+        let reader = scope.spawn(move || read_all(receiver, target.bytes));
         let sent = send(&sender).and_then(|()| await_arrival(&mut sender));
         drop(sender);
-        let received = joined(reader);
+        let received = join_thread(reader);
         sent.and(received)
     })?;
     let cost = meter.stop();
-    Ok(Sample::of_bytes(ground.bytes.get(), cost.seconds, cost.cpu))
+    Ok(BenchSample::of_bytes(target.bytes.get(), cost.seconds, cost.cpu))
 }
 
 pub(super) fn read_all(mut from: impl Read + Write, bytes: ByteSize) -> anyhow::Result<()> {
-    let mut buffer = vec![0_u8; PIECE];
+    let mut buffer = vec![0_u8; PIECE_BYTES];
     let mut left = bytes.get();
     while left > 0 {
-        let got = from.read(&mut buffer)?;
-        anyhow::ensure!(got > 0, "the sender stopped");
-        left -= got as u64;
+        let length = from.read(&mut buffer)?;
+        anyhow::ensure!(length > 0, "the sender stopped");
+        left -= length as u64;
     }
     from.write_all(&ARRIVED)?;
     Ok(())
 }
 
 pub(super) fn await_arrival(from: &mut impl Read) -> anyhow::Result<()> {
-    let mut answer = [0_u8; ARRIVED.len()];
-    from.read_exact(&mut answer).context("no reply from the end of the pipeline")
+    let mut ack = [0_u8; ARRIVED.len()];
+    from.read_exact(&mut ack).context("no reply from the end of the pipeline")
 }
 
-pub(super) fn joined(thread: thread::ScopedJoinHandle<'_, anyhow::Result<()>>) -> anyhow::Result<()> {
+pub(super) fn join_thread(thread: thread::ScopedJoinHandle<'_, anyhow::Result<()>>) -> anyhow::Result<()> {
     thread.join().map_err(|_| anyhow!("a thread of the benchmark panicked"))?
 }
 

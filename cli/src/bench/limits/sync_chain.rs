@@ -7,21 +7,21 @@ use std::thread;
 
 use super::BenchTarget;
 use super::disk::{APPEND, repeat_append};
-use super::network::{ARRIVED, await_arrival, connected_pair, joined};
-use crate::bench::report::Sample;
+use super::network::{ARRIVED, await_arrival, connected_pair, join_thread};
+use crate::bench::report::BenchSample;
 
 /// Measures appends to one replica.
-pub(super) fn one_hop(target: &BenchTarget) -> anyhow::Result<Sample> {
+pub(super) fn one_hop(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     measure(target, &[tempfile::tempfile_in(target.dir)?])
 }
 
 /// Measures appends to a pipeline of three replicas.
-pub(super) fn three_hops(target: &BenchTarget) -> anyhow::Result<Sample> {
+pub(super) fn three_hops(target: &BenchTarget) -> anyhow::Result<BenchSample> {
     let replicas = (0..3).map(|_| tempfile::tempfile_in(target.dir)).collect::<io::Result<Vec<_>>>()?;
     measure(target, &replicas)
 }
 
-fn measure(target: &BenchTarget, replicas: &[File]) -> anyhow::Result<Sample> {
+fn measure(target: &BenchTarget, replicas: &[File]) -> anyhow::Result<BenchSample> {
     thread::scope(|scope| {
         let mut head = None;
         let mut hops = Vec::new();
@@ -37,7 +37,7 @@ fn measure(target: &BenchTarget, replicas: &[File]) -> anyhow::Result<Sample> {
         });
         // The hops end one after the other when their upstream connection closes.
         drop(head);
-        hops.into_iter().try_for_each(joined).and(sample)
+        hops.into_iter().try_for_each(join_thread).and(sample)
     })
 }
 
@@ -66,12 +66,13 @@ mod tests {
     use types::ByteSize;
 
     use super::*;
-    use crate::bench::limits::Stop;
+    use crate::bench::limits::InterruptFlag;
 
     #[test]
     fn every_hop_stores_the_record() {
         let dir = tempfile::tempdir().expect("a temporary directory can be created");
-        let target = BenchTarget { dir: dir.path(), bytes: ByteSize::new(APPEND as u64), stop: Stop::default() };
+        let target =
+            BenchTarget { dir: dir.path(), bytes: ByteSize::new(APPEND as u64), stop: InterruptFlag::default() };
         let replicas = [(); 3].map(|()| tempfile::tempfile_in(dir.path()).expect("a file can be created"));
         measure(&target, &replicas).expect("the pipeline works");
         assert_eq!(replicas.map(|file| file.metadata().expect("the file is open").len()), [APPEND as u64; 3]);

@@ -1,7 +1,6 @@
-//! `bench mount`: what programs get through a mount, beside what they get through a FUSE file system that does nothing but
-//! pass on what it is asked to the local disk.
+//! `bench mount`: compares a mount with a FUSE file system that only forwards requests to the local disk.
 //!
-//! Both are served by processes of their own, and the work is done by this one, with the same system calls on both.
+//! Each file system is served by a separate process. This process makes the same system calls on both.
 
 mod passthrough;
 mod work;
@@ -16,13 +15,13 @@ use client::MkdirOptions;
 use rustix::mount::UnmountFlags;
 use types::ByteSize;
 
-use super::cost::Meter;
-use super::report::{Measurement, Reporter, Sample};
-use super::testbed::{Place, Shape, Testbed};
-use work::Work;
+use super::cost::CostMeter;
+use super::report::{BenchReporter, BenchSample, Measurement};
+use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
+use work::MountWorkload;
 
 #[derive(Debug, clap::Args)]
-pub(crate) struct MountArgs {
+pub(crate) struct MountBenchArgs {
     /// Size of the large file
     #[arg(long, default_value = "256MiB")]
     size: ByteSize,
@@ -42,95 +41,96 @@ pub(crate) struct MountArgs {
     #[arg(long, hide = true, num_args = 2, value_names = ["DIR", "MOUNTPOINT"])]
     passthrough: Option<Vec<PathBuf>>,
     #[command(flatten)]
-    pub(super) place: Place,
+    pub(super) scratch: ScratchDirArgs,
 }
 
-/// One of the two that are compared.
-struct Subject {
-    point: PathBuf,
+/// A mounted file system and the process that serves it. Dropping it unmounts.
+struct BenchMount {
+    mountpoint: PathBuf,
     daemon: Child,
 }
 
-impl Subject {
-    fn start(mut command: Command, point: PathBuf) -> anyhow::Result<Self> {
-        // Ctrl-C is for the benchmark, which ends it in order.
+impl BenchMount {
+    fn start(mut command: Command, mountpoint: PathBuf) -> anyhow::Result<Self> {
+        // A separate process group keeps Ctrl-C from the daemon, so that the benchmark can stop it cleanly.
         let mut daemon = command.stdin(Stdio::null()).stdout(Stdio::piped()).process_group(0).spawn()?;
         let mut line = String::new();
         BufReader::new(daemon.stdout.take().expect("it is piped")).read_line(&mut line)?;
         if !line.starts_with("mounted on ") {
             daemon.kill()?;
             daemon.wait()?;
-            anyhow::bail!("{} could not be mounted", point.display());
+            anyhow::bail!("{} could not be mounted", mountpoint.display());
         }
-        Ok(Self { point, daemon })
+        Ok(Self { mountpoint, daemon })
     }
 }
 
-impl Drop for Subject {
+impl Drop for BenchMount {
     fn drop(&mut self) {
-        // It ends with its mount. What is gone already is as good.
-        if rustix::mount::unmount(&self.point, UnmountFlags::DETACH).is_err() {
+        // The daemon exits when it is unmounted. Errors are ignored, because it may have exited already.
+        if rustix::mount::unmount(&self.mountpoint, UnmountFlags::DETACH).is_err() {
             let _ = self.daemon.kill();
         }
         let _ = self.daemon.wait();
     }
 }
 
-impl MountArgs {
-    pub(super) const fn shape(&self) -> Shape {
-        Shape { namenodes: 1, datanodes: self.datanodes as usize }
+impl MountBenchArgs {
+    pub(super) const fn shape(&self) -> BenchClusterSize {
+        BenchClusterSize { namenodes: 1, datanodes: self.datanodes as usize }
     }
 
-    /// The directory and the mount point, if this process is to serve the limit.
-    pub(super) fn serves(&self) -> Option<anyhow::Result<()>> {
-        let [source, point] = self.passthrough.as_deref()? else { return None };
+    /// Serves the passthrough file system until it is unmounted. Returns `None` without `--passthrough`.
+    pub(super) fn serve_passthrough(&self) -> Option<anyhow::Result<()>> {
+        let [source, mountpoint] = self.passthrough.as_deref()? else { return None };
         let ready = || {
             let mut out = std::io::stdout().lock();
-            // Whoever started this waits for it.
-            let _ = std::io::Write::write_fmt(&mut out, format_args!("mounted on {}\n", point.display()));
+            // The parent process waits for this line.
+            let _ = std::io::Write::write_fmt(&mut out, format_args!("mounted on {}\n", mountpoint.display()));
             let _ = std::io::Write::flush(&mut out);
         };
-        Some(passthrough::serve(source, point, ready).context("the passthrough file system"))
+        Some(passthrough::serve(source, mountpoint, ready).context("the passthrough file system"))
     }
 
-    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut Reporter) -> anyhow::Result<()> {
-        let subjects = self.mount(testbed).await?;
-        for work in Work::ALL {
+    pub(super) async fn measure(&self, testbed: &Testbed, reporter: &mut BenchReporter) -> anyhow::Result<()> {
+        let mounts = self.mount(testbed).await?;
+        for work in MountWorkload::ALL {
             if !self.only.is_empty() && !self.only.iter().any(|name| name == work.metric()) {
                 continue;
             }
             let mut samples = [Vec::new(), Vec::new()];
             for _ in 0..self.runs {
-                // One after the other, so that both meet the same machine.
-                for (subject, samples) in subjects.iter().zip(&mut samples) {
+                // Alternate between the two, so that background load affects both equally.
+                for (mount, samples) in mounts.iter().zip(&mut samples) {
                     testbed.settle().await?;
-                    samples.push(self.sample(work, subject, testbed).await?);
+                    samples.push(self.sample(work, mount, testbed).await?);
                 }
             }
-            let [found, limit] = samples;
+            let [measured, limit] = samples;
             let limit = Measurement::new(work.limit(), work.unit(), &limit);
             reporter.print(&limit)?;
-            reporter.print(&Measurement::new(work.metric(), work.unit(), &found).against(&limit))?;
+            reporter.print(&Measurement::new(work.metric(), work.unit(), &measured).against(&limit))?;
         }
         Ok(())
     }
 
-    async fn sample(&self, work: Work, subject: &Subject, testbed: &Testbed) -> anyhow::Result<Sample> {
-        let ground = work::WorkTarget { root: subject.point.clone(), bytes: self.size.get(), files: self.files };
-        let servers: Vec<u32> = testbed.servers().iter().copied().chain([subject.daemon.id()]).collect();
-        // Waiting for a mount must not keep the servers of this process from answering it.
+    async fn sample(&self, work: MountWorkload, mount: &BenchMount, testbed: &Testbed) -> anyhow::Result<BenchSample> {
+        let target =
+            work::MountWorkloadTarget { root: mount.mountpoint.clone(), bytes: self.size.get(), files: self.files };
+        let servers: Vec<u32> = testbed.servers().iter().copied().chain([mount.daemon.id()]).collect();
+        // Blocking calls to the mount must not stall the servers in this process, which serve them.
         tokio::task::spawn_blocking(move || {
-            work.prepare(&ground)?;
-            let meter = Meter::start_with(&servers);
-            let done = work.run(&ground)?;
+            work.prepare(&target)?;
+            let meter = CostMeter::start_with(&servers);
+            let outcome = work.run(&target)?;
             let cost = meter.stop();
-            Ok(done.sample(cost))
+            Ok(outcome.sample(cost))
         })
         .await?
     }
 
-    /// The mount of the cluster, and the limit.
-    async fn mount(&self, testbed: &Testbed) -> anyhow::Result<[Subject; 2]> {
+    /// Mounts the cluster and the passthrough file system, and returns them in this order.
+    async fn mount(&self, testbed: &Testbed) -> anyhow::Result<[BenchMount; 2]> {
         ensure!(
             rustix::process::geteuid().is_root(),
             "this benchmark needs root, to mount and to drop the caches of the kernel"
@@ -139,29 +139,32 @@ impl MountArgs {
         client.mkdir(testbed.base(), MkdirOptions { parents: true, ..MkdirOptions::default() }).await?;
         client.close().await?;
         let local = testbed.local().to_owned();
-        let make = |name: &str| -> anyhow::Result<PathBuf> {
+        let create_dir = |name: &str| -> anyhow::Result<PathBuf> {
             let path = local.join(name);
             std::fs::create_dir(&path)?;
             Ok(path)
         };
-        let point = make("mounted")?;
-        let source = make("source")?;
-        let beside = make("passthrough")?;
+        let mountpoint = create_dir("mounted")?;
+        let source = create_dir("source")?;
+        let baseline_mountpoint = create_dir("passthrough")?;
         let program = std::env::current_exe()?;
-        let mut ours = Command::new(&program);
-        ours.arg("mount").arg(&point).args(["--foreground", "--subdir", &testbed.base().to_string()]);
-        ours.args(["--cluster", &testbed.addresses().join(",")]);
-        let mut theirs = Command::new(&program);
-        theirs.args(["bench", "mount", "--passthrough"]).args([&source, &beside]);
+        let mut mount_command = Command::new(&program);
+        mount_command.arg("mount").arg(&mountpoint).args(["--foreground", "--subdir", &testbed.base().to_string()]);
+        mount_command.args(["--cluster", &testbed.addresses().join(",")]);
+        let mut baseline_command = Command::new(&program);
+        baseline_command.args(["bench", "mount", "--passthrough"]).args([&source, &baseline_mountpoint]);
         let started = tokio::task::spawn_blocking(move || {
-            anyhow::Ok([Subject::start(ours, point)?, Subject::start(theirs, beside)?])
+            anyhow::Ok([
+                BenchMount::start(mount_command, mountpoint)?,
+                BenchMount::start(baseline_command, baseline_mountpoint)?,
+            ])
         });
         started.await?
     }
 }
 
-/// Has the kernel forget what it knows of names and inodes.
-pub(super) fn forget_names() -> anyhow::Result<()> {
+/// Drops the kernel's dentry and inode caches. Requires root.
+pub(super) fn drop_dentry_cache() -> anyhow::Result<()> {
     let path = Path::new("/proc/sys/vm/drop_caches");
     std::fs::write(path, "2").with_context(|| path.display().to_string())
 }

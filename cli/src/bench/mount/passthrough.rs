@@ -1,6 +1,6 @@
-//! The limit: a FUSE file system that does nothing itself, over a directory of the local disk.
+//! The baseline for `bench mount`: a FUSE file system that forwards every request to a local directory.
 //!
-//! It keeps what it may keep for as long as a mount of the cluster does, so that the kernel spares both the same questions.
+//! It uses the same cache timeouts as a mount of the cluster, so that the kernel sends both the same requests.
 
 use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
@@ -19,33 +19,33 @@ use fuser::{
 };
 use nonpoison::Mutex;
 
-/// As the mount has it.
-const KEPT: Duration = Duration::from_secs(60);
+/// The lifetime of cached entries and attributes, equal to that of a mount of the cluster.
+const CACHE_TTL: Duration = Duration::from_secs(60);
 const MAX_IO: u32 = 1 << 20;
-const BACKGROUND: u16 = 256;
+const MAX_BACKGROUND: u16 = 256;
 const THREADS: usize = 4;
 
-/// Serves `source` on `point` until somebody unmounts it.
-pub(super) fn serve(source: &Path, point: &Path, ready: impl FnOnce()) -> io::Result<()> {
+/// Serves `source` at `mountpoint` until it is unmounted. Calls `ready` once it is mounted.
+pub(super) fn serve(source: &Path, mountpoint: &Path, ready: impl FnOnce()) -> io::Result<()> {
     let mut config = fuser::Config::default();
     config.mount_options = vec![MountOption::FSName("passthrough".to_owned()), MountOption::DefaultPermissions];
     config.n_threads = Some(THREADS);
     config.clone_fd = true;
     // Before mounting: afterwards the path cannot be resolved until the mount is served.
-    let point = &point.canonicalize()?;
-    let session = Session::new(Passthrough::new(source), point, &config)?;
-    fuse_mount::raise_read_ahead(point)?;
+    let mountpoint = &mountpoint.canonicalize()?;
+    let session = Session::new(Passthrough::new(source), mountpoint, &config)?;
+    fuse_mount::raise_read_ahead(mountpoint)?;
     ready();
     session.run()
 }
 
-/// Names, inode numbers and kinds, as they were when the directory was opened.
+/// The names, inode numbers and types of a directory's entries when it was opened.
 type Listing = Arc<Vec<(OsString, u64, FileType)>>;
 
 #[derive(Debug)]
 struct Passthrough {
     root: PathBuf,
-    known: Mutex<HashMap<u64, KernelInode>>,
+    inodes: Mutex<HashMap<u64, KernelInode>>,
     files: Mutex<HashMap<u64, Arc<File>>>,
     directories: Mutex<HashMap<u64, Listing>>,
     next: AtomicU64,
@@ -60,29 +60,29 @@ struct KernelInode {
 
 impl Passthrough {
     fn new(root: &Path) -> Self {
-        let known = Mutex::default();
+        let inodes = Mutex::default();
         let files = Mutex::default();
         let directories = Mutex::default();
-        Self { root: root.to_owned(), known, files, directories, next: AtomicU64::new(1) }
+        Self { root: root.to_owned(), inodes, files, directories, next: AtomicU64::new(1) }
     }
 
     fn path(&self, inode: INodeNo) -> io::Result<Arc<Path>> {
         if inode == INodeNo::ROOT {
             return Ok(self.root.as_path().into());
         }
-        self.known.lock().get(&inode.0).map(|known| known.path.clone()).ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.inodes.lock().get(&inode.0).map(|node| node.path.clone()).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
     fn child(&self, parent: INodeNo, name: &OsStr) -> io::Result<PathBuf> {
         Ok(self.path(parent)?.join(name))
     }
 
-    /// What the kernel is told of a path, which it holds from then on.
+    /// Returns the attributes of a path and increments its lookup count.
     fn entry(&self, path: &Path) -> io::Result<FileAttr> {
         let metadata = fs::symlink_metadata(path)?;
-        let mut known = self.known.lock();
-        let known = known.entry(metadata.ino()).or_insert_with(|| KernelInode { path: path.into(), lookups: 0 });
-        known.lookups += 1;
+        let mut inodes = self.inodes.lock();
+        let node = inodes.entry(metadata.ino()).or_insert_with(|| KernelInode { path: path.into(), lookups: 0 });
+        node.lookups += 1;
         Ok(attributes(&metadata))
     }
 
@@ -127,15 +127,15 @@ fn errno(error: &io::Error) -> Errno {
     Errno::from_i32(error.raw_os_error().unwrap_or(5))
 }
 
-/// Where `?` ends.
-fn attempt<T>(what: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    what()
+/// Runs a closure, which gives `?` inside a macro argument a scope to return from.
+fn attempt<T>(operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+    operation()
 }
 
-/// Answers with what went well, or with the errno.
-macro_rules! answer {
-    ($reply:expr, $done:expr, $accept:expr) => {
-        match attempt(|| $done) {
+/// Passes a successful result to `$accept`, or replies with the errno.
+macro_rules! respond {
+    ($reply:expr, $result:expr, $accept:expr) => {
+        match attempt(|| $result) {
             Ok(value) => $accept(value),
             Err(error) => $reply.error(errno(&error)),
         }
@@ -144,60 +144,60 @@ macro_rules! answer {
 
 impl Filesystem for Passthrough {
     fn init(&mut self, _: &Request, config: &mut KernelConfig) -> io::Result<()> {
-        let wanted = InitFlags::FUSE_PARALLEL_DIROPS
+        let capabilities = InitFlags::FUSE_PARALLEL_DIROPS
             | InitFlags::FUSE_DO_READDIRPLUS
             | InitFlags::FUSE_READDIRPLUS_AUTO
             | InitFlags::FUSE_ASYNC_DIO
             | InitFlags::FUSE_HANDLE_KILLPRIV_V2
             | InitFlags::FUSE_ATOMIC_O_TRUNC;
-        // An older kernel lacks some of them, for the mount as well.
-        if let Err(missing) = config.add_capabilities(wanted) {
-            let _ = config.add_capabilities(wanted - missing);
+        // An older kernel lacks some of these, which affects the mount of the cluster equally.
+        if let Err(missing) = config.add_capabilities(capabilities) {
+            let _ = config.add_capabilities(capabilities - missing);
         }
         let _ = config.set_max_write(MAX_IO);
-        let _ = config.set_max_background(BACKGROUND);
+        let _ = config.set_max_background(MAX_BACKGROUND);
         Ok(())
     }
 
     fn lookup(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEntry) {
-        answer!(reply, self.entry(&self.child(parent, name)?), |attr| reply.entry(&KEPT, &attr, Generation(0)));
+        respond!(reply, self.entry(&self.child(parent, name)?), |attr| reply.entry(&CACHE_TTL, &attr, Generation(0)));
     }
 
     fn forget(&self, _: &Request, inode: INodeNo, lookups: u64) {
-        let mut known = self.known.lock();
-        if let Some(of_inode) = known.get_mut(&inode.0) {
-            of_inode.lookups = of_inode.lookups.saturating_sub(lookups);
-            if of_inode.lookups == 0 {
-                known.remove(&inode.0);
+        let mut inodes = self.inodes.lock();
+        if let Some(node) = inodes.get_mut(&inode.0) {
+            node.lookups = node.lookups.saturating_sub(lookups);
+            if node.lookups == 0 {
+                inodes.remove(&inode.0);
             }
         }
     }
 
     fn getattr(&self, _: &Request, inode: INodeNo, _: Option<FileHandle>, reply: ReplyAttr) {
-        let found = || {
+        let stat = || {
             let mut attr = attributes(&fs::symlink_metadata(self.path(inode)?)?);
             attr.ino = inode;
             Ok(attr)
         };
-        answer!(reply, found(), |attr| reply.attr(&KEPT, &attr));
+        respond!(reply, stat(), |attr| reply.attr(&CACHE_TTL, &attr));
     }
 
     fn mkdir(&self, _: &Request, parent: INodeNo, name: &OsStr, mode: u32, umask: u32, _: Owner, reply: ReplyEntry) {
-        let made = || {
+        let create = || {
             let path = self.child(parent, name)?;
             fs::create_dir(&path)?;
             fs::set_permissions(&path, fs::Permissions::from_mode(mode & !umask))?;
             self.entry(&path)
         };
-        answer!(reply, made(), |attr| reply.entry(&KEPT, &attr, Generation(0)));
+        respond!(reply, create(), |attr| reply.entry(&CACHE_TTL, &attr, Generation(0)));
     }
 
     fn unlink(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        answer!(reply, fs::remove_file(self.child(parent, name)?), |()| reply.ok());
+        respond!(reply, fs::remove_file(self.child(parent, name)?), |()| reply.ok());
     }
 
     fn rmdir(&self, _: &Request, parent: INodeNo, name: &OsStr, reply: ReplyEmpty) {
-        answer!(reply, fs::remove_dir(self.child(parent, name)?), |()| reply.ok());
+        respond!(reply, fs::remove_dir(self.child(parent, name)?), |()| reply.ok());
     }
 
     fn open(&self, _: &Request, inode: INodeNo, flags: OpenFlags, _: bool, reply: ReplyOpen) {
@@ -206,10 +206,10 @@ impl Filesystem for Passthrough {
             let mode = flags.0 & 0b11;
             let mut options = OpenOptions::new();
             // O_TRUNC, see open(2).
-            let empty = flags.0 & 0o1000 != 0;
-            Ok(self.open(options.read(mode != 1).write(mode != 0).truncate(empty).open(path)?))
+            let truncate = flags.0 & 0o1000 != 0;
+            Ok(self.open(options.read(mode != 1).write(mode != 0).truncate(truncate).open(path)?))
         };
-        answer!(reply, opened(), |handle| reply.opened(handle, FopenFlags::FOPEN_KEEP_CACHE));
+        respond!(reply, opened(), |handle| reply.opened(handle, FopenFlags::FOPEN_KEEP_CACHE));
     }
 
     fn create(
@@ -229,8 +229,8 @@ impl Filesystem for Passthrough {
             let file = OpenOptions::new().read(true).write(true).create(true).mode(mode & !umask).open(&path)?;
             Ok((self.entry(&path)?, self.open(file)))
         };
-        answer!(reply, created(), |(attr, handle)| {
-            reply.created(&KEPT, &attr, Generation(0), handle, FopenFlags::empty());
+        respond!(reply, created(), |(attr, handle)| {
+            reply.created(&CACHE_TTL, &attr, Generation(0), handle, FopenFlags::empty());
         });
     }
 
@@ -251,7 +251,7 @@ impl Filesystem for Passthrough {
             buffer.truncate(length);
             Ok(buffer)
         };
-        answer!(reply, read(), |data: Vec<u8>| reply.data(&data));
+        respond!(reply, read(), |data: Vec<u8>| reply.data(&data));
     }
 
     fn write(
@@ -266,7 +266,7 @@ impl Filesystem for Passthrough {
         _: Option<LockOwner>,
         reply: ReplyWrite,
     ) {
-        answer!(reply, self.file(handle)?.write_at(data, offset), |length| reply.written(length as u32));
+        respond!(reply, self.file(handle)?.write_at(data, offset), |length| reply.written(length as u32));
     }
 
     fn flush(&self, _: &Request, _: INodeNo, _: FileHandle, _: LockOwner, reply: ReplyEmpty) {
@@ -274,7 +274,7 @@ impl Filesystem for Passthrough {
     }
 
     fn fsync(&self, _: &Request, _: INodeNo, handle: FileHandle, _: bool, reply: ReplyEmpty) {
-        answer!(reply, self.file(handle)?.sync_all(), |()| reply.ok());
+        respond!(reply, self.file(handle)?.sync_all(), |()| reply.ok());
     }
 
     fn release(
@@ -303,7 +303,7 @@ impl Filesystem for Passthrough {
             self.directories.lock().insert(handle, Arc::new(entries));
             Ok(FileHandle(handle))
         };
-        answer!(reply, listed(), |handle| reply.opened(handle, FopenFlags::empty()));
+        respond!(reply, listed(), |handle| reply.opened(handle, FopenFlags::empty()));
     }
 
     fn readdir(&self, _: &Request, _: INodeNo, handle: FileHandle, offset: u64, mut reply: ReplyDirectory) {
@@ -322,15 +322,16 @@ impl Filesystem for Passthrough {
     fn readdirplus(&self, _: &Request, inode: INodeNo, handle: FileHandle, offset: u64, mut reply: ReplyDirectoryPlus) {
         let listing = || Ok::<_, io::Error>((self.path(inode)?, self.listing(handle)?));
         let (path, entries) = match listing() {
-            Ok(found) => found,
+            Ok(opened) => opened,
             Err(error) => return reply.error(errno(&error)),
         };
         for (index, (name, ..)) in entries.iter().enumerate().skip(offset as usize) {
-            // What is gone meanwhile is left out.
+            // Skip entries that were removed after `opendir`.
             let Ok(attr) = self.entry(&path.join(name)) else { continue };
-            if reply.add(attr.ino, index as u64 + 1, name, &KEPT, &attr, Generation(0)) {
-                if let Some(known) = self.known.lock().get_mut(&attr.ino.0) {
-                    known.lookups -= 1;
+            if reply.add(attr.ino, index as u64 + 1, name, &CACHE_TTL, &attr, Generation(0)) {
+                // The reply is full, so the kernel will not see this lookup.
+                if let Some(node) = self.inodes.lock().get_mut(&attr.ino.0) {
+                    node.lookups -= 1;
                 }
                 break;
             }

@@ -1,4 +1,4 @@
-//! What is done on each of the two: the same system calls, as programs make them.
+//! The workloads of `bench mount`, which make the same system calls on both file systems.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
@@ -8,23 +8,24 @@ use std::time::Instant;
 use hdrhistogram::Histogram;
 use rustix::fs::{Advice, fadvise};
 
-use super::super::cost::Cost;
-use super::super::report::{Sample, latencies};
-use super::forget_names;
+use super::super::cost::BenchCost;
+use super::super::report::{BenchSample, latencies};
+use super::drop_dentry_cache;
 
-/// What programs write and read at a time.
-const PIECE: usize = 1 << 20;
-const SMALL: usize = 4096;
-/// Threads that make files, and that read at random.
-const MAKERS: u32 = 8;
-const READERS: u64 = 4;
-/// Random reads in a run.
+/// The size of each sequential read and write in bytes.
+const PIECE_BYTES: usize = 1 << 20;
+const SMALL_IO_BYTES: usize = 4096;
+/// The number of threads that create files.
+const CREATE_THREADS: u32 = 8;
+/// The number of threads that read at random offsets.
+const READ_THREADS: u64 = 4;
+/// The number of random reads per run.
 const READS: u64 = 20_000;
-/// Files in one directory.
-const DIRECTORY: u32 = 1000;
+/// The number of small files per directory.
+const FILES_PER_DIRECTORY: u32 = 1000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum MountWorkload {
     Write,
     Read,
     Random,
@@ -33,29 +34,29 @@ pub(super) enum Work {
     Walk,
 }
 
-/// Where it is done, and how much.
+/// The directory in which a workload runs, and its size.
 #[derive(Debug, Clone)]
-pub(super) struct WorkTarget {
+pub(super) struct MountWorkloadTarget {
     pub(super) root: PathBuf,
     pub(super) bytes: u64,
     pub(super) files: u32,
 }
 
-/// What was done.
-pub(super) struct Done {
+/// The bytes or operations that a run completed.
+pub(super) struct WorkloadOutcome {
     bytes: u64,
     ops: u64,
     latencies: Option<Histogram<u64>>,
 }
 
-impl Done {
-    pub(super) fn sample(self, cost: Cost) -> Sample {
+impl WorkloadOutcome {
+    pub(super) fn sample(self, cost: BenchCost) -> BenchSample {
         match self {
-            Self { ops: 0, bytes, .. } => Sample::of_bytes(bytes, cost.seconds, cost.cpu),
+            Self { ops: 0, bytes, .. } => BenchSample::of_bytes(bytes, cost.seconds, cost.cpu),
             Self { ops, latencies: Some(latencies), .. } => {
-                Sample::of_ops(ops, cost.seconds, cost.cpu).with_latencies(&latencies)
+                BenchSample::of_ops(ops, cost.seconds, cost.cpu).with_latencies(&latencies)
             }
-            Self { ops, .. } => Sample::of_ops(ops, cost.seconds, cost.cpu),
+            Self { ops, .. } => BenchSample::of_ops(ops, cost.seconds, cost.cpu),
         }
     }
 
@@ -64,7 +65,7 @@ impl Done {
     }
 }
 
-impl WorkTarget {
+impl MountWorkloadTarget {
     fn large(&self) -> PathBuf {
         self.root.join("large")
     }
@@ -74,15 +75,15 @@ impl WorkTarget {
     }
 
     fn small(&self, number: u32) -> PathBuf {
-        self.tree().join((number / DIRECTORY).to_string()).join(number.to_string())
+        self.tree().join((number / FILES_PER_DIRECTORY).to_string()).join(number.to_string())
     }
 
     fn is_written(&self) -> bool {
-        fs::metadata(self.large()).is_ok_and(|found| found.size() == self.bytes)
+        fs::metadata(self.large()).is_ok_and(|metadata| metadata.size() == self.bytes)
     }
 }
 
-impl Work {
+impl MountWorkload {
     pub(super) const ALL: [Self; 6] = [Self::Write, Self::Read, Self::Random, Self::Create, Self::WalkCold, Self::Walk];
 
     pub(super) const fn metric(self) -> &'static str {
@@ -116,149 +117,149 @@ impl Work {
         }
     }
 
-    /// What has to be there, or gone, before the clock starts.
-    pub(super) fn prepare(self, ground: &WorkTarget) -> anyhow::Result<()> {
+    /// Creates or removes files and sets up the caches before timing starts.
+    pub(super) fn prepare(self, target: &MountWorkloadTarget) -> anyhow::Result<()> {
         match self {
             Self::Write => {
-                if ground.large().exists() {
-                    fs::remove_file(ground.large())?;
+                if target.large().exists() {
+                    fs::remove_file(target.large())?;
                 }
             }
             Self::Read | Self::Random => {
-                if !ground.is_written() {
-                    write(ground)?;
+                if !target.is_written() {
+                    write(target)?;
                 }
-                // Datanodes write large files past the page cache, while the limit has its file cached.
-                read(ground)?;
-                // Of this file only: what serves it keeps what it has.
-                fadvise(File::open(ground.large())?, 0, None, Advice::DontNeed)?;
+                // Warm the cache: datanodes bypass it for large writes, while the baseline's file is already cached.
+                read(target)?;
+                // Evict only the mount's pages of this file. The caches behind the mount stay warm.
+                fadvise(File::open(target.large())?, 0, None, Advice::DontNeed)?;
             }
             Self::Create => {
-                if ground.tree().exists() {
-                    fs::remove_dir_all(ground.tree())?;
+                if target.tree().exists() {
+                    fs::remove_dir_all(target.tree())?;
                 }
-                for directory in 0..ground.files.div_ceil(DIRECTORY) {
-                    fs::create_dir_all(ground.tree().join(directory.to_string()))?;
+                for directory in 0..target.files.div_ceil(FILES_PER_DIRECTORY) {
+                    fs::create_dir_all(target.tree().join(directory.to_string()))?;
                 }
             }
             Self::WalkCold | Self::Walk => {
-                if !ground.small(ground.files - 1).exists() {
-                    Self::Create.prepare(ground)?;
-                    create(ground)?;
+                if !target.small(target.files - 1).exists() {
+                    Self::Create.prepare(target)?;
+                    create(target)?;
                 }
                 match self {
-                    Self::WalkCold => forget_names()?,
-                    _ => drop(walk(&ground.tree())?),
+                    Self::WalkCold => drop_dentry_cache()?,
+                    _ => drop(walk(&target.tree())?),
                 }
             }
         }
         Ok(())
     }
 
-    pub(super) fn run(self, ground: &WorkTarget) -> anyhow::Result<Done> {
+    pub(super) fn run(self, target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
         match self {
-            Self::Write => write(ground),
-            Self::Read => read(ground),
-            Self::Random => random(ground),
-            Self::Create => create(ground),
-            Self::WalkCold | Self::Walk => Ok(Done::ops(walk(&ground.tree())?, None)),
+            Self::Write => write(target),
+            Self::Read => read(target),
+            Self::Random => random(target),
+            Self::Create => create(target),
+            Self::WalkCold | Self::Walk => Ok(WorkloadOutcome::ops(walk(&target.tree())?, None)),
         }
     }
 }
 
 /// Writes the large file from end to end, and makes it durable.
-fn write(ground: &WorkTarget) -> anyhow::Result<Done> {
-    let file = OpenOptions::new().create(true).truncate(true).write(true).open(ground.large())?;
-    let piece: Vec<u8> = (0..PIECE).map(|at| (at % 251) as u8).collect();
-    let mut at = 0;
-    while at < ground.bytes {
-        let length = PIECE.min(usize::try_from(ground.bytes - at).unwrap_or(PIECE));
-        file.write_all_at(&piece[..length], at)?;
-        at += length as u64;
+fn write(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
+    let file = OpenOptions::new().create(true).truncate(true).write(true).open(target.large())?;
+    let piece: Vec<u8> = (0..PIECE_BYTES).map(|offset| (offset % 251) as u8).collect();
+    let mut offset = 0;
+    while offset < target.bytes {
+        let length = PIECE_BYTES.min(usize::try_from(target.bytes - offset).unwrap_or(PIECE_BYTES));
+        file.write_all_at(&piece[..length], offset)?;
+        offset += length as u64;
     }
     file.sync_all()?;
-    Ok(Done { bytes: ground.bytes, ops: 0, latencies: None })
+    Ok(WorkloadOutcome { bytes: target.bytes, ops: 0, latencies: None })
 }
 
-fn read(ground: &WorkTarget) -> anyhow::Result<Done> {
-    let file = File::open(ground.large())?;
-    let mut buffer = vec![0; PIECE];
-    let mut at = 0;
-    while at < ground.bytes {
-        let length = file.read_at(&mut buffer, at)?;
+fn read(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
+    let file = File::open(target.large())?;
+    let mut buffer = vec![0; PIECE_BYTES];
+    let mut offset = 0;
+    while offset < target.bytes {
+        let length = file.read_at(&mut buffer, offset)?;
         anyhow::ensure!(
-            length > 0 && buffer[0] == (at % PIECE as u64 % 251) as u8,
-            "the file has wrong content at offset {at}"
+            length > 0 && buffer[0] == (offset % PIECE_BYTES as u64 % 251) as u8,
+            "the file has wrong content at offset {offset}"
         );
-        at += length as u64;
+        offset += length as u64;
     }
-    Ok(Done { bytes: at, ops: 0, latencies: None })
+    Ok(WorkloadOutcome { bytes: offset, ops: 0, latencies: None })
 }
 
-/// Pages here and there, each thread in its own order.
-fn random(ground: &WorkTarget) -> anyhow::Result<Done> {
-    let pages = (ground.bytes / SMALL as u64).max(1);
-    let mut all = latencies();
-    let found: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
+/// Reads random pages, with a different sequence in each thread.
+fn random(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
+    let pages = (target.bytes / SMALL_IO_BYTES as u64).max(1);
+    let mut merged = latencies();
+    let histograms: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
         let reader = |thread: u64| {
             move || {
-                let file = File::open(ground.large())?;
-                // Nothing is read that was not asked for.
+                let file = File::open(target.large())?;
+                // Disable read-ahead.
                 fadvise(&file, 0, None, Advice::Random)?;
-                let mut buffer = vec![0; SMALL];
+                let mut buffer = vec![0; SMALL_IO_BYTES];
                 let mut latencies = latencies();
-                let mut at = thread.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-                for _ in 0..READS / READERS {
-                    at = at.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                    let began = Instant::now();
-                    file.read_exact_at(&mut buffer, (at >> 20) % pages * SMALL as u64)?;
-                    latencies.record(began.elapsed().as_nanos() as u64)?;
+                let mut state = thread.wrapping_mul(0x9e37_79b9_7f4a_7c15);
+                for _ in 0..READS / READ_THREADS {
+                    state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+                    let started = Instant::now();
+                    file.read_exact_at(&mut buffer, (state >> 20) % pages * SMALL_IO_BYTES as u64)?;
+                    latencies.record(started.elapsed().as_nanos() as u64)?;
                 }
                 anyhow::Ok(latencies)
             }
         };
-        let threads: Vec<_> = (0..READERS).map(|thread| scope.spawn(reader(thread))).collect();
+        let threads: Vec<_> = (0..READ_THREADS).map(|thread| scope.spawn(reader(thread))).collect();
         threads.into_iter().map(|thread| thread.join().expect("a reader does not panic")).collect()
     });
-    for latencies in found? {
-        all.add(latencies)?;
+    for latencies in histograms? {
+        merged.add(latencies)?;
     }
-    Ok(Done::ops(READS, Some(all)))
+    Ok(WorkloadOutcome::ops(READS, Some(merged)))
 }
 
-/// Makes the small files: create, write, close.
-fn create(ground: &WorkTarget) -> anyhow::Result<Done> {
-    let mut all = latencies();
-    let found: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
-        let maker = |thread: u32| {
+/// Creates, writes and closes the small files in parallel.
+fn create(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
+    let mut merged = latencies();
+    let histograms: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
+        let writer = |thread: u32| {
             move || {
-                let content = vec![7; SMALL];
+                let content = vec![7; SMALL_IO_BYTES];
                 let mut latencies = latencies();
-                for number in (thread..ground.files).step_by(MAKERS as usize) {
-                    let began = Instant::now();
-                    fs::write(ground.small(number), &content)?;
-                    latencies.record(began.elapsed().as_nanos() as u64)?;
+                for number in (thread..target.files).step_by(CREATE_THREADS as usize) {
+                    let started = Instant::now();
+                    fs::write(target.small(number), &content)?;
+                    latencies.record(started.elapsed().as_nanos() as u64)?;
                 }
                 anyhow::Ok(latencies)
             }
         };
-        let threads: Vec<_> = (0..MAKERS).map(|thread| scope.spawn(maker(thread))).collect();
+        let threads: Vec<_> = (0..CREATE_THREADS).map(|thread| scope.spawn(writer(thread))).collect();
         threads.into_iter().map(|thread| thread.join().expect("a maker does not panic")).collect()
     });
-    for latencies in found? {
-        all.add(latencies)?;
+    for latencies in histograms? {
+        merged.add(latencies)?;
     }
-    Ok(Done::ops(ground.files.into(), Some(all)))
+    Ok(WorkloadOutcome::ops(target.files.into(), Some(merged)))
 }
 
-/// Lists everything, with the attributes of each, as `ls -lR` does.
+/// Stats every entry of a tree, as `ls -lR` does, and returns the number of entries.
 fn walk(directory: &Path) -> anyhow::Result<u64> {
     let mut entries = 0;
     for entry in fs::read_dir(directory)? {
         let entry = entry?;
-        let found = fs::symlink_metadata(entry.path())?;
+        let metadata = fs::symlink_metadata(entry.path())?;
         entries += 1;
-        if found.is_dir() {
+        if metadata.is_dir() {
             entries += walk(&entry.path())?;
         }
     }

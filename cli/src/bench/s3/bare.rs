@@ -1,4 +1,4 @@
-//! The least that a server of objects over HTTP can do: it sends bytes that are in memory, and throws away what it gets.
+//! A minimal HTTP object server as a baseline: it serves bytes from memory and discards uploads.
 
 use std::net::SocketAddr;
 
@@ -16,17 +16,17 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use types::ByteSize;
 
-use super::connection::{Sent, empty, pieces};
-use crate::bench::limits::PIECE;
+use super::connection::{GeneratedBody, empty, repeated_body};
+use crate::bench::limits::PIECE_BYTES;
 
-pub(super) struct BareServer {
+pub(super) struct BaselineServer {
     address: SocketAddr,
     stop: CancellationToken,
     accepting: JoinHandle<anyhow::Result<()>>,
 }
 
-impl BareServer {
-    /// Every object has `size` bytes.
+impl BaselineServer {
+    /// Starts a server on a free loopback port that answers every GET with `size` bytes.
     pub(super) async fn start(size: ByteSize) -> anyhow::Result<Self> {
         let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
         let address = listener.local_addr()?;
@@ -46,7 +46,7 @@ impl BareServer {
 }
 
 async fn accept(listener: TcpListener, size: u64, stop: CancellationToken) -> anyhow::Result<()> {
-    let piece = Bytes::from(vec![7; PIECE]);
+    let piece = Bytes::from(vec![7; PIECE_BYTES]);
     let tracker = TaskTracker::new();
     loop {
         let (stream, _) = tokio::select! {
@@ -57,10 +57,10 @@ async fn accept(listener: TcpListener, size: u64, stop: CancellationToken) -> an
         let piece = piece.clone();
         let stop = stop.clone();
         tracker.spawn(async move {
-            let service = service_fn(move |request| answer(request, piece.clone(), size));
+            let service = service_fn(move |request| handle_request(request, piece.clone(), size));
             tokio::select! {
                 () = stop.cancelled() => {}
-                // The client has gone, as it does at the end of a run.
+                // Clients disconnect at the end of each run.
                 _ = http1::Builder::new().serve_connection(TokioIo::new(stream), service) => {}
             }
         });
@@ -70,9 +70,13 @@ async fn accept(listener: TcpListener, size: u64, stop: CancellationToken) -> an
     Ok(())
 }
 
-async fn answer(request: Request<Incoming>, piece: Bytes, size: u64) -> anyhow::Result<Response<Sent>> {
+async fn handle_request(
+    request: Request<Incoming>,
+    piece: Bytes,
+    size: u64,
+) -> anyhow::Result<Response<GeneratedBody>> {
     if request.method() == Method::GET {
-        let body = pieces(piece, size);
+        let body = repeated_body(piece, size);
         return Ok(Response::builder().header(CONTENT_LENGTH, size).body(body)?);
     }
     let mut body = request.into_body();

@@ -1,4 +1,4 @@
-//! One connection of an HTTP client that does as little as it can.
+//! A minimal HTTP client connection.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -16,17 +16,17 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-/// A body that is made while it is sent.
-pub(super) type Sent = UnsyncBoxBody<Bytes, Infallible>;
+/// A body that is generated while it is sent.
+pub(super) type GeneratedBody = UnsyncBoxBody<Bytes, Infallible>;
 
-pub(super) struct Connection {
+pub(super) struct BenchHttpConnection {
     host: String,
-    sender: SendRequest<Sent>,
-    /// Moves the bytes; ends with the sender.
+    sender: SendRequest<GeneratedBody>,
+    /// The task that drives the connection. It ends when the sender is dropped.
     task: JoinHandle<()>,
 }
 
-impl Connection {
+impl BenchHttpConnection {
     pub(super) async fn open(address: SocketAddr) -> anyhow::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
@@ -39,33 +39,33 @@ impl Connection {
         Ok(Self { host: address.to_string(), sender, task })
     }
 
-    /// Puts `length` bytes made of the piece, or gets what is there. Returns the bytes of the answer's body.
-    pub(super) async fn ask(
+    /// Sends a PUT of `length` bytes that repeat `piece`, or a GET. Returns the length of the response body.
+    pub(super) async fn transfer(
         &mut self,
         method: &Method,
         target: &str,
         (piece, length): (&Bytes, u64),
     ) -> anyhow::Result<u64> {
         let (body, length) =
-            if *method == Method::PUT { (pieces(piece.clone(), length), length) } else { (empty(), 0) };
-        let mut answer = self.send(method, target, body, length).await?;
+            if *method == Method::PUT { (repeated_body(piece.clone(), length), length) } else { (empty(), 0) };
+        let mut response = self.send(method, target, body, length).await?;
         let mut received = 0;
-        while let Some(frame) = answer.frame().await {
+        while let Some(frame) = response.frame().await {
             received += frame?.data_ref().map_or(0, |data| data.len() as u64);
         }
         Ok(received)
     }
 
-    pub(super) async fn document(&mut self, target: &str) -> anyhow::Result<String> {
-        let answer = self.send(&Method::GET, target, empty(), 0).await?;
-        Ok(String::from_utf8(answer.collect().await?.to_bytes().into())?)
+    pub(super) async fn get_text(&mut self, target: &str) -> anyhow::Result<String> {
+        let response = self.send(&Method::GET, target, empty(), 0).await?;
+        Ok(String::from_utf8(response.collect().await?.to_bytes().into())?)
     }
 
     async fn send(
         &mut self,
         method: &Method,
         target: &str,
-        body: Sent,
+        body: GeneratedBody,
         length: u64,
     ) -> anyhow::Result<hyper::body::Incoming> {
         let mut request = Request::builder().method(method).uri(target).header(HOST, &self.host);
@@ -73,28 +73,28 @@ impl Connection {
             request = request.header(CONTENT_LENGTH, length);
         }
         self.sender.ready().await?;
-        let answer = self.sender.send_request(request.body(body)?).await?;
-        if answer.status() != StatusCode::OK {
-            let status = answer.status();
-            let told = answer.into_body().collect().await?.to_bytes();
-            bail!("{method} {target} was answered {status}: {}", String::from_utf8_lossy(&told));
+        let response = self.sender.send_request(request.body(body)?).await?;
+        if response.status() != StatusCode::OK {
+            let status = response.status();
+            let error_body = response.into_body().collect().await?.to_bytes();
+            bail!("{method} {target} was answered {status}: {}", String::from_utf8_lossy(&error_body));
         }
-        Ok(answer.into_body())
+        Ok(response.into_body())
     }
 }
 
-impl Drop for Connection {
+impl Drop for BenchHttpConnection {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-pub(super) fn empty() -> Sent {
+pub(super) fn empty() -> GeneratedBody {
     Empty::new().boxed_unsync()
 }
 
-/// `length` bytes, made of the piece.
-pub(super) fn pieces(piece: Bytes, length: u64) -> Sent {
+/// Returns a body of `length` bytes that repeats `piece`.
+pub(super) fn repeated_body(piece: Bytes, length: u64) -> GeneratedBody {
     let pieces = stream::unfold(length, move |left| {
         let part = piece.slice(..piece.len().min(usize::try_from(left).unwrap_or(usize::MAX)));
         async move { (left > 0).then(|| (Ok(Frame::data(part.clone())), left - part.len() as u64)) }

@@ -1,4 +1,4 @@
-//! What a local file holds, read ahead of the sending.
+//! Reads the content of local files ahead of the upload.
 
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
@@ -11,69 +11,69 @@ use rustix::fs::{OFlags, SeekFrom, seek};
 use rustix::io::Errno;
 use tokio::sync::mpsc;
 
-use crate::copy::args::Keep;
-use crate::copy::extras::Extras;
-use crate::copy::preserve::Source;
+use crate::copy::args::PreserveLevel;
+use crate::copy::extras::PreservedXattrs;
+use crate::copy::preserve::SourceMetadata;
 
 /// Files up to this length are read as a whole before anything is sent.
-const WHOLE: u64 = 1 << 20;
-/// Longer ones are read in such pieces.
-const PIECE: u64 = 1 << 20;
-/// Of a file with holes each piece becomes a block: few long ones are better.
-const SPARSE_PIECE: u64 = 8 << 20;
+const MAX_BUFFERED_BYTES: u64 = 1 << 20;
+/// The size of the pieces in which longer files are read.
+const PIECE_BYTES: u64 = 1 << 20;
+/// The maximum size of a piece of a sparse file. Each piece becomes a block, so long ones are better.
+const SPARSE_PIECE_BYTES: u64 = 8 << 20;
 /// A shorter hole is stored as zeros: each piece between holes costs a block and a commit.
-const SHORT_HOLE: u64 = 64 << 10;
-/// Pieces that are read ahead of the sending.
-const AHEAD: usize = 4;
-/// How long after the end of a pipe a signal is heard.
+const MIN_HOLE_BYTES: u64 = 64 << 10;
+/// The number of pieces to read ahead.
+const READ_AHEAD_PIECES: usize = 4;
+/// How long to wait for a pending signal after stdin ends.
 const SIGNAL_DELAY: Duration = Duration::from_millis(50);
-/// As long as the disks of Linux count the space of files.
-const SECTOR: u64 = 512;
+/// The unit of `st_blocks` in bytes.
+const SECTOR_BYTES: u64 = 512;
 
 pub(super) struct OpenedSource {
-    pub(super) source: Source,
-    /// If it is known.
+    pub(super) source: SourceMetadata,
+    /// The length in bytes, if it is known in advance.
     pub(super) length: Option<u64>,
-    pub(super) content: Content,
+    pub(super) content: SourceContent,
 }
 
-pub(super) enum Content {
+pub(super) enum SourceContent {
     Whole(Bytes),
     Stream(Box<dyn Read + Send>),
-    /// And its length.
+    /// A file with holes, and its length.
     Sparse(File, u64),
 }
 
-pub(super) fn open(path: &Path, follow: bool, keep: Keep) -> io::Result<OpenedSource> {
+pub(super) fn open(path: &Path, follow: bool, keep: PreserveLevel) -> io::Result<OpenedSource> {
     let flags = if follow { OFlags::empty() } else { OFlags::NOFOLLOW };
     let mut file = File::options().read(true).custom_flags(flags.bits().cast_signed()).open(path)?;
     let metadata = file.metadata()?;
     if metadata.is_dir() {
         return Err(io::Error::other("is a directory"));
     }
-    let source = Source::local(&metadata, Extras::of_local(&file, keep)?);
+    let source = SourceMetadata::local(&metadata, PreservedXattrs::read_local(&file, keep)?);
     let length = metadata.is_file().then_some(metadata.len());
     if let Some(length) = sparse_length(&file, &metadata)? {
-        return Ok(OpenedSource { source, length: Some(length), content: Content::Sparse(file, length) });
+        return Ok(OpenedSource { source, length: Some(length), content: SourceContent::Sparse(file, length) });
     }
-    if length.is_none_or(|length| length > WHOLE) {
-        return Ok(OpenedSource { source, length, content: Content::Stream(Box::new(file)) });
+    if length.is_none_or(|length| length > MAX_BUFFERED_BYTES) {
+        return Ok(OpenedSource { source, length, content: SourceContent::Stream(Box::new(file)) });
     }
-    // Files of /proc and others that are made up as they are read have more than they say.
-    let mut begin = Vec::with_capacity(metadata.len() as usize);
-    (&mut file).take(WHOLE + 1).read_to_end(&mut begin)?;
-    if begin.len() as u64 > WHOLE {
-        let content = Content::Stream(Box::new(io::Cursor::new(begin).chain(file)));
+    // Generated files, such as those in /proc, can be longer than their reported size.
+    let mut head = Vec::with_capacity(metadata.len() as usize);
+    (&mut file).take(MAX_BUFFERED_BYTES + 1).read_to_end(&mut head)?;
+    if head.len() as u64 > MAX_BUFFERED_BYTES {
+        let content = SourceContent::Stream(Box::new(io::Cursor::new(head).chain(file)));
         return Ok(OpenedSource { source, length: None, content });
     }
-    Ok(OpenedSource { source, length, content: Content::Whole(begin.into()) })
+    Ok(OpenedSource { source, length, content: SourceContent::Whole(head.into()) })
 }
 
-/// The length of a file with holes; nothing for any other.
+/// Returns the length of a file if it has holes, and `None` otherwise.
 pub(crate) fn sparse_length(file: &File, metadata: &Metadata) -> io::Result<Option<u64>> {
     let length = metadata.len();
-    let is_short = metadata.is_file() && metadata.blocks() * SECTOR < length;
-    Ok(if is_short && has_holes(file, length)? { Some(length) } else { None })
+    let may_be_sparse = metadata.is_file() && metadata.blocks() * SECTOR_BYTES < length;
+    Ok(if may_be_sparse && has_holes(file, length)? { Some(length) } else { None })
 }
 
 fn has_holes(file: &File, length: u64) -> io::Result<bool> {
@@ -86,8 +86,10 @@ fn has_holes(file: &File, length: u64) -> io::Result<bool> {
     }
 }
 
-/// The standard input. Ctrl-C ends all programs of a pipeline: whoever writes into it may be gone before this process hears of the
-/// signal, and what was written until then is no complete file.
+/// The standard input, with a delayed end of file.
+///
+/// Ctrl-C signals a whole pipeline, and the producer may exit before this process handles the signal. Without the
+/// delay, truncated input would be stored as a complete file.
 pub(crate) struct StandardInput;
 
 impl Read for StandardInput {
@@ -102,18 +104,18 @@ impl Read for StandardInput {
 
 /// Reads ahead in a thread, which ends when the receiver is gone.
 pub(crate) fn pieces(mut from: impl Read + Send + 'static) -> mpsc::Receiver<io::Result<Bytes>> {
-    let (sender, receiver) = mpsc::channel(AHEAD);
+    let (sender, receiver) = mpsc::channel(READ_AHEAD_PIECES);
     tokio::task::spawn_blocking(move || {
         loop {
-            let mut piece = Vec::with_capacity(PIECE as usize);
-            let read = (&mut from).take(PIECE).read_to_end(&mut piece);
-            let over = !matches!(read, Ok(1..));
+            let mut piece = Vec::with_capacity(PIECE_BYTES as usize);
+            let read = (&mut from).take(PIECE_BYTES).read_to_end(&mut piece);
+            let is_last = !matches!(read, Ok(1..));
             let message = match read {
                 Ok(0) => return,
                 Ok(_) => Ok(Bytes::from(piece)),
                 Err(error) => Err(error),
             };
-            if sender.blocking_send(message).is_err() || over {
+            if sender.blocking_send(message).is_err() || is_last {
                 return;
             }
         }
@@ -121,14 +123,14 @@ pub(crate) fn pieces(mut from: impl Read + Send + 'static) -> mpsc::Receiver<io:
     receiver
 }
 
-/// Bytes of a file with holes, and where they are.
+/// A run of data in a sparse file.
 #[derive(Debug)]
 pub(crate) struct SparsePiece {
     pub(crate) offset: u64,
     pub(crate) content: Bytes,
 }
 
-/// Reads what is not a hole, as [`pieces`] does.
+/// Like [`pieces`], but skips holes.
 pub(crate) fn sparse_pieces(file: File, length: u64) -> mpsc::Receiver<io::Result<SparsePiece>> {
     let (sender, receiver) = mpsc::channel(1);
     tokio::task::spawn_blocking(move || {
@@ -143,7 +145,7 @@ pub(crate) fn sparse_pieces(file: File, length: u64) -> mpsc::Receiver<io::Resul
                     }
                 }
                 Err(error) => {
-                    // Nobody listens any more when the command was interrupted.
+                    // The receiver is gone if the command was interrupted.
                     let _ = sender.blocking_send(Err(error));
                     return;
                 }
@@ -153,18 +155,20 @@ pub(crate) fn sparse_pieces(file: File, length: u64) -> mpsc::Receiver<io::Resul
     receiver
 }
 
-/// The first piece at or after `offset` that is no hole.
+/// Reads the first piece of data at or after `offset`. Returns `None` if only holes remain.
 fn next_piece(file: &File, offset: u64, length: u64) -> io::Result<Option<SparsePiece>> {
     let start = match seek(file, SeekFrom::Data(offset)) {
         Ok(start) if start < length => start,
         Ok(_) | Err(Errno::NXIO) => return Ok(None),
         Err(errno) => return Err(errno.into()),
     };
-    let limit = length.min(start + SPARSE_PIECE);
+    let limit = length.min(start + SPARSE_PIECE_BYTES);
     let mut end = seek(file, SeekFrom::Hole(start))?.min(limit);
     while end < limit {
         match seek(file, SeekFrom::Data(end)) {
-            Ok(data) if data < limit && data - end < SHORT_HOLE => end = seek(file, SeekFrom::Hole(data))?.min(limit),
+            Ok(data) if data < limit && data - end < MIN_HOLE_BYTES => {
+                end = seek(file, SeekFrom::Hole(data))?.min(limit)
+            }
             Ok(_) | Err(Errno::NXIO) => break,
             Err(errno) => return Err(errno.into()),
         }
@@ -179,25 +183,25 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_reader_is_cut_into_pieces_without_loss() {
-        let content: Vec<u8> = (0..3 * PIECE + 5).map(|at| (at / 1000) as u8).collect();
+    async fn pieces_add_up_to_the_content() {
+        let content: Vec<u8> = (0..3 * PIECE_BYTES + 5).map(|at| (at / 1000) as u8).collect();
         let mut pieces = pieces(io::Cursor::new(content.clone()));
-        let mut got = Vec::new();
+        let mut received = Vec::new();
         while let Some(piece) = pieces.recv().await {
-            got.extend_from_slice(&piece.expect("memory is readable"));
+            received.extend_from_slice(&piece.expect("memory is readable"));
         }
-        assert!(got == content);
+        assert!(received == content);
     }
 
     #[tokio::test]
-    async fn a_failing_reader_says_so_and_ends() {
-        struct Broken;
-        impl Read for Broken {
+    async fn read_error_is_delivered_and_ends_the_stream() {
+        struct FailingReader;
+        impl Read for FailingReader {
             fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
                 Err(io::Error::other("broken"))
             }
         }
-        let mut pieces = pieces(Broken);
+        let mut pieces = pieces(FailingReader);
         assert!(pieces.recv().await.expect("an error").is_err());
         assert!(pieces.recv().await.is_none());
     }

@@ -4,9 +4,9 @@ use types::acl::{Acl, AclEntries, AclError, Named, Permissions};
 
 use crate::base::accounts::gid;
 
-/// Whom an entry is for. `U` identifies a user: by a uid, or as it was written.
+/// The subject of an ACL entry. `U` is a uid, or a user name that is not resolved yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Tag<U = u32> {
+pub(super) enum AclSubject<U = u32> {
     Owner,
     User(U),
     OwningGroup,
@@ -15,137 +15,138 @@ pub(super) enum Tag<U = u32> {
     Others,
 }
 
-/// `rwX`
+/// The permissions of an entry, such as `rwX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct PermissionSpec {
     permissions: Permissions,
-    /// `X`: execution, where it makes sense.
-    execute_if_sensible: bool,
+    /// Whether `X` was given, which grants execute only for directories and already executable files.
+    conditional_execute: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Entry<U = u32> {
-    /// It begins with `d:`.
+pub(super) struct AclEntrySpec<U = u32> {
+    /// Whether the entry has the prefix `d:`, which selects the default ACL.
     default: bool,
-    pub(super) tag: Tag<U>,
-    /// None for one that is taken away.
-    wish: Option<PermissionSpec>,
+    pub(super) tag: AclSubject<U>,
+    /// The permissions to grant, or `None` if the entry is to be removed.
+    grant: Option<PermissionSpec>,
 }
 
-/// What follows `-m` or `-x`.
+/// The list of entries given to `-m` or `-x`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Spec<U = u32>(Vec<Entry<U>>);
+pub(super) struct AclSpec<U = u32>(Vec<AclEntrySpec<U>>);
 
-impl Spec<String> {
+impl AclSpec<String> {
     pub(super) fn modify(text: &str) -> Result<Self, String> {
-        text.split(',').map(|entry| Entry::parse(entry, true)).collect::<Result<_, _>>().map(Self)
+        text.split(',').map(|entry| AclEntrySpec::parse(entry, true)).collect::<Result<_, _>>().map(Self)
     }
 
     pub(super) fn remove(text: &str) -> Result<Self, String> {
-        text.split(',').map(|entry| Entry::parse(entry, false)).collect::<Result<_, _>>().map(Self)
+        text.split(',').map(|entry| AclEntrySpec::parse(entry, false)).collect::<Result<_, _>>().map(Self)
     }
 
     /// Replaces the names of users by their uids.
-    pub(super) async fn resolve<E>(self, uid: impl AsyncFn(&str) -> Result<u32, E>) -> Result<Spec, E> {
+    pub(super) async fn resolve<E>(self, uid: impl AsyncFn(&str) -> Result<u32, E>) -> Result<AclSpec, E> {
         let mut entries = Vec::new();
-        for Entry { default, tag, wish } in self.0 {
+        for AclEntrySpec { default, tag, grant } in self.0 {
             let tag = match tag {
-                Tag::Owner => Tag::Owner,
-                Tag::User(name) => Tag::User(uid(&name).await?),
-                Tag::OwningGroup => Tag::OwningGroup,
-                Tag::Group(gid) => Tag::Group(gid),
-                Tag::Mask => Tag::Mask,
-                Tag::Others => Tag::Others,
+                AclSubject::Owner => AclSubject::Owner,
+                AclSubject::User(name) => AclSubject::User(uid(&name).await?),
+                AclSubject::OwningGroup => AclSubject::OwningGroup,
+                AclSubject::Group(gid) => AclSubject::Group(gid),
+                AclSubject::Mask => AclSubject::Mask,
+                AclSubject::Others => AclSubject::Others,
             };
-            entries.push(Entry { default, tag, wish });
+            entries.push(AclEntrySpec { default, tag, grant });
         }
-        Ok(Spec(entries))
+        Ok(AclSpec(entries))
     }
 }
 
-impl Spec {
-    /// The entries for the default list, or those for the other. With `all_default` those without a mark are for that too.
-    pub(super) fn of(&self, all_default: bool, default: bool) -> Vec<Entry> {
+impl AclSpec {
+    /// Returns the entries for the default ACL if `default` is set, otherwise those for the access ACL. With
+    /// `all_default`, every entry belongs to the default ACL.
+    pub(super) fn select(&self, all_default: bool, default: bool) -> Vec<AclEntrySpec> {
         self.0.iter().filter(|entry| (entry.default || all_default) == default).copied().collect()
     }
 }
 
-impl Entry<String> {
+impl AclEntrySpec<String> {
     fn parse(text: &str, with_permissions: bool) -> Result<Self, String> {
-        let wrong =
+        let invalid =
             || format!("{text:?} is not an ACL entry; write it like u:NAME:rwx, g::rx, m::r, o::-, or d:u:NAME:rx");
         let mut fields: Vec<&str> = text.split(':').map(str::trim).collect();
         let default = matches!(fields.first(), Some(&("d" | "default")));
         if default {
             fields.remove(0);
         }
-        let wish = match with_permissions {
+        let grant = match with_permissions {
             true if fields.len() > 1 => {
-                Some(PermissionSpec::parse(fields.pop().unwrap_or_default()).ok_or_else(wrong)?)
+                Some(PermissionSpec::parse(fields.pop().unwrap_or_default()).ok_or_else(invalid)?)
             }
-            true => return Err(wrong()),
+            true => return Err(invalid()),
             false => None,
         };
         let name = fields.get(1).copied().unwrap_or_default();
         if fields.is_empty() || fields.len() > 2 {
-            return Err(wrong());
+            return Err(invalid());
         }
         // `u:5` looks like a user without permissions: it must not grant them to the owner.
-        let is_whole = fields.len() == 2;
+        let has_qualifier = fields.len() == 2;
         let tag = match (fields[0], name) {
-            ("u" | "user" | "g" | "group", "") if !is_whole => return Err(wrong()),
-            ("u" | "user", "") => Tag::Owner,
-            ("u" | "user", name) => Tag::User(name.to_owned()),
-            ("g" | "group", "") => Tag::OwningGroup,
-            ("g" | "group", name) => Tag::Group(gid(name)?),
-            ("m" | "mask", "") => Tag::Mask,
-            ("o" | "other", "") => Tag::Others,
-            _ => return Err(wrong()),
+            ("u" | "user" | "g" | "group", "") if !has_qualifier => return Err(invalid()),
+            ("u" | "user", "") => AclSubject::Owner,
+            ("u" | "user", name) => AclSubject::User(name.to_owned()),
+            ("g" | "group", "") => AclSubject::OwningGroup,
+            ("g" | "group", name) => AclSubject::Group(gid(name)?),
+            ("m" | "mask", "") => AclSubject::Mask,
+            ("o" | "other", "") => AclSubject::Others,
+            _ => return Err(invalid()),
         };
-        if !with_permissions && matches!(tag, Tag::Owner | Tag::OwningGroup | Tag::Others) {
+        if !with_permissions && matches!(tag, AclSubject::Owner | AclSubject::OwningGroup | AclSubject::Others) {
             return Err(format!("{text:?} cannot be removed: every list has entries for owner, group and others"));
         }
-        Ok(Self { default, tag, wish })
+        Ok(Self { default, tag, grant })
     }
 }
 
 impl PermissionSpec {
     fn parse(text: &str) -> Option<Self> {
         if let Ok(bits @ 0..=7) = text.parse::<u32>() {
-            return Some(Self { permissions: Permissions::of_bits(bits), execute_if_sensible: false });
+            return Some(Self { permissions: Permissions::of_bits(bits), conditional_execute: false });
         }
-        let mut wish = Self { permissions: Permissions::NONE, execute_if_sensible: false };
+        let mut grant = Self { permissions: Permissions::NONE, conditional_execute: false };
         for letter in text.chars() {
             let bits = match letter {
                 'r' => 4,
                 'w' => 2,
                 'x' => 1,
                 'X' => {
-                    wish.execute_if_sensible = true;
+                    grant.conditional_execute = true;
                     0
                 }
                 '-' => 0,
                 _ => return None,
             };
-            wish.permissions = wish.permissions.or(Permissions::of_bits(bits));
+            grant.permissions = grant.permissions.or(Permissions::of_bits(bits));
         }
-        (!text.is_empty()).then_some(wish)
+        (!text.is_empty()).then_some(grant)
     }
 
-    fn of(self, sensible: bool) -> Permissions {
-        match self.execute_if_sensible && sensible {
+    fn resolve(self, is_executable: bool) -> Permissions {
+        match self.conditional_execute && is_executable {
             true => self.permissions.or(Permissions::of_bits(1)),
             false => self.permissions,
         }
     }
 }
 
-/// A list with some entries set and others taken away. Unless a mask is among them, it becomes what group and everybody
-/// named have together.
-pub(super) fn changed(
+/// Applies removals and additions to an ACL. Unless they include the mask, it is recomputed as the union of the group
+/// and all named entries.
+pub(super) fn apply_edits(
     mut list: AclEntries,
-    set: &[Entry],
-    removed: &[Entry],
+    set: &[AclEntrySpec],
+    removed: &[AclEntrySpec],
     directory: bool,
 ) -> Result<Acl, AclError> {
     let execute = Permissions::of_bits(1);
@@ -153,37 +154,39 @@ pub(super) fn changed(
         let named = list.users.iter().chain(&list.groups).map(|named| named.permissions);
         [list.owner, list.group, list.others].into_iter().flatten().chain(named).collect::<Vec<_>>()
     };
-    let sensible = directory || all(&list).iter().any(|granted| granted.contain(execute));
+    let is_executable = directory || all(&list).iter().any(|granted| granted.contain(execute));
     for entry in removed {
         match entry.tag {
-            Tag::User(id) => list.users.retain(|named| named.id != id),
-            Tag::Group(id) => list.groups.retain(|named| named.id != id),
-            Tag::Mask => list.mask = None,
-            Tag::Owner | Tag::OwningGroup | Tag::Others => unreachable!("refused when they are read"),
+            AclSubject::User(id) => list.users.retain(|named| named.id != id),
+            AclSubject::Group(id) => list.groups.retain(|named| named.id != id),
+            AclSubject::Mask => list.mask = None,
+            AclSubject::Owner | AclSubject::OwningGroup | AclSubject::Others => {
+                unreachable!("refused when they are read")
+            }
         }
     }
-    for Entry { tag, wish, .. } in set {
-        let permissions = wish.expect("what is set says what is granted").of(sensible);
+    for AclEntrySpec { tag, grant, .. } in set {
+        let permissions = grant.expect("what is set says what is granted").resolve(is_executable);
         match *tag {
-            Tag::Owner => list.owner = Some(permissions),
-            Tag::OwningGroup => list.group = Some(permissions),
-            Tag::Others => list.others = Some(permissions),
-            Tag::Mask => list.mask = Some(permissions),
-            Tag::User(id) => put(&mut list.users, Named { id, permissions }),
-            Tag::Group(id) => put(&mut list.groups, Named { id, permissions }),
+            AclSubject::Owner => list.owner = Some(permissions),
+            AclSubject::OwningGroup => list.group = Some(permissions),
+            AclSubject::Others => list.others = Some(permissions),
+            AclSubject::Mask => list.mask = Some(permissions),
+            AclSubject::User(id) => upsert(&mut list.users, Named { id, permissions }),
+            AclSubject::Group(id) => upsert(&mut list.groups, Named { id, permissions }),
         }
     }
-    let says_mask = set.iter().chain(removed).any(|entry| entry.tag == Tag::Mask);
-    let names = !(list.users.is_empty() && list.groups.is_empty());
-    if !(says_mask || set.is_empty() && removed.is_empty()) && (names || list.mask.is_some()) {
+    let edits_mask = set.iter().chain(removed).any(|entry| entry.tag == AclSubject::Mask);
+    let has_named = !(list.users.is_empty() && list.groups.is_empty());
+    if !(edits_mask || set.is_empty() && removed.is_empty()) && (has_named || list.mask.is_some()) {
         let named = list.users.iter().chain(&list.groups).map(|named| named.permissions);
         list.mask = Some(named.fold(list.group.unwrap_or_default(), Permissions::or));
     }
     list.build()
 }
 
-fn put(list: &mut Vec<Named>, named: Named) {
-    list.retain(|there| there.id != named.id);
+fn upsert(list: &mut Vec<Named>, named: Named) {
+    list.retain(|existing| existing.id != named.id);
     list.push(named);
 }
 
@@ -198,18 +201,18 @@ mod tests {
     }
 
     fn apply(acl: &Acl, modify: &str, directory: bool) -> Acl {
-        let set = numeric(Spec::modify(modify)).of(false, false);
-        changed(acl.clone().into_entries(), &set, &[], directory).expect("whole")
+        let set = numeric(AclSpec::modify(modify)).select(false, false);
+        apply_edits(acl.clone().into_entries(), &set, &[], directory).expect("whole")
     }
 
-    fn numeric(parsed: Result<Spec<String>, String>) -> Spec {
+    fn numeric(parsed: Result<AclSpec<String>, String>) -> AclSpec {
         let resolved = parsed.expect("entries").resolve(async |name| name.parse());
         resolved.now_or_never().expect("nothing waits").expect("uids")
     }
 
     fn removed(acl: &Acl, remove: &str) -> Result<Acl, AclError> {
-        let entries = numeric(Spec::remove(remove)).of(false, false);
-        changed(acl.clone().into_entries(), &[], &entries, false)
+        let entries = numeric(AclSpec::remove(remove)).select(false, false);
+        apply_edits(acl.clone().into_entries(), &[], &entries, false)
     }
 
     #[test]
@@ -230,30 +233,30 @@ mod tests {
     }
 
     #[test]
-    fn execution_can_depend_on_what_is_there() {
+    fn capital_x_grants_execute_conditionally() {
         let grants = |mode, directory| apply(&Acl::of_mode(mode), "u:5:rX", directory).users()[0].permissions;
         assert_eq!([grants(0o644, false), grants(0o744, false), grants(0o644, true)], [bits(4), bits(5), bits(5)]);
     }
 
     #[test]
-    fn default_entries_are_told_apart() {
-        let spec = numeric(Spec::modify("u:5:r,d:u:6:w,default:o::-"));
-        let tags = |entries: Vec<Entry>| entries.iter().map(|entry| entry.tag).collect::<Vec<_>>();
-        assert_eq!(tags(spec.of(false, false)), [Tag::User(5)]);
-        assert_eq!(tags(spec.of(false, true)), [Tag::User(6), Tag::Others]);
-        assert_eq!(tags(spec.of(true, true)), [Tag::User(5), Tag::User(6), Tag::Others]);
-        assert_eq!(tags(spec.of(true, false)), []);
+    fn default_entries_are_selected_separately() {
+        let spec = numeric(AclSpec::modify("u:5:r,d:u:6:w,default:o::-"));
+        let tags = |entries: Vec<AclEntrySpec>| entries.iter().map(|entry| entry.tag).collect::<Vec<_>>();
+        assert_eq!(tags(spec.select(false, false)), [AclSubject::User(5)]);
+        assert_eq!(tags(spec.select(false, true)), [AclSubject::User(6), AclSubject::Others]);
+        assert_eq!(tags(spec.select(true, true)), [AclSubject::User(5), AclSubject::User(6), AclSubject::Others]);
+        assert_eq!(tags(spec.select(true, false)), []);
     }
 
     #[test]
-    fn what_is_no_entry_is_refused() {
-        for wrong in
+    fn invalid_entries_are_rejected() {
+        for invalid in
             ["", "u", "u:5", "x:5:r", "u:5:q", "u:5:8", "u:5:", "m:5:r", "o:5:r", "u:5:r:w", "g:no such:r", "d"]
         {
-            assert!(Spec::modify(wrong).is_err(), "{wrong}");
+            assert!(AclSpec::modify(invalid).is_err(), "{invalid}");
         }
-        for wrong in ["", "d", "u", "g", "o", "u:5:r", "d:o"] {
-            assert!(Spec::remove(wrong).is_err(), "{wrong}");
+        for invalid in ["", "d", "u", "g", "o", "u:5:r", "d:o"] {
+            assert!(AclSpec::remove(invalid).is_err(), "{invalid}");
         }
     }
 }

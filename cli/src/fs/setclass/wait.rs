@@ -7,13 +7,13 @@ use client::{BacklogReason, ClassProgress, Client, Config, Place, StorageClass};
 use futures::{StreamExt as _, stream};
 use types::ByteSize;
 
-use crate::base::exit::{self, Failure};
+use crate::base::exit::{self, CliError};
 use crate::cluster::remote::is_absent;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The reasons are printed after this time without progress.
 const EXPLAIN_AFTER: Duration = Duration::from_secs(20);
-/// After this time without progress, the leader is asked whether only a remainder is left.
+/// The time without progress after which the command checks with the leader whether only a remainder is left.
 const REMAINDER_AFTER: Duration = Duration::from_secs(2);
 const CONCURRENT_QUERIES: usize = 64;
 
@@ -25,7 +25,7 @@ struct Conversion {
 
 impl Conversion {
     /// Queries the waiting files, and returns the progress of all.
-    async fn poll(&mut self, client: &Client) -> Result<ClassProgress, Failure> {
+    async fn poll(&mut self, client: &Client) -> Result<ClassProgress, CliError> {
         let query = async |file: Place| (client.class_progress(&file).await, file);
         let mut replies = stream::iter(std::mem::take(&mut self.waiting)).map(query).buffered(CONCURRENT_QUERIES);
         let mut total = ClassProgress::default();
@@ -52,7 +52,7 @@ pub(super) async fn until_converted(
     class: &StorageClass,
     files: Vec<Place>,
     timeout: Duration,
-) -> Result<(), Failure> {
+) -> Result<(), CliError> {
     let mut conversion = Conversion { waiting: files, finished: ClassProgress::default() };
     let started = Instant::now();
     let mut least = u64::MAX;
@@ -81,15 +81,15 @@ pub(super) async fn until_converted(
         }
         if !is_explained && progressed.elapsed() >= EXPLAIN_AFTER.min(timeout) {
             let reasons = reasons(config, class).await;
-            exit::complain(&format!("{waiting} not converted yet{reasons}; see `ashlar admin doctor`"));
+            exit::print_error(&format!("{waiting} not converted yet{reasons}; see `ashlar admin doctor`"));
             is_explained = true;
         }
         if progressed.elapsed() >= timeout {
             let timeout = humantime::format_duration(timeout);
-            exit::complain(&format!(
+            exit::print_error(&format!(
                 "no progress for {timeout}; the class is set, and the remaining blocks are converted when that is possible"
             ));
-            return Err(Failure::Unhealthy);
+            return Err(CliError::Unhealthy);
         }
         // Polling a large tree takes at most half of the time.
         tokio::time::sleep(POLL_INTERVAL.max(polled.elapsed())).await;

@@ -1,10 +1,10 @@
-//! `ashlar fs snapshot diff`
+//! `ashlar fs snapshot diff`: lists the changes since a snapshot.
 
 use client::{ChangeKind, Client, Kind, SnapshotChange};
 use serde::Serialize;
 
-use crate::base::exit::Failure;
-use crate::base::output::{JsonArray, Output, shown};
+use crate::base::exit::CliError;
+use crate::base::output::{CommandOutput, JsonArray, escape_name};
 use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
@@ -24,7 +24,7 @@ pub(super) struct DiffArgs {
     json: bool,
 }
 
-/// The keys are an interface.
+/// A record of the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct ChangeLine {
     change: &'static str,
@@ -33,7 +33,7 @@ struct ChangeLine {
     from: Option<String>,
 }
 
-pub(super) async fn run(client: &Client, args: DiffArgs) -> Result<(), Failure> {
+pub(super) async fn run(client: &Client, args: DiffArgs) -> Result<(), CliError> {
     let directory = &args.directory.path;
     let from = client.snapshot(directory, &args.from).await?;
     let to = match &args.to {
@@ -41,7 +41,7 @@ pub(super) async fn run(client: &Client, args: DiffArgs) -> Result<(), Failure> 
         None => None,
     };
     let mut difference = client.snapshot_difference(&from, to.as_ref());
-    let mut out = Output::stdout();
+    let mut out = CommandOutput::stdout();
     let mut json = JsonArray::default();
     while let Some(changes) = difference.next_page().await? {
         for change in &changes {
@@ -83,7 +83,7 @@ fn json_line(change: &SnapshotChange) -> ChangeLine {
 
 fn text_line(change: &SnapshotChange, is_terminal: bool) -> Vec<u8> {
     let slash: &[u8] = if change.kind == Kind::Directory { b"/" } else { b"" };
-    let name = |path: &[u8]| [&shown(relative(path), is_terminal), slash].concat();
+    let name = |path: &[u8]| [&escape_name(relative(path), is_terminal), slash].concat();
     let from = change.from.as_deref().map(|from| [&name(from)[..], b" -> "].concat()).unwrap_or_default();
     [labels(change.change).0.as_bytes(), b" ", &from, &name(&change.path)].concat()
 }

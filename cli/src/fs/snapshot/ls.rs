@@ -1,12 +1,12 @@
-//! `ashlar fs snapshot ls`
+//! `ashlar fs snapshot ls`: lists snapshots.
 
 use client::{Client, SnapshotDirectory, SnapshotSchedule};
 use serde::Serialize;
 use types::{Path, shell_word};
 
 use crate::base::accounts::user;
-use crate::base::exit::{Failure, to_stderr};
-use crate::base::output::{Align, Sizes, Table, local_minutes, print_lines, rfc3339};
+use crate::base::exit::{CliError, to_stderr};
+use crate::base::output::{Align, SizeFormat, Table, local_minutes, print_lines, rfc3339};
 use crate::cluster::remote::{self, RemotePath};
 
 #[derive(Debug, clap::Args)]
@@ -14,7 +14,7 @@ use crate::cluster::remote::{self, RemotePath};
     after_help = "HELD is the space of data that has changed or was removed since a snapshot. EXCLUSIVE is the part that no other \
     snapshot holds. Both include replicas."
 )]
-pub(super) struct LsArgs {
+pub(super) struct SnapshotLsArgs {
     /// Directory [default: list the directories that allow snapshots]
     #[arg(value_name = "DIR", value_parser = remote::argument())]
     directory: Option<RemotePath>,
@@ -26,7 +26,7 @@ pub(super) struct LsArgs {
     json: bool,
 }
 
-/// The keys are an interface.
+/// A record of the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct SnapshotLine {
     name: String,
@@ -37,7 +37,7 @@ struct SnapshotLine {
     exclusive_bytes: u64,
 }
 
-/// The keys are an interface.
+/// A record of the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct DirectoryLine {
     path: String,
@@ -54,7 +54,7 @@ struct ScheduleLine {
     next: String,
 }
 
-pub(super) async fn run(client: &Client, args: LsArgs) -> Result<(), Failure> {
+pub(super) async fn run(client: &Client, args: SnapshotLsArgs) -> Result<(), CliError> {
     match &args.directory {
         Some(directory) => list_snapshots(client, &directory.path, &args).await,
         None => list_directories(client, args.json).await,
@@ -62,15 +62,15 @@ pub(super) async fn run(client: &Client, args: LsArgs) -> Result<(), Failure> {
 }
 
 /// Returns the snapshots of a directory that must allow them.
-pub(super) async fn of_directory(client: &Client, path: &Path) -> Result<SnapshotDirectory, Failure> {
+pub(super) async fn of_directory(client: &Client, path: &Path) -> Result<SnapshotDirectory, CliError> {
     client.snapshots(path).await?.ok_or_else(|| {
         let command = format!("ashlar fs snapshot allow {}", shell_word(&path.to_string()));
-        Failure::Failed(format!("{path}: it does not allow snapshots (the superuser can run: {command})"))
+        CliError::Failed(format!("{path}: it does not allow snapshots (the superuser can run: {command})"))
     })
 }
 
-async fn list_snapshots(client: &Client, path: &Path, args: &LsArgs) -> Result<(), Failure> {
-    let sizes = Sizes::exact(args.bytes);
+async fn list_snapshots(client: &Client, path: &Path, args: &SnapshotLsArgs) -> Result<(), CliError> {
+    let sizes = SizeFormat::exact(args.bytes);
     let mut lines = Vec::new();
     let mut rows = Vec::new();
     let directory = of_directory(client, path).await?;
@@ -108,7 +108,7 @@ async fn list_snapshots(client: &Client, path: &Path, args: &LsArgs) -> Result<(
     })
 }
 
-async fn list_directories(client: &Client, json: bool) -> Result<(), Failure> {
+async fn list_directories(client: &Client, json: bool) -> Result<(), CliError> {
     let directories = client.snapshot_summary().await?.directories;
     let path = |directory: &SnapshotDirectory| String::from_utf8_lossy(&directory.path).into_owned();
     let schedule = |schedule: &SnapshotSchedule| ScheduleLine {

@@ -1,15 +1,15 @@
-//! `ashlar fs du --snapshots`
+//! `ashlar fs du --snapshots`: shows the space that snapshots hold.
 
 use client::Client;
 use serde::Serialize;
 use types::Path;
 
-use crate::base::exit::Failure;
-use crate::base::failures::Failures;
-use crate::base::output::{Align, Sizes, Table, print_lines};
-use crate::cluster::remote::{self, Follow, RemotePath};
+use crate::base::exit::CliError;
+use crate::base::failures::FailureTracker;
+use crate::base::output::{Align, SizeFormat, Table, print_lines};
+use crate::cluster::remote::{self, FollowLinks, RemotePath};
 
-/// The keys are an interface.
+/// A record of the `--json` output. Its keys are a stable interface.
 #[derive(Debug, Serialize)]
 struct UsageLine {
     path: String,
@@ -17,9 +17,9 @@ struct UsageLine {
     raw_bytes: u64,
 }
 
-pub(crate) async fn run(client: &Client, paths: &[RemotePath], sizes: Sizes, json: bool) -> Result<(), Failure> {
-    let mut failures = Failures::default();
-    let arguments = remote::expand_following(client, paths, Follow::IfPossible, &mut failures).await?;
+pub(crate) async fn run(client: &Client, paths: &[RemotePath], sizes: SizeFormat, json: bool) -> Result<(), CliError> {
+    let mut failures = FailureTracker::default();
+    let arguments = remote::expand_following(client, paths, FollowLinks::IfPossible, &mut failures).await?;
     let mut lines = Vec::new();
     for directory in client.snapshot_summary().await?.directories {
         let Ok(path) = Path::parse(&directory.path) else { continue };

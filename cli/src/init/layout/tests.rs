@@ -4,24 +4,24 @@ fn addresses<T: From<SocketAddr>>(ports: &[u16]) -> Vec<T> {
     ports.iter().map(|port| SocketAddr::from(([127, 0, 0, 1], *port)).into()).collect()
 }
 
-fn cluster_at(namenodes: &[u16], datanodes: &[u16]) -> Addresses {
+fn cluster_at(namenodes: &[u16], datanodes: &[u16]) -> ListenAddresses {
     let http: Vec<u16> = namenodes.iter().chain(datanodes).map(|port| port + 3000).collect();
-    Addresses { namenodes: addresses(namenodes), datanodes: addresses(datanodes), http: addresses(&http) }
+    ListenAddresses { namenodes: addresses(namenodes), datanodes: addresses(datanodes), http: addresses(&http) }
 }
 
-fn layout(dir: &Path) -> Layout {
-    let layout = Layout::draw(cluster_at(&[1001, 1002, 1003], &[2001, 2002]), None).expect("draws an id");
+fn layout(dir: &Path) -> ClusterLayout {
+    let layout = ClusterLayout::generate(cluster_at(&[1001, 1002, 1003], &[2001, 2002]), None).expect("draws an id");
     layout.create(dir, None).expect("creates");
     layout
 }
 
 #[test]
-fn each_file_of_a_cluster_with_keys_names_its_own() {
+fn each_file_refers_to_its_own_key() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let keys = ClusterKeys::generate(["dn1".to_owned(), "dn2".to_owned()]);
-    let layout = Layout::draw(cluster_at(&[1001], &[2001, 2002]), Some(&keys)).expect("draws an id");
+    let layout = ClusterLayout::generate(cluster_at(&[1001], &[2001, 2002]), Some(&keys)).expect("draws an id");
     layout.create(dir.path(), Some(&keys)).expect("creates");
-    assert_eq!(Layout::load(dir.path()).expect("loads"), layout);
+    assert_eq!(ClusterLayout::load(dir.path()).expect("loads"), layout);
     let credentials = |path: &Path| {
         let file = config::load_as_written(path).expect("loads");
         file.credentials(path).expect("readable").expect("it has keys")
@@ -31,8 +31,8 @@ fn each_file_of_a_cluster_with_keys_names_its_own() {
         assert_eq!(credentials(&path), client::Credentials { cluster_key, key_pair: keys.cluster.clone() });
     }
     for (name, key_pair) in &keys.datanodes {
-        let found = credentials(&node_file(dir.path(), name));
-        assert_eq!(found, client::Credentials { cluster_key, key_pair: key_pair.clone() });
+        let loaded = credentials(&node_file(dir.path(), name));
+        assert_eq!(loaded, client::Credentials { cluster_key, key_pair: key_pair.clone() });
     }
     let file = config::load_as_written(&node_file(dir.path(), "nn1")).expect("loads");
     let settings = file.namenode.expect("it is a namenode's");
@@ -40,19 +40,19 @@ fn each_file_of_a_cluster_with_keys_names_its_own() {
     let public: Vec<_> = keys.datanodes.iter().map(|(name, pair)| (name.clone(), pair.public())).collect();
     assert_eq!(settings.access.node_keys.into_iter().flatten().collect::<Vec<_>>(), public);
 
-    // What was interrupted is made again, with other keys.
-    fs::write(dir.path().join(UNFINISHED), b"").expect("writes");
-    assert!(!Layout::exists(dir.path()).expect("readable"));
+    // An interrupted creation is cleared, including its key files, and can be repeated.
+    fs::write(dir.path().join(UNFINISHED_MARKER), b"").expect("writes");
+    assert!(!ClusterLayout::exists(dir.path()).expect("readable"));
     layout.create(dir.path(), Some(&keys)).expect("nothing is in the way");
 }
 
 #[test]
-fn what_is_created_is_found_again() {
+fn created_layout_loads_unchanged() {
     let dir = tempfile::tempdir().expect("a temporary directory");
-    assert!(!Layout::exists(dir.path()).expect("readable"));
+    assert!(!ClusterLayout::exists(dir.path()).expect("readable"));
     let layout = layout(dir.path());
-    assert!(Layout::exists(dir.path()).expect("readable"));
-    assert_eq!(Layout::load(dir.path()).expect("loads"), layout);
+    assert!(ClusterLayout::exists(dir.path()).expect("readable"));
+    assert_eq!(ClusterLayout::load(dir.path()).expect("loads"), layout);
 
     let file = config::load_as_written(&node_file(dir.path(), "nn2")).expect("loads");
     let settings = file.namenode.expect("it is a namenode's");
@@ -71,43 +71,43 @@ fn moving_changes_addresses_everywhere_and_nothing_else() {
     fs::write(&path, &text).expect("writes");
     // The new addresses overlap the old ones.
     layout.move_to(dir.path(), cluster_at(&[1002, 1003, 1004], &[2002, 2001])).expect("moves");
-    assert_eq!(Layout::load(dir.path()).expect("loads"), layout);
+    assert_eq!(ClusterLayout::load(dir.path()).expect("loads"), layout);
     let text = text.replace("5001", "5002");
-    let wanted = text.replace("1003", "1004").replace("1002", "1003").replace("1001", "1002").replace("2001", "2002");
-    assert_eq!(fs::read_to_string(&path).expect("reads"), wanted);
+    let expected = text.replace("1003", "1004").replace("1002", "1003").replace("1001", "1002").replace("2001", "2002");
+    assert_eq!(fs::read_to_string(&path).expect("reads"), expected);
 }
 
 #[test]
-fn an_unfinished_cluster_is_made_anew_and_a_headless_one_is_left_alone() {
+fn only_an_unfinished_cluster_is_cleared() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     layout(dir.path());
-    fs::write(dir.path().join(UNFINISHED), b"").expect("writes");
-    assert!(!Layout::exists(dir.path()).expect("readable"));
+    fs::write(dir.path().join(UNFINISHED_MARKER), b"").expect("writes");
+    assert!(!ClusterLayout::exists(dir.path()).expect("readable"));
     assert!(!dir.path().join("nn1").exists());
     layout(dir.path());
 
     fs::remove_file(client_file(dir.path())).expect("removes");
-    let failure = Layout::exists(dir.path()).expect_err("data is in the way");
-    let wanted = format!(
+    let failure = ClusterLayout::exists(dir.path()).expect_err("data is in the way");
+    let expected = format!(
         "{0}/dn1: already exists, but {0}/client.toml is missing, which identifies its cluster; \
          restore that file, or choose another directory",
         dir.path().display()
     );
-    assert_eq!(failure.to_string(), wanted);
+    assert_eq!(failure.to_string(), expected);
     assert!(dir.path().join("nn1").exists());
 }
 
 #[test]
-fn a_directory_is_used_by_one_process() {
+fn directory_lock_is_exclusive() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let held = lock(dir.path()).expect("free");
     let failure = lock(dir.path()).expect_err("taken");
-    let wanted = format!(
+    let expected = format!(
         "{}: another ashlar (process {}) uses this directory; stop it first, or choose another directory",
         dir.path().display(),
         std::process::id()
     );
-    assert_eq!(failure.to_string(), wanted);
+    assert_eq!(failure.to_string(), expected);
     drop(held);
     lock(dir.path()).expect("free again");
 }

@@ -1,4 +1,4 @@
-//! `ashlar prepare datanode`
+//! `ashlar prepare datanode`: prepares a datanode's volume before each start.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,8 +7,8 @@ use client::health::{Facts, leader_first};
 use client::{Admin, Invitation, KeyPair, Service};
 use types::Reason;
 
-use super::{NodeArgs, Operator, exists, ignore_missing, needs_operator};
-use crate::base::exit::Failure;
+use super::{NodeArgs, OperatorAccess, exists, ignore_missing, needs_operator};
+use crate::base::exit::CliError;
 use crate::init::join_datanode::{self, NewDatanode};
 use crate::init::layout;
 
@@ -16,7 +16,7 @@ use crate::init::layout;
 const CONSENT: &str = "replace-lost-volume";
 
 #[derive(Debug, clap::Args)]
-pub(super) struct DatanodeArgs {
+pub(super) struct PrepareDatanodeArgs {
     #[command(flatten)]
     node: NodeArgs,
     /// Host name of the datanode
@@ -27,12 +27,12 @@ pub(super) struct DatanodeArgs {
     join: String,
 }
 
-pub(super) async fn prepare(args: &DatanodeArgs, operator: &Operator) -> Result<(), Failure> {
-    let DatanodeArgs { node, name, join } = args;
+pub(super) async fn prepare(args: &PrepareDatanodeArgs, operator: &OperatorAccess) -> Result<(), CliError> {
+    let PrepareDatanodeArgs { node, name, join } = args;
     let directory = node.volume.join("node");
     if !exists(&directory)? {
         let staging = node.clear_staging()?;
-        let wanted = NewDatanode {
+        let request = NewDatanode {
             seed: join,
             name,
             listen: Some(&node.listen),
@@ -42,19 +42,22 @@ pub(super) async fn prepare(args: &DatanodeArgs, operator: &Operator) -> Result<
             invitation: Some(invite(args, operator).await?),
             credentials: None,
         };
-        join_datanode::create(&staging, &wanted).await?;
+        join_datanode::create(&staging, &request).await?;
         node.publish(&directory)?;
     }
     let consent = node.volume.join(CONSENT);
     ignore_missing(&consent, fs::remove_file(&consent))?;
     // Kubernetes may have made the key writable for a group, which is refused.
     let key = directory.join(format!("{name}.key"));
-    fs::set_permissions(&key, Permissions::from_mode(0o600)).map_err(|error| Failure::local(&key, &error))?;
+    fs::set_permissions(&key, Permissions::from_mode(0o600)).map_err(|error| CliError::local(&key, &error))?;
     operator.edit(&layout::node_file(&directory, name))?.save_if_changed()
 }
 
 /// Returns an invitation, which revokes an earlier key of the name only if no data depends on that or the operator has consented.
-async fn invite(DatanodeArgs { node, name, .. }: &DatanodeArgs, operator: &Operator) -> Result<Invitation, Failure> {
+async fn invite(
+    PrepareDatanodeArgs { node, name, .. }: &PrepareDatanodeArgs,
+    operator: &OperatorAccess,
+) -> Result<Invitation, CliError> {
     let invitation = Invitation { cluster_key: operator.credentials.cluster_key, key_pair: KeyPair::generate() };
     match Admin::unconnected(&operator.config).invite_node(name, &invitation, false).await {
         Err(error) if error.reason() == Some(Reason::AdminConflict) => {}
@@ -62,7 +65,7 @@ async fn invite(DatanodeArgs { node, name, .. }: &DatanodeArgs, operator: &Opera
     }
     // The report of another member could lack the datanode.
     let leader = Facts::ask_namenodes(&operator.config).await.leader_address();
-    let leader = leader.ok_or_else(|| Failure::Failed("the namenodes have no leader".to_owned()))?;
+    let leader = leader.ok_or_else(|| CliError::Failed("the namenodes have no leader".to_owned()))?;
     let admin = Admin::unconnected(&leader_first(&operator.config, Some(leader)));
     let mut earlier = admin.report().await?;
     // If there is none, an earlier attempt has joined and never started, or the datanode was forgotten.

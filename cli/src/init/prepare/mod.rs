@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use client::{Config, Credentials};
 use tls::NodeAddress;
 
-use crate::base::exit::{self, Failure};
+use crate::base::exit::{self, CliError};
 use crate::cluster::args::ClusterArgs;
 use crate::config::ConfigEditor;
 
@@ -26,17 +26,17 @@ const STAGING: &str = "new";
 )]
 pub(crate) struct PrepareArgs {
     #[command(subcommand)]
-    role: Role,
+    role: PrepareRole,
     #[command(flatten)]
     cluster: ClusterArgs,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Role {
+enum PrepareRole {
     /// Create VOLUME/founder for a new cluster, or VOLUME/replacement for a running one
     Namenode(namenode::NamenodeArgs),
     /// Create VOLUME/node
-    Datanode(datanode::DatanodeArgs),
+    Datanode(datanode::PrepareDatanodeArgs),
 }
 
 /// The arguments of both roles.
@@ -50,68 +50,68 @@ struct NodeArgs {
 }
 
 /// The configuration of the operator.
-struct Operator {
+struct OperatorAccess {
     file: PathBuf,
     config: Config,
     credentials: Credentials,
 }
 
-pub(crate) async fn run(args: PrepareArgs) -> Result<(), Failure> {
+pub(crate) async fn run(args: PrepareArgs) -> Result<(), CliError> {
     let (config, credentials) = args.cluster.config_and_credentials()?;
     let (file, credentials) = args.cluster.file().zip(credentials).ok_or_else(|| {
-        Failure::Usage("the configuration has no keys; name the client.toml of the cluster with --config".to_owned())
+        CliError::Usage("the configuration has no keys; name the client.toml of the cluster with --config".to_owned())
     })?;
     // This also lets the process use the old key while the key of the cluster is being replaced.
     args.cluster.client_config()?;
-    let operator = Operator { file, config, credentials };
+    let operator = OperatorAccess { file, config, credentials };
     match args.role {
-        Role::Namenode(args) => namenode::prepare(&args, &operator).await,
-        Role::Datanode(args) => datanode::prepare(&args, &operator).await,
+        PrepareRole::Namenode(args) => namenode::prepare(&args, &operator).await,
+        PrepareRole::Datanode(args) => datanode::prepare(&args, &operator).await,
     }
 }
 
-fn needs_operator(message: &str) -> Failure {
-    exit::complain(message);
-    Failure::Unhealthy
+fn needs_operator(message: &str) -> CliError {
+    exit::print_error(message);
+    CliError::Unhealthy
 }
 
-fn exists(path: &Path) -> Result<bool, Failure> {
-    path.try_exists().map_err(|error| Failure::local(path, &error))
+fn exists(path: &Path) -> Result<bool, CliError> {
+    path.try_exists().map_err(|error| CliError::local(path, &error))
 }
 
-fn ignore_missing(path: &Path, removed: io::Result<()>) -> Result<(), Failure> {
+fn ignore_missing(path: &Path, removed: io::Result<()>) -> Result<(), CliError> {
     match removed {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Failure::local(path, &error)),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(CliError::local(path, &error)),
         _ => Ok(()),
     }
 }
 
 impl NodeArgs {
     /// Removes what an interrupted attempt has left, and returns the path for the next.
-    fn clear_staging(&self) -> Result<PathBuf, Failure> {
+    fn clear_staging(&self) -> Result<PathBuf, CliError> {
         let staging = self.volume.join(STAGING);
         ignore_missing(&staging, fs::remove_dir_all(&staging)).map(|()| staging)
     }
 
     /// Gives the prepared directory its final path, durably.
-    fn publish(&self, target: &Path) -> Result<(), Failure> {
+    fn publish(&self, target: &Path) -> Result<(), CliError> {
         let publish = || {
             let volume = File::open(&self.volume)?;
             rustix::fs::syncfs(&volume)?;
             fs::rename(self.volume.join(STAGING), target)?;
             volume.sync_all()
         };
-        publish().map_err(|error| Failure::local(target, &error))
+        publish().map_err(|error| CliError::local(target, &error))
     }
 }
 
-impl Operator {
+impl OperatorAccess {
     /// Opens the configuration of a node, and sets the present public key of the cluster in it.
-    fn edit(&self, node_file: &Path) -> Result<ConfigEditor, Failure> {
+    fn edit(&self, node_file: &Path) -> Result<ConfigEditor, CliError> {
         let mut editor = ConfigEditor::open(node_file)?;
         if editor.file.cluster != ConfigEditor::open(&self.file)?.file.cluster {
             let files = format!("{} and {}", node_file.display(), self.file.display());
-            return Err(Failure::Failed(format!("{files} are of different clusters; attach the volume of this one")));
+            return Err(CliError::Failed(format!("{files} are of different clusters; attach the volume of this one")));
         }
         editor.set(&[], "cluster_key", self.credentials.cluster_key.to_string());
         Ok(editor)

@@ -1,4 +1,4 @@
-//! `ashlar prepare namenode`
+//! `ashlar prepare namenode`: prepares a namenode's volume before each start.
 
 use std::fs::{self, DirBuilder, Permissions};
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 
 use client::health::Facts;
 
-use super::{NodeArgs, Operator, exists, ignore_missing, needs_operator};
-use crate::base::exit::Failure;
+use super::{NodeArgs, OperatorAccess, exists, ignore_missing, needs_operator};
+use crate::base::exit::CliError;
 use crate::config::ConfigEditor;
 use crate::init::join::{self, NewNamenode};
 use crate::init::keys::CLUSTER_KEY;
@@ -27,7 +27,7 @@ pub(super) struct NamenodeArgs {
     founder: PathBuf,
 }
 
-pub(super) async fn prepare(args: &NamenodeArgs, operator: &Operator) -> Result<(), Failure> {
+pub(super) async fn prepare(args: &NamenodeArgs, operator: &OperatorAccess) -> Result<(), CliError> {
     let founder = args.node.volume.join("founder");
     let replacement = args.node.volume.join("replacement");
     if exists(&founder)? {
@@ -45,18 +45,18 @@ pub(super) async fn prepare(args: &NamenodeArgs, operator: &Operator) -> Result<
     follow_keys(&replacement, operator)
 }
 
-fn copy_identity(source: &Path, directory: &Path) -> Result<(), Failure> {
+fn copy_identity(source: &Path, directory: &Path) -> Result<(), CliError> {
     let target = directory.join("identity.toml");
     let copy = || {
         DirBuilder::new().mode(0o700).create(directory)?;
         fs::copy(source, &target)?;
         fs::set_permissions(&target, Permissions::from_mode(0o600))
     };
-    copy().map_err(|error| Failure::local(&target, &error))
+    copy().map_err(|error| CliError::local(&target, &error))
 }
 
 /// Creates a namenode that is no member yet, but only in place of one that an operator has removed.
-async fn create_replacement(args: &NamenodeArgs, operator: &Operator, directory: &Path) -> Result<(), Failure> {
+async fn create_replacement(args: &NamenodeArgs, operator: &OperatorAccess, directory: &Path) -> Result<(), CliError> {
     let facts = Facts::ask_namenodes(&operator.config).await;
     let (leader, seed) = facts.leader().zip(facts.leader_address()).ok_or_else(|| {
         needs_operator(
@@ -71,20 +71,20 @@ async fn create_replacement(args: &NamenodeArgs, operator: &Operator, directory:
         )));
     }
     let secrets_key = s3_files::secrets_file(operator.file.parent().unwrap_or(Path::new("")));
-    let wanted = NewNamenode {
+    let request = NewNamenode {
         seed: &seed,
         listen: Some(&args.node.listen),
         http_port: None,
         secrets_key: Some(&secrets_key),
         credentials: Some(&operator.credentials),
     };
-    join::create(directory, &wanted, |unused| number_at(unused, args.position)).await?;
+    join::create(directory, &request, |unused| number_at(unused, args.position)).await?;
     // The keys stay with the operator's configuration.
     let cluster_key = directory.join(CLUSTER_KEY);
     let link = s3_files::secrets_file(directory);
     [&cluster_key, &link].into_iter().try_for_each(|copy| ignore_missing(copy, fs::remove_file(copy)))?;
     let linked = std::path::absolute(&secrets_key).and_then(|target| std::os::unix::fs::symlink(target, &link));
-    linked.map_err(|error| Failure::local(&link, &error))
+    linked.map_err(|error| CliError::local(&link, &error))
 }
 
 /// Returns the first number from `unused` on that no other position can get.
@@ -93,8 +93,8 @@ const fn number_at(unused: u64, position: u64) -> u64 {
 }
 
 /// Makes the configuration of a replacement name the same keys as that of the operator.
-fn follow_keys(directory: &Path, operator: &Operator) -> Result<(), Failure> {
-    let failed = |error| Failure::local(directory, &error);
+fn follow_keys(directory: &Path, operator: &OperatorAccess) -> Result<(), CliError> {
+    let failed = |error| CliError::local(directory, &error);
     let keys = ConfigEditor::open(&operator.file)?.file.credentials;
     for entry in fs::read_dir(directory).map_err(failed)? {
         let path = entry.map_err(failed)?.path();
