@@ -6,8 +6,8 @@
 mod assessment;
 mod finding;
 mod findings;
-mod look;
 mod media;
+mod members;
 mod occupancy;
 mod overview;
 mod probe;
@@ -28,8 +28,8 @@ pub(crate) use crate::admin::report::Absence;
 pub use crate::admin::report::Duplicate;
 pub use assessment::{AddressOrigin, Assessment};
 pub use finding::{Cause, CommandKind, HealthFinding, Severity};
-pub use look::leader_first;
 pub use media::MediumSpace;
+pub use members::leader_first;
 pub use occupancy::{DetailedOverview, Occupancy};
 pub use overview::{Blocks, Datanodes, MemberLine, Overview, Space};
 

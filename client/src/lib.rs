@@ -46,7 +46,7 @@ pub mod health;
 mod metadata;
 mod model;
 pub mod objects;
-mod replication;
+mod snapshot_copy;
 
 // Rust compiles the future of an `async fn` again in every crate that awaits it, unless it is boxed; see decision 0099.
 use async_recursion::async_recursion as boxed;
@@ -114,9 +114,9 @@ pub use model::snapshot::{
     is_in_snapshot, snapshots_of,
 };
 pub use model::storage_class::{ClassCatalog, ClassProgress};
-pub use replication::mirror::{Mirror, MirrorOptions, MirrorRound};
-pub use replication::progress::TransferProgress;
-pub use replication::verify::MirrorMismatch;
+pub use snapshot_copy::mirror::{Mirror, MirrorOptions, MirrorRound};
+pub use snapshot_copy::progress::TransferProgress;
+pub use snapshot_copy::verify::MirrorMismatch;
 
 // Types of other crates that appear in this crate's API.
 pub use bytes::Bytes;

@@ -1,6 +1,6 @@
 //! A pool of connections to the transfer servers of datanodes.
 
-mod record;
+mod stats;
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -18,9 +18,9 @@ use transfer::message::Hello;
 use transfer::{Buffers, Control, Failed, Frame, FrameError, Hop};
 use types::{ClusterId, Code};
 
-pub(crate) use record::{DatanodeEstimate, ReadSizeClass};
+pub(crate) use stats::{DatanodeEstimate, ReadSizeClass};
 
-use record::DatanodeStatsTracker;
+use stats::DatanodeStatsTracker;
 
 use crate::blocks::local::LOCAL_PIECE_BYTES;
 use crate::model::config::Config;

@@ -1,15 +1,15 @@
 //! Reads a file sequentially with read-ahead, or at arbitrary offsets.
 
-mod ahead;
 mod attempt;
 mod blocks;
 mod choice;
 mod flushed;
 mod gather;
+mod local;
 mod map;
-mod near;
 mod race;
 mod range;
+mod read_ahead;
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use crate::model::content_pin::ContentPin;
 use crate::model::error::{Error, Fault};
 use crate::model::place::Place;
 use crate::model::wire::LocatedExtent;
-use ahead::ReadAheadStream;
 pub(crate) use attempt::read_replica;
 use blocks::ReaderFileState;
 pub(crate) use blocks::{FirstPage, fetch_block_map};
 pub(crate) use flushed::flushed_length;
 use map::MapPiece;
+use read_ahead::ReadAheadStream;
 
 /// A file that is open for reading, created by [`Client::open`] or [`Client::open_pinned`].
 ///

@@ -3,10 +3,10 @@
 mod append;
 mod file;
 mod journal;
-mod once;
 mod pipeline;
 mod recovery;
 mod spares;
+mod whole_block;
 
 use std::sync::{Arc, OnceLock};
 
@@ -34,9 +34,9 @@ use crate::model::wire;
 pub(crate) use file::ClosedFile;
 pub use file::StoredPart;
 pub use journal::FileJournal;
-pub use once::StoredBlock;
-pub(crate) use once::{probe, store};
 pub(crate) use recovery::{recover, start_recovery};
+pub use whole_block::StoredBlock;
+pub(crate) use whole_block::{probe, store};
 
 use file::{CloseMode, FileNaming, FileTask, PLACEMENT_RETRY_INTERVAL, PLACEMENT_TIMEOUT, WriterCommand};
 use pipeline::PipelineSettings;

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 
+use super::local::LocalReplicas;
 use super::map::{ContentVersion, ExtentCache, MAX_PAGE, MapPage, MapPiece};
-use super::near::LocalReplicas;
 use crate::boxed;
 use crate::client::Client;
 use crate::metadata::{Metadata, Scope};

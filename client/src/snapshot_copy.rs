@@ -1,4 +1,4 @@
-//! Programs on top of snapshots: the restore of a directory, its clone, and its mirror in another cluster.
+//! Copies snapshots: restores a directory, clones it, or mirrors it to another cluster.
 //!
 //! All apply the difference between two snapshots to a target directory. A `plan` describes that work, `check` refuses one that cannot
 //! finish, and `transfer` carries it out. `state` lists what is copied of an inode.
