@@ -1,9 +1,9 @@
-//! The secrets of access keys: made here, kept in the replicated state only in sealed form.
+//! Generates access keys and seals their secrets, which the replicated state stores only in encrypted form.
 //!
-//! A server must know a secret itself to verify a signature, so a hash will not do. Secrets are encrypted with
-//! XChaCha20-Poly1305 under a key that only the servers and the tools of administrators have, in a file. The name of the
-//! access key is bound to the text: a sealed secret does not open under another name. Namenodes, their logs and snapshots
-//! hold nothing that signs a request.
+//! A server needs the secret itself to verify a signature, so a hash is not enough. Secrets are encrypted with
+//! XChaCha20-Poly1305 under a key file that only the servers and the administrators' tools have. The access key ID is
+//! the associated data, so a sealed secret cannot be opened under another ID. The state, logs and snapshots of
+//! namenodes hold nothing that could sign a request.
 
 use std::fmt;
 use std::path::Path;
@@ -13,17 +13,16 @@ use chacha20poly1305::{XChaCha20Poly1305, XNonce};
 use tls::{KeyFileError, key_file};
 use zeroize::Zeroizing;
 
-const KEY: usize = 32;
-const NONCE: usize = 24;
-/// The first byte of a sealed secret: how it is sealed.
+const KEY_BYTES: usize = 32;
+const NONCE_BYTES: usize = 24;
+/// The format version, which is the first byte of a sealed secret.
 const VERSION: u8 = 1;
-/// In front of the name in what is bound.
-const PURPOSE: &str = "ashlar access key ";
+/// The prefix of the associated data, before the access key ID.
+const AAD_PREFIX: &str = "ashlar access key ";
 
-/// Letters of the names and secrets that are made here: as many as fit a power of two are not needed, rejection keeps
-/// them uniform.
-const ID_LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-const SECRET_LETTERS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+/// The alphabets of generated IDs and secrets. Their sizes must be powers of two.
+const ID_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
+const SECRET_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
 
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
@@ -39,7 +38,7 @@ pub enum SecretError {
 
 /// The key that seals secrets.
 #[derive(Clone)]
-pub struct SealingKey(Zeroizing<[u8; KEY]>);
+pub struct SealingKey(Zeroizing<[u8; KEY_BYTES]>);
 
 impl fmt::Debug for SealingKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -48,19 +47,19 @@ impl fmt::Debug for SealingKey {
 }
 
 impl SealingKey {
-    /// Draws a key and writes it to a file that is not there yet, readable by its owner only.
+    /// Generates a key and writes it to a new file that only its owner can read. Fails if the file exists.
     pub fn create(path: &Path) -> Result<Self, SecretError> {
-        let mut key = Zeroizing::new([0; KEY]);
+        let mut key = Zeroizing::new([0; KEY_BYTES]);
         fill(key.as_mut())?;
         let text = Zeroizing::new(hex::encode(key.as_ref()) + "\n");
         key_file::write_new_text(path, &text)?;
         Ok(Self(key))
     }
 
-    /// Reads the key of a file that is as private as any other key file must be.
+    /// Reads a key from a file. Fails unless the file is private, like every key file.
     pub fn load(path: &Path) -> Result<Self, SecretError> {
         let text = key_file::read_text(path)?;
-        let mut key = Zeroizing::new([0; KEY]);
+        let mut key = Zeroizing::new([0; KEY_BYTES]);
         hex::decode_to_slice(text.trim_ascii(), key.as_mut())
             .map_err(|_| SecretError::NotAKey { path: path.display().to_string() })?;
         Ok(Self(key))
@@ -68,23 +67,23 @@ impl SealingKey {
 
     /// Encrypts the secret of an access key.
     pub fn seal(&self, id: &str, secret: &str) -> Result<Vec<u8>, SecretError> {
-        let mut nonce = [0; NONCE];
+        let mut nonce = [0; NONCE_BYTES];
         fill(&mut nonce)?;
-        let bound = format!("{PURPOSE}{id}");
-        let payload = Payload { msg: secret.as_bytes(), aad: bound.as_bytes() };
+        let associated_data = format!("{AAD_PREFIX}{id}");
+        let payload = Payload { msg: secret.as_bytes(), aad: associated_data.as_bytes() };
         let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload).expect("a short text can be encrypted");
         Ok([&[VERSION][..], &nonce, &sealed].concat())
     }
 
-    /// The secret of an access key.
+    /// Decrypts the secret of an access key. Fails if it is damaged, or was sealed with another key or for another ID.
     pub fn open(&self, id: &str, sealed: &[u8]) -> Result<Zeroizing<String>, SecretError> {
-        let refused = || SecretError::Sealed { id: id.to_owned() };
-        let Some((&VERSION, rest)) = sealed.split_first() else { return Err(refused()) };
-        let (nonce, text) = rest.split_at_checked(NONCE).ok_or_else(refused)?;
-        let bound = format!("{PURPOSE}{id}");
-        let payload = Payload { msg: text, aad: bound.as_bytes() };
-        let secret = self.cipher().decrypt(XNonce::from_slice(nonce), payload).map_err(|_| refused())?;
-        String::from_utf8(secret).map(Zeroizing::new).map_err(|_| refused())
+        let invalid = || SecretError::Sealed { id: id.to_owned() };
+        let Some((&VERSION, rest)) = sealed.split_first() else { return Err(invalid()) };
+        let (nonce, text) = rest.split_at_checked(NONCE_BYTES).ok_or_else(invalid)?;
+        let associated_data = format!("{AAD_PREFIX}{id}");
+        let payload = Payload { msg: text, aad: associated_data.as_bytes() };
+        let secret = self.cipher().decrypt(XNonce::from_slice(nonce), payload).map_err(|_| invalid())?;
+        String::from_utf8(secret).map(Zeroizing::new).map_err(|_| invalid())
     }
 
     fn cipher(&self) -> XChaCha20Poly1305 {
@@ -92,16 +91,16 @@ impl SealingKey {
     }
 }
 
-/// Draws a new access key: its name and its secret.
+/// Generates an access key, and returns its ID and its secret.
 pub fn generate() -> Result<(String, Zeroizing<String>), SecretError> {
-    Ok((draw(20, ID_LETTERS)?, Zeroizing::new(draw(40, SECRET_LETTERS)?)))
+    Ok((random_string(20, ID_ALPHABET)?, Zeroizing::new(random_string(40, SECRET_ALPHABET)?)))
 }
 
-fn draw(length: usize, letters: &[u8]) -> Result<String, SecretError> {
+fn random_string(length: usize, alphabet: &[u8]) -> Result<String, SecretError> {
     let mut bytes = Zeroizing::new(vec![0; length]);
     fill(&mut bytes)?;
-    // Both alphabets have a power of two of letters, so each is as likely as any other.
-    Ok(bytes.iter().map(|byte| char::from(letters[usize::from(*byte) % letters.len()])).collect())
+    // The alphabet's size is a power of two, so the modulo introduces no bias.
+    Ok(bytes.iter().map(|byte| char::from(alphabet[usize::from(*byte) % alphabet.len()])).collect())
 }
 
 fn fill(bytes: &mut [u8]) -> Result<(), SecretError> {
@@ -115,7 +114,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_secret_opens_with_its_key_and_under_its_name_only() {
+    fn secret_opens_only_with_its_key_and_id() {
         let dir = tempfile::tempdir().expect("a directory");
         let key = SealingKey::create(&dir.path().join("a")).expect("made");
         let other = SealingKey::create(&dir.path().join("b")).expect("made");
@@ -123,17 +122,17 @@ mod tests {
         assert_eq!(key.open("AKIA1", &sealed).expect("opens").as_str(), "secret");
         assert!(key.open("AKIA2", &sealed).is_err());
         assert!(other.open("AKIA1", &sealed).is_err());
-        for at in 0..sealed.len() {
+        for index in 0..sealed.len() {
             let mut changed = sealed.clone();
-            changed[at] ^= 1;
-            assert!(key.open("AKIA1", &changed).is_err(), "byte {at}");
-            assert!(key.open("AKIA1", &sealed[..at]).is_err(), "cut at {at}");
+            changed[index] ^= 1;
+            assert!(key.open("AKIA1", &changed).is_err(), "byte {index}");
+            assert!(key.open("AKIA1", &sealed[..index]).is_err(), "cut at {index}");
         }
         assert!(!sealed.windows(6).any(|window| window == b"secret"));
     }
 
     #[test]
-    fn a_key_file_is_private_and_is_not_overwritten() {
+    fn key_file_is_private_and_never_overwritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("secrets.key");
         let key = SealingKey::create(&path).expect("made");
@@ -149,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_that_are_made_differ() {
+    fn generated_keys_differ() {
         let (id, secret) = generate().expect("made");
         assert_eq!((id.len(), secret.len()), (20, 40));
         assert_ne!(generate().expect("made").1, secret);
