@@ -1,7 +1,7 @@
-//! A configuration as a tree in which every value knows where it came from.
+//! A configuration tree that records the origin of every value.
 //!
-//! Values come from a file, from the environment or from flags. Serde types read the tree, so that a wrong value is
-//! reported with its place, and an unknown key with the known key that is nearest.
+//! Values come from a file, the environment or flags. The tree is deserialized with serde, so that an invalid value is
+//! reported with its position, and an unknown key with the closest known key.
 
 mod read;
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use toml::de::{DeTable, DeValue};
 
-/// A configuration that cannot be used: which value, where it stands, and why.
+/// A configuration error: the key, the origin of its value, and the cause.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Problem {
     pub origin: Origin,
@@ -32,7 +32,7 @@ impl fmt::Display for Problem {
 
 impl std::error::Error for Problem {}
 
-/// Where a value came from.
+/// The source of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Origin {
     File { path: Arc<Path>, line: usize, column: usize },
@@ -56,12 +56,13 @@ pub enum Value {
     Integer(i64),
     Float(f64),
     String(String),
-    /// From the environment or a flag: what reads it decides the type.
+    /// Untyped text from the environment or a flag. It is parsed as the type of the field that reads it.
     Text(String),
     Array(Vec<Node>),
     Table(BTreeMap<String, Node>),
 }
 
+/// A value together with its origin.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Node {
     pub value: Value,
@@ -69,20 +70,20 @@ pub struct Node {
 }
 
 impl Node {
-    /// Reads TOML text; `path` is only named in messages.
+    /// Parses TOML text. `path` is used only in error messages.
     pub fn parse(text: &str, path: &Path) -> Result<Self, Problem> {
-        let places = Places { text, path: Arc::from(path) };
+        let converter = TomlConverter { text, path: Arc::from(path) };
         match DeTable::parse(text) {
             Ok(table) => {
                 let span = table.span();
-                Ok(Self { value: places.table(table.into_inner())?, origin: places.origin(span.start) })
+                Ok(Self { value: converter.table(table.into_inner())?, origin: converter.origin(span.start) })
             }
             Err(error) => {
                 let offset = error.span().map_or(text.len(), |span| span.start);
                 let reason =
                     lookalike(text, offset).unwrap_or_else(|| error.message().lines().collect::<Vec<_>>().join("; "));
                 Err(Problem {
-                    origin: places.origin(offset),
+                    origin: converter.origin(offset),
                     key: Vec::new(),
                     what: format!("not valid TOML: {reason}"),
                 })
@@ -90,12 +91,12 @@ impl Node {
         }
     }
 
-    /// Whether the table has that key.
+    /// Returns whether this node is a table that contains `key`.
     pub fn has(&self, key: &str) -> bool {
         matches!(&self.value, Value::Table(table) if table.contains_key(key))
     }
 
-    /// Where the value under `keys` came from, if it is there.
+    /// Returns the origin of the value at the path `keys`, or `None` if it is not set.
     pub fn origin_of(&self, keys: &[String]) -> Option<&Origin> {
         let Some((first, rest)) = keys.split_first() else { return Some(&self.origin) };
         match &self.value {
@@ -109,7 +110,7 @@ impl Node {
         }
     }
 
-    /// Puts `text` under `keys`, making tables on the way; it replaces what was there.
+    /// Sets the value at the path `keys`, creating intermediate tables and replacing any previous value.
     pub fn set(&mut self, keys: &[String], text: String, origin: Origin) {
         let Some((first, rest)) = keys.split_first() else {
             *self = Self { value: Value::Text(text), origin };
@@ -125,13 +126,15 @@ impl Node {
         child.set(rest, text, origin);
     }
 
-    /// Reads the tree into a serde type.
+    /// Deserializes the tree into `T`.
     pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Problem> {
-        T::deserialize(read::Reader { node: self, section: None }).map_err(|wrong| wrong.into_problem(&self.origin))
+        T::deserialize(read::NodeDeserializer { node: self, section: None })
+            .map_err(|error| error.into_problem(&self.origin))
     }
 }
 
-/// Names a character in the line at `offset` that looks like one of TOML's, as text copied from a web page often has.
+/// Describes a character on the line at `offset` that only resembles TOML syntax, which is common in text copied from
+/// web pages.
 fn lookalike(text: &str, offset: usize) -> Option<String> {
     let start = text.get(..offset)?.rfind('\n').map_or(0, |newline| newline + 1);
     // Strings and comments may contain any character.
@@ -148,13 +151,13 @@ fn lookalike(text: &str, offset: usize) -> Option<String> {
     })
 }
 
-/// Turns byte offsets into lines and columns.
-struct Places<'t> {
+/// Converts parsed TOML into nodes, translating byte offsets into lines and columns.
+struct TomlConverter<'t> {
     text: &'t str,
     path: Arc<Path>,
 }
 
-impl Places<'_> {
+impl TomlConverter<'_> {
     fn origin(&self, offset: usize) -> Origin {
         let before = self.text.get(..offset).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
@@ -165,7 +168,7 @@ impl Places<'_> {
     fn table(&self, table: DeTable<'_>) -> Result<Value, Problem> {
         let mut out = BTreeMap::new();
         for (key, value) in table {
-            // A wrong section is found at its name, a wrong value at the value.
+            // Errors point to the name of a section, but to the value of any other key.
             let span = match value.get_ref() {
                 DeValue::Table(_) => key.span(),
                 _ => value.span(),
@@ -179,14 +182,14 @@ impl Places<'_> {
     }
 
     fn value(&self, value: DeValue<'_>, origin: &Origin) -> Result<Value, Problem> {
-        let number =
-            |what: &str| Problem { origin: origin.clone(), key: Vec::new(), what: format!("{what} is out of range") };
+        let out_of_range =
+            |text: &str| Problem { origin: origin.clone(), key: Vec::new(), what: format!("{text} is out of range") };
         Ok(match value {
             DeValue::String(text) => Value::String(text.into_owned()),
             DeValue::Integer(integer) => Value::Integer(
-                i64::from_str_radix(integer.as_str(), integer.radix()).map_err(|_| number(integer.as_str()))?,
+                i64::from_str_radix(integer.as_str(), integer.radix()).map_err(|_| out_of_range(integer.as_str()))?,
             ),
-            DeValue::Float(float) => Value::Float(float.as_str().parse().map_err(|_| number(float.as_str()))?),
+            DeValue::Float(float) => Value::Float(float.as_str().parse().map_err(|_| out_of_range(float.as_str()))?),
             DeValue::Boolean(boolean) => Value::Boolean(boolean),
             DeValue::Datetime(datetime) => Value::String(datetime.to_string()),
             DeValue::Array(array) => {

@@ -1,4 +1,4 @@
-//! Serde reads the tree here. Errors carry the key and the place of the value that they are about.
+//! A serde deserializer for the tree. Its errors carry the key and the origin of the offending value.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,17 +7,17 @@ use serde::de::{self, DeserializeSeed, IntoDeserializer, Visitor};
 
 use super::{Node, Origin, Problem, Value};
 
-/// An error on its way up: the place is that of the innermost value, the key grows from the inside.
+/// An error that is propagating up the tree. It keeps the innermost origin and collects keys from the inside out.
 #[derive(Debug)]
-pub(super) struct Wrong {
+pub(super) struct TreeDeserializeError {
     what: String,
     keys: Vec<String>,
     origin: Option<Origin>,
-    /// The text names the key itself.
+    /// Whether the message already contains the key, so that no keys are collected.
     names_key: bool,
 }
 
-impl Wrong {
+impl TreeDeserializeError {
     fn at(mut self, key: Option<String>, origin: &Origin) -> Self {
         if !self.names_key {
             self.keys.extend(key);
@@ -32,15 +32,15 @@ impl Wrong {
     }
 }
 
-impl fmt::Display for Wrong {
+impl fmt::Display for TreeDeserializeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.what)
     }
 }
 
-impl std::error::Error for Wrong {}
+impl std::error::Error for TreeDeserializeError {}
 
-impl de::Error for Wrong {
+impl de::Error for TreeDeserializeError {
     fn custom<T: fmt::Display>(message: T) -> Self {
         Self { what: message.to_string(), keys: Vec::new(), origin: None, names_key: false }
     }
@@ -51,13 +51,13 @@ impl de::Error for Wrong {
 }
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Reader<'n> {
+pub(super) struct NodeDeserializer<'n> {
     pub(super) node: &'n Node,
     /// The name of the table that is read, for messages.
     pub(super) section: Option<&'n str>,
 }
 
-impl<'n> Reader<'n> {
+impl<'n> NodeDeserializer<'n> {
     fn text(&self) -> Option<&'n str> {
         match &self.node.value {
             Value::Text(text) => Some(text.trim()),
@@ -65,39 +65,43 @@ impl<'n> Reader<'n> {
         }
     }
 
-    fn table(self, table: &'n BTreeMap<String, Node>) -> Fields<'n> {
-        Fields { rest: table.iter(), value: None }
+    fn table(self, table: &'n BTreeMap<String, Node>) -> TableAccess<'n> {
+        TableAccess { rest: table.iter(), value: None }
     }
 
-    /// Refuses keys that the type does not have.
-    fn check_keys(&self, table: &BTreeMap<String, Node>, known: &'static [&'static str]) -> Result<(), Wrong> {
+    /// Fails if the table has a key that is not in `known`.
+    fn check_keys(
+        &self,
+        table: &BTreeMap<String, Node>,
+        known: &'static [&'static str],
+    ) -> Result<(), TreeDeserializeError> {
         let Some((key, node)) = table.iter().find(|(key, _)| !known.contains(&key.as_str())) else { return Ok(()) };
-        let place = self.section.map(|name| format!(" in [{name}]")).unwrap_or_default();
+        let location = self.section.map(|name| format!(" in [{name}]")).unwrap_or_default();
         let advice = match nearest(key, known) {
-            Some(near) => format!("did you mean {near:?}?"),
+            Some(suggestion) => format!("did you mean {suggestion:?}?"),
             None if known.is_empty() => "this section has no keys".to_owned(),
             None => format!("known keys: {}", known.join(", ")),
         };
-        let what = format!("unknown key {key:?}{place}; {advice}");
-        Err(Wrong { what, keys: Vec::new(), origin: Some(node.origin.clone()), names_key: true })
+        let what = format!("unknown key {key:?}{location}; {advice}");
+        Err(TreeDeserializeError { what, keys: Vec::new(), origin: Some(node.origin.clone()), names_key: true })
     }
 }
 
-/// The known key that was probably meant.
+/// Returns the known key closest to `key`, if it is close enough to be a typo.
 fn nearest(key: &str, known: &'static [&'static str]) -> Option<&'static str> {
     let scored = known.iter().map(|known| (strsim::damerau_levenshtein(&key.to_lowercase(), known), *known));
     let (distance, name) = scored.min()?;
     (distance <= 1 + key.chars().count() / 3).then_some(name)
 }
 
-/// What the environment says is text; the type that is asked for says how to read it.
+/// Defines the methods for scalar types, which parse untyped text as the requested type.
 macro_rules! numbers {
-    ($($method:ident => $visit:ident: $type:ty, $wanted:literal;)*) => {
-        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    ($($method:ident => $visit:ident: $type:ty, $expected:literal;)*) => {
+        $(fn $method<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeDeserializeError> {
             match self.text() {
                 Some(text) => match text.parse::<$type>() {
                     Ok(value) => visitor.$visit(value),
-                    Err(_) => Err(de::Error::custom(format!(concat!("{:?} is not ", $wanted), text))),
+                    Err(_) => Err(de::Error::custom(format!(concat!("{:?} is not ", $expected), text))),
                 },
                 None => self.deserialize_any(visitor),
             }
@@ -105,10 +109,10 @@ macro_rules! numbers {
     };
 }
 
-impl<'de> de::Deserializer<'de> for Reader<'_> {
-    type Error = Wrong;
+impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
+    type Error = TreeDeserializeError;
 
-    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeDeserializeError> {
         match &self.node.value {
             Value::Boolean(boolean) => visitor.visit_bool(*boolean),
             Value::Integer(integer) => match u64::try_from(*integer) {
@@ -118,7 +122,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
             Value::Float(float) => visitor.visit_f64(*float),
             Value::String(text) => visitor.visit_str(text),
             Value::Text(text) => visitor.visit_str(text.trim()),
-            Value::Array(nodes) => visitor.visit_seq(Elements { rest: nodes.iter() }),
+            Value::Array(nodes) => visitor.visit_seq(ArrayAccess { rest: nodes.iter() }),
             Value::Table(table) => visitor.visit_map(self.table(table)),
         }
     }
@@ -137,23 +141,27 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
         deserialize_f64 => visit_f64: f64, "a number";
     }
 
-    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeDeserializeError> {
         visitor.visit_some(self)
     }
 
-    fn deserialize_newtype_struct<V: Visitor<'de>>(self, _: &'static str, visitor: V) -> Result<V::Value, Wrong> {
+    fn deserialize_newtype_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        visitor: V,
+    ) -> Result<V::Value, TreeDeserializeError> {
         visitor.visit_newtype_struct(self)
     }
 
-    /// A list in the environment is separated by commas.
-    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Wrong> {
+    /// Splits untyped text at commas.
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeDeserializeError> {
         match self.text() {
             Some(text) => {
                 let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
                 let nodes: Vec<_> = parts
                     .map(|part| Node { value: Value::Text(part.to_owned()), origin: self.node.origin.clone() })
                     .collect();
-                visitor.visit_seq(Elements { rest: nodes.iter() })
+                visitor.visit_seq(ArrayAccess { rest: nodes.iter() })
             }
             None => self.deserialize_any(visitor),
         }
@@ -164,7 +172,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
         _: &'static str,
         fields: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Wrong> {
+    ) -> Result<V::Value, TreeDeserializeError> {
         match &self.node.value {
             Value::Table(table) => {
                 self.check_keys(table, fields)?;
@@ -179,7 +187,7 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
         _: &'static str,
         _: &'static [&'static str],
         visitor: V,
-    ) -> Result<V::Value, Wrong> {
+    ) -> Result<V::Value, TreeDeserializeError> {
         match &self.node.value {
             Value::String(text) => visitor.visit_enum(text.as_str().into_deserializer()),
             Value::Text(text) => visitor.visit_enum(text.trim().into_deserializer()),
@@ -192,36 +200,41 @@ impl<'de> de::Deserializer<'de> for Reader<'_> {
     }
 }
 
-struct Elements<'n> {
+struct ArrayAccess<'n> {
     rest: std::slice::Iter<'n, Node>,
 }
 
-impl<'de> de::SeqAccess<'de> for Elements<'_> {
-    type Error = Wrong;
+impl<'de> de::SeqAccess<'de> for ArrayAccess<'_> {
+    type Error = TreeDeserializeError;
 
-    fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, Wrong> {
+    fn next_element_seed<T: DeserializeSeed<'de>>(
+        &mut self,
+        seed: T,
+    ) -> Result<Option<T::Value>, TreeDeserializeError> {
         let Some(node) = self.rest.next() else { return Ok(None) };
-        seed.deserialize(Reader { node, section: None }).map(Some).map_err(|wrong| wrong.at(None, &node.origin))
+        seed.deserialize(NodeDeserializer { node, section: None })
+            .map(Some)
+            .map_err(|error| error.at(None, &node.origin))
     }
 }
 
-struct Fields<'n> {
+struct TableAccess<'n> {
     rest: std::collections::btree_map::Iter<'n, String, Node>,
     value: Option<(&'n str, &'n Node)>,
 }
 
-impl<'de> de::MapAccess<'de> for Fields<'_> {
-    type Error = Wrong;
+impl<'de> de::MapAccess<'de> for TableAccess<'_> {
+    type Error = TreeDeserializeError;
 
-    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, Wrong> {
+    fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, TreeDeserializeError> {
         let Some((key, node)) = self.rest.next() else { return Ok(None) };
         self.value = Some((key, node));
         seed.deserialize(key.as_str().into_deserializer()).map(Some)
     }
 
-    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, Wrong> {
+    fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, TreeDeserializeError> {
         let (key, node) = self.value.take().expect("serde asks for a key before its value");
-        seed.deserialize(Reader { node, section: Some(key) })
-            .map_err(|wrong| wrong.at(Some(key.to_owned()), &node.origin))
+        seed.deserialize(NodeDeserializer { node, section: Some(key) })
+            .map_err(|error| error.at(Some(key.to_owned()), &node.origin))
     }
 }
