@@ -1,4 +1,4 @@
-//! How many connections each address has: one client cannot take all places of a server.
+//! Counts connections per IP address, so that one client cannot exhaust a server's connections.
 
 use std::collections::HashMap;
 use std::net::IpAddr;
@@ -7,34 +7,34 @@ use std::sync::Arc;
 use nonpoison::{Mutex, MutexGuard};
 
 #[derive(Debug, Clone)]
-pub(crate) struct Addresses {
-    most: usize,
+pub(crate) struct AddressLimiter {
+    limit: usize,
     open: Arc<Mutex<HashMap<IpAddr, usize>>>,
 }
 
-/// A place for one connection of an address, free when it is dropped.
+/// A slot for one connection from an address. Dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct Place {
-    addresses: Addresses,
+pub(crate) struct AddressSlot {
+    limiter: AddressLimiter,
     address: IpAddr,
 }
 
-impl Addresses {
-    pub(crate) fn new(most: usize) -> Self {
-        Self { most, open: Arc::default() }
+impl AddressLimiter {
+    pub(crate) fn new(limit: usize) -> Self {
+        Self { limit, open: Arc::default() }
     }
 
-    /// None if the address has as many connections as it may.
-    pub(crate) fn place(&self, address: IpAddr) -> Option<Place> {
+    /// Reserves a slot, or returns `None` if the address has reached its limit.
+    pub(crate) fn try_acquire(&self, address: IpAddr) -> Option<AddressSlot> {
         let address = address.to_canonical();
         let mut open = self.open();
         let count = open.entry(address).or_default();
-        if *count >= self.most {
+        if *count >= self.limit {
             return None;
         }
         *count += 1;
         drop(open);
-        Some(Place { addresses: self.clone(), address })
+        Some(AddressSlot { limiter: self.clone(), address })
     }
 
     fn open(&self) -> MutexGuard<'_, HashMap<IpAddr, usize>> {
@@ -42,9 +42,9 @@ impl Addresses {
     }
 }
 
-impl Drop for Place {
+impl Drop for AddressSlot {
     fn drop(&mut self) {
-        let mut open = self.addresses.open();
+        let mut open = self.limiter.open();
         if let Some(count) = open.get_mut(&self.address) {
             *count -= 1;
             if *count == 0 {
@@ -59,14 +59,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_address_has_so_many_places_and_no_more() {
-        let addresses = Addresses::new(2);
+    fn connections_are_limited_per_address() {
+        let limiter = AddressLimiter::new(2);
         let [one, other] = ["192.0.2.1", "192.0.2.2"].map(|text| text.parse().expect("an address"));
-        let first = addresses.place(one).expect("free");
-        let _second = addresses.place("::ffff:192.0.2.1".parse().expect("the same")).expect("free");
-        assert!(addresses.place(one).is_none() && addresses.place(other).is_some());
+        let first = limiter.try_acquire(one).expect("free");
+        let _second = limiter.try_acquire("::ffff:192.0.2.1".parse().expect("the same")).expect("free");
+        assert!(limiter.try_acquire(one).is_none() && limiter.try_acquire(other).is_some());
         drop(first);
-        assert!(addresses.place(one).is_some());
-        assert_eq!(addresses.open().len(), 1, "who has none is forgotten");
+        assert!(limiter.try_acquire(one).is_some());
+        assert_eq!(limiter.open().len(), 1, "who has none is forgotten");
     }
 }

@@ -1,4 +1,4 @@
-//! A certificate and its private key, as people save them.
+//! Loads a certificate chain and its private key from PEM files.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub struct TlsSettings {
     pub key: PathBuf,
 }
 
-/// Why a certificate or its key cannot be used: the file and the cause.
+/// An unusable certificate or key file, with the cause.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {problem}", .path.display())]
 pub struct TlsError {
@@ -32,25 +32,25 @@ pub struct TlsError {
     pub problem: String,
 }
 
-/// What a server presents to its clients.
+/// A certificate chain with its signing key, ready to be presented to clients.
 #[derive(Debug, Clone)]
-pub(crate) struct Identity {
+pub(crate) struct LoadedCertificate {
     pub(crate) certified: Arc<CertifiedKey>,
     pub(crate) valid_from: SystemTime,
     pub(crate) expires: SystemTime,
-    /// Whether the certificate has the names of hosts where clients look for them.
-    names_hosts: bool,
+    /// Whether the certificate has a subjectAltName extension.
+    has_alt_names: bool,
 }
 
 impl TlsSettings {
-    /// Changes the paths, which the configuration may give relative to a directory.
+    /// Resolves relative paths against `base`.
     pub fn resolve(&mut self, base: &Path) {
         for path in [&mut self.certificate, &mut self.key] {
             *path = base.join(&*path);
         }
     }
 
-    /// Checks that the files can be used. Returns what a server accepts, and an operator should change.
+    /// Checks that the files are usable, and returns warnings about problems that do not prevent serving.
     pub fn check_files(&self) -> Result<Vec<String>, TlsError> {
         self.load().map(|identity| self.warnings(&identity))
     }
@@ -65,7 +65,7 @@ impl TlsSettings {
                 let mut roots = RootCertStore::empty();
                 roots.add_parsable_certificates(sections::<CertificateDer<'static>>(path)?);
                 let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&provider));
-                verifier.build().map_err(|_| wrong(path, "holds no certificate of an authority"))?
+                verifier.build().map_err(|_| file_error(path, "holds no certificate of an authority"))?
             }
             None => WebPkiClientVerifier::no_client_auth(),
         };
@@ -75,10 +75,12 @@ impl TlsSettings {
         Ok(builder.with_client_cert_verifier(verifier).with_cert_resolver(Arc::new(certificate)))
     }
 
-    pub(crate) fn warnings(&self, identity: &Identity) -> Vec<String> {
-        let trouble = identity.trouble(SystemTime::now());
-        let mut warnings: Vec<_> =
-            trouble.into_iter().map(|trouble| format!("{}: {trouble}", self.certificate.display())).collect();
+    pub(crate) fn warnings(&self, identity: &LoadedCertificate) -> Vec<String> {
+        let rejection_reason = identity.rejection_reason(SystemTime::now());
+        let mut warnings: Vec<_> = rejection_reason
+            .into_iter()
+            .map(|rejection_reason| format!("{}: {rejection_reason}", self.certificate.display()))
+            .collect();
         if self.key_is_exposed() {
             let key = self.key.display();
             warnings.push(format!("{key}: every user of this machine can read this private key; `chmod 600` it"));
@@ -86,26 +88,26 @@ impl TlsSettings {
         warnings
     }
 
-    /// Whether every user of this machine can read the private key.
+    /// Returns whether the private key is accessible to all users of this machine.
     fn key_is_exposed(&self) -> bool {
         use std::os::unix::fs::PermissionsExt as _;
         std::fs::metadata(&self.key).is_ok_and(|key| key.permissions().mode() & 0o007 != 0)
     }
 
-    pub(crate) fn load(&self) -> Result<Identity, TlsError> {
+    pub(crate) fn load(&self) -> Result<LoadedCertificate, TlsError> {
         let chain = sections::<CertificateDer<'static>>(&self.certificate)?;
         if chain.is_empty() {
-            return Err(wrong(&self.certificate, "holds no certificate; is it the key?"));
+            return Err(file_error(&self.certificate, "holds no certificate; is it the key?"));
         }
         let keys = sections::<PrivateKeyDer<'static>>(&self.key)?;
         if keys.is_empty() {
-            return Err(wrong(&self.key, "holds no private key; is it the certificate?"));
+            return Err(file_error(&self.key, "holds no private key; is it the certificate?"));
         }
         let parsed: Result<Vec<_>, _> = chain.iter().map(|certificate| Certificate::from_der(certificate)).collect();
         let parsed =
-            parsed.map_err(|error| wrong(&self.certificate, format!("holds a damaged certificate: {error}")))?;
+            parsed.map_err(|error| file_error(&self.certificate, format!("holds a damaged certificate: {error}")))?;
         let provider = rustls::crypto::ring::default_provider();
-        // Either file may hold more than is meant.
+        // Either file may contain extra entries, so search for a matching pair.
         let mut unusable = None;
         for key in keys {
             let key = match provider.key_provider.load_private_key(key) {
@@ -115,27 +117,27 @@ impl TlsSettings {
                     continue;
                 }
             };
-            let Some(at) = find_own(&parsed, &*key) else { continue };
-            let own = parsed[at].tbs_certificate();
-            let validity = own.validity();
-            return Ok(Identity {
+            let Some(index) = find_leaf(&parsed, &*key) else { continue };
+            let leaf = parsed[index].tbs_certificate();
+            let validity = leaf.validity();
+            return Ok(LoadedCertificate {
                 valid_from: time(validity.not_before),
                 expires: time(validity.not_after),
-                names_hosts: own.filter_extensions::<x509_cert::ext::pkix::SubjectAltName>().next().is_some(),
-                certified: Arc::new(CertifiedKey::new(in_order(chain, &parsed, at), key)),
+                has_alt_names: leaf.filter_extensions::<x509_cert::ext::pkix::SubjectAltName>().next().is_some(),
+                certified: Arc::new(CertifiedKey::new(sort_chain(chain, &parsed, index), key)),
             });
         }
         let cause = unusable.map_or_else(
             || format!("is not the key of a certificate in {}", self.certificate.display()),
             |error| format!("has a key that cannot be used: {error}; {SUPPORTED_KEYS}"),
         );
-        Err(wrong(&self.key, cause))
+        Err(file_error(&self.key, cause))
     }
 }
 
-impl Identity {
-    /// Why clients refuse it, if so.
-    pub(crate) fn trouble(&self, now: SystemTime) -> Option<String> {
+impl LoadedCertificate {
+    /// Returns the reason why clients would reject the certificate, if any.
+    pub(crate) fn rejection_reason(&self, now: SystemTime) -> Option<String> {
         let date = |time| humantime::format_rfc3339_seconds(time).to_string().replace('T', " ").replace('Z', " UTC");
         if self.expires <= now {
             return Some(format!("the certificate expired at {}; clients refuse it", date(self.expires)));
@@ -145,31 +147,36 @@ impl Identity {
             return Some(format!("the certificate is not valid before {from}; is the clock of this machine right?"));
         }
         let unnamed = "the certificate has no subjectAltName, without which browsers and Prometheus refuse it";
-        (!self.names_hosts).then(|| unnamed.to_owned())
+        (!self.has_alt_names).then(|| unnamed.to_owned())
     }
 }
 
-/// Finds the certificate of a private key. `CertifiedKey::keys_match` would also refuse version 1 and unknown critical extensions.
-fn find_own(chain: &[Certificate], key: &dyn SigningKey) -> Option<usize> {
+/// Returns the index of the certificate that matches a private key. `CertifiedKey::keys_match` is not used, because it
+/// rejects X.509 v1 and unknown critical extensions.
+fn find_leaf(chain: &[Certificate], key: &dyn SigningKey) -> Option<usize> {
     let public_key = key.public_key()?;
     let belongs = |certificate: &Certificate| {
-        certificate.tbs_certificate().subject_public_key_info().to_der().is_ok_and(|found| found == *public_key)
+        certificate.tbs_certificate().subject_public_key_info().to_der().is_ok_and(|der| der == *public_key)
     };
     chain.iter().position(belongs)
 }
 
-/// Puts the certificate at `own` first and each issuer behind what it has issued, as clients need them.
-fn in_order(chain: Vec<CertificateDer<'static>>, parsed: &[Certificate], own: usize) -> Vec<CertificateDer<'static>> {
-    let mut rest: Vec<usize> = (0..chain.len()).filter(|at| *at != own).collect();
-    let mut order = vec![own];
+/// Orders a chain as clients require: the certificate at `leaf` first, and each one followed by its issuer.
+fn sort_chain(
+    chain: Vec<CertificateDer<'static>>,
+    parsed: &[Certificate],
+    leaf: usize,
+) -> Vec<CertificateDer<'static>> {
+    let mut rest: Vec<usize> = (0..chain.len()).filter(|index| *index != leaf).collect();
+    let mut order = vec![leaf];
     while let Some(issuer) = order.last().and_then(|last| {
         let issuer = parsed[*last].tbs_certificate().issuer();
-        rest.iter().position(|at| parsed[*at].tbs_certificate().subject() == issuer)
+        rest.iter().position(|index| parsed[*index].tbs_certificate().subject() == issuer)
     }) {
         order.push(rest.remove(issuer));
     }
     order.extend(rest);
-    order.into_iter().map(|at| chain[at].clone()).collect()
+    order.into_iter().map(|index| chain[index].clone()).collect()
 }
 
 fn time(time: x509_cert::time::Time) -> SystemTime {
@@ -177,28 +184,30 @@ fn time(time: x509_cert::time::Time) -> SystemTime {
     SystemTime::UNIX_EPOCH + time.to_unix_duration().min(Duration::from_secs(253_402_300_799))
 }
 
-fn wrong(path: &Path, problem: impl ToString) -> TlsError {
+fn file_error(path: &Path, problem: impl ToString) -> TlsError {
     TlsError { path: path.to_owned(), problem: problem.to_string() }
 }
 
 /// Returns all sections of one type in a PEM file.
 fn sections<T: PemObject>(path: &Path) -> Result<Vec<T>, TlsError> {
-    let bytes = std::fs::read(path).map_err(|error| wrong(path, error))?;
+    let bytes = std::fs::read(path).map_err(|error| file_error(path, error))?;
     // Names and comments between the sections may be in any encoding.
     let text = types::text::decode(&bytes).map_or(bytes, String::into_bytes);
     let has = |part: &[u8]| text.windows(part.len()).any(|window| window == part);
     if !has(b"-----BEGIN ") {
-        return Err(wrong(path, "is not a PEM file, which has lines with -----BEGIN"));
+        return Err(file_error(path, "is not a PEM file, which has lines with -----BEGIN"));
     }
     match T::pem_slice_iter(&text).collect::<Result<Vec<T>, _>>() {
-        Ok(found) if !found.is_empty() => Ok(found),
-        // Old ones have a line about it in their section, where base64 is expected.
+        Ok(items) if !items.is_empty() => Ok(items),
+        // Legacy encrypted keys have a header line inside the section, which fails as base64.
         Ok(_) | Err(_) if has(b"ENCRYPTED") => {
-            Err(wrong(path, "has a passphrase; remove it with: openssl pkey -in FILE -out NEW"))
+            Err(file_error(path, "has a passphrase; remove it with: openssl pkey -in FILE -out NEW"))
         }
-        Ok(found) => Ok(found),
-        Err(pem::Error::MissingSectionEnd { .. }) => Err(wrong(path, "is truncated: its last section has no END line")),
-        Err(error) => Err(wrong(path, format!("is damaged: {error}"))),
+        Ok(items) => Ok(items),
+        Err(pem::Error::MissingSectionEnd { .. }) => {
+            Err(file_error(path, "is truncated: its last section has no END line"))
+        }
+        Err(error) => Err(file_error(path, format!("is damaged: {error}"))),
     }
 }
 

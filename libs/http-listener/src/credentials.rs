@@ -1,11 +1,12 @@
-//! An access key that a program sends with a request, as `curl -u KEY:SECRET` does.
+//! Reads an access key from HTTP basic authentication, as sent by `curl -u KEY:SECRET`.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 
-/// Returns the name and the secret of an access key (`Authorization: Basic`).
+/// Returns the access key ID and the secret from an `Authorization: Basic` header, or `None` if it is missing or
+/// malformed.
 pub fn basic_credentials(headers: &HeaderMap) -> Option<(String, String)> {
     let (scheme, text) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let text = BASE64_STANDARD.decode(text.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
@@ -17,7 +18,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_is_read_and_rubbish_is_none() {
+    fn only_well_formed_basic_credentials_are_parsed() {
         let read = |value: &str| {
             let headers = HeaderMap::from_iter([(AUTHORIZATION, value.parse().expect("legal"))]);
             basic_credentials(&headers)

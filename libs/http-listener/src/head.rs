@@ -1,5 +1,5 @@
-//! The time that the head of a request may take, from its first byte on. hyper counts from the end of the answer before, and so
-//! would close connections that clients keep for their next request.
+//! A header timeout that starts at the first byte of a request. hyper starts it at the end of the previous response,
+//! which would close idle keep-alive connections.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use hyper::rt::{Sleep, Timer};
 
-/// How often bytes were received on a connection.
+/// The number of completed reads on a connection.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ReadCount(Arc<AtomicU64>);
 
@@ -23,24 +23,25 @@ impl ReadCount {
     }
 }
 
-/// The timer that hyper measures heads with, for one connection.
+/// The timer that hyper uses for the header timeout of one connection.
 #[derive(Debug)]
 pub(crate) struct HeadTimer {
     reads: ReadCount,
-    /// The first head has begun before hyper asks: its first bytes decide over the version of HTTP.
-    later: AtomicBool,
+    /// Whether a timeout was requested before. The first one starts at once, because bytes were already read to detect
+    /// the HTTP version.
+    was_used: AtomicBool,
 }
 
 impl HeadTimer {
     pub(crate) fn new(reads: ReadCount) -> Self {
-        Self { reads, later: AtomicBool::new(false) }
+        Self { reads, was_used: AtomicBool::new(false) }
     }
 }
 
 impl Timer for HeadTimer {
     fn sleep(&self, duration: Duration) -> Pin<Box<dyn Sleep>> {
-        let before = if self.later.swap(true, Ordering::Relaxed) { self.reads.get() } else { 0 };
-        Box::pin(HeadDeadline { reads: self.reads.clone(), before, duration, sleep: None })
+        let initial_reads = if self.was_used.swap(true, Ordering::Relaxed) { self.reads.get() } else { 0 };
+        Box::pin(HeadDeadline { reads: self.reads.clone(), initial_reads, duration, sleep: None })
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
@@ -50,9 +51,9 @@ impl Timer for HeadTimer {
 
 struct HeadDeadline {
     reads: ReadCount,
-    before: u64,
+    initial_reads: u64,
     duration: Duration,
-    /// From the first byte on.
+    /// The running timeout, or `None` until the first byte arrives.
     sleep: Option<Pin<Box<tokio::time::Sleep>>>,
 }
 
@@ -61,9 +62,9 @@ impl Sleep for HeadDeadline {}
 impl Future for HeadDeadline {
     type Output = ();
 
-    /// Whoever waits for bytes is woken by them, and asks again.
+    /// No waker is needed before the first byte: the same task waits for the socket, and polls again when data arrives.
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
-        if self.reads.get() == self.before {
+        if self.reads.get() == self.initial_reads {
             return Poll::Pending;
         }
         let duration = self.duration;

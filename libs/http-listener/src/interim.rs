@@ -1,5 +1,7 @@
-//! `100 Continue` for a request that expects it and has no body. hyper sends it when the body is read, so never for an empty
-//! one, which HTTP allows. botocore up to 1.43, and with it the AWS CLI, then loses the answer to its next request.
+//! Sends `100 Continue` for a request that expects it but has no body.
+//!
+//! hyper sends it only when the body is read, and so never for an empty one. HTTP allows that, but botocore up to 1.43,
+//! and thus the AWS CLI, then loses the response to its next request.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -19,7 +21,8 @@ const CONTINUE: &[u8] = b"HTTP/1.1 100 Continue\r\n\r\n";
 pub(crate) struct InterimRequest(Arc<AtomicBool>);
 
 impl InterimRequest {
-    /// Called when the head of a request was read, before any byte of its answer is written.
+    /// Requests the interim response if needed. Must be called after the headers are read and before the response is
+    /// written.
     pub(crate) fn examine<B: Body>(&self, request: &Request<B>) {
         let expects = request.headers().get(EXPECT);
         let expects = expects.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"100-continue"));
@@ -29,38 +32,38 @@ impl InterimRequest {
     }
 }
 
-/// A stream that writes the interim response ahead of the next answer.
-pub(crate) struct Interim<S> {
+/// A stream that writes a requested interim response before the next response.
+pub(crate) struct InterimStream<S> {
     stream: S,
     requested: InterimRequest,
-    /// Bytes of the interim response that are still to be written.
-    left: &'static [u8],
-    /// Whether everything that was written has left. Else an earlier answer to a client that does not wait for answers is
-    /// under way, and nothing may get into the midst of it.
+    /// The unwritten part of the interim response.
+    remaining: &'static [u8],
+    /// Whether all earlier writes were flushed. If not, the response to a pipelined request is in progress and must not
+    /// be split.
     flushed: bool,
 }
 
-impl<S: AsyncWrite + Unpin> Interim<S> {
+impl<S: AsyncWrite + Unpin> InterimStream<S> {
     pub(crate) fn new(stream: S, requested: InterimRequest) -> Self {
-        Self { stream, requested, left: &[], flushed: true }
+        Self { stream, requested, remaining: &[], flushed: true }
     }
 
     fn poll_interim(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.requested.0.swap(false, Ordering::Relaxed) && self.flushed {
-            self.left = CONTINUE;
+            self.remaining = CONTINUE;
         }
-        while !self.left.is_empty() {
-            let written = ready!(Pin::new(&mut self.stream).poll_write(context, self.left))?;
+        while !self.remaining.is_empty() {
+            let written = ready!(Pin::new(&mut self.stream).poll_write(context, self.remaining))?;
             if written == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
-            self.left = &self.left[written..];
+            self.remaining = &self.remaining[written..];
         }
         Poll::Ready(Ok(()))
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Interim<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for InterimStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -70,7 +73,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Interim<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Interim<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for InterimStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_interim(context))?;
         self.flushed = false;
@@ -112,12 +115,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_empty_body_that_is_waited_for_needs_the_interim_response() {
+    fn only_empty_http11_body_needs_interim_response() {
         let requested = |expect: &str, version, body: &'static [u8]| {
             let request = Request::builder().version(version).header(EXPECT, expect);
-            let asked = InterimRequest::default();
-            asked.examine(&request.body(Full::new(bytes::Bytes::from_static(body))).expect("legal"));
-            asked.0.load(Ordering::Relaxed)
+            let flag = InterimRequest::default();
+            flag.examine(&request.body(Full::new(bytes::Bytes::from_static(body))).expect("legal"));
+            flag.0.load(Ordering::Relaxed)
         };
         assert!(requested("100-Continue", Version::HTTP_11, b""));
         assert!(!requested("100-continue", Version::HTTP_11, b"x"), "hyper sends it when the body is read");
@@ -125,20 +128,20 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn nothing_gets_into_the_midst_of_an_answer() {
-        let (mut peer, ours) = tokio::io::duplex(1024);
+    async fn interim_response_never_splits_a_response() {
+        let (mut peer, server) = tokio::io::duplex(1024);
         let requested = InterimRequest::default();
-        let mut ours = Interim::new(ours, requested.clone());
+        let mut server = InterimStream::new(server, requested.clone());
         let request = Request::builder().header(EXPECT, "100-continue").body(Empty::<bytes::Bytes>::new());
         let request = request.expect("legal");
         requested.examine(&request);
-        ours.write_all(b"first half, ").await.expect("there is room");
+        server.write_all(b"first half, ").await.expect("there is room");
         requested.examine(&request);
-        ours.write_all(b"second half").await.expect("there is room");
-        ours.flush().await.expect("there is room");
+        server.write_all(b"second half").await.expect("there is room");
+        server.flush().await.expect("there is room");
         requested.examine(&request);
-        ours.flush().await.expect("there is room");
-        drop(ours);
+        server.flush().await.expect("there is room");
+        drop(server);
         let mut received = String::new();
         peer.read_to_string(&mut received).await.expect("text");
         let interim = "HTTP/1.1 100 Continue\r\n\r\n";
@@ -146,14 +149,14 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_interim_response_precedes_a_vectored_write_and_does_not_split_a_response() {
+    async fn interim_response_precedes_a_vectored_write() {
         let requested = InterimRequest::default();
-        let mut ours = Interim::new(Vec::new(), requested.clone());
-        assert!(ours.is_write_vectored());
+        let mut server = InterimStream::new(Vec::new(), requested.clone());
+        assert!(server.is_write_vectored());
         for _ in 0..2 {
             requested.0.store(true, Ordering::Relaxed);
-            assert_eq!(ours.write_vectored(&[IoSlice::new(b"a"), IoSlice::new(b"b")]).await.expect("writes"), 2);
+            assert_eq!(server.write_vectored(&[IoSlice::new(b"a"), IoSlice::new(b"b")]).await.expect("writes"), 2);
         }
-        assert_eq!(ours.stream, [CONTINUE, b"abab"].concat());
+        assert_eq!(server.stream, [CONTINUE, b"abab"].concat());
     }
 }

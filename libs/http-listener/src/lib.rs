@@ -1,15 +1,15 @@
-//! Connections of an HTTP server, for every part of Ashlar that speaks HTTP: TLS, how many there are, how long each may take,
-//! and how they end. What is answered is the caller's.
+//! Connection handling for all of Ashlar's HTTP servers: TLS, connection limits, timeouts and graceful shutdown. The
+//! caller supplies the request handler.
 //!
 //! Invariants, cited by tests:
-//! 1. No more connections are open than the limits say, in all and for each address; more of one address are closed at
-//!    once, more in all wait.
-//! 2. A peer that does not end the head of a request in time, or moves no byte for too long, loses its connection. Between
-//!    requests only the second counts.
-//! 3. A stop lets requests under way end, for a while.
-//! 4. A failure to accept, such as a lack of descriptors, ends nothing.
-//! 5. A request that expects `100 Continue` gets it, also for an empty body.
-//! 6. A certificate whose files change is replaced without a restart. Files that cannot be used change nothing.
+//! 1. Open connections never exceed the limits. Those over the per-address limit are closed at once; those over the
+//!    total limit wait.
+//! 2. A connection is closed if request headers take too long, or if it is idle for too long. Between requests only the
+//!    idle timeout applies.
+//! 3. Shutdown waits a bounded time for requests in flight.
+//! 4. An accept error, such as running out of descriptors, does not stop the server.
+//! 5. A request that expects `100 Continue` gets it, even if its body is empty.
+//! 6. A certificate is reloaded without a restart when its files change. Unusable files are ignored.
 
 mod addresses;
 mod certificate;
@@ -43,10 +43,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::{debug, warn};
 
-use crate::addresses::Addresses;
+use crate::addresses::AddressLimiter;
 use crate::head::{HeadTimer, ReadCount};
-use crate::idle::Idle;
-use crate::interim::{Interim, InterimRequest};
+use crate::idle::IdleTimeoutStream;
+use crate::interim::{InterimRequest, InterimStream};
 
 pub use certificate::{TlsError, TlsSettings};
 pub use credentials::basic_credentials;
@@ -56,32 +56,34 @@ pub use peer::{Peer, TlsSession, authority, is_forwarded};
 pub use reload::{CertificateStatus, ServerCertificate};
 pub use server::Server;
 
-/// Of the names and values of a request's headers. S3 takes 8 KiB, of which a quarter may be the user's metadata.
+/// The maximum total size of a request's header names and values, in bytes. S3 allows 8 KiB, a quarter of it for user
+/// metadata.
 pub const MAX_HEADERS: u32 = 16 << 10;
-/// How many headers a request has at most.
-const MANY_HEADERS: usize = 128;
-/// What is read of a body at a time over HTTP/1. Whoever takes it in keeps several of these: with hyper's own 400 KiB, a few
+/// The maximum number of headers in a request.
+const MAX_HEADER_COUNT: usize = 128;
+/// The size of the HTTP/1 read buffer. Handlers hold several per upload, so with hyper's default of 400 KiB a few
 /// hundred uploads would take a gigabyte.
 const READ_BUFFER: usize = 64 << 10;
-/// How long a stop waits for requests under way.
-const STOPPING: Duration = Duration::from_secs(10);
-/// After accepting failed, which a lack of descriptors does.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long shutdown waits for requests in flight.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay after an accept error, such as running out of descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// What peers may take.
+/// The connection limits and timeouts of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Limits {
-    /// Connections that are served at a time; others wait.
+    /// The maximum number of concurrent connections. Further ones wait.
     pub connections: usize,
-    /// Of one address; others are closed.
+    /// The maximum number of connections from one IP address. Further ones are closed.
     pub connections_per_address: usize,
-    /// From the first byte of a request's head to its last; for the first request, from the start of the connection.
+    /// The time allowed for a request's headers, from their first byte. For the first request it runs from the start of
+    /// the connection.
     pub header_timeout: Duration,
-    /// Without a byte in either direction.
+    /// The time allowed without a byte in either direction.
     pub idle_timeout: Duration,
 }
 
-/// What is counted of connections, and known of the certificate.
+/// The metrics of a server's connections and certificate.
 #[derive(Debug, Clone, Default)]
 pub struct Connections {
     pub open: Gauge,
@@ -91,7 +93,7 @@ pub struct Connections {
 }
 
 impl Connections {
-    /// Has them shown, as `connections`, `refused_connections_total` and `certificate_...`.
+    /// Registers the metrics as `connections`, `refused_connections_total` and `certificate_...`.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
             "certificate_expiry_timestamp_seconds",
@@ -112,32 +114,33 @@ impl Connections {
     }
 }
 
-/// Hands connections to `serve` until `stop`, and waits for what it does with them.
+/// Accepts connections and spawns `serve` for each until `stop` is cancelled. Then waits a bounded time for them to
+/// finish.
 pub async fn accept<F>(
     listener: TcpListener,
     limits: Limits,
-    counted: Connections,
+    metrics: Connections,
     stop: CancellationToken,
     serve: impl Fn(TcpStream, SocketAddr) -> F,
 ) where
     F: Future<Output = ()> + Send + 'static,
 {
-    let places = Arc::new(Semaphore::new(limits.connections));
-    let addresses = Addresses::new(limits.connections_per_address);
+    let permits = Arc::new(Semaphore::new(limits.connections));
+    let addresses = AddressLimiter::new(limits.connections_per_address);
     let tracker = TaskTracker::new();
     loop {
         let accepted = async {
-            let place = Arc::clone(&places).acquire_owned().await.expect("it is never closed");
-            (place, listener.accept().await)
+            let permit = Arc::clone(&permits).acquire_owned().await.expect("it is never closed");
+            (permit, listener.accept().await)
         };
-        let (place, accepted) = tokio::select! {
+        let (permit, accepted) = tokio::select! {
             () = stop.cancelled() => break,
             accepted = accepted => accepted,
         };
         match accepted {
             Ok((stream, peer)) => {
-                let Some(of_address) = addresses.place(peer.ip()) else {
-                    counted.refused.inc();
+                let Some(slot) = addresses.try_acquire(peer.ip()) else {
+                    metrics.refused.inc();
                     debug!(%peer, "connection limit of the address reached");
                     continue;
                 };
@@ -146,34 +149,34 @@ pub async fn accept<F>(
                     continue;
                 }
                 let served = serve(stream, peer);
-                let open = counted.open.clone();
+                let open = metrics.open.clone();
                 tracker.spawn(async move {
                     open.inc();
                     served.await;
                     open.dec();
-                    drop((place, of_address));
+                    drop((permit, slot));
                 });
             }
-            // Invariant 4.
+            // Keep accepting after an error (invariant 4).
             Err(error) => {
                 warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }
     tracker.close();
-    if tokio::time::timeout(STOPPING, tracker.wait()).await.is_err() {
+    if tokio::time::timeout(SHUTDOWN_TIMEOUT, tracker.wait()).await.is_err() {
         warn!("aborting requests that did not finish in time");
     }
 }
 
-/// Answers the requests of one connection, until it ends or `stop` comes and the request under way is answered.
+/// Serves the requests of one connection until it closes. After `stop`, finishes the request in flight and returns.
 pub async fn converse<S, F, B>(
     stream: S,
     peer: SocketAddr,
     limits: Limits,
     stop: CancellationToken,
-    answer: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    handler: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     F: Future<Output = Response<B>> + Send + 'static,
@@ -188,7 +191,7 @@ pub async fn converse<S, F, B>(
         .http1()
         .timer(HeadTimer::new(reads.clone()))
         .header_read_timeout(header_timeout)
-        .max_headers(MANY_HEADERS)
+        .max_headers(MAX_HEADER_COUNT)
         .max_buf_size(READ_BUFFER);
     builder
         .http2()
@@ -197,31 +200,32 @@ pub async fn converse<S, F, B>(
         .keep_alive_timeout(header_timeout)
         .max_header_list_size(MAX_HEADERS);
     let interim = InterimRequest::default();
-    let stream = Interim::new(Idle::new(stream, idle_timeout, reads), interim.clone());
+    let stream = InterimStream::new(IdleTimeoutStream::new(stream, idle_timeout, reads), interim.clone());
     let has_request = CancellationToken::new();
     let first_request = has_request.clone();
     let service = hyper::service::service_fn(move |request| {
         has_request.cancel();
         interim.examine(&request);
-        let answered = answer(request);
-        async move { Ok::<_, Infallible>(answered.await) }
+        let response = handler(request);
+        async move { Ok::<_, Infallible>(response.await) }
     });
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
-    let ended = tokio::select! {
-        ended = connection.as_mut() => ended,
+    let result = tokio::select! {
+        result = connection.as_mut() => result,
         Err(_) = tokio::time::timeout(header_timeout, first_request.cancelled()) => return debug!(%peer, "request timed out"),
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
         }
     };
-    if let Err(error) = ended {
+    if let Err(error) = result {
         debug!(%peer, %error, "connection closed early");
     }
 }
 
-/// The bytes of a request's headers, to be compared with [`MAX_HEADERS`]: HTTP/1 bounds their number only.
+/// Returns the total size of header names and values in bytes. Callers compare it with [`MAX_HEADERS`], because over
+/// HTTP/1 only the number of headers is limited.
 pub fn size_of_headers(headers: &HeaderMap) -> usize {
     headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum()
 }

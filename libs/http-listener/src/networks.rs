@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 use serde::{Deserialize, Serialize};
 
-/// Networks and single addresses.
+/// A list of IP networks. A single address counts as a network of one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Vec<String>", into = "Vec<String>")]
 pub struct Networks(Vec<IpNet>);
@@ -27,8 +27,8 @@ impl TryFrom<Vec<String>> for Networks {
     fn try_from(texts: Vec<String>) -> Result<Self, String> {
         let network = |text: String| {
             let address = text.trim().parse::<IpAddr>().map(IpNet::from);
-            let wrong = |_| format!("{text:?} is not a network; use the form 10.0.0.0/8, or an address");
-            address.or_else(|_| text.trim().parse().map_err(wrong))
+            let invalid = |_| format!("{text:?} is not a network; use the form 10.0.0.0/8, or an address");
+            address.or_else(|_| text.trim().parse().map_err(invalid))
         };
         texts.into_iter().map(network).collect::<Result<_, _>>().map(Self)
     }
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn networks_and_addresses_are_read_and_anything_else_is_named() {
+    fn networks_parse_and_invalid_entries_are_reported() {
         let texts = ["10.0.0.7/8", " 192.0.2.7 ", "fd00::/8"].map(str::to_owned).to_vec();
         let networks = Networks::try_from(texts).expect("legal");
         for (address, contained) in [
@@ -58,9 +58,9 @@ mod tests {
         ] {
             assert_eq!(networks.contains(address.parse().expect("an address")), contained, "{address}");
         }
-        for wrong in ["10.0.0.0/33", "example.com", "", "10.0.0.0/255.0.0.0"] {
-            let error = Networks::try_from(vec![wrong.to_owned()]).expect_err("no network");
-            assert!(error.contains(&format!("{wrong:?}")), "{error}");
+        for invalid in ["10.0.0.0/33", "example.com", "", "10.0.0.0/255.0.0.0"] {
+            let error = Networks::try_from(vec![invalid.to_owned()]).expect_err("no network");
+            assert!(error.contains(&format!("{invalid:?}")), "{error}");
         }
         assert!(!Networks::default().contains(IpAddr::from([127, 0, 0, 1])));
     }

@@ -1,6 +1,6 @@
-//! The body of a request whose client must not dawdle: it is cut when it comes in more slowly than the least rate.
+//! Enforces a minimum transfer rate on request bodies.
 //!
-//! Only the time counts in which the server waits for the client. How long the cluster takes is not the client's fault.
+//! Only the time spent waiting for the client counts, so a slow cluster does not penalize it.
 
 use std::error::Error;
 use std::fmt;
@@ -13,12 +13,12 @@ use hyper::body::{Body, Frame, SizeHint};
 use prometheus_client::metrics::counter::Counter;
 use tokio::time::{Instant, Sleep};
 
-/// How slow a client may be.
+/// The minimum rate at which a client must send a body.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
-    /// Bytes in a second, on the average; not zero.
+    /// The minimum average rate in bytes per second. Must not be zero.
     pub rate: u64,
-    /// What the client may take beside, once.
+    /// The additional waiting time that each body is allowed once.
     pub patience: Duration,
 }
 
@@ -28,15 +28,15 @@ pub struct Paced<B> {
     body: B,
     pace: Pace,
     received: u64,
-    /// Of all bodies together.
+    /// The metric that counts the bytes of all bodies.
     counter: Counter,
     waited: Duration,
-    /// Since when the client is waited for.
+    /// The start of the current wait for the client, if any.
     since: Option<Instant>,
     deadline: Pin<Box<Sleep>>,
 }
 
-/// Why a body ends early.
+/// The reason why a body ended early.
 #[derive(Debug)]
 pub enum BodyError<E> {
     TooSlow,
@@ -121,7 +121,7 @@ mod tests {
 
     const PACE: Pace = Pace { rate: 100, patience: Duration::from_secs(10) };
 
-    /// So many pieces of ten bytes, each after a while; how many came through.
+    /// Sends `pieces` frames of ten bytes at the interval `every`, and returns the number of bytes received.
     async fn received(pieces: usize, every: Duration) -> Result<usize, BodyError<Infallible>> {
         let pieces = stream::iter(0..pieces).then(move |_| async move {
             tokio::time::sleep(every).await;
@@ -132,21 +132,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_keeps_the_rate_is_served_for_as_long_as_it_takes() {
+    async fn client_at_minimum_rate_is_never_cut_off() {
         assert_eq!(received(10_000, Duration::from_millis(100)).await.expect("100 bytes in a second"), 100_000);
         assert_eq!(received(1, Duration::from_secs(9)).await.expect("within the patience"), 10);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_drips_is_cut() {
-        let begun = Instant::now();
-        // A byte in a tenth of a second is earned back as a hundredth of one.
+    async fn slow_client_is_cut_off() {
+        let started = Instant::now();
+        // Each second of waiting brings ten bytes, which earn only a tenth of a second.
         assert!(matches!(received(10_000, Duration::from_secs(1)).await, Err(BodyError::TooSlow)));
-        assert_eq!(begun.elapsed().as_secs(), 11);
+        assert_eq!(started.elapsed().as_secs(), 11);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_reader_of_the_body_is_not_the_client() {
+    async fn slow_handler_does_not_count_against_the_client() {
         let pieces = stream::iter((0..10).map(|_| Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))));
         let counter = Counter::default();
         let mut paced = Paced::new(StreamBody::new(pieces), PACE, counter.clone());
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_length_of_a_body_stays_known() {
+    async fn size_hint_is_preserved() {
         let body = http_body_util::Full::new(Bytes::from_static(b"abc"));
         assert_eq!(Paced::new(body, PACE, Counter::default()).size_hint().exact(), Some(3));
     }

@@ -1,4 +1,4 @@
-//! Who sends a request, as far as the connection and the head show.
+//! Determines the origin of a request from its connection and its headers.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -8,18 +8,18 @@ use http::{HeaderMap, Request, Version};
 
 use crate::networks::Networks;
 
-/// What proxies add to a request that they pass on.
+/// The headers that proxies add to forwarded requests.
 const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real-ip"];
 
 /// The other end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Peer {
     pub address: SocketAddr,
-    /// None without TLS.
+    /// The negotiated TLS parameters, or `None` for plain HTTP.
     pub tls: Option<TlsSession>,
 }
 
-/// What a connection agreed on.
+/// The negotiated version and cipher suite of a TLS connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TlsSession {
     pub version: &'static str,
@@ -43,33 +43,35 @@ impl Peer {
         self.address.ip().to_canonical().is_loopback()
     }
 
-    /// Whether a request is to be believed to come from this machine or one of `networks`, with the consent of whoever runs
-    /// the client there. A request that a proxy passed on comes from anywhere, and one of a browser from any site.
+    /// Returns whether a request was deliberately sent from this machine or one of `networks`. The peer's address alone
+    /// is not enough: a proxy forwards requests from anywhere, and a browser sends them for any site.
     pub fn is_trusted<B>(&self, request: &Request<B>, networks: &Networks) -> bool {
         (self.is_on_this_machine() || networks.contains(self.address.ip()))
             && !is_forwarded(request.headers())
             && self.is_meant(request)
     }
 
-    /// Whether the client knows that it talks to this server. Without TLS a name proves nothing: another site can have its own
-    /// resolve to this address, and its scripts then read what is here. With TLS, browsers have verified the certificate.
+    /// Returns whether the client intended to reach this server: it uses TLS, an IP address or `localhost`.
+    ///
+    /// Without TLS, another site can rebind its DNS name to this address and read the responses with its scripts. With
+    /// TLS, the browser has verified the certificate.
     pub fn is_meant<B>(&self, request: &Request<B>) -> bool {
-        self.tls.is_some() || names_an_address(request)
+        self.tls.is_some() || host_is_literal(request)
     }
 }
 
-/// Whether a proxy passed the request on.
+/// Returns whether a proxy forwarded the request.
 pub fn is_forwarded(headers: &HeaderMap) -> bool {
     PROXY_HEADERS.iter().any(|name| headers.contains_key(*name))
 }
 
-/// Returns the server that a request is for, as the client names it.
+/// Returns the authority of a request from its URI or its `Host` header.
 pub fn authority<B>(request: &Request<B>) -> Option<Authority> {
-    let named = request.uri().authority().cloned();
-    named.or_else(|| request.headers().get(HOST)?.to_str().ok()?.parse().ok())
+    let from_uri = request.uri().authority().cloned();
+    from_uri.or_else(|| request.headers().get(HOST)?.to_str().ok()?.parse().ok())
 }
 
-fn names_an_address<B>(request: &Request<B>) -> bool {
+fn host_is_literal<B>(request: &Request<B>) -> bool {
     let Some(authority) = authority(request) else { return request.version() < Version::HTTP_11 };
     let host = authority.host();
     let bare = host.trim_start_matches('[').trim_end_matches(']');
@@ -89,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_is_trusted_unless_a_proxy_or_another_site_is_behind_it() {
+    fn proxied_or_rebound_requests_are_not_trusted() {
         let networks = Networks::try_from(vec!["10.1.0.0/16".to_owned()]).expect("a network");
         let peer = |address: &str| Peer { address: address.parse().expect("an address"), tls: None };
         let [local, listed, other] = ["127.0.0.1:9", "[::ffff:10.1.2.3]:9", "10.2.0.1:9"].map(peer);
@@ -101,13 +103,13 @@ mod tests {
         assert!(!local.is_trusted(&by_name, &networks), "the name may be that of another site");
         assert!(Peer { tls, ..listed }.is_trusted(&by_name, &networks), "the certificate has this name");
         for name in ["forwarded", "x-forwarded-for", "x-real-ip", "via"] {
-            let passed_on = request(&[("host", "127.0.0.1"), (name, "127.0.0.1")]);
-            assert!(!local.is_trusted(&passed_on, &networks), "{name}");
+            let forwarded = request(&[("host", "127.0.0.1"), (name, "127.0.0.1")]);
+            assert!(!local.is_trusted(&forwarded, &networks), "{name}");
         }
     }
 
     #[test]
-    fn only_addresses_and_localhost_are_names_of_this_machine() {
+    fn only_ip_addresses_and_localhost_are_literal_hosts() {
         for (host, expected) in [
             ("127.0.0.1", true),
             ("[::1]:8030", true),
@@ -116,7 +118,7 @@ mod tests {
             ("127.0.0.1.evil.example", false),
             ("a b", false),
         ] {
-            assert_eq!(names_an_address(&request(&[("host", host)])), expected, "{host}");
+            assert_eq!(host_is_literal(&request(&[("host", host)])), expected, "{host}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The certificate of a running server, which is read again when its files change.
+//! Reloads the certificate of a running server when its files change.
 
 use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -13,71 +13,71 @@ use rustls::sign::CertifiedKey;
 use tokio_rustls::TlsAcceptor;
 use tracing::{info, warn};
 
-use crate::certificate::{Identity, TlsError, TlsSettings};
+use crate::certificate::{LoadedCertificate, TlsError, TlsSettings};
 
-/// How often the files are looked at. They are used once two looks in a row have found the same: whoever writes two files
-/// may be between them.
-const INTERVAL: Duration = Duration::from_secs(5);
-/// How long before its expiry a certificate is a reason to warn, unless a quarter of its lifetime is shorter.
-const NOTICE: Duration = Duration::from_secs(21 * 24 * 60 * 60);
+/// The interval between checks of the files. A change is loaded only after two identical checks, because the two files
+/// are not written atomically.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+/// How long before its expiry a certificate causes a warning, unless a quarter of its lifetime is shorter.
+const EXPIRY_NOTICE: Duration = Duration::from_secs(21 * 24 * 60 * 60);
 
-/// The certificate that a server presents. Clones are the same one.
+/// The certificate that a server presents. Clones share the same state.
 #[derive(Debug, Clone)]
-pub struct ServerCertificate(Arc<Shared>);
+pub struct ServerCertificate(Arc<CertificateResolver>);
 
 #[derive(Debug)]
-struct Shared {
+struct CertificateResolver {
     settings: TlsSettings,
-    state: RwLock<State>,
+    state: RwLock<ReloadState>,
 }
 
 #[derive(Debug)]
-struct State {
-    identity: Identity,
-    /// Of the files that were used or refused last.
+struct ReloadState {
+    identity: LoadedCertificate,
+    /// The fingerprint of the files that were last loaded or rejected.
     files: u64,
-    /// Of files that are different, and may not be complete.
+    /// The fingerprint of changed files, which the next check must confirm.
     changed: Option<u64>,
     problem: Option<String>,
 }
 
-/// What an operator should know of a certificate.
+/// The validity of the served certificate, and any reload error.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateStatus {
     pub file: PathBuf,
     pub valid_from: SystemTime,
     pub expires: SystemTime,
-    /// Why the files cannot be used as they are, if so: the server presents what they held before.
+    /// The reason why the current files are unusable, if any. The previous certificate is then still served.
     pub problem: Option<String>,
 }
 
 impl CertificateStatus {
-    /// Returns why an operator has to act, if so.
+    /// Returns a warning if reloading has failed, or if the certificate has expired or will soon.
     pub fn warning(&self, now: SystemTime) -> Option<String> {
         let verb = if self.expires <= now { "expired" } else { "expires" };
         let expiry =
             || format!("{} {verb} at {}", self.file.display(), humantime::format_rfc3339_seconds(self.expires));
-        // Certificates that live for days are renewed when a third of that is left.
-        let notice = NOTICE.min(self.expires.duration_since(self.valid_from).unwrap_or_default() / 4);
+        // Short-lived certificates are usually renewed with a third of their lifetime left.
+        let notice = EXPIRY_NOTICE.min(self.expires.duration_since(self.valid_from).unwrap_or_default() / 4);
         self.problem.clone().or_else(|| (self.expires < now + notice).then(expiry))
     }
 }
 
 impl ServerCertificate {
-    /// Reads the files. An expired certificate is used, and logged: the server has other clients than those that mind.
+    /// Loads the files. An expired certificate is served with a logged warning, because some clients still accept it.
     pub fn open(settings: &TlsSettings) -> Result<Self, TlsError> {
         let files = fingerprint(settings);
         let identity = settings.load()?;
         for warning in settings.warnings(&identity) {
             warn!("{warning}");
         }
-        let state = State { identity, files, changed: None, problem: None };
-        Ok(Self(Arc::new(Shared { settings: settings.clone(), state: RwLock::new(state) })))
+        let state = ReloadState { identity, files, changed: None, problem: None };
+        Ok(Self(Arc::new(CertificateResolver { settings: settings.clone(), state: RwLock::new(state) })))
     }
 
     pub fn status(&self) -> CertificateStatus {
         let state = self.0.read();
-        let Identity { valid_from, expires, .. } = state.identity;
+        let LoadedCertificate { valid_from, expires, .. } = state.identity;
         CertificateStatus {
             file: self.0.settings.certificate.clone(),
             valid_from,
@@ -86,19 +86,19 @@ impl ServerCertificate {
         }
     }
 
-    /// Reads the files again and again, and shows `observe` what came of it.
+    /// Polls the files forever, and passes the status to `observe` before each check.
     pub(crate) async fn watch(self, observe: impl Fn(&CertificateStatus)) -> Infallible {
         loop {
             observe(&self.status());
-            tokio::time::sleep(INTERVAL).await;
-            let same = self.clone();
-            // The files may be on a disk that hangs.
-            tokio::task::spawn_blocking(move || same.refresh()).await.expect("it does not panic");
+            tokio::time::sleep(POLL_INTERVAL).await;
+            let certificate = self.clone();
+            // Use a blocking thread, because the disk may hang.
+            tokio::task::spawn_blocking(move || certificate.refresh()).await.expect("it does not panic");
         }
     }
 
     fn refresh(&self) {
-        let Shared { settings, .. } = &*self.0;
+        let CertificateResolver { settings, .. } = &*self.0;
         let files = fingerprint(settings);
         let mut state = self.0.write();
         if files == state.files {
@@ -110,12 +110,13 @@ impl ServerCertificate {
         }
         (state.files, state.changed) = (files, None);
         let now = SystemTime::now();
-        let replacement = settings.load().map_err(|error| error.to_string()).and_then(|new| match new.trouble(now) {
-            Some(trouble) if new.expires <= now && state.identity.expires > now => {
-                Err(format!("{}: {trouble}", settings.certificate.display()))
-            }
-            _ => Ok(new),
-        });
+        let replacement =
+            settings.load().map_err(|error| error.to_string()).and_then(|new| match new.rejection_reason(now) {
+                Some(rejection_reason) if new.expires <= now && state.identity.expires > now => {
+                    Err(format!("{}: {rejection_reason}", settings.certificate.display()))
+                }
+                _ => Ok(new),
+            });
         match replacement {
             Ok(identity) => {
                 info!(file = %settings.certificate.display(), "certificate reloaded");
@@ -138,24 +139,24 @@ impl ServerCertificate {
     }
 }
 
-impl Shared {
-    fn read(&self) -> RwLockReadGuard<'_, State> {
+impl CertificateResolver {
+    fn read(&self) -> RwLockReadGuard<'_, ReloadState> {
         self.state.read()
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, State> {
+    fn write(&self) -> RwLockWriteGuard<'_, ReloadState> {
         self.state.write()
     }
 }
 
-impl ResolvesServerCert for Shared {
-    /// Whatever name the client asks for: there is one certificate, and the client decides whether it will do.
+impl ResolvesServerCert for CertificateResolver {
+    /// Returns the only certificate regardless of SNI. The client decides whether it matches.
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         Some(Arc::clone(&self.read().identity.certified))
     }
 }
 
-/// Of the content: the time of a change says nothing where a link is replaced, as Kubernetes does.
+/// Hashes the content of both files. Modification times miss a replaced symbolic link, which Kubernetes uses.
 fn fingerprint(settings: &TlsSettings) -> u64 {
     let mut hasher = DefaultHasher::new();
     for path in [&settings.certificate, &settings.key] {

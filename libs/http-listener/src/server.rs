@@ -1,4 +1,4 @@
-//! A server: from a bound address to requests and answers, with TLS or without.
+//! An HTTP server that accepts TLS and plain connections on one listener.
 
 use std::error::Error;
 use std::net::SocketAddr;
@@ -16,27 +16,28 @@ use crate::peer::{Peer, TlsSession};
 use crate::reload::{CertificateStatus, ServerCertificate};
 use crate::{Connections, Limits, accept, converse};
 
-/// The first byte of a connection with TLS. No method of HTTP begins with it.
+/// The first byte of a TLS connection. No HTTP method starts with it.
 const HANDSHAKE: u8 = 22;
 
 type Stream = Either<TcpStream, tokio_rustls::server::TlsStream<TcpStream>>;
 
-/// What a server is made from.
+/// The listener and the settings of an HTTP server.
 #[derive(Debug)]
 pub struct Server {
     pub listener: TcpListener,
-    /// With one, clients may use TLS or not: `answer` sees which of them did, and decides.
+    /// The certificate that enables TLS. Plain connections are still accepted, and the handler decides whether to serve
+    /// them.
     pub certificate: Option<ServerCertificate>,
     pub limits: Limits,
     pub counted: Connections,
 }
 
 impl Server {
-    /// Answers requests until `stop`, and then those under way.
+    /// Serves requests until `stop` is cancelled, and then finishes those in flight.
     pub async fn run<F, B>(
         self,
         stop: CancellationToken,
-        answer: impl Fn(Request<Incoming>, Peer) -> F + Clone + Send + Sync + 'static,
+        handler: impl Fn(Request<Incoming>, Peer) -> F + Clone + Send + Sync + 'static,
     ) where
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body + Send + 'static,
@@ -48,12 +49,14 @@ impl Server {
         let stopped = stop.clone();
         let serve = |stream, address| {
             let acceptor = acceptor.clone();
-            let answer = answer.clone();
+            let handler = handler.clone();
             let stop = stopped.clone();
             async move {
-                let Some((stream, tls)) = open(stream, address, acceptor, limits.header_timeout).await else { return };
+                let Some((stream, tls)) = negotiate(stream, address, acceptor, limits.header_timeout).await else {
+                    return;
+                };
                 let peer = Peer { address, tls };
-                converse(stream, address, limits, stop, move |request| answer(request, peer)).await;
+                converse(stream, address, limits, stop, move |request| handler(request, peer)).await;
             }
         };
         let accepting = accept(listener, limits, counted.clone(), stop, serve);
@@ -65,12 +68,12 @@ impl Server {
     }
 }
 
-/// Begins with TLS if the client does.
-async fn open(
+/// Performs a TLS handshake if the client starts one. Returns `None` if it fails or times out.
+async fn negotiate(
     stream: TcpStream,
     peer: SocketAddr,
     acceptor: Option<TlsAcceptor>,
-    patience: Duration,
+    timeout: Duration,
 ) -> Option<(Stream, Option<TlsSession>)> {
     let Some(acceptor) = acceptor else { return Some((Either::Left(stream), None)) };
     let opened = async {
@@ -82,7 +85,7 @@ async fn open(
         let session = TlsSession::of(stream.get_ref().1);
         Ok::<_, std::io::Error>((Either::Right(stream), Some(session)))
     };
-    match tokio::time::timeout(patience, opened).await {
+    match tokio::time::timeout(timeout, opened).await {
         Ok(Ok(opened)) => Some(opened),
         Ok(Err(error)) => {
             debug!(%peer, %error, "TLS handshake failed");

@@ -2,19 +2,19 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 
 use super::*;
 
-/// RSA, as `openssl rsa -traditional` writes it, and its certificate.
+/// An RSA key as `openssl rsa -traditional` writes it, and its certificate.
 const PKCS1: &str = include_str!("samples/pkcs1.pem");
-/// As `openssl ecparam -genkey` writes it, with a section before the key, and a certificate with its text.
+/// An EC key as `openssl ecparam -genkey` writes it, after a parameter section, and a certificate with its text dump.
 const SEC1: &str = include_str!("samples/sec1.pem");
-const LOCKED: [&str; 2] = [include_str!("samples/locked-sec1.pem"), include_str!("samples/locked-pkcs8.pem")];
+const ENCRYPTED_KEYS: [&str; 2] = [include_str!("samples/locked-sec1.pem"), include_str!("samples/locked-pkcs8.pem")];
 
-/// Two files, and a directory that goes with them.
-struct Files {
+/// A certificate file and a key file in a temporary directory.
+struct PemFiles {
     dir: tempfile::TempDir,
     settings: TlsSettings,
 }
 
-impl Files {
+impl PemFiles {
     fn of(certificate: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let settings = TlsSettings { certificate: dir.path().join("chain.pem"), key: dir.path().join("key.pem") };
@@ -23,7 +23,7 @@ impl Files {
         Self { dir, settings }
     }
 
-    fn load(&self) -> Result<Identity, String> {
+    fn load(&self) -> Result<LoadedCertificate, String> {
         let without_dir = |error: TlsError| error.to_string().replace(&format!("{}/", self.dir.path().display()), "");
         self.settings.load().map_err(without_dir)
     }
@@ -33,7 +33,7 @@ fn parameters(name: &str) -> CertificateParams {
     CertificateParams::new(vec![name.to_owned()]).expect("a name of a host")
 }
 
-/// A certificate and its key.
+/// Returns a self-signed certificate and its key as PEM.
 fn self_signed(parameters: &CertificateParams) -> (String, String) {
     let key = KeyPair::generate().expect("random numbers");
     (parameters.self_signed(&key).expect("signed").pem(), key.serialize_pem())
@@ -44,9 +44,9 @@ fn files_of_any_tool_and_editor_are_accepted() {
     let (certificate, key) = self_signed(&parameters("a.example"));
     let saved = |text: &str| format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf16 = |text: &str| saved(text).encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>();
-    let latin1 = [b"friendlyName: b\xfccher\n", certificate.as_bytes(), LOCKED[1].as_bytes()].concat();
+    let latin1 = [b"friendlyName: b\xfccher\n", certificate.as_bytes(), ENCRYPTED_KEYS[1].as_bytes()].concat();
     let both = format!("{key}{certificate}");
-    for (what, certificate, key) in [
+    for (case, certificate, key) in [
         ("as written", certificate.clone().into_bytes(), key.clone().into_bytes()),
         ("by an editor on Windows", saved(&certificate).into(), saved(&key).into()),
         ("in UTF-16", utf16(&certificate), utf16(&key)),
@@ -55,13 +55,13 @@ fn files_of_any_tool_and_editor_are_accepted() {
         ("PKCS #1", PKCS1.into(), PKCS1.into()),
         ("SEC 1", SEC1.into(), SEC1.into()),
     ] {
-        let loaded = Files::of(certificate, key).load();
-        assert_eq!(loaded.map(|identity| identity.trouble(SystemTime::now())), Ok(None), "{what}");
+        let loaded = PemFiles::of(certificate, key).load();
+        assert_eq!(loaded.map(|identity| identity.rejection_reason(SystemTime::now())), Ok(None), "{case}");
     }
 }
 
 #[test]
-fn a_chain_is_sent_from_the_server_to_the_root_in_whatever_order_it_is_saved() {
+fn chain_is_sorted_from_leaf_to_root() {
     let authority = |name: &str| {
         let mut parameters = parameters(name);
         parameters.distinguished_name.push(rcgen::DnType::CommonName, name);
@@ -72,18 +72,18 @@ fn a_chain_is_sent_from_the_server_to_the_root_in_whatever_order_it_is_saved() {
     let root = CertifiedIssuer::self_signed(authority("root"), new_key()).expect("signed");
     let middle = CertifiedIssuer::signed_by(authority("middle"), new_key(), &root).expect("signed");
     let key = new_key();
-    let own = parameters("a.example").signed_by(&key, &middle).expect("signed");
-    let expected = [own.der().clone(), middle.der().clone(), root.der().clone()];
-    let pems = [own.pem(), middle.pem(), root.pem()];
+    let leaf = parameters("a.example").signed_by(&key, &middle).expect("signed");
+    let expected = [leaf.der().clone(), middle.der().clone(), root.der().clone()];
+    let pems = [leaf.pem(), middle.pem(), root.pem()];
     for order in [[0, 1, 2], [2, 1, 0], [1, 2, 0], [1, 0, 2]] {
-        let chain = order.map(|at| pems[at].as_str()).concat();
-        let identity = Files::of(chain, key.serialize_pem()).load().expect("accepted");
+        let chain = order.map(|index| pems[index].as_str()).concat();
+        let identity = PemFiles::of(chain, key.serialize_pem()).load().expect("accepted");
         assert_eq!(identity.certified.cert, expected, "{order:?}");
     }
 }
 
 #[test]
-fn files_that_cannot_be_used_are_named_with_the_cause() {
+fn unusable_files_are_reported_with_the_cause() {
     let (certificate, key) = self_signed(&parameters("a.example"));
     let (_, other_key) = self_signed(&parameters("a.example"));
     let passphrase = "key.pem: has a passphrase; remove it with: openssl pkey -in FILE -out NEW";
@@ -94,24 +94,24 @@ fn files_that_cannot_be_used_are_named_with_the_cause() {
         (&certificate, &other_key, "key.pem: is not the key of a certificate in chain.pem"),
         (&certificate[..300], &key, "chain.pem: is truncated: its last section has no END line"),
         (&damaged, &key, "chain.pem: is damaged: "),
-        (&certificate, LOCKED[0], passphrase),
-        (&certificate, LOCKED[1], passphrase),
+        (&certificate, ENCRYPTED_KEYS[0], passphrase),
+        (&certificate, ENCRYPTED_KEYS[1], passphrase),
         ("\0\u{1}", &key, "chain.pem: is not a PEM file, which has lines with -----BEGIN"),
         ("", &key, "chain.pem: is not a PEM file, which has lines with -----BEGIN"),
     ] {
-        let error = Files::of(certificate, key).load().expect_err(expected);
+        let error = PemFiles::of(certificate, key).load().expect_err(expected);
         assert!(error.starts_with(expected), "{error:?} for {expected:?}");
     }
-    let files = Files::of(&certificate, &key);
+    let files = PemFiles::of(&certificate, &key);
     std::fs::remove_file(&files.settings.key).expect("it was there");
     assert!(files.load().expect_err("no key").starts_with("key.pem: No such file"));
 }
 
 #[test]
-fn a_certificate_that_clients_refuse_is_used_with_a_warning() {
+fn certificate_that_clients_reject_causes_a_warning() {
     let warnings = |parameters: &CertificateParams| {
         let (certificate, key) = self_signed(parameters);
-        let files = Files::of(certificate, key);
+        let files = PemFiles::of(certificate, key);
         std::fs::set_permissions(&files.settings.key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
             .expect("it is ours");
         files.settings.check_files().expect("usable").concat()
@@ -136,5 +136,5 @@ fn key_matches_a_certificate_with_an_unknown_critical_extension() {
     let mut parameters = parameters("a.example");
     parameters.custom_extensions.push(extension);
     let (certificate, key) = self_signed(&parameters);
-    Files::of(certificate, key).load().expect("the key is its own");
+    PemFiles::of(certificate, key).load().expect("the key is its own");
 }

@@ -13,7 +13,7 @@ fn presented(certificate: &ServerCertificate) -> Vec<u8> {
 }
 
 #[test]
-fn a_new_certificate_is_used_once_its_files_are_still() {
+fn certificate_is_reloaded_once_its_files_are_stable() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = TlsSettings { certificate: dir.path().join("chain.pem"), key: dir.path().join("key.pem") };
     let parameters = CertificateParams::new(vec!["a.example".to_owned()]).expect("a name");
@@ -30,21 +30,21 @@ fn a_new_certificate_is_used_once_its_files_are_still() {
     let second = presented(&certificate);
     assert!(second != first && certificate.status().problem.is_none(), "invariant 6");
 
-    // What cannot be used changes nothing, and is known until it is mended.
+    // Unusable files are ignored, and reported until they are fixed.
     let mut expired = parameters.clone();
     expired.not_after = rcgen::date_time_ymd(2002, 2, 3);
-    let only_half = |settings: &TlsSettings| std::fs::write(&settings.key, "").expect("written");
-    for (spoil, said) in [
+    let truncate_key = |settings: &TlsSettings| std::fs::write(&settings.key, "").expect("written");
+    for (corrupt, expected) in [
         (&(|settings: &TlsSettings| write(settings, &expired)) as &dyn Fn(&TlsSettings), "expired at 2002-02-03"),
-        (&only_half, "not a PEM file"),
+        (&truncate_key, "not a PEM file"),
         (&|settings: &TlsSettings| std::fs::remove_file(&settings.key).expect("it was there"), "No such file"),
     ] {
-        spoil(&settings);
+        corrupt(&settings);
         certificate.refresh();
         certificate.refresh();
         assert_eq!(presented(&certificate), second, "invariant 6");
-        let problem = certificate.status().problem.expect(said);
-        assert!(problem.contains(said), "{problem}");
+        let problem = certificate.status().problem.expect(expected);
+        assert!(problem.contains(expected), "{problem}");
     }
     write(&settings, &parameters);
     certificate.refresh();

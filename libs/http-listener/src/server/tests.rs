@@ -18,23 +18,23 @@ const LIMITS: Limits = Limits {
     idle_timeout: Duration::from_secs(60),
 };
 
-async fn ask(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> String {
+async fn get(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> String {
     stream.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("sent");
-    let mut answer = Vec::new();
-    while !answer.ends_with(b".") {
-        assert_ne!(stream.read_buf(&mut answer).await.expect("read"), 0);
+    let mut response = Vec::new();
+    while !response.ends_with(b".") {
+        assert_ne!(stream.read_buf(&mut response).await.expect("read"), 0);
     }
-    String::from_utf8_lossy(&answer).into_owned()
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
-async fn clients_use_tls_or_not_and_the_answer_knows_which() {
+async fn handler_sees_whether_the_client_uses_tls() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let settings = TlsSettings { certificate: dir.path().join("chain.pem"), key: dir.path().join("key.pem") };
     let key = KeyPair::generate().expect("random numbers");
     let parameters = CertificateParams::new(vec!["a.example".to_owned()]).expect("a name");
-    let own = parameters.self_signed(&key).expect("signed");
-    std::fs::write(&settings.certificate, own.pem()).expect("written");
+    let self_signed = parameters.self_signed(&key).expect("signed");
+    std::fs::write(&settings.certificate, self_signed.pem()).expect("written");
     std::fs::write(&settings.key, key.serialize_pem()).expect("written");
 
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
@@ -42,16 +42,16 @@ async fn clients_use_tls_or_not_and_the_answer_knows_which() {
     let certificate = Some(ServerCertificate::open(&settings).expect("usable"));
     let server = Server { listener, certificate, limits: LIMITS, counted: Connections::default() };
     let stop = CancellationToken::new();
-    let answer = |_: Request<Incoming>, peer: Peer| async move {
+    let handler = |_: Request<Incoming>, peer: Peer| async move {
         let version = peer.tls.map_or("no TLS", |tls| tls.version);
         Response::new(Full::new(Bytes::from(format!("{version}."))))
     };
-    let running = tokio::spawn(server.run(stop.clone(), answer));
+    let running = tokio::spawn(server.run(stop.clone(), handler));
 
     let mut plain = TcpStream::connect(address).await.expect("connects");
-    assert!(ask(&mut plain).await.ends_with("no TLS."));
+    assert!(get(&mut plain).await.ends_with("no TLS."));
     let mut roots = RootCertStore::empty();
-    roots.add(own.der().clone()).expect("a certificate");
+    roots.add(self_signed.der().clone()).expect("a certificate");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let config = config.expect("known").with_root_certificates(roots).with_no_client_auth();
@@ -59,13 +59,13 @@ async fn clients_use_tls_or_not_and_the_answer_knows_which() {
     let name = ServerName::try_from("a.example").expect("a name");
     let stream = TcpStream::connect(address).await.expect("connects");
     let mut encrypted = connector.connect(name, stream).await.expect("the certificate is the right one");
-    assert!(ask(&mut encrypted).await.ends_with("TLSv1.3."));
+    assert!(get(&mut encrypted).await.ends_with("TLSv1.3."));
 
-    // Rubbish that begins like TLS.
-    let mut rubbish = TcpStream::connect(address).await.expect("connects");
-    rubbish.write_all(&[HANDSHAKE; 64]).await.expect("sent");
-    rubbish.read_to_end(&mut Vec::new()).await.ok();
-    assert!(ask(&mut encrypted).await.ends_with("TLSv1.3."), "it goes on");
+    // Send garbage that starts like a TLS handshake.
+    let mut malformed = TcpStream::connect(address).await.expect("connects");
+    malformed.write_all(&[HANDSHAKE; 64]).await.expect("sent");
+    malformed.read_to_end(&mut Vec::new()).await.ok();
+    assert!(get(&mut encrypted).await.ends_with("TLSv1.3."), "it goes on");
     stop.cancel();
     running.await.expect("ends");
 }
