@@ -1,8 +1,8 @@
-//! The local user who has the other end of a TCP connection, as the kernel reports it.
+//! Finds the local user who owns the other end of a TCP connection, according to the kernel.
 //!
 //! Invariants, cited by tests:
-//! 1. Only a socket that was connected to ours the whole time has an owner. The kernel reports uid 0 for sockets in
-//!    `TIME_WAIT`, and a listener where there is no connection.
+//! 1. Only a socket that stayed connected to ours throughout the lookup has an owner. The kernel reports uid 0 for
+//!    sockets in `TIME_WAIT`, and returns a listener if no connection matches.
 
 mod private_socket;
 
@@ -23,7 +23,7 @@ pub use private_socket::listen_privately;
 /// The uid of `nobody`, which also stands for every user that the user namespace of this process does not map.
 const OVERFLOW_UID: u32 = 65_534;
 
-/// Why a connection has no owner.
+/// The reason why the owner of a connection cannot be determined.
 #[derive(Debug, thiserror::Error)]
 pub enum OwnerError {
     #[error("the client closed the connection")]
@@ -38,16 +38,16 @@ pub enum OwnerError {
 
 /// Returns the uid of the process that created the other end of a connection on this machine.
 pub fn find(stream: &TcpStream) -> Result<u32, OwnerError> {
-    let own = canonical(stream.local_addr()?);
+    let local = canonical(stream.local_addr()?);
     let peer = canonical(stream.peer_addr()?);
     let inode = rustix::fs::fstat(stream.as_fd()).map_err(io::Error::from)?.st_ino;
-    let client = Entry::find(peer, own)?;
-    // Afterwards: as long as ours is connected, nobody else can have had the addresses of the other one.
-    let is_connected = Entry::find(own, peer)?.is_some_and(|entry| entry.inode == inode);
+    let client = KernelSocket::find(peer, local)?;
+    // Check our end last: while it is still connected, no other socket can have reused the client's addresses.
+    let is_connected = KernelSocket::find(local, peer)?.is_some_and(|entry| entry.inode == inode);
     match client {
         _ if !is_connected => Err(OwnerError::Closed),
         None => Err(OwnerError::Unlisted),
-        Some(Entry { uid: OVERFLOW_UID, .. }) if !maps_all_users() => Err(OwnerError::OtherUserNamespace),
+        Some(KernelSocket { uid: OVERFLOW_UID, .. }) if !maps_all_users() => Err(OwnerError::OtherUserNamespace),
         Some(client) => Ok(client.uid),
     }
 }
@@ -64,19 +64,20 @@ fn is_full_range(uid_map: &str) -> bool {
 
 /// A connected socket in the tables of the kernel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Entry {
+struct KernelSocket {
     uid: u32,
     inode: u64,
 }
 
-impl Entry {
+impl KernelSocket {
     /// Finds the socket that is bound to `local` and connected to `remote`.
     fn find(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
-        // Without the module or the right to use it, too, the kernel reports that there is no such socket.
+        // The kernel also reports "not found" if sock_diag is missing or forbidden, so fall back to /proc.
         Self::query(local, remote).or_else(|_| Self::read(local, remote))
     }
 
-    /// Asks the kernel for this one socket. Returns `None` if it is no longer connected, and an error if the kernel does not find it.
+    /// Looks up one socket through sock_diag. Returns `None` if it is no longer connected, and an error if it is not
+    /// found.
     fn query(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
         let socket = netlink_sys::Socket::new(NETLINK_SOCK_DIAG)?;
         socket.connect(&netlink_sys::SocketAddr::new(0, 0))?;
@@ -91,7 +92,7 @@ impl Entry {
                 source_address: local.ip(),
                 destination_address: remote.ip(),
                 interface_id: 0,
-                // Any.
+                // This value matches any cookie.
                 cookie: [0xff; 8],
             },
         };
@@ -104,37 +105,37 @@ impl Entry {
         socket.send(&bytes, 0)?;
         let (reply, _) = socket.recv_from_full()?;
         let reply = NetlinkMessage::<SockDiagMessage>::deserialize(&reply).map_err(io::Error::other)?;
-        let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(found)) = reply.payload else {
+        let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(response)) = reply.payload else {
             return Err(io::ErrorKind::NotFound.into());
         };
-        let (found, id) = (&found.header, &found.header.socket_id);
+        let (response, id) = (&response.header, &response.header.socket_id);
         let address = |ip: IpAddr, port| SocketAddr::new(ip.to_canonical(), port);
         let addresses =
             (address(id.source_address, id.source_port), address(id.destination_address, id.destination_port));
-        // Invariant 1.
+        // The kernel may have returned a listener instead (invariant 1).
         if addresses != (local, remote) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let is_connected = found.state == TCP_ESTABLISHED && found.inode != 0;
-        Ok(is_connected.then(|| Self { uid: found.uid, inode: found.inode.into() }))
+        let is_connected = response.state == TCP_ESTABLISHED && response.inode != 0;
+        Ok(is_connected.then(|| Self { uid: response.uid, inode: response.inode.into() }))
     }
 
-    /// Reads the tables of all sockets, which every process may, but which takes longer the more there are.
+    /// Searches the socket tables in /proc. Any process may do this, but the cost grows with the number of sockets.
     fn read(local: SocketAddr, remote: SocketAddr) -> io::Result<Option<Self>> {
         let v4 = procfs::net::tcp().map_err(io::Error::other)?;
-        // Missing where the kernel has no IPv6.
+        // This table is missing if the kernel has no IPv6.
         let v6 = procfs::net::tcp6().unwrap_or_default();
-        let is_it = |entry: &procfs::net::TcpNetEntry| {
+        let matches = |entry: &procfs::net::TcpNetEntry| {
             canonical(entry.local_address) == local && canonical(entry.remote_address) == remote
         };
-        let found = v4.into_iter().chain(v6).find(is_it);
-        // Invariant 1.
-        let found = found.filter(|entry| entry.state == TcpState::Established && entry.inode != 0);
-        Ok(found.map(|entry| Self { uid: entry.uid, inode: entry.inode }))
+        let entry = v4.into_iter().chain(v6).find(matches);
+        // A closing socket has no reliable owner (invariant 1).
+        let entry = entry.filter(|entry| entry.state == TcpState::Established && entry.inode != 0);
+        Ok(entry.map(|entry| Self { uid: entry.uid, inode: entry.inode }))
     }
 }
 
-/// The address without the forms in which IPv6 sockets have those of IPv4.
+/// Converts an IPv4-mapped IPv6 address to IPv4.
 fn canonical(address: SocketAddr) -> SocketAddr {
     SocketAddr::new(address.ip().to_canonical(), address.port())
 }
@@ -158,7 +159,7 @@ mod tests {
         !is_root
     }
 
-    /// A client's socket that belongs to a user, and the server's end. Only root can make one.
+    /// Returns a client socket owned by `uid`, and the server's end of its connection. Requires root.
     async fn connection(listen: &str, uid: u32) -> (TcpStream, TcpStream) {
         let listener = TcpListener::bind(listen).await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
@@ -170,50 +171,50 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_owner_of_a_connected_socket_is_found_in_both_ways() {
+    async fn netlink_and_procfs_find_the_owner() {
         if skipped_without_root("the_owner_of_a_connected_socket_is_found_in_both_ways") {
             return;
         }
         for listen in ["127.0.0.1:0", "[::1]:0"] {
             let (client, server) = connection(listen, ANN).await;
             assert_eq!(find(&server).expect("known"), ANN);
-            let own = server.local_addr().expect("bound");
+            let local = server.local_addr().expect("bound");
             let peer = client.local_addr().expect("bound");
-            let queried = Entry::query(peer, own).expect("the kernel answers");
+            let queried = KernelSocket::query(peer, local).expect("the kernel answers");
             assert_eq!(queried.map(|entry| entry.uid), Some(ANN));
-            assert_eq!(Entry::read(peer, own).expect("readable"), queried);
+            assert_eq!(KernelSocket::read(peer, local).expect("readable"), queried);
         }
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1 for a closed connection.
     #[tokio::test]
-    async fn a_client_that_closes_at_once_is_nobody() {
+    async fn closed_connection_has_no_owner() {
         if skipped_without_root("a_client_that_closes_at_once_is_nobody") {
             return;
         }
         let (client, server) = connection("127.0.0.1:0", ANN).await;
-        let own = server.local_addr().expect("bound");
+        let local = server.local_addr().expect("bound");
         let peer = client.local_addr().expect("bound");
         drop(client);
         assert!(matches!(find(&server), Err(OwnerError::Closed)));
-        // The tables, whose cost grows with all sockets of the machine, are not needed for that.
-        assert_eq!(Entry::query(peer, own).expect("the kernel answers"), None);
+        // This needs no scan of /proc, whose cost grows with all sockets of the machine.
+        assert_eq!(KernelSocket::query(peer, local).expect("the kernel answers"), None);
         // The client's side is in TIME_WAIT then, and the kernel reports it as root's.
         drop(server);
-        assert_eq!(Entry::find(peer, own).expect("readable"), None);
+        assert_eq!(KernelSocket::find(peer, local).expect("readable"), None);
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1 for a listener.
     #[tokio::test]
-    async fn a_listener_owns_no_connection() {
+    async fn listener_is_not_taken_for_a_connection() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
         let address = listener.local_addr().expect("it is bound");
-        let nobody = SocketAddr::from(([127, 0, 0, 1], 1));
-        assert_eq!(Entry::find(address, nobody).expect("readable"), None);
+        let unconnected = SocketAddr::from(([127, 0, 0, 1], 1));
+        assert_eq!(KernelSocket::find(address, unconnected).expect("readable"), None);
     }
 
     #[tokio::test]
-    async fn nobody_is_refused_only_if_users_are_unmapped() {
+    async fn overflow_uid_is_refused_only_with_unmapped_users() {
         if skipped_without_root("nobody_is_refused_only_if_users_are_unmapped") {
             return;
         }
