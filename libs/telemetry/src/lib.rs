@@ -1,5 +1,4 @@
-//! What the parts of Ashlar have in common in counting. Each part has a struct of its own with its numbers, made where
-//! the process starts and handed down.
+//! Shared helpers for metrics. Each component has its own metrics struct, which is created at startup and passed down.
 //!
 //! Names are `ashlar_PART_WHAT_UNIT`; times are in seconds, sizes in bytes, counters end in `_total`.
 
@@ -14,25 +13,26 @@ use prometheus_client::registry::Registry;
 pub use label::LabelText;
 pub use queue::{Queue, Queues, Waiting};
 
-/// Upper bounds of latencies of requests, in seconds.
-const LATENCIES: [f64; 14] = [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0];
+/// The upper bounds of the latency buckets, in seconds.
+const LATENCY_BUCKETS: [f64; 14] =
+    [0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 60.0];
 
-/// Latencies from half a millisecond to a minute.
+/// Returns an empty histogram for latencies from half a millisecond to a minute, in seconds.
 pub fn latencies() -> Histogram {
-    Histogram::new(LATENCIES)
+    Histogram::new(LATENCY_BUCKETS)
 }
 
 /// The media type of [`text`].
 pub const MEDIA_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// The metrics that a text speaks of and that begin with `prefix`, such as a rule or a dashboard: for tests that all of
-/// these exist.
+/// Returns the metric names with `prefix` that occur in a text, such as an alert rule or a dashboard. Tests use it to
+/// check that they exist.
 pub fn names_in<'a>(text: &'a str, prefix: &str) -> BTreeSet<&'a str> {
     let words = text.split(|letter: char| !(letter.is_ascii_alphanumeric() || letter == '_'));
     words.filter(|word| word.starts_with(prefix)).collect()
 }
 
-/// Everything that is registered, as it is now.
+/// Encodes the current values of all metrics in the OpenMetrics text format.
 pub fn text(registry: &Registry) -> String {
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, registry).expect("writing to memory does not fail");

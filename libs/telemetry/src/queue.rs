@@ -1,4 +1,4 @@
-//! How many wait in a queue, and since when.
+//! Gauges for the depth of a queue and the age of its oldest item.
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,15 +12,16 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use crate::LabelText;
 
-/// Counts those who wait. Cheap enough for each message of a busy queue.
+/// Tracks the depth and age of a queue. It is cheap enough to update for every message.
 #[derive(Debug, Default)]
 pub struct Queue {
     waiting: AtomicU64,
-    /// Nobody who waits has waited for longer: when the queue was last empty, or when the last one came that has left.
+    /// The time from which the age is measured: when the queue last became non-empty, or when the latest item that has
+    /// left had entered.
     since: AtomicU64,
 }
 
-/// One who waits in a queue, until this is dropped.
+/// A guard that counts as one queued item until it is dropped.
 pub struct Waiting {
     queue: Arc<Queue>,
     entered: u64,
@@ -32,14 +33,14 @@ impl fmt::Debug for Waiting {
     }
 }
 
-/// Nanoseconds since the first question.
+/// Returns the nanoseconds since the first call.
 fn now() -> u64 {
     static START: OnceLock<Instant> = OnceLock::new();
     u64::try_from(START.get_or_init(Instant::now).elapsed().as_nanos()).unwrap_or(u64::MAX)
 }
 
 impl Queue {
-    /// Somebody waits from now on.
+    /// Records that an item has entered the queue.
     pub fn enter(self: &Arc<Self>) -> Waiting {
         let entered = now();
         if self.waiting.fetch_add(1, Ordering::AcqRel) == 0 {
@@ -52,7 +53,8 @@ impl Queue {
         self.waiting.load(Ordering::Acquire)
     }
 
-    /// The longest that anybody may have waited; of a queue that is not first come, first served, a lower bound.
+    /// Returns an upper bound on the wait of the oldest item, or zero if the queue is empty. For a queue that is not
+    /// FIFO, the result may be too low.
     pub fn age(&self) -> Duration {
         match self.depth() {
             0 => Duration::ZERO,
@@ -68,7 +70,7 @@ impl Drop for Waiting {
     }
 }
 
-/// Queues by their names, shown as `queue_depth` and `queue_oldest_seconds`.
+/// A collector that exports named queues as `queue_depth` and `queue_oldest_seconds`.
 #[derive(Debug, Default)]
 pub struct Queues(Vec<(LabelText, Arc<Queue>)>);
 
@@ -101,7 +103,7 @@ mod tests {
 
     use super::*;
 
-    /// Until the clock has moved on.
+    /// Spins until the clock advances.
     fn tick() {
         let before = now();
         while now() == before {
@@ -110,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_is_that_of_the_oldest_and_an_empty_queue_has_none() {
+    fn age_tracks_oldest_item_and_is_zero_when_empty() {
         let queue = Arc::new(Queue::default());
         tick();
         assert_eq!((queue.depth(), queue.age()), (0, Duration::ZERO));
@@ -132,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn queues_are_told_by_name() {
+    fn queues_are_exported_by_name() {
         let queue = Arc::new(Queue::default());
         let mut queues = Queues::default();
         queues.add("log", &queue);
@@ -140,7 +142,7 @@ mod tests {
         registry.register_collector(Box::new(queues));
         let text = crate::text(&registry);
         for line in ["ashlar_x_queue_depth{queue=\"log\"} 0", "ashlar_x_queue_oldest_seconds{queue=\"log\"} 0.0"] {
-            assert!(text.lines().any(|found| found == line), "{line} in {text}");
+            assert!(text.lines().any(|actual| actual == line), "{line} in {text}");
         }
     }
 }
