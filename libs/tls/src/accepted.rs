@@ -11,17 +11,17 @@ use tonic::transport::server::Connected;
 
 use crate::public_key::PublicKey;
 
-/// A connection that can be served, also by tonic.
+/// An accepted connection, plain or encrypted. It can be passed to a tonic server.
 #[derive(Debug)]
 pub enum Accepted {
     /// The client does not use TLS.
     Plain(TcpStream),
-    /// The client's key, if the server requires one, is proven.
+    /// The client uses TLS. `key` is its authenticated key, if the server requires one.
     Tls { stream: Box<TlsStream<TcpStream>>, key: Option<PublicKey> },
 }
 
 impl Accepted {
-    /// The key by which the client knows this server.
+    /// Returns the server key that the client requested through SNI, or `None` without TLS.
     pub fn server_key(&self) -> Option<PublicKey> {
         match self {
             Self::Plain(_) => None,
@@ -29,7 +29,7 @@ impl Accepted {
         }
     }
 
-    /// The key that the client has proven to have.
+    /// Returns the client's authenticated key, if it presented one.
     pub fn client_key(&self) -> Option<PublicKey> {
         match self {
             Self::Plain(_) => None,

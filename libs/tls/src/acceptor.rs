@@ -23,10 +23,11 @@ use crate::key_pair::KeyPair;
 use crate::provider::{SIGNATURES, has_aes, no_tls12, provider, verify_signature};
 use crate::public_key::PublicKey;
 
-/// The first byte of a TLS connection: a record with a handshake message. Neither HTTP/2 nor a block transfer begins so.
+/// The first byte of a TLS connection, the type of a handshake record. Neither HTTP/2 nor a block transfer starts with
+/// it.
 const TLS_HANDSHAKE: u8 = 22;
 
-/// Why a server refuses the key of a client, which is told.
+/// The reason why a server rejects a client's key. The client receives it as a TLS alert.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     #[error("unknown")]
@@ -37,7 +38,7 @@ pub enum Refusal {
     Expired,
 }
 
-/// Why a connection did not become one that can be served.
+/// The reason why an incoming connection was not established.
 #[derive(Debug, thiserror::Error)]
 pub enum AcceptError {
     #[error(transparent)]
@@ -54,29 +55,30 @@ pub enum AcceptError {
 
 type Admit = dyn Fn(PublicKey) -> Result<(), Refusal> + Send + Sync;
 
-/// Accepts connections with and without TLS on one port, and proves to clients who the server is.
+/// Accepts TLS and plain connections on one port, and authenticates the server to TLS clients.
 #[derive(Clone)]
 pub struct Acceptor {
     keys: Arc<ServerKeys>,
     provider: Arc<CryptoProvider>,
-    /// Without: clients are not asked for a key.
+    /// The check for client keys, or `None` if clients need no key.
     admit: Option<Arc<Admit>>,
     handshakes: Handshakes,
 }
 
 impl Acceptor {
-    /// Requires a key of each client with TLS, and has `admit` decide about it before anything else is read.
-    pub fn new(own: &KeyPair, admit: impl Fn(PublicKey) -> Result<(), Refusal> + Send + Sync + 'static) -> Self {
-        Self { admit: Some(Arc::new(admit)), ..Self::for_anyone(own) }
+    /// Creates an acceptor that requires a key from every TLS client, and checks it with `admit` before reading any
+    /// data.
+    pub fn new(key_pair: &KeyPair, admit: impl Fn(PublicKey) -> Result<(), Refusal> + Send + Sync + 'static) -> Self {
+        Self { admit: Some(Arc::new(admit)), ..Self::for_anyone(key_pair) }
     }
 
-    /// Requires no key of clients: each of their requests proves its rights.
-    pub fn for_anyone(own: &KeyPair) -> Self {
-        let keys = Arc::new(ServerKeys { current: own.clone(), old: None });
+    /// Creates an acceptor that requires no client key, for servers that authorize each request.
+    pub fn for_anyone(key_pair: &KeyPair) -> Self {
+        let keys = Arc::new(ServerKeys { current: key_pair.clone(), old: None });
         Self { keys, provider: provider(), admit: None, handshakes: Handshakes::default() }
     }
 
-    /// Also proves to have a key that is being replaced, to clients that expect that one.
+    /// Adds the previous key of a rotation, which is presented to clients that still expect it.
     #[must_use]
     pub fn with_old_key(self, old: Option<KeyPair>) -> Self {
         Self { keys: Arc::new(ServerKeys { current: self.keys.current.clone(), old }), ..self }
@@ -84,12 +86,12 @@ impl Acceptor {
 
     /// Waits for the first byte of a new connection, and for the handshake if that byte begins one.
     ///
-    /// Run this in a task of its own for each connection: a slow peer delays no other.
+    /// Call this in a separate task for each connection, so that a slow peer delays no others.
     pub async fn accept(&self, stream: TcpStream, peer: SocketAddr) -> Result<Accepted, AcceptError> {
-        let mut place = self.handshakes.enter(peer.ip());
+        let mut slot = self.handshakes.enter(peer.ip());
         tokio::select! {
             accepted = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)) => accepted.unwrap_or(Err(AcceptError::TimedOut)),
-            () = place.lost() => Err(AcceptError::Crowded),
+            () = slot.evicted() => Err(AcceptError::Crowded),
         }
     }
 
@@ -114,18 +116,18 @@ impl Acceptor {
         }
     }
 
-    /// The same for programs that drive a connection themselves.
+    /// Returns the rustls configuration, for callers that drive a connection themselves.
     pub fn config(&self) -> Arc<ServerConfig> {
         self.config_for(&Arc::default())
     }
 
-    /// The verifier is made for one connection, because it keeps the client's key.
+    /// Builds the configuration for a single connection, whose verifier records the client's key in `client`.
     fn config_for(&self, client: &Arc<ClientKey>) -> Arc<ServerConfig> {
         let builder = ServerConfig::builder_with_provider(Arc::clone(&self.provider))
             .with_protocol_versions(&[&rustls::version::TLS13])
             .expect("the cipher suites are those of TLS 1.3");
         let builder = match &self.admit {
-            Some(admit) => builder.with_client_cert_verifier(Arc::new(Verifier {
+            Some(admit) => builder.with_client_cert_verifier(Arc::new(ClientKeyVerifier {
                 provider: Arc::clone(&self.provider),
                 admit: Arc::clone(admit),
                 client: Arc::clone(client),
@@ -133,7 +135,7 @@ impl Acceptor {
             None => builder.with_no_client_auth(),
         };
         let mut config = builder.with_cert_resolver(Arc::clone(&self.keys) as _);
-        // Invariant 3.
+        // Disable session resumption (invariant 3).
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         config.ignore_client_order = !has_aes();
@@ -164,7 +166,7 @@ impl ResolvesServerCert for ServerKeys {
     }
 }
 
-/// The key that a client has shown, and why it is refused.
+/// The key that a client presented, and the reason if it was rejected.
 #[derive(Debug, Default)]
 struct ClientKey(Mutex<(Option<PublicKey>, Option<Refusal>)>);
 
@@ -174,19 +176,19 @@ impl ClientKey {
     }
 }
 
-struct Verifier {
+struct ClientKeyVerifier {
     provider: Arc<CryptoProvider>,
     admit: Arc<Admit>,
     client: Arc<ClientKey>,
 }
 
-impl fmt::Debug for Verifier {
+impl fmt::Debug for ClientKeyVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Verifier").field("client", &self.client).finish_non_exhaustive()
     }
 }
 
-impl ClientCertVerifier for Verifier {
+impl ClientCertVerifier for ClientKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -200,7 +202,7 @@ impl ClientCertVerifier for Verifier {
         let key = PublicKey::from_certificate(key).ok_or(CertificateError::BadEncoding)?;
         let admitted = (self.admit)(key);
         *self.client.lock() = (Some(key), admitted.err());
-        // Each becomes the alert that the connector explains (invariant 2).
+        // Each reason maps to a distinct alert, which the connector decodes (invariant 2).
         admitted.map(|()| ClientCertVerified::assertion()).map_err(|refusal| {
             let error = match refusal {
                 Refusal::Unknown => CertificateError::ApplicationVerificationFailure,

@@ -1,4 +1,4 @@
-//! Addresses of nodes as operators write them: an IP address or a host name, and a port.
+//! The addresses of nodes: an IP address or a host name, and a port.
 
 use std::fmt;
 use std::io;
@@ -16,7 +16,7 @@ pub enum NodeAddress {
     Name { host: String, port: u16 },
 }
 
-/// A text that is no address.
+/// The error for text that is not a valid `HOST:PORT`.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020, [fd00::1]:8020 or nn1.example.com:8020")]
 pub struct ParseAddressError {
@@ -24,7 +24,7 @@ pub struct ParseAddressError {
 }
 
 impl NodeAddress {
-    /// Parses an address whose port may be left out.
+    /// Parses an address, using `port` if it has none.
     pub fn parse_with_default_port(text: &str, port: u16) -> Result<Self, ParseAddressError> {
         match text.parse() {
             Ok(ip) => Ok(Self::Ip(SocketAddr::new(ip, port))),
@@ -39,7 +39,7 @@ impl NodeAddress {
         }
     }
 
-    /// Returns another port of the same host.
+    /// Returns the address of the same host with another port.
     #[must_use]
     pub fn with_port(&self, port: u16) -> Self {
         match self {
@@ -48,22 +48,22 @@ impl NodeAddress {
         }
     }
 
-    /// Returns the address unless it has a host name.
+    /// Returns the socket address, or `None` for a host name.
     pub const fn socket(&self) -> Option<SocketAddr> {
         if let Self::Ip(address) = self { Some(*address) } else { None }
     }
 
-    /// Whether connections to it never leave the machine. No name guarantees that.
+    /// Returns whether this is a loopback IP address. A host name never counts, because it may resolve to anything.
     pub fn is_loopback(&self) -> bool {
         self.socket().is_some_and(|address| address.ip().is_loopback())
     }
 
-    /// Whether it stands for all addresses of a machine.
+    /// Returns whether this is a wildcard address such as `0.0.0.0`.
     pub fn is_unspecified(&self) -> bool {
         self.socket().is_some_and(|address| address.ip().is_unspecified())
     }
 
-    /// Resolves the address of this very node to the one at which other machines reach it.
+    /// Resolves this node's own address to the one at which other machines reach it.
     pub async fn resolve_own(&self) -> io::Result<SocketAddr> {
         Ok(self.resolve_all_own().await?[0])
     }
@@ -72,25 +72,29 @@ impl NodeAddress {
     pub async fn resolve_all_own(&self) -> io::Result<Vec<SocketAddr>> {
         match self {
             Self::Ip(address) => Ok(vec![*address]),
-            Self::Name { host, port } => choose(host, tokio::net::lookup_host((host.as_str(), *port)).await?),
+            Self::Name { host, port } => {
+                reachable_addresses(host, tokio::net::lookup_host((host.as_str(), *port)).await?)
+            }
         }
     }
 
     /// Resolves a node's own address again. `current` is kept while it is among the results, because name servers rotate them.
     pub async fn resolve_own_again(&self, current: SocketAddr) -> io::Result<SocketAddr> {
         let Self::Name { host, port } = self else { return self.resolve_own().await };
-        let found: Vec<SocketAddr> = tokio::net::lookup_host((host.as_str(), *port)).await?.collect();
-        if found.contains(&current) { Ok(current) } else { Ok(choose(host, found.into_iter())?[0]) }
+        let resolved: Vec<SocketAddr> = tokio::net::lookup_host((host.as_str(), *port)).await?.collect();
+        if resolved.contains(&current) { Ok(current) } else { Ok(reachable_addresses(host, resolved.into_iter())?[0]) }
     }
 }
 
-/// Debian and Ubuntu resolve a machine's own name to 127.0.1.1, where no other machine would find the node.
-fn choose(host: &str, found: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
-    let mut found: Vec<SocketAddr> =
-        found.filter(|address| !address.ip().is_loopback() || host == "localhost").collect();
-    found.sort_unstable();
-    found.dedup();
-    Some(found).filter(|found| !found.is_empty()).ok_or_else(|| {
+/// Sorts resolved addresses and drops loopback ones, except for `localhost`. Fails if none is left.
+///
+/// Debian and Ubuntu resolve a machine's own name to 127.0.1.1, which other machines cannot reach.
+fn reachable_addresses(host: &str, resolved: impl Iterator<Item = SocketAddr>) -> io::Result<Vec<SocketAddr>> {
+    let mut resolved: Vec<SocketAddr> =
+        resolved.filter(|address| !address.ip().is_loopback() || host == "localhost").collect();
+    resolved.sort_unstable();
+    resolved.dedup();
+    Some(resolved).filter(|resolved| !resolved.is_empty()).ok_or_else(|| {
         io::Error::other(format!(
             "this machine resolves {host} to a loopback address, which others cannot reach; correct its line in /etc/hosts"
         ))
@@ -145,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_and_addresses_are_read_with_or_without_a_port() {
+    fn addresses_parse_with_or_without_a_port() {
         let read = |text: &str| NodeAddress::parse_with_default_port(text, 7).map(String::from);
         for (text, address) in [
             ("10.0.0.1", "10.0.0.1:7"),
@@ -158,20 +162,22 @@ mod tests {
         ] {
             assert_eq!(read(text).as_deref(), Ok(address));
         }
-        for rubbish in
+        for invalid in
             ["", ":8", "a:", "a:99999", "10.0.0.256", "10.0.1", "a b", "a\"b", "http://a", "u@a", &"a".repeat(300)]
         {
-            assert!(read(rubbish).is_err(), "{rubbish}");
+            assert!(read(invalid).is_err(), "{invalid}");
         }
     }
 
     #[test]
-    fn a_node_does_not_take_loopback_for_its_name() {
+    fn own_host_name_must_not_resolve_to_loopback() {
         let [local, public] = ["127.0.1.1:7", "10.0.0.1:7"].map(|text| text.parse().expect("an address"));
-        assert_eq!(choose("nn1", [local, public].into_iter()).expect("one is reachable"), [public]);
+        assert_eq!(reachable_addresses("nn1", [local, public].into_iter()).expect("one is reachable"), [public]);
         let ipv6 = "[2001:db8::1]:7".parse().expect("an address");
-        assert_eq!(choose("nn1", [ipv6, public, public].into_iter()).expect("both are"), [public, ipv6]);
-        assert!(choose("nn1", [local].into_iter()).expect_err("none is").to_string().contains("/etc/hosts"));
-        assert_eq!(choose("localhost", [local].into_iter()).expect("it is meant"), [local]);
+        assert_eq!(reachable_addresses("nn1", [ipv6, public, public].into_iter()).expect("both are"), [public, ipv6]);
+        assert!(
+            reachable_addresses("nn1", [local].into_iter()).expect_err("none is").to_string().contains("/etc/hosts")
+        );
+        assert_eq!(reachable_addresses("localhost", [local].into_iter()).expect("it is meant"), [local]);
     }
 }

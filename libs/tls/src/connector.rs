@@ -20,7 +20,7 @@ use crate::key_pair::KeyPair;
 use crate::provider::{SIGNATURES, no_tls12, provider, verify_signature};
 use crate::public_key::PublicKey;
 
-/// Why there is no encrypted connection to a server.
+/// The reason why a TLS connection to a server failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ConnectError {
     #[error(transparent)]
@@ -54,34 +54,34 @@ pub enum ConnectError {
 #[derive(Clone)]
 pub struct Connector {
     tls: TlsConnector,
-    /// The key that servers are shown.
+    /// The public key that the client presents, or `None` if it is anonymous.
     own: Option<PublicKey>,
 }
 
-// As for key pairs: it never changes.
+// Like a key pair, a connector is immutable, so a panic cannot leave it inconsistent.
 impl UnwindSafe for Connector {}
 impl RefUnwindSafe for Connector {}
 
 impl Connector {
-    /// For servers that require a key of their clients.
-    pub fn new(own: &KeyPair) -> Self {
-        let resolver = Arc::new(AlwaysResolvesClientRawPublicKeys::new(own.certified()));
+    /// Creates a connector that authenticates with a key pair, for servers that require one.
+    pub fn new(key_pair: &KeyPair) -> Self {
+        let resolver = Arc::new(AlwaysResolvesClientRawPublicKeys::new(key_pair.certified()));
         let mut config = builder().with_client_cert_resolver(resolver);
         config.resumption = Resumption::disabled();
-        Self { tls: Arc::new(config).into(), own: Some(own.public()) }
+        Self { tls: Arc::new(config).into(), own: Some(key_pair.public()) }
     }
 
-    /// For servers that ask for no key, such as datanodes, which require a token for each operation.
+    /// Creates a connector without a client key. Datanodes accept it, because they check a token for each operation.
     pub fn anonymous() -> Self {
         let mut config = builder().with_no_client_auth();
         config.resumption = Resumption::disabled();
         Self { tls: Arc::new(config).into(), own: None }
     }
 
-    /// Encrypts a new connection to the server with this key.
+    /// Performs the handshake on `stream`, and verifies that the server has the key `server`.
     ///
-    /// In TLS 1.3 a client learns only after its handshake whether the server accepts its key. A connector with a key
-    /// therefore waits for the first bytes of the server, which a server of HTTP/2 sends unasked.
+    /// In TLS 1.3 a client learns only after its handshake whether its key was accepted. A connector with a key
+    /// therefore waits for the server's first bytes, which an HTTP/2 server sends unprompted.
     pub async fn connect<S>(&self, stream: S, server: PublicKey) -> Result<TlsStream<S>, ConnectError>
     where
         S: AsyncRead + AsyncWrite + Unpin,
@@ -94,15 +94,16 @@ impl Connector {
             Ok(stream)
         };
         let connected = timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| ConnectError::TimedOut)?;
-        connected.map_err(|error: io::Error| self.explain(error, server))
+        connected.map_err(|error: io::Error| self.classify_error(error, server))
     }
 
-    /// The same for programs that drive a connection themselves. The server's public key, as text, is its name.
+    /// Returns the rustls configuration, for callers that drive a connection themselves. The server name must be the
+    /// server's public key as text.
     pub fn config(&self) -> &Arc<ClientConfig> {
         self.tls.config()
     }
 
-    fn explain(&self, error: io::Error, expected: PublicKey) -> ConnectError {
+    fn classify_error(&self, error: io::Error, expected: PublicKey) -> ConnectError {
         let Some(cause) = error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) else {
             return ConnectError::Io(error);
         };

@@ -1,4 +1,4 @@
-//! Connections for the data of blocks: encrypted between machines, plain on one.
+//! Connections for block data: encrypted between machines, and optionally plain on loopback.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,10 +12,11 @@ use crate::accepted::Accepted;
 use crate::connector::{ConnectError, Connector};
 use crate::public_key::PublicKey;
 
-/// Either way, what is written needs a flush.
+/// An encrypted or plain data connection. Writes must be flushed in both cases.
 pub type DataStream = Either<Box<TlsStream<TcpStream>>, TcpStream>;
 
-/// What is encrypted before it goes to the kernel. With rustls's 64 KiB, each write ends in a segment of a few bytes.
+/// The number of encrypted bytes that are buffered for the kernel. With rustls's default of 64 KiB, each write ends in
+/// a tiny segment.
 pub const SEND_BUFFER: usize = 288 << 10;
 
 fn encrypted(mut stream: TlsStream<TcpStream>) -> DataStream {
@@ -36,7 +37,7 @@ impl From<Accepted> for DataStream {
 }
 
 impl Connector {
-    /// Connects to a datanode: encrypted if it has a key. Without one, it has to be on this machine.
+    /// Connects to a datanode, with TLS if it has a `key`. Without one, fails unless the address is on loopback.
     pub async fn connect_to_datanode(
         &self,
         address: SocketAddr,
@@ -54,7 +55,7 @@ impl Connector {
     }
 }
 
-/// Whether a connection was lost because bytes changed on their way, as either side notices.
+/// Returns whether the error means that either side detected data corrupted in transit.
 pub fn is_damage(error: &io::Error) -> bool {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     matches!(cause, Some(Error::DecryptError | Error::AlertReceived(AlertDescription::BadRecordMac)))

@@ -1,4 +1,4 @@
-//! Which connections may wait for the end of their handshake.
+//! Limits the number of pending TLS handshakes.
 
 use std::collections::VecDeque;
 use std::net::IpAddr;
@@ -7,80 +7,80 @@ use std::sync::Arc;
 use nonpoison::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-/// Handshakes at a time. Without room, a new one takes the place of the oldest.
-const MOST: usize = 1024;
-/// A network with so many of them gives up one of its own first.
-const MOST_OF_NETWORK: usize = 16;
+/// The maximum number of concurrent handshakes. At the limit, a new one evicts the oldest.
+const MAX_PENDING: usize = 1024;
+/// At the limit, a network with this many handshakes evicts its own oldest one instead.
+const NETWORK_SHARE: usize = 16;
 
-/// The handshakes under way, the oldest first.
+/// The pending handshakes, oldest first.
 ///
-/// Peers that connect and say nothing keep nobody out (invariant 4): an honest handshake takes milliseconds and is rarely
-/// the oldest. As long as there is room, many clients behind one address are all served.
+/// Idle peers cannot lock others out (invariant 4), because a real handshake takes milliseconds and is rarely the
+/// oldest. Below the limit, any number of clients may share one address.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Handshakes(Arc<Mutex<Waiting>>);
+pub(crate) struct Handshakes(Arc<Mutex<HandshakeQueue>>);
 
 #[derive(Debug, Default)]
-struct Waiting {
+struct HandshakeQueue {
     next: u64,
-    peers: VecDeque<Peer>,
+    peers: VecDeque<PendingHandshake>,
 }
 
 #[derive(Debug)]
-struct Peer {
+struct PendingHandshake {
     number: u64,
     network: IpAddr,
-    /// Dropped to end the handshake.
-    _place: oneshot::Sender<()>,
+    /// Dropping this sender aborts the handshake.
+    _evict: oneshot::Sender<()>,
 }
 
-/// The right to go on with a handshake.
+/// The slot of one pending handshake. Dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct Place {
+pub(crate) struct HandshakeSlot {
     handshakes: Handshakes,
     number: u64,
-    lost: oneshot::Receiver<()>,
+    evicted: oneshot::Receiver<()>,
 }
 
 impl Handshakes {
-    pub(crate) fn enter(&self, address: IpAddr) -> Place {
+    pub(crate) fn enter(&self, address: IpAddr) -> HandshakeSlot {
         let network = network(address);
-        let mut waiting = self.lock();
-        if waiting.peers.len() >= MOST {
-            let own = |peer: &Peer| peer.network == network;
-            let has_many = waiting.peers.iter().filter(|peer| own(peer)).count() >= MOST_OF_NETWORK;
-            let oldest = if has_many { waiting.peers.iter().position(own) } else { None };
-            waiting.peers.remove(oldest.unwrap_or(0));
+        let mut queue = self.lock();
+        if queue.peers.len() >= MAX_PENDING {
+            let is_same_network = |peer: &PendingHandshake| peer.network == network;
+            let has_many = queue.peers.iter().filter(|peer| is_same_network(peer)).count() >= NETWORK_SHARE;
+            let oldest = if has_many { queue.peers.iter().position(is_same_network) } else { None };
+            queue.peers.remove(oldest.unwrap_or(0));
         }
-        let (place, lost) = oneshot::channel();
-        let number = waiting.next;
-        waiting.next += 1;
-        waiting.peers.push_back(Peer { number, network, _place: place });
-        Place { handshakes: self.clone(), number, lost }
+        let (sender, evicted) = oneshot::channel();
+        let number = queue.next;
+        queue.next += 1;
+        queue.peers.push_back(PendingHandshake { number, network, _evict: sender });
+        HandshakeSlot { handshakes: self.clone(), number, evicted }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
+    fn lock(&self) -> MutexGuard<'_, HandshakeQueue> {
         self.0.lock()
     }
 }
 
-impl Place {
-    /// Resolves when another connection has taken the place.
-    pub(crate) async fn lost(&mut self) {
+impl HandshakeSlot {
+    /// Waits until another connection has evicted this one.
+    pub(crate) async fn evicted(&mut self) {
         // The sender is only ever dropped.
-        let _ = (&mut self.lost).await;
+        let _ = (&mut self.evicted).await;
     }
 }
 
-impl Drop for Place {
+impl Drop for HandshakeSlot {
     fn drop(&mut self) {
-        let mut waiting = self.handshakes.lock();
-        if let Ok(at) = waiting.peers.binary_search_by_key(&self.number, |peer| peer.number) {
-            waiting.peers.remove(at);
+        let mut queue = self.handshakes.lock();
+        if let Ok(index) = queue.peers.binary_search_by_key(&self.number, |peer| peer.number) {
+            queue.peers.remove(index);
         }
     }
 }
 
-/// What one customer of a provider has: an IPv4 address, or a /64 of IPv6.
+/// Returns the address range that typically belongs to one subscriber: an IPv4 address or an IPv6 /64.
 fn network(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6((address.to_bits() >> 64 << 64).into()),
@@ -94,39 +94,39 @@ mod tests {
 
     use super::*;
 
-    fn is_lost(place: &mut Place) -> bool {
-        place.lost.try_recv() == Err(oneshot::error::TryRecvError::Closed)
+    fn is_evicted(slot: &mut HandshakeSlot) -> bool {
+        slot.evicted.try_recv() == Err(oneshot::error::TryRecvError::Closed)
     }
 
     fn address(number: u32) -> IpAddr {
         Ipv4Addr::from_bits(number).into()
     }
 
-    /// Invariant 4.
+    /// Checks invariant 4.
     #[test]
-    fn without_room_a_crowded_network_gives_up_its_own_and_others_the_oldest() {
+    fn eviction_prefers_crowded_network_then_oldest() {
         let handshakes = Handshakes::default();
-        let mut others: Vec<Place> =
-            (0..MOST - MOST_OF_NETWORK).map(|at| handshakes.enter(address(at as u32))).collect();
+        let mut others: Vec<HandshakeSlot> =
+            (0..MAX_PENDING - NETWORK_SHARE).map(|index| handshakes.enter(address(index as u32))).collect();
         let crowd = address(u32::MAX);
-        let mut crowded: Vec<Place> = (0..MOST_OF_NETWORK).map(|_| handshakes.enter(crowd)).collect();
-        assert!(!others.iter_mut().chain(&mut crowded).any(is_lost), "there was room for all");
+        let mut crowded: Vec<HandshakeSlot> = (0..NETWORK_SHARE).map(|_| handshakes.enter(crowd)).collect();
+        assert!(!others.iter_mut().chain(&mut crowded).any(is_evicted), "there was room for all");
 
         crowded.push(handshakes.enter(crowd));
-        assert!(is_lost(&mut crowded[0]) && !is_lost(&mut crowded[1]) && !others.iter_mut().any(is_lost));
+        assert!(is_evicted(&mut crowded[0]) && !is_evicted(&mut crowded[1]) && !others.iter_mut().any(is_evicted));
         let mut last = handshakes.enter(address(u32::MAX - 1));
-        assert!(is_lost(&mut others[0]) && !is_lost(&mut others[1]) && !is_lost(&mut crowded[1]));
+        assert!(is_evicted(&mut others[0]) && !is_evicted(&mut others[1]) && !is_evicted(&mut crowded[1]));
 
         drop(others.pop());
         drop(handshakes.enter(address(7)));
-        assert!(!others[1..].iter_mut().chain(&mut crowded[1..]).any(is_lost), "a place that is left is free");
-        assert!(!is_lost(&mut last));
+        assert!(!others[1..].iter_mut().chain(&mut crowded[1..]).any(is_evicted), "a place that is left is free");
+        assert!(!is_evicted(&mut last));
         drop((others, crowded, last));
         assert!(handshakes.lock().peers.is_empty());
     }
 
     #[test]
-    fn an_ipv6_network_has_64_bits_and_mapped_addresses_are_ipv4() {
+    fn ipv6_is_grouped_by_64_bit_prefix() {
         let v6 = |text: &str| IpAddr::V6(text.parse::<Ipv6Addr>().expect("an address"));
         assert_eq!(network(v6("2001:db8:1:2:3::4")), network(v6("2001:db8:1:2:ffff::")));
         assert_ne!(network(v6("2001:db8:1:2::")), network(v6("2001:db8:1:3::")));

@@ -1,4 +1,4 @@
-//! Connections for a server that takes them from a stream, as tonic's does.
+//! Provides accepted connections as a stream, which is what tonic's server consumes.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -13,10 +13,10 @@ use crate::accepted::Accepted;
 use crate::acceptor::{AcceptError, Acceptor};
 use crate::listener::Listener;
 
-/// Connections that wait for the server.
-const READY: usize = 64;
-/// After accepting failed, which a lack of descriptors does.
-const PAUSE: Duration = Duration::from_millis(100);
+/// The number of established connections that may wait for the server.
+const QUEUE_CAPACITY: usize = 64;
+/// The delay after an accept error, such as running out of descriptors.
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Accepts connections until the stream is dropped, which also closes the listener. Each handshake has a task of its own,
 /// so that slow ones delay no other connection. Without an acceptor, every connection is a plain one.
@@ -24,7 +24,7 @@ pub fn incoming(
     listener: impl Into<Listener>,
     acceptor: impl Into<Option<Acceptor>>,
 ) -> impl Stream<Item = (SocketAddr, Result<Accepted, AcceptError>)> + Send + Unpin {
-    let (ready, accepted) = mpsc::channel(READY);
+    let (ready, accepted) = mpsc::channel(QUEUE_CAPACITY);
     tokio::spawn(accept(listener.into(), acceptor.into(), ready));
     ReceiverStream::new(accepted)
 }
@@ -56,7 +56,7 @@ async fn accept(
             }
             Err(error) => {
                 warn!(%error, "cannot accept a connection");
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
             }
         }
     }

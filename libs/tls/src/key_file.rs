@@ -14,7 +14,7 @@ use crate::key_pair::{KeyPair, ParseKeyPairError};
 /// The size of the largest file that is read, in bytes.
 const MAX_SIZE: usize = 64 << 10;
 
-/// Why a file with a secret key cannot be used.
+/// The reason why a secret key file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyFileError {
     #[error("cannot read the key {}: {reason}", path.display())]
@@ -64,7 +64,7 @@ pub fn write_new(path: &Path, pair: &KeyPair) -> Result<(), KeyFileError> {
 pub fn write_new_text(path: &Path, secret: &str) -> Result<(), KeyFileError> {
     let unwritable = |reason| KeyFileError::Write { path: path.to_owned(), reason };
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    // Only its owner can read a temporary file, from the beginning on.
+    // A temporary file is created with mode 0600, so the secret is never exposed.
     let mut file = tempfile::NamedTempFile::new_in(directory).map_err(unwritable)?;
     file.write_all(secret.as_bytes()).and_then(|()| file.as_file().sync_all()).map_err(unwritable)?;
     file.persist_noclobber(path).map_err(|failed| match failed.error.kind() {
@@ -74,7 +74,7 @@ pub fn write_new_text(path: &Path, secret: &str) -> Result<(), KeyFileError> {
     File::open(directory).and_then(|directory| directory.sync_all()).map_err(unwritable)
 }
 
-/// Refuses a file with a secret that others than its owner can read or change. One group may read a file of root.
+/// Fails if users other than the owner can access a secret file. A file owned by root may also be group-readable.
 pub fn check_private(path: &Path, metadata: &Metadata) -> Result<(), KeyFileError> {
     if is_private(metadata.mode(), metadata.uid()) {
         Ok(())
@@ -96,30 +96,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_new_key_file_is_private_and_never_replaced() {
+    fn new_key_file_is_private_and_never_replaced() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.key");
         let pair = KeyPair::generate();
         write_new(&path, &pair).expect("written");
         assert_eq!(fs::metadata(&path).expect("it is there").mode() & 0o777, 0o600);
         assert_eq!(read(&path).expect("read"), pair);
-        let refused = write_new(&path, &KeyPair::generate()).expect_err("it exists");
-        assert!(matches!(refused, KeyFileError::Exists { .. }), "{refused}");
+        let error = write_new(&path, &KeyPair::generate()).expect_err("it exists");
+        assert!(matches!(error, KeyFileError::Exists { .. }), "{error}");
         assert_eq!(read(&path).expect("read"), pair);
         assert_eq!(dir.path().read_dir().expect("listed").count(), 1, "nothing else is left");
-        let nowhere = write_new(&dir.path().join("no/node.key"), &pair).expect_err("no such directory");
-        assert!(nowhere.to_string().contains("No such file"), "{nowhere}");
+        let missing_directory = write_new(&dir.path().join("no/node.key"), &pair).expect_err("no such directory");
+        assert!(missing_directory.to_string().contains("No such file"), "{missing_directory}");
     }
 
-    /// Invariant 5.
+    /// Checks invariant 5.
     #[test]
-    fn a_key_that_others_can_read_is_refused_with_the_remedy() {
+    fn exposed_key_is_rejected_with_the_remedy() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.key");
         write_new(&path, &KeyPair::generate()).expect("written");
         fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("changed");
-        let refused = read(&path).expect_err("exposed").to_string();
-        assert!(refused.ends_with(&format!("chmod 600 {}", path.display())), "{refused}");
+        let error = read(&path).expect_err("exposed").to_string();
+        assert!(error.ends_with(&format!("chmod 600 {}", path.display())), "{error}");
         for (mode, owner, private) in [
             (0o100_600, 1000, true),
             (0o100_400, 1000, true),
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_read_as_editors_save_it_and_rubbish_is_named() {
+    fn editor_encodings_are_read_and_garbage_is_rejected() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("node.key");
         let pair = KeyPair::generate();

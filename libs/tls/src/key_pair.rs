@@ -1,4 +1,4 @@
-//! Key pairs: how they are made, and how their secret halves are written.
+//! Generates, encodes and parses key pairs.
 
 use std::fmt;
 use std::panic::{RefUnwindSafe, UnwindSafe};
@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use crate::public_key::PublicKey;
 
-/// What precedes the 32 secret bytes of an Ed25519 key in PKCS #8 (RFC 8410).
+/// The DER bytes before the 32-byte secret of an Ed25519 key in PKCS #8 (RFC 8410).
 const PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];
 
@@ -30,11 +30,12 @@ pub struct KeyPair {
     public: PublicKey,
 }
 
-// A panic cannot leave it half changed: it never changes. Types of the client library that hold it stay unwind safe.
+// A key pair is immutable, so a panic cannot leave it inconsistent. This keeps the client types that hold it unwind
+// safe.
 impl UnwindSafe for KeyPair {}
 impl RefUnwindSafe for KeyPair {}
 
-/// Why a text is no key pair. It does not repeat the text.
+/// The reason why text is not a key pair. It never includes the text, which may be secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum ParseKeyPairError {
     #[error(
@@ -53,10 +54,10 @@ pub enum ParseKeyPairError {
 }
 
 impl KeyPair {
-    /// Draws a new key pair.
+    /// Generates a random key pair.
     ///
     /// # Panics
-    /// When the system gives no random numbers.
+    /// If the system's random number generator fails.
     pub fn generate() -> Self {
         let mut pkcs8 = Zeroizing::new([&PKCS8_PREFIX[..], &[0; 32]].concat());
         getrandom::fill(&mut pkcs8[PKCS8_PREFIX.len()..]).expect("the system has random numbers");
@@ -81,12 +82,12 @@ impl KeyPair {
         self.public
     }
 
-    /// The secret as one line, for a configuration file.
+    /// Encodes the secret key as one line of base64, for a configuration file.
     pub fn to_base64(&self) -> Zeroizing<String> {
         Zeroizing::new(BASE64.encode(&self.pkcs8))
     }
 
-    /// The secret as a PEM file.
+    /// Encodes the secret key as PEM.
     pub fn to_pem(&self) -> Zeroizing<String> {
         let mut pem = Zeroizing::new(String::with_capacity(256));
         pem.push_str("-----BEGIN PRIVATE KEY-----\n");
@@ -95,7 +96,7 @@ impl KeyPair {
         pem
     }
 
-    /// With the public key in the place of a certificate, as raw public keys are sent.
+    /// Returns the key for rustls, with the raw public key in place of a certificate.
     pub(crate) fn certified(&self) -> Arc<CertifiedKey> {
         let certificate = self.public.to_spki().to_vec().into();
         Arc::new(CertifiedKey::new(vec![certificate], Arc::clone(&self.signing)))
@@ -126,8 +127,8 @@ impl FromStr for KeyPair {
 }
 
 impl<'de> Deserialize<'de> for KeyPair {
-    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        Zeroizing::new(String::deserialize(from)?).parse().map_err(serde::de::Error::custom)
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Zeroizing::new(String::deserialize(deserializer)?).parse().map_err(serde::de::Error::custom)
     }
 }
 
@@ -150,14 +151,14 @@ impl fmt::Debug for KeyPair {
 mod tests {
     use super::*;
 
-    /// Of `openssl genpkey -algorithm ed25519`, with what `openssl pkey -pubout` makes of it.
+    /// A key from `openssl genpkey -algorithm ed25519`, and its public key from `openssl pkey -pubout`.
     const OPENSSL: &str = "-----BEGIN PRIVATE KEY-----\n\
         MC4CAQAwBQYDK2VwBCIEIHbPfRhM7zQA5Xc079T164APECbGkNtQeWjeG3EFUREv\n\
         -----END PRIVATE KEY-----\n";
     const OPENSSL_PUBLIC: &str = "MCowBQYDK2VwAyEARxz8EDlSs9o9nr4nKHAAsHIBh0B49/jzWNTunNeXwcI=";
 
     #[test]
-    fn a_key_of_openssl_is_read_and_written_alike() {
+    fn openssl_key_round_trips() {
         let pair: KeyPair = OPENSSL.parse().expect("an Ed25519 key");
         assert_eq!(*pair.to_pem(), OPENSSL);
         let public = BASE64.decode(OPENSSL_PUBLIC.as_bytes()).expect("base64");
@@ -165,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_pair_parses_what_it_writes() {
+    fn generated_key_pair_round_trips() {
         let pair = KeyPair::generate();
         assert_ne!(pair, KeyPair::generate());
         assert_eq!(pair.to_base64().parse(), Ok(pair.clone()));
@@ -177,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_says_what_the_text_is_instead() {
+    fn parse_error_identifies_the_kind_of_input() {
         let pem = KeyPair::generate().to_pem();
         let begin = "-----BEGIN ";
         let end = "-----END ";
@@ -200,14 +201,14 @@ mod tests {
         }
     }
 
-    /// Invariant 5.
+    /// Checks invariant 5.
     #[test]
     fn debug_output_hides_the_secret() {
         let pair = KeyPair::generate();
-        let shown = format!("{pair:?}");
-        assert!(shown.contains(&pair.public().to_string()), "{shown}");
-        assert!(!shown.contains(&pair.to_base64()[24..40]), "{shown}");
+        let debug = format!("{pair:?}");
+        assert!(debug.contains(&pair.public().to_string()), "{debug}");
+        assert!(!debug.contains(&pair.to_base64()[24..40]), "{debug}");
         let secret = format!("{:?}", &pair.pkcs8[PKCS8_PREFIX.len()..][..4]);
-        assert!(!shown.contains(secret.trim_matches(['[', ']'])), "{shown}");
+        assert!(!debug.contains(secret.trim_matches(['[', ']'])), "{debug}");
     }
 }

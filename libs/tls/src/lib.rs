@@ -1,20 +1,20 @@
 //! Key pairs of nodes and users, and the encrypted connections between them: TLS 1.3 with raw public keys (RFC 7250).
 //!
-//! There are no certificates. A client names the server by its public key; a server asks its caller whether the public key
-//! of a client may connect. Addresses and host names prove nothing.
+//! There are no certificates. A client identifies the server by its public key, and a server checks a client's public
+//! key with a callback. Addresses and host names are not trusted.
 //!
-//! - [`KeyPair`], [`PublicKey`]: identities; [`key_file`]: how secret halves are kept.
-//! - [`NodeAddress`]: where a node is; [`tcp`], [`resolver`]: connections to it.
+//! - [`KeyPair`], [`PublicKey`]: identities; [`key_file`]: the storage of secret keys.
+//! - [`NodeAddress`]: the address of a node; [`tcp`], [`resolver`]: connections to it.
 //! - [`Connector`]: the client's side; [`RpcConnector`]: the same for tonic.
-//! - [`PeerWatch`], [`reachability`]: notices that the machine of a peer is gone.
+//! - [`PeerWatch`], [`reachability`]: detection of unreachable hosts.
 //! - [`Acceptor`]: the server's side; [`incoming`]: the same for a server that takes a stream of connections.
 //!
 //! Invariants, cited by tests:
-//! 1. A client sends nothing but its handshake to a server that cannot prove to have the expected key.
-//! 2. A server reads nothing but the handshake of a client whose key it refuses, and says why it refuses.
-//! 3. Each connection proves its keys anew: no session is resumed, so a revoked key opens none.
-//! 4. Peers that connect and say nothing keep nobody else out.
-//! 5. A secret key is in no error, log or debug output, and in no file that others can read.
+//! 1. A client sends only its handshake to a server that cannot prove possession of the expected key.
+//! 2. A server reads only the handshake of a client whose key it rejects, and reports the reason to it.
+//! 3. Every connection does a full handshake. Sessions are never resumed, so a revoked key cannot connect.
+//! 4. Peers that connect and stay idle cannot lock others out.
+//! 5. Secret keys never appear in errors, logs, debug output, or files that other users can read.
 
 mod accepted;
 mod acceptor;

@@ -8,7 +8,7 @@ use rustls::crypto::{CryptoProvider, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::CertificateDer;
 use rustls::{DigitallySignedStruct, Error, PeerIncompatible, SignatureScheme};
 
-/// Of TLS 1.3 only. AES-128 is preferred to AES-256, which takes longer.
+/// Returns the provider with TLS 1.3 cipher suites only. It uses AES-128, which is faster than AES-256.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     let aes = cipher_suite::TLS13_AES_128_GCM_SHA256;
     let chacha = cipher_suite::TLS13_CHACHA20_POLY1305_SHA256;
@@ -16,7 +16,7 @@ pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(CryptoProvider { cipher_suites, kx_groups: vec![kx_group::X25519], ..ring::default_provider() })
 }
 
-/// Whether the processor has instructions for AES. Without them ChaCha20 is several times faster.
+/// Returns whether the CPU has AES instructions. Without them ChaCha20 is several times faster.
 pub(crate) fn has_aes() -> bool {
     #[cfg(target_arch = "x86_64")]
     return std::arch::is_x86_feature_detected!("aes") && std::arch::is_x86_feature_detected!("pclmulqdq");
@@ -26,7 +26,7 @@ pub(crate) fn has_aes() -> bool {
     return false;
 }
 
-/// What a peer may sign its handshake with.
+/// The signature schemes that a peer may use in its handshake.
 pub(crate) const SIGNATURES: [SignatureScheme; 1] = [SignatureScheme::ED25519];
 
 /// Checks that the peer has the secret half of the public key that it sent.
@@ -40,7 +40,7 @@ pub(crate) fn verify_signature(
     verify_tls13_signature_with_raw_key(message, &key.as_ref().into(), signature, algorithms)
 }
 
-/// For the verifiers' methods that only TLS 1.2 calls.
+/// Returns the error for verifier methods that only TLS 1.2 would call.
 pub(crate) fn no_tls12<T>() -> Result<T, Error> {
     Err(PeerIncompatible::ServerDoesNotSupportTls12Or13.into())
 }

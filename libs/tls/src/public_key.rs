@@ -1,4 +1,4 @@
-//! The public half of a key pair, by which nodes and users are known.
+//! Public keys, which identify nodes and users.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,14 +7,14 @@ use data_encoding::BASE32_NOPAD;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer};
 use serde::{Deserialize, Serialize};
 
-/// What precedes the 32 bytes of an Ed25519 key in a `SubjectPublicKeyInfo` (RFC 8410).
+/// The DER bytes before the 32-byte Ed25519 key in a `SubjectPublicKeyInfo` (RFC 8410).
 const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
 /// An Ed25519 public key. As text it is 52 characters of lower-case base32, which is also a valid host name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PublicKey([u8; 32]);
 
-/// A text that is no public key.
+/// The error for text that is not a public key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a public key; expected 52 characters, each a letter or a digit from 2 to 7")]
 pub struct ParsePublicKeyError {
@@ -38,7 +38,7 @@ impl PublicKey {
         [&SPKI_PREFIX[..], &self.0].concat().into()
     }
 
-    /// The "certificate" of a raw public key is the key itself.
+    /// Parses the "certificate" of an RFC 7250 handshake, which is the raw public key.
     pub(crate) fn from_certificate(certificate: &CertificateDer<'_>) -> Option<Self> {
         Self::from_spki(certificate)
     }
@@ -71,14 +71,14 @@ impl FromStr for PublicKey {
 }
 
 impl Serialize for PublicKey {
-    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.collect_str(self)
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 
 impl<'de> Deserialize<'de> for PublicKey {
-    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-        String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
     }
 }
 
@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_public_key_parses_what_it_prints() {
+    fn public_key_round_trips() {
         let key = PublicKey([0xa7; 32]);
         let text = key.to_string();
         assert_eq!((text.len(), text.parse()), (52, Ok(key)));
@@ -97,9 +97,9 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_is_no_public_key() {
+    fn invalid_public_keys_are_rejected() {
         let good = PublicKey([0xa7; 32]).to_string();
-        // The last character has bits to spare, which are zero.
+        // The unused bits of the last character must be zero.
         let spare = format!("{}b", &good[..51]);
         for text in ["", "a", &good[1..], &format!("{good}a"), &good.replace('t', "1"), &spare, &"é".repeat(26)] {
             assert!(text.parse::<PublicKey>().is_err(), "{text}");

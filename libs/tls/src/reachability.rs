@@ -1,4 +1,4 @@
-//! Finds out that the machine of a peer is gone, although no connection was closed.
+//! Detects that a peer's host has become unreachable without closing its connections.
 
 use std::future::pending;
 use std::io::{self, ErrorKind};
@@ -11,73 +11,77 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::{resolver, tcp};
 
-/// A machine that accepts no connection for so long is gone. Its kernel does that, however busy its programs are, and one lost
-/// packet is sent again within this time.
-const ANSWERS_WITHIN: Duration = Duration::from_millis(1500);
+/// The time within which a live host accepts a connection. The kernel does so however busy the process is, and one lost
+/// packet is retransmitted within this time.
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 async fn open(address: &str) -> io::Result<TcpStream> {
-    // A slow name server is no evidence against the machine.
+    // A slow name server does not mean that the host is down.
     let unresolved = |_| io::Error::other(format!("{address} is not resolved yet"));
-    let addresses = timeout(ANSWERS_WITHIN, resolver::resolve(address)).await.map_err(unresolved)??;
-    let silent = |_| io::Error::new(ErrorKind::TimedOut, format!("no answer within {ANSWERS_WITHIN:?}"));
-    timeout(ANSWERS_WITHIN, tcp::connect_to_any(addresses)).await.map_err(silent)?
+    let addresses = timeout(PROBE_TIMEOUT, resolver::resolve(address)).await.map_err(unresolved)??;
+    let timed_out = |_| io::Error::new(ErrorKind::TimedOut, format!("no answer within {PROBE_TIMEOUT:?}"));
+    timeout(PROBE_TIMEOUT, tcp::connect_to_any(addresses)).await.map_err(timed_out)?
 }
 
-/// Whether a machine accepts connections; the reason if it seems not to be there, or behind a firewall.
+/// Probes a host with a TCP connection. Fails only if the attempt times out or there is no route, as with a dead or
+/// firewalled host.
 pub async fn check(address: impl ToString) -> io::Result<()> {
     use ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
     match open(&address.to_string()).await {
         Err(error) if matches!(error.kind(), TimedOut | HostUnreachable | NetworkUnreachable) => Err(error),
-        // Its kernel has said that nobody listens, or this machine lacks something, which says nothing about the other.
+        // A refused connection proves that the host is up, and a local error proves nothing about it.
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
-/// Watches the machine of a peer while that owes an answer.
+/// Probes the host of a peer while a reply from it is outstanding.
 #[derive(Debug)]
 pub struct PeerWatch {
     address: SocketAddr,
-    /// Silence that is no reason to ask.
-    patience: Duration,
-    /// When the machine last answered.
-    answered: Option<Instant>,
-    /// An attempt to connect, since when, and whether there was an answer.
-    attempt: Option<(Instant, AbortOnDropHandle<bool>)>,
+    /// How long the peer may be silent before it is probed.
+    probe_delay: Duration,
+    /// The time of the last successful probe.
+    last_success: Option<Instant>,
+    /// The start time and the task of the probe in flight. The task returns whether the host is reachable.
+    probe: Option<(Instant, AbortOnDropHandle<bool>)>,
 }
 
 impl PeerWatch {
-    pub fn new(address: SocketAddr, patience: Duration) -> Self {
-        Self { address, patience, answered: None, attempt: None }
+    pub fn new(address: SocketAddr, probe_delay: Duration) -> Self {
+        Self { address, probe_delay, last_success: None, probe: None }
     }
 
-    /// Waits until the machine does not answer any more. Without a time since when the peer has been silent, it owes nothing, and
-    /// nobody is asked. May be given up and called again at any time.
+    /// Waits until a probe fails. `silent_since` is when the peer fell silent; `None` means that no reply is
+    /// outstanding, so nothing is probed and this never returns. Cancel safe.
     pub async fn gone(&mut self, silent_since: Option<Instant>) {
         let Some(silent_since) = silent_since else {
-            self.attempt = None;
+            self.probe = None;
             return pending().await;
         };
         loop {
-            // What it said since then is an answer, too.
-            if self.attempt.as_ref().is_some_and(|(began, _)| *began < silent_since) {
-                self.attempt = None;
+            // Data received after the probe started makes its result obsolete.
+            if self.probe.as_ref().is_some_and(|(started, _)| *started < silent_since) {
+                self.probe = None;
             }
-            if self.attempt.is_none() {
-                sleep_until(self.answered.map_or(silent_since, |answered| answered.max(silent_since)) + self.patience)
-                    .await;
+            if self.probe.is_none() {
+                sleep_until(
+                    self.last_success.map_or(silent_since, |last_success| last_success.max(silent_since))
+                        + self.probe_delay,
+                )
+                .await;
             }
             let address = self.address;
-            let (_, attempt) = self.attempt.get_or_insert_with(|| {
-                let attempt = async move { check(address).await.is_ok() };
-                (Instant::now(), AbortOnDropHandle::new(tokio::spawn(attempt)))
+            let (_, probe) = self.probe.get_or_insert_with(|| {
+                let probe = async move { check(address).await.is_ok() };
+                (Instant::now(), AbortOnDropHandle::new(tokio::spawn(probe)))
             });
-            let answers = attempt.await;
-            self.attempt = None;
-            // A panic of the attempt says nothing about the peer.
-            if let Ok(false) = answers {
+            let is_reachable = probe.await;
+            self.probe = None;
+            // A probe that panicked is not evidence against the peer.
+            if let Ok(false) = is_reachable {
                 return;
             }
-            self.answered = Some(Instant::now());
+            self.last_success = Some(Instant::now());
         }
     }
 }
@@ -88,42 +92,42 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(10);
+    const PROBE_DELAY: Duration = Duration::from_millis(10);
 
-    /// A listener that takes `room` more connections, which nobody accepts.
-    fn listener(room: u32) -> (tokio::net::TcpListener, SocketAddr) {
+    /// Returns a listener with the given `backlog` that never accepts.
+    fn listener(backlog: u32) -> (tokio::net::TcpListener, SocketAddr) {
         let socket = TcpSocket::new_v4().expect("a socket");
         socket.bind("127.0.0.1:0".parse().expect("an address")).expect("a free port");
-        let listener = socket.listen(room).expect("it listens");
+        let listener = socket.listen(backlog).expect("it listens");
         let address = listener.local_addr().expect("it has an address");
         (listener, address)
     }
 
     #[tokio::test]
-    async fn a_machine_that_takes_connections_is_there_however_silent_its_program() {
+    async fn host_with_silent_process_is_reachable() {
         let (_listener, address) = listener(64);
-        // So seldom that there is room for all attempts.
-        let mut watch = PeerWatch::new(address, PATIENCE * 10);
+        // Probe rarely enough that the backlog does not fill up.
+        let mut watch = PeerWatch::new(address, PROBE_DELAY * 10);
         let since = Instant::now();
-        let gone = timeout(ANSWERS_WITHIN * 2, watch.gone(Some(since))).await;
-        assert!(gone.is_err() && watch.answered.is_some(), "it has answered");
+        let gone = timeout(PROBE_TIMEOUT * 2, watch.gone(Some(since))).await;
+        assert!(gone.is_err() && watch.last_success.is_some(), "it has answered");
     }
 
-    /// The kernel ignores who wants to connect to a listener without room, as if it were not there.
+    /// The kernel ignores connection attempts when the backlog is full, which simulates a dead host.
     #[tokio::test]
-    async fn a_machine_that_takes_no_connection_is_gone_unless_it_owes_nothing() {
+    async fn dead_host_is_detected_only_while_a_reply_is_due() {
         let (_listener, address) = listener(0);
         let mut held = Vec::new();
         while let Ok(stream) = open(&address.to_string()).await {
             held.push(stream);
         }
-        let mut watch = PeerWatch::new(address, PATIENCE);
-        assert!(timeout(ANSWERS_WITHIN * 2, watch.gone(None)).await.is_err(), "it owes nothing");
-        // Given up again and again, it comes to an end all the same.
+        let mut watch = PeerWatch::new(address, PROBE_DELAY);
+        assert!(timeout(PROBE_TIMEOUT * 2, watch.gone(None)).await.is_err(), "it owes nothing");
+        // The probe must complete even though the future is cancelled repeatedly.
         let since = Instant::now();
-        while timeout(PATIENCE, watch.gone(Some(since))).await.is_err() {
-            assert!(since.elapsed() < ANSWERS_WITHIN * 20, "nobody noticed");
+        while timeout(PROBE_DELAY, watch.gone(Some(since))).await.is_err() {
+            assert!(since.elapsed() < PROBE_TIMEOUT * 20, "nobody noticed");
         }
-        assert!(since.elapsed() >= ANSWERS_WITHIN);
+        assert!(since.elapsed() >= PROBE_TIMEOUT);
     }
 }

@@ -1,4 +1,4 @@
-//! Encrypted connections for the channels of tonic, whose own TLS knows certificates only.
+//! Encrypted connections for tonic channels. tonic's built-in TLS supports only certificates.
 
 use std::io;
 use std::task::{Context, Poll};
@@ -14,12 +14,12 @@ use crate::connector::{ConnectError, Connector};
 use crate::key_pair::KeyPair;
 use crate::public_key::PublicKey;
 
-/// What a node or a user needs to connect to the namenodes of its cluster.
+/// The keys with which a node or user connects to the namenodes of its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Credentials {
-    /// The key that every namenode of the cluster has.
+    /// The public key that all namenodes of the cluster share.
     pub cluster_key: PublicKey,
-    /// The node's or the user's own.
+    /// The key pair of the node or user.
     pub key_pair: KeyPair,
 }
 
@@ -28,7 +28,7 @@ pub struct Credentials {
 pub struct RpcConnector {
     connector: Connector,
     cluster_key: PublicKey,
-    /// For namenodes that have only the key that is being replaced.
+    /// The previous cluster key pair, for namenodes that have not been given the new one.
     old: Option<KeyPair>,
 }
 

@@ -1,4 +1,4 @@
-//! Clients and servers over loopback: with the right keys, with every wrong one, and with peers that do not speak TLS.
+//! Tests handshakes over loopback with valid keys, invalid keys, and peers that do not use TLS.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -63,9 +63,9 @@ async fn both_sides_prove_their_keys_and_exchange_bytes() {
     }
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[tokio::test]
-async fn a_refused_client_learns_the_reason_and_the_server_the_key() {
+async fn both_sides_learn_why_a_key_was_refused() {
     let server = KeyPair::generate();
     for refusal in [Refusal::Unknown, Refusal::Revoked, Refusal::Expired] {
         let client = KeyPair::generate();
@@ -85,41 +85,41 @@ async fn a_refused_client_learns_the_reason_and_the_server_the_key() {
     }
 }
 
-/// Invariant 1.
+/// Checks invariant 1.
 #[tokio::test]
-async fn a_server_with_another_key_gets_nothing_but_a_handshake() {
+async fn server_with_wrong_key_gets_only_a_handshake() {
     let server = KeyPair::generate();
     let expected = KeyPair::generate();
     let client = KeyPair::generate();
-    let asked = Arc::new(std::sync::atomic::AtomicBool::new(false));
-    let reached = Arc::clone(&asked);
+    let admit_called = Arc::new(std::sync::atomic::AtomicBool::new(false));
+    let reached = Arc::clone(&admit_called);
     let admit = move |_| {
         reached.store(true, std::sync::atomic::Ordering::Relaxed);
         Ok(())
     };
     let (address, served) = serve_one(Acceptor::new(&server, admit)).await;
     match connect(&Connector::new(&client), address, expected.public()).await.expect_err("an impostor") {
-        ConnectError::WrongKey { expected: wanted, found } => {
-            assert_eq!((wanted, found), (expected.public(), server.public()));
+        ConnectError::WrongKey { expected: requested, found } => {
+            assert_eq!((requested, found), (expected.public(), server.public()));
         }
         other => panic!("{other}"),
     }
     served.await.expect("no panic").expect_err("the client has left");
-    assert!(!asked.load(std::sync::atomic::Ordering::Relaxed), "the client did not show its key");
+    assert!(!admit_called.load(std::sync::atomic::Ordering::Relaxed), "the client did not show its key");
 }
 
 /// Knowing a public key is not enough: the handshake is signed.
 #[tokio::test]
-async fn a_peer_that_borrows_a_public_key_is_refused() {
+async fn peer_without_the_secret_key_is_refused() {
     let server = KeyPair::generate();
     let client = KeyPair::generate();
-    let thief = KeyPair::generate();
+    let wrong_signer = KeyPair::generate();
     let spki = |pair: &KeyPair| {
         let prefix = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
         rustls::pki_types::CertificateDer::from([&prefix[..], pair.public().as_bytes()].concat())
     };
     let signer = {
-        let pem = thief.to_pem();
+        let pem = wrong_signer.to_pem();
         let der = rustls::pki_types::pem::PemObject::from_pem_slice(pem.as_bytes()).expect("a key");
         rustls::crypto::ring::sign::any_supported_type(&der).expect("supported")
     };
@@ -140,28 +140,28 @@ async fn a_peer_that_borrows_a_public_key_is_refused() {
     assert!(matches!(error, ConnectError::Tls(rustls::Error::InvalidCertificate(_))), "{error}");
     served.await.expect("no panic").expect_err("the client has left");
 
-    // The other way round: the server sees the right public key, and a signature of another.
+    // The reverse case: the server receives the right public key with another key's signature.
     let borrowed = Arc::new(rustls::sign::CertifiedKey::new(vec![spki(&client)], signer));
     let config = rustls::ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&rustls::version::TLS13])
         .expect("TLS 1.3")
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Gullible))
+        .with_custom_certificate_verifier(Arc::new(AcceptAnyServer))
         .with_client_cert_resolver(Arc::new(rustls::client::AlwaysResolvesClientRawPublicKeys::new(borrowed)));
     let (address, served) = serve_one(Acceptor::new(&server, |_| Ok(()))).await;
     let stream = TcpStream::connect(address).await.expect("the server listens");
     let name = server.public().to_string().try_into().expect("a name");
-    let thieving = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
+    let handshake = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     let error = served.await.expect("no panic").expect_err("a thief");
     assert!(matches!(error, AcceptError::Tls(rustls::Error::InvalidCertificate(_))), "{error}");
-    thieving.expect("the client's side of the handshake ends first").read_u8().await.expect_err("closed");
+    handshake.expect("the client's side of the handshake ends first").read_u8().await.expect_err("closed");
 }
 
-/// Takes any server for the right one.
+/// A verifier that accepts every server.
 #[derive(Debug)]
-struct Gullible;
+struct AcceptAnyServer;
 
-impl rustls::client::danger::ServerCertVerifier for Gullible {
+impl rustls::client::danger::ServerCertVerifier for AcceptAnyServer {
     fn verify_server_cert(
         &self,
         _: &rustls::pki_types::CertificateDer<'_>,
@@ -201,7 +201,7 @@ impl rustls::client::danger::ServerCertVerifier for Gullible {
 }
 
 #[tokio::test]
-async fn a_server_for_anyone_asks_for_no_key_and_others_require_one() {
+async fn both_sides_must_agree_on_client_keys() {
     let server = KeyPair::generate();
     let (address, served) = serve_one(Acceptor::for_anyone(&server)).await;
     let mut stream = connect(&Connector::anonymous(), address, server.public()).await.expect("connected");
@@ -221,7 +221,7 @@ async fn a_server_for_anyone_asks_for_no_key_and_others_require_one() {
 }
 
 #[tokio::test]
-async fn plain_connections_are_told_by_their_first_byte_and_stay_whole() {
+async fn plain_connection_is_detected_without_losing_bytes() {
     for greeting in [&b"PRI * HTTP/2.0"[..], b"As\x02\x01"] {
         let (address, served) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
@@ -234,11 +234,11 @@ async fn plain_connections_are_told_by_their_first_byte_and_stay_whole() {
 }
 
 #[tokio::test]
-async fn rubbish_after_the_first_byte_of_tls_ends_the_connection() {
-    for rubbish in [&[22; 64][..], &[22, 3, 1, 0xff, 0xff, 1], b"\x16\x03\x01\x00\x05hello"] {
+async fn malformed_handshake_closes_the_connection() {
+    for garbage in [&[22; 64][..], &[22, 3, 1, 0xff, 0xff, 1], b"\x16\x03\x01\x00\x05hello"] {
         let (address, served) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
-        stream.write_all(rubbish).await.expect("sent");
+        stream.write_all(garbage).await.expect("sent");
         stream.shutdown().await.expect("half closed");
         let error = served.await.expect("no panic").expect_err("rubbish");
         assert!(matches!(error, AcceptError::Tls(_) | AcceptError::Io(_)), "{error}");
@@ -246,7 +246,7 @@ async fn rubbish_after_the_first_byte_of_tls_ends_the_connection() {
 }
 
 #[tokio::test]
-async fn a_server_without_tls_is_recognised() {
+async fn server_without_tls_is_recognized() {
     let (listener, address) = listen().await;
     let server = tokio::spawn(async move {
         let (mut stream, _) = listener.accept().await.expect("a client");
@@ -261,7 +261,7 @@ async fn a_server_without_tls_is_recognised() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_peer_is_given_up_on_both_sides() {
+async fn silent_peer_times_out_on_both_sides() {
     let (listener, address) = listen().await;
     let connector = Connector::new(&KeyPair::generate());
     let error = connect(&connector, address, KeyPair::generate().public()).await.expect_err("silent");
@@ -275,10 +275,10 @@ async fn a_silent_peer_is_given_up_on_both_sides() {
     drop(silent);
 }
 
-/// Invariant 4.
+/// Checks invariant 4.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_idle_connections_keep_nobody_out() {
-    // Both ends of each connection are files of this process.
+async fn idle_connections_do_not_lock_out_clients() {
+    // Both ends of each connection use a descriptor of this process.
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).expect("up to the hard limit");
     let server = KeyPair::generate();

@@ -1,4 +1,4 @@
-//! A channel and a server of tonic over TLS.
+//! Tests a tonic channel and server over TLS.
 
 use std::io;
 
@@ -16,7 +16,7 @@ async fn grpc_status(mut channel: Channel) -> String {
 }
 
 #[tokio::test]
-async fn a_call_goes_over_tls_and_a_refusal_gives_its_reason() {
+async fn call_succeeds_over_tls_and_refusal_has_a_reason() {
     let server = KeyPair::generate();
     let client = KeyPair::generate();
     let known = client.public();
@@ -41,7 +41,7 @@ async fn a_call_goes_over_tls_and_a_refusal_gives_its_reason() {
 }
 
 #[tokio::test]
-async fn a_server_that_does_not_use_tls_is_refused() {
+async fn server_without_tls_is_refused() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let endpoint = Endpoint::from_shared(format!("http://{}", listener.local_addr().expect("bound"))).expect("a URL");
     let incoming = tonic::transport::server::TcpIncoming::from(listener);
