@@ -1,26 +1,28 @@
-//! POSIX access control lists (acl(5), the withdrawn POSIX.1e), and their form in extended attributes on Linux.
+//! POSIX access control lists (acl(5), the withdrawn POSIX.1e), and their encoding in Linux extended attributes.
 //!
-//! 1. A list has owner, group and others once each, every named user and group once, and a mask if anybody is named.
-//! 2. Where an object has a list, the permission bits of its mode are a view of it: owner, mask (without one, the group)
-//!    and others.
+//! 1. An ACL has exactly one entry each for the owner, the group and others, at most one per named user or group, and a
+//!    mask if it has named entries.
+//! 2. The permission bits of an inode with an ACL mirror its entries for the owner, the mask (or else the group) and
+//!    others.
 
 use std::fmt;
 
 use minicbor::{Decode, Encode};
 
-/// The extended attribute that an access list is reached as.
+/// The name of the extended attribute that holds the access ACL.
 pub const ACCESS_ACL: &[u8] = b"system.posix_acl_access";
-/// That of the default list of a directory.
+/// The name of the extended attribute that holds a directory's default ACL.
 pub const DEFAULT_ACL: &[u8] = b"system.posix_acl_default";
 
-/// The most entries that a list may have: it stands in the row of its inode, which every step of a path reads.
+/// The maximum number of entries in an ACL. The ACL is stored in the inode's row, which every path lookup reads.
 pub const MAX_ACL_ENTRIES: usize = 256;
 
-/// The form in attributes: this, and then for each entry tag (2 bytes), permissions (2) and id (4), little-endian.
+/// The header of an encoded ACL. Each following entry has a tag (2 bytes), permissions (2) and an ID (4),
+/// little-endian.
 const VERSION: [u8; 4] = [2, 0, 0, 0];
-const ENTRY: usize = 8;
-/// The id of an entry that names nobody.
-const NOBODY: u32 = u32::MAX;
+const ENTRY_BYTES: usize = 8;
+/// The ID field of entries other than named users and groups.
+const UNDEFINED_ID: u32 = u32::MAX;
 
 const USER_OBJ: u16 = 0x01;
 const USER: u16 = 0x02;
@@ -29,7 +31,7 @@ const GROUP: u16 = 0x08;
 const MASK: u16 = 0x10;
 const OTHER: u16 = 0x20;
 
-/// What an entry grants: bits of read (4), write (2) and execute or search (1).
+/// The permissions of an entry: read (4), write (2), and execute or search (1).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Permissions(#[n(0)] u8);
@@ -38,7 +40,7 @@ impl Permissions {
     pub const NONE: Self = Self(0);
     pub const ALL: Self = Self(7);
 
-    /// The three lowest bits.
+    /// Returns the permissions in the three lowest bits of `bits`.
     pub const fn of_bits(bits: u32) -> Self {
         Self((bits & 7) as u8)
     }
@@ -55,9 +57,9 @@ impl Permissions {
         Self(self.0 | other.0)
     }
 
-    /// Whether these are all of `asked`.
-    pub const fn contain(self, asked: Self) -> bool {
-        self.0 & asked.0 == asked.0
+    /// Returns whether these permissions include all of `required`.
+    pub const fn contain(self, required: Self) -> bool {
+        self.0 & required.0 == required.0
     }
 }
 
@@ -74,7 +76,7 @@ impl fmt::Debug for Permissions {
     }
 }
 
-/// What one user or group is granted, by its id.
+/// The entry of a named user or group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 pub struct Named {
     #[n(0)]
@@ -83,7 +85,7 @@ pub struct Named {
     pub permissions: Permissions,
 }
 
-/// A list that is whole (invariant 1).
+/// A valid access control list (invariant 1).
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Acl {
     #[n(0)]
@@ -92,17 +94,17 @@ pub struct Acl {
     group: Permissions,
     #[n(2)]
     others: Permissions,
-    /// Bounds what the group and everybody named has.
+    /// The upper bound on the permissions of the group and of all named entries.
     #[n(3)]
     mask: Option<Permissions>,
-    /// By id.
+    /// The named users, sorted by ID.
     #[n(4)]
     users: Vec<Named>,
     #[n(5)]
     groups: Vec<Named>,
 }
 
-/// Why a list makes no sense.
+/// The reason why an ACL is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum AclError {
     #[error("it is not of version 2")]
@@ -129,7 +131,7 @@ pub enum AclError {
     TooMany,
 }
 
-/// A list as it is put together.
+/// The unvalidated entries from which an [`Acl`] is built.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct AclEntries {
     pub owner: Option<Permissions>,
@@ -141,15 +143,16 @@ pub struct AclEntries {
 }
 
 impl AclEntries {
-    /// The list, if it makes sense (invariant 1).
+    /// Validates the entries (invariant 1) and returns the ACL.
     pub fn build(mut self) -> Result<Acl, AclError> {
         self.users.sort_unstable();
         self.groups.sort_unstable();
-        let twice = |named: &[Named]| named.windows(2).find(|pair| pair[0].id == pair[1].id).map(|pair| pair[0].id);
-        if let Some(id) = twice(&self.users) {
+        let find_duplicate =
+            |named: &[Named]| named.windows(2).find(|pair| pair[0].id == pair[1].id).map(|pair| pair[0].id);
+        if let Some(id) = find_duplicate(&self.users) {
             return Err(AclError::UserTwice(id));
         }
-        if let Some(id) = twice(&self.groups) {
+        if let Some(id) = find_duplicate(&self.groups) {
             return Err(AclError::GroupTwice(id));
         }
         if self.mask.is_none() && !(self.users.is_empty() && self.groups.is_empty()) {
@@ -168,7 +171,7 @@ impl AclEntries {
 }
 
 impl Acl {
-    /// The list that says what the permission bits of a mode do.
+    /// Returns the minimal ACL that is equivalent to the permission bits of `mode`.
     pub const fn of_mode(mode: u32) -> Self {
         Self {
             owner: Permissions::of_bits(mode >> 6),
@@ -180,10 +183,11 @@ impl Acl {
         }
     }
 
-    /// Reads the value of an extended attribute, with its entries in any order. A value without entries is no list.
+    /// Decodes the value of an extended attribute, whose entries may be in any order. Returns `None` if it has no
+    /// entries.
     pub fn of_xattr(value: &[u8]) -> Result<Option<Self>, AclError> {
         let entries = value.strip_prefix(&VERSION).ok_or(AclError::Version)?;
-        let chunks = entries.chunks_exact(ENTRY);
+        let chunks = entries.chunks_exact(ENTRY_BYTES);
         if !chunks.remainder().is_empty() {
             return Err(AclError::Cut);
         }
@@ -195,14 +199,14 @@ impl Acl {
         }
         let mut list = AclEntries::default();
         for entry in chunks {
-            let half = |at: usize| u16::from_le_bytes([entry[at], entry[at + 1]]);
+            let read_u16 = |offset: usize| u16::from_le_bytes([entry[offset], entry[offset + 1]]);
             let id = u32::from_le_bytes([entry[4], entry[5], entry[6], entry[7]]);
-            list.add(half(0), half(2), id)?;
+            list.add(read_u16(0), read_u16(2), id)?;
         }
         list.build().map(Some)
     }
 
-    /// The value of an extended attribute, with its entries in the order that Linux wants.
+    /// Encodes the ACL as an extended attribute, with its entries in the order that Linux requires.
     pub fn to_xattr(&self) -> Vec<u8> {
         let mut bytes = VERSION.to_vec();
         let mut entry = |tag: u16, permissions: Permissions, id: u32| {
@@ -210,29 +214,29 @@ impl Acl {
             bytes.extend_from_slice(&u16::from(permissions.0).to_le_bytes());
             bytes.extend_from_slice(&id.to_le_bytes());
         };
-        entry(USER_OBJ, self.owner, NOBODY);
+        entry(USER_OBJ, self.owner, UNDEFINED_ID);
         self.users.iter().for_each(|user| entry(USER, user.permissions, user.id));
-        entry(GROUP_OBJ, self.group, NOBODY);
+        entry(GROUP_OBJ, self.group, UNDEFINED_ID);
         self.groups.iter().for_each(|group| entry(GROUP, group.permissions, group.id));
         if let Some(mask) = self.mask {
-            entry(MASK, mask, NOBODY);
+            entry(MASK, mask, UNDEFINED_ID);
         }
-        entry(OTHER, self.others, NOBODY);
+        entry(OTHER, self.others, UNDEFINED_ID);
         bytes
     }
 
-    /// The list in parts, to change it.
+    /// Converts the ACL into editable entries.
     pub fn into_entries(self) -> AclEntries {
         let Self { owner, group, others, mask, users, groups } = self;
         AclEntries { owner: Some(owner), group: Some(group), others: Some(others), mask, users, groups }
     }
 
-    /// The number of entries.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         3 + usize::from(self.mask.is_some()) + self.users.len() + self.groups.len()
     }
 
-    /// Never: there are owner, group and others at least.
+    /// Always returns `false`: every ACL has entries for the owner, the group and others.
     pub const fn is_empty(&self) -> bool {
         false
     }
@@ -253,7 +257,7 @@ impl Acl {
         self.mask
     }
 
-    /// By id, each once.
+    /// Returns the entries of named users, sorted by their unique IDs.
     pub fn users(&self) -> &[Named] {
         &self.users
     }
@@ -262,18 +266,18 @@ impl Acl {
         &self.groups
     }
 
-    /// Whether it says more than a mode can.
+    /// Returns whether the ACL has entries that a mode cannot express.
     pub const fn is_extended(&self) -> bool {
         self.mask.is_some()
     }
 
-    /// The permission bits of the mode that shows this list (invariant 2).
+    /// Returns the permission bits that correspond to this ACL (invariant 2).
     pub fn mode(&self) -> u32 {
         let group = self.mask.unwrap_or(self.group);
         self.owner.bits() << 6 | group.bits() << 3 | self.others.bits()
     }
 
-    /// What chmod(2) does to a list: the bits of the group go to the mask, if there is one.
+    /// Applies a mode as chmod(2) does: the group bits set the mask if there is one.
     pub const fn set_mode(&mut self, mode: u32) {
         self.owner = Permissions::of_bits(mode >> 6);
         self.others = Permissions::of_bits(mode);
@@ -284,7 +288,7 @@ impl Acl {
         }
     }
 
-    /// As a default list: what something new gets that is asked for with `mode`.
+    /// Returns the ACL that an inode created with `mode` inherits from this default ACL.
     pub fn limited_to(&self, mode: u32) -> Self {
         let mut acl = self.clone();
         acl.set_mode(self.mode() & mode);
@@ -298,12 +302,12 @@ impl AclEntries {
             return Err(AclError::UnknownPermission(bits));
         }
         let permissions = Permissions::of_bits(bits.into());
-        let (one, name) = match tag {
+        let (slot, name) = match tag {
             USER_OBJ => (&mut self.owner, "owner"),
             GROUP_OBJ => (&mut self.group, "owning group"),
             OTHER => (&mut self.others, "others"),
             MASK => (&mut self.mask, "mask"),
-            USER | GROUP if id == NOBODY => return Err(AclError::NoName),
+            USER | GROUP if id == UNDEFINED_ID => return Err(AclError::NoName),
             USER => {
                 self.users.push(Named { id, permissions });
                 return Ok(());
@@ -314,7 +318,7 @@ impl AclEntries {
             }
             other => return Err(AclError::UnknownTag(other)),
         };
-        if one.replace(permissions).is_some() { Err(AclError::Twice(name)) } else { Ok(()) }
+        if slot.replace(permissions).is_some() { Err(AclError::Twice(name)) } else { Ok(()) }
     }
 }
 

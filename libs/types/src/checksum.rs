@@ -1,22 +1,22 @@
-//! Chunk checksums: made by the writer, checked at every hop, stored, checked again by every reader.
+//! Chunk checksums. The writer computes them, every hop verifies and stores them, and every reader verifies them again.
 //!
-//! A block is cut into chunks of [`CHUNK`] bytes; the last one may be shorter. The word of a chunk is
-//! `crc32(bytes) ^ mix(block, chunk number)`: bytes that belong to another block or another place never verify, and the
-//! plain CRC-32 of a chunk is one exclusive-or away.
+//! A block is divided into chunks of [`CHUNK`] bytes; the last may be shorter. The checksum *word* of a chunk is
+//! `crc32(bytes) ^ mix(block, chunk number)`. Data from another block or offset therefore fails verification, and one
+//! XOR recovers the plain CRC-32.
 //!
-//! Words travel and are stored as little-endian `u32`.
+//! Words are sent and stored as little-endian `u32`.
 
 use crate::BlockId;
 
-/// The bytes that one checksum covers.
+/// The number of bytes that one checksum covers.
 pub const CHUNK: usize = 4096;
 
-/// How many chunks `bytes` bytes make, the last, shorter one included.
+/// Returns the number of chunks in `bytes` bytes, including a partial last one.
 pub const fn chunks_in(bytes: u64) -> u64 {
     bytes.div_ceil(CHUNK as u64)
 }
 
-/// A chunk that does not match its word.
+/// A chunk that does not match its checksum.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("chunk {chunk} of {block} does not match its checksum: stored {stored:08x}, computed {computed:08x}")]
 pub struct Mismatch {
@@ -26,7 +26,7 @@ pub struct Mismatch {
     pub computed: u32,
 }
 
-/// The word of one chunk: `bytes` are its content, at most [`CHUNK`].
+/// Returns the checksum word of one chunk, whose content `bytes` is at most [`CHUNK`] long.
 pub fn word(block: BlockId, chunk: u64, bytes: &[u8]) -> u32 {
     debug_assert!(bytes.len() <= CHUNK, "a chunk holds at most {CHUNK} bytes");
     crc32fast::hash(bytes) ^ mix(block, chunk)
@@ -42,7 +42,7 @@ pub fn append_words(block: BlockId, first: u64, data: &[u8], words: &mut Vec<u8>
 /// Checks `data`, which starts at chunk `first` of `block`, against `words` (4 bytes a chunk, little-endian).
 ///
 /// # Panics
-/// When `words` is not exactly as long as `data` asks for: the caller has checked the frame by then.
+/// If `words` does not have exactly one word per chunk. Callers validate the frame first.
 pub fn verify(block: BlockId, first: u64, data: &[u8], words: &[u8]) -> Result<(), Mismatch> {
     assert_eq!(words.len() as u64, 4 * chunks_in(data.len() as u64), "one word for each chunk");
     for ((chunk, bytes), stored) in (first..).zip(data.chunks(CHUNK)).zip(words.chunks_exact(4)) {
@@ -55,7 +55,7 @@ pub fn verify(block: BlockId, first: u64, data: &[u8], words: &[u8]) -> Result<(
     Ok(())
 }
 
-/// Spreads a block and a chunk number over 32 bits (the finaliser of SplitMix64, applied to each part in turn).
+/// Hashes a block ID and a chunk number to 32 bits, by applying the SplitMix64 finalizer to each part in turn.
 fn mix(block: BlockId, chunk: u64) -> u32 {
     let seed = scramble(block.inode().get()) ^ u64::from(block.number());
     let mixed = scramble(scramble(seed) ^ chunk);
@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn words_are_bound_to_block_and_place() {
+    fn words_depend_on_block_and_offset() {
         let data = vec![7_u8; 3 * CHUNK + 5];
         let mut words = Vec::new();
         append_words(block(9, 0), 2, &data, &mut words);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn one_flipped_bit_is_found_and_named() {
+    fn flipped_bit_is_detected_in_its_chunk() {
         let mut data = vec![0_u8; 2 * CHUNK];
         let mut words = Vec::new();
         append_words(block(1, 0), 0, &data, &mut words);

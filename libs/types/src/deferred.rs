@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-/// Changes that a client has acknowledged and not committed.
+/// The maximum number of changes that a client has acknowledged but not committed.
 pub const QUEUE_CHANGES: usize = 4096;
-/// What they add to the usage of a quota.
+/// The maximum number of bytes that uncommitted changes may add to the usage of a quota.
 pub const QUEUE_RAW_BYTES: u64 = 64 << 20;
-/// Changes in one commit, and delegations that it returns.
+/// The maximum number of changes in one commit, and of delegations that it returns.
 pub const BATCH_CHANGES: usize = 512;
-/// A holder uses a delegation for so long after it sent the last request that confirmed it.
+/// How long a holder may use a delegation after sending the last request that confirmed it.
 pub const LIFETIME: Duration = Duration::from_secs(4);
-/// A holder that is silent for so long after a recall loses its delegations. Longer than [`LIFETIME`], so that it has stopped using them.
+/// How long a holder may stay silent after a recall before its delegations are revoked. It exceeds [`LIFETIME`], so the
+/// holder has stopped using them by then.
 pub const SILENCE: Duration = Duration::from_secs(5);

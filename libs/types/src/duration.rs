@@ -1,21 +1,21 @@
-//! Durations as people write them in files and on the command line: `30s`, `10m`, `1h 30min`. For serde, use it with `with`.
+//! Parses human-readable durations such as `30s`, `10m` and `1h 30min`. The module also works with `#[serde(with)]`.
 
 use std::time::Duration;
 
 use serde::de::Error;
 use serde::{Deserializer, Serializer};
 
-/// A text that should have been a duration and is not.
+/// The error for text that is not a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ParseDurationError {
-    /// In sizes and for humantime it is another unit than `m`: nobody means months by it.
+    /// The unit is `M`, which humantime reads as months although users rarely mean that.
     #[error("{text:?} could be minutes or months; write {number}m or {number}months")]
     Ambiguous { text: String, number: String },
     #[error("{text:?} is not a duration: {reason}; use a value such as 30s, 10m, 1h30m or 7d")]
     Malformed { text: String, reason: String },
 }
 
-/// Reads a duration. Units may be in any case, but for a lone `M`.
+/// Parses a duration. Units are case-insensitive, except that `M` is rejected as ambiguous.
 pub fn parse(text: &str) -> Result<Duration, ParseDurationError> {
     let trimmed = text.trim();
     let mut number = String::new();
@@ -32,11 +32,11 @@ pub fn parse(text: &str) -> Result<Duration, ParseDurationError> {
         .map_err(|error| ParseDurationError::Malformed { text: text.to_owned(), reason: error.to_string() })
 }
 
-pub fn serialize<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
-    to.collect_str(&humantime::format_duration(*duration))
+pub fn serialize<S: Serializer>(duration: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(&humantime::format_duration(*duration))
 }
 
-pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+pub fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
     struct Visitor;
 
     impl serde::de::Visitor<'_> for Visitor {
@@ -59,7 +59,7 @@ pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Er
         }
     }
 
-    from.deserialize_str(Visitor)
+    deserializer.deserialize_str(Visitor)
 }
 
 #[cfg(test)]
@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn durations_read_as_people_write_them() {
+    fn common_spellings_of_durations_parse() {
         let minutes = |count: u64| Ok(Duration::from_secs(count * 60));
         for text in ["10m", "10min", "10MIN", "10 Minutes", "600s", "600S", " 10m ", "9m 60s"] {
             assert_eq!(parse(text), minutes(10), "{text}");
@@ -79,13 +79,13 @@ mod tests {
     }
 
     #[test]
-    fn a_lone_m_is_asked_about() {
+    fn capital_m_is_rejected_as_ambiguous() {
         for (text, advice) in [("10M", "10m or 10months"), ("1h 10 M", "10m or 10months"), ("M", "m or months")] {
             let error = parse(text).expect_err("ambiguous").to_string();
             assert!(error.contains(advice), "{error}");
         }
-        for wrong in ["", "10", "10x", "-1s", "m"] {
-            assert!(matches!(parse(wrong), Err(ParseDurationError::Malformed { .. })), "{wrong}");
+        for invalid in ["", "10", "10x", "-1s", "m"] {
+            assert!(matches!(parse(invalid), Err(ParseDurationError::Malformed { .. })), "{invalid}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Error codes: the one list that travels between the parts of Ashlar and to its users.
+//! The error codes that all components of Ashlar exchange and report to users.
 
 mod class;
 mod reason;
@@ -10,30 +10,30 @@ pub use class::ErrorClass;
 pub use reason::Reason;
 pub use rejection::{RejectedPlace, Rejection};
 
-/// What the caller of a failed operation can do about it.
+/// A coarse category of errors, by how the caller should react.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum ErrorKind {
-    /// The request makes no sense; sending it again changes nothing.
+    /// The request is invalid, and retrying it will not help.
     Invalid,
-    /// Something that the request names is not there.
+    /// Something that the request refers to does not exist.
     NotFound,
-    /// Something is there already, or in the way.
+    /// Something already exists or conflicts with the request.
     Exists,
-    /// The caller may not do this.
+    /// The caller lacks permission.
     Denied,
-    /// Not now: the same request may succeed later or elsewhere.
+    /// A transient failure: the same request may succeed later or on another node.
     Retry,
-    /// The caller's right has passed to another: a lease, a generation, a term or a session that is over.
+    /// The caller's lease, generation, term or session has ended or been superseded.
     Fenced,
-    /// No room, or not enough nodes to hold what was promised.
+    /// There is not enough space, or there are too few nodes for the required redundancy.
     Full,
-    /// Bytes are not what was stored.
+    /// Data differs from what was stored.
     Corrupt,
 }
 
 macro_rules! codes {
     ($($(#[$doc:meta])* $name:ident = $number:literal, $kind:ident, $errno:ident, $text:literal;)*) => {
-        /// Exactly what went wrong. The number is the wire format and never changes its meaning.
+        /// The code of an error. Its number is the wire format and never changes its meaning.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, minicbor::Encode, minicbor::Decode)]
         #[cbor(index_only)]
         pub enum Code {
@@ -41,7 +41,7 @@ macro_rules! codes {
         }
 
         impl Code {
-            /// Every code, in the order of the numbers.
+            /// All codes, in numeric order.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
             pub const fn number(self) -> u32 {
@@ -52,7 +52,7 @@ macro_rules! codes {
                 match number { $($number => Some(Self::$name),)* _ => None }
             }
 
-            /// What the caller can do about it.
+            /// Returns the category that determines how the caller should react.
             pub const fn kind(self) -> ErrorKind {
                 match self { $(Self::$name => ErrorKind::$kind,)* }
             }
@@ -66,7 +66,7 @@ macro_rules! codes {
                 match self { $(Self::$name => libc::$errno,)* }
             }
 
-            /// What programs call it, such as `NotFound`.
+            /// Returns the identifier of the code, such as `NotFound`.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$name => stringify!($name),)* }
             }
@@ -79,7 +79,7 @@ macro_rules! codes {
 }
 
 codes! {
-    /// A request that cannot be understood or is out of range.
+    /// The request is malformed or out of range.
     InvalidArgument = 1, Invalid, EINVAL, "invalid argument";
     NameTooLong = 2, Invalid, ENAMETOOLONG, "name too long";
     NotFound = 3, NotFound, ENOENT, "no such file or directory";
@@ -97,7 +97,7 @@ codes! {
     /// The block has moved to another generation.
     StaleGeneration = 12, Fenced, ESTALE, "stale generation of a block";
     NoSuchBlock = 13, NotFound, EIO, "no such block";
-    /// Fewer datanodes with room than the request needs.
+    /// Too few datanodes have free space for the request.
     NoDatanodes = 14, Full, ENOSPC, "not enough datanodes with free space";
     NoSpace = 15, Full, ENOSPC, "no space left";
     Denied = 16, Denied, EACCES, "permission denied";
@@ -115,38 +115,38 @@ codes! {
     BadSequence = 23, Invalid, EIO, "sequence number out of order";
     /// A deadline passed.
     TimedOut = 24, Retry, ETIMEDOUT, "timed out";
-    /// A part of this process or machine failed: a disk, a socket, a thread.
+    /// A local disk, socket or thread has failed.
     Io = 25, Retry, EIO, "input/output error";
     TooLarge = 26, Invalid, EFBIG, "too large";
-    /// The caller may not do this, whatever the mode says: it takes the owner or the superuser.
+    /// Only the owner or the superuser may do this, regardless of the mode.
     NotPermitted = 27, Denied, EPERM, "operation not permitted";
-    /// A bound that was set on a directory, not the end of the disks.
+    /// The quota of a directory is exhausted; the disks may still have space.
     QuotaExceeded = 28, Full, EDQUOT, "quota exceeded";
-    /// An extended attribute that is not there.
+    /// The extended attribute does not exist.
     NoAttribute = 29, NotFound, ENODATA, "no such attribute";
-    /// Another owner has locked what was to be locked.
+    /// Another owner holds a conflicting lock.
     LockConflict = 30, Retry, EAGAIN, "locked by another owner";
-    /// Waiting would never end: the holder waits for the one that asks.
+    /// Waiting for the lock would deadlock, because its holder waits for the caller.
     Deadlock = 31, Denied, EDEADLK, "deadlock between locks";
     NoLocks = 32, Full, ENOLCK, "too many locks";
-    /// Waiting ended because the caller said so.
+    /// The caller cancelled the wait.
     Interrupted = 33, Retry, EINTR, "interrupted";
     TooManyOpen = 34, Full, ENFILE, "too many open files";
-    /// A file is stored inline where a block was brought, or in blocks where bytes were.
+    /// The request has a block for an inline file, or inline bytes for a file stored in blocks.
     StoredOtherwise = 35, Exists, EAGAIN, "stored in another form";
-    /// What is there is not what the request made a condition.
+    /// The current state does not satisfy the condition of the request.
     PreconditionFailed = 36, Exists, EEXIST, "precondition failed";
     NoSuchBucket = 37, NotFound, ENOENT, "no such bucket";
-    /// A symbolic link lies on the way; who asks follows it, up to 40 of them.
+    /// The path contains a symbolic link. The client follows up to 40 of them.
     SymbolicLink = 38, Invalid, ELOOP, "too many levels of symbolic links";
     TooManyLinks = 39, Invalid, EMLINK, "too many links";
-    /// A multipart upload that is over, or never was.
+    /// The multipart upload has ended or never existed.
     NoSuchUpload = 40, NotFound, ENOENT, "no such upload";
-    /// A part of a multipart upload that is not there, or not as it was said to be.
+    /// A part of a multipart upload is missing, or does not match its description.
     NoSuchPart = 41, NotFound, ENOENT, "no such part";
-    /// What was to be copied has changed since it was looked at.
+    /// The source of a copy has changed since the caller read it.
     SourceChanged = 42, Retry, EAGAIN, "the source has changed";
-    /// A block token whose time is over; a namenode gives another to whom it concerns.
+    /// The block token has expired. An authorized client can get a new one from a namenode.
     TokenExpired = 43, Retry, EAGAIN, "the block token has expired";
 }
 
@@ -162,8 +162,8 @@ mod tests {
 
     #[test]
     fn numbers_are_unique_and_read_back() {
-        for (at, code) in Code::ALL.iter().enumerate() {
-            assert_eq!(code.number() as usize, at + 1);
+        for (index, code) in Code::ALL.iter().enumerate() {
+            assert_eq!(code.number() as usize, index + 1);
             assert_eq!(Code::from_number(code.number()), Some(*code));
         }
         assert_eq!(Code::from_number(0), None);

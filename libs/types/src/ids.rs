@@ -1,4 +1,4 @@
-//! Ids. Each is its own type; none is ever reused (invariant 1).
+//! Identifiers. Each kind has its own type, and no ID is ever reused (invariant 1).
 
 use std::fmt;
 use std::str::FromStr;
@@ -6,16 +6,16 @@ use std::str::FromStr;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-/// A text that should have been an id and is not.
+/// The error for text that is not an ID of the expected kind.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not {wanted}")]
+#[error("{text:?} is not {expected}")]
 pub struct ParseIdError {
     text: String,
-    wanted: &'static str,
+    expected: &'static str,
 }
 
 macro_rules! number_id {
-    ($(#[$doc:meta])* $name:ident, $prefix:literal, $wanted:literal) => {
+    ($(#[$doc:meta])* $name:ident, $prefix:literal, $expected:literal) => {
         $(#[$doc])*
         #[derive(
             Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize, Default,
@@ -33,7 +33,7 @@ macro_rules! number_id {
                 self.0
             }
 
-            /// The id after this one. Panics when the 64-bit space is used up, which no cluster lives to see.
+            /// Returns the next ID. Panics if 64 bits overflow, which cannot happen in practice.
             pub const fn next(self) -> Self {
                 Self(self.0.checked_add(1).expect("2^64 ids are never used up"))
             }
@@ -58,7 +58,7 @@ macro_rules! number_id {
                 text.strip_prefix($prefix)
                     .and_then(|digits| digits.parse().ok())
                     .map(Self)
-                    .ok_or_else(|| ParseIdError { text: text.to_owned(), wanted: $wanted })
+                    .ok_or_else(|| ParseIdError { text: text.to_owned(), expected: $expected })
             }
         }
     };
@@ -93,11 +93,11 @@ number_id!(
     VersionId, "ver_", "a version id such as ver_17"
 );
 number_id!(
-    /// What one command moved to the trash.
+    /// An item in the trash: the file or tree that one command removed.
     TrashId, "trash_", "a trash item id such as trash_17"
 );
 number_id!(
-    /// Background work that somebody asked for.
+    /// A job: background work that an operator started.
     JobId, "job_", "a job id such as job_7"
 );
 number_id!(
@@ -105,7 +105,7 @@ number_id!(
     StripeId, "stripe_", "a stripe id such as stripe_42"
 );
 number_id!(
-    /// A Raft term. It rides on every command to a datanode, which refuses a lower one than it has seen.
+    /// A Raft term. Every order to a datanode carries it, and the datanode rejects terms below the highest it has seen.
     Term, "term_", "a Raft term such as term_5"
 );
 number_id!(
@@ -114,7 +114,7 @@ number_id!(
 );
 
 impl InodeId {
-    /// Names no inode.
+    /// The ID that refers to no inode.
     pub const NONE: Self = Self(0);
     /// The root directory of the namespace.
     pub const ROOT: Self = Self(1);
@@ -151,10 +151,11 @@ impl GenStamp {
     pub const FIRST: Self = Self(1);
 }
 
-/// A block: the inode it was allocated for and its number there. The file of a block is thus found without an index.
+/// A block, identified by the inode it was allocated for and a number within that inode. Finding that file needs no
+/// index.
 ///
-/// A third number, the index inside an erasure-coded group, is always zero so far; formats that store a block id keep
-/// one byte for it.
+/// The parity blocks of a stripe use the same form, with the stripe's ID as the inode; see [`StripeId::parity_block`].
+/// Stored formats keep one reserved zero byte after the number, which stripes do not use.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Decode, Serialize, Deserialize)]
 pub struct BlockId {
     #[n(0)]
@@ -168,12 +169,12 @@ impl BlockId {
         Self { inode, number }
     }
 
-    /// The inode that the block was allocated for.
+    /// Returns the inode that the block was allocated for.
     pub const fn inode(self) -> InodeId {
         self.inode
     }
 
-    /// The number of the block among those ever allocated for its inode.
+    /// Returns the number of the block among all that were ever allocated for its inode.
     pub const fn number(self) -> u32 {
         self.number
     }
@@ -199,12 +200,12 @@ impl FromStr for BlockId {
             let (inode, number) = text.strip_prefix("blk_")?.split_once('.')?;
             Some(Self::new(InodeId(inode.parse().ok()?), number.parse().ok()?))
         };
-        parse().ok_or_else(|| ParseIdError { text: text.to_owned(), wanted: "a block id such as blk_42.0" })
+        parse().ok_or_else(|| ParseIdError { text: text.to_owned(), expected: "a block id such as blk_42.0" })
     }
 }
 
 macro_rules! random_id {
-    ($(#[$doc:meta])* $name:ident, $wanted:literal) => {
+    ($(#[$doc:meta])* $name:ident, $expected:literal) => {
         $(#[$doc])*
         #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name([u8; 16]);
@@ -236,13 +237,13 @@ macro_rules! random_id {
             type Err = ParseIdError;
 
             fn from_str(text: &str) -> Result<Self, ParseIdError> {
-                let wrong = || ParseIdError { text: text.to_owned(), wanted: $wanted };
+                let invalid = || ParseIdError { text: text.to_owned(), expected: $expected };
                 if text.len() != 32 || !text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-                    return Err(wrong());
+                    return Err(invalid());
                 }
                 let mut bytes = [0; 16];
-                for (at, byte) in bytes.iter_mut().enumerate() {
-                    *byte = u8::from_str_radix(&text[2 * at..2 * at + 2], 16).map_err(|_| wrong())?;
+                for (index, byte) in bytes.iter_mut().enumerate() {
+                    *byte = u8::from_str_radix(&text[2 * index..2 * index + 2], 16).map_err(|_| invalid())?;
                 }
                 Ok(Self(bytes))
             }
@@ -261,35 +262,36 @@ macro_rules! random_id {
 
         impl<'b, C> Decode<'b, C> for $name {
             fn decode(d: &mut minicbor::Decoder<'b>, _: &mut C) -> Result<Self, minicbor::decode::Error> {
-                let bytes = d.bytes()?.try_into().map_err(|_| minicbor::decode::Error::message($wanted))?;
+                let bytes = d.bytes()?.try_into().map_err(|_| minicbor::decode::Error::message($expected))?;
                 Ok(Self(bytes))
             }
         }
 
         impl Serialize for $name {
-            fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                to.collect_str(self)
+            fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+                serializer.collect_str(self)
             }
         }
 
         impl<'de> Deserialize<'de> for $name {
-            fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
-                String::deserialize(from)?.parse().map_err(serde::de::Error::custom)
+            fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+                String::deserialize(deserializer)?.parse().map_err(serde::de::Error::custom)
             }
         }
     };
 }
 
 random_id!(
-    /// A cluster, drawn once by its `init`. Nodes and disks of another cluster are refused.
+    /// The random ID of a cluster, generated by `ashlar init`. Nodes and disks of other clusters are rejected.
     ClusterId, "a cluster id of 32 hexadecimal digits"
 );
 random_id!(
-    /// One volume of a datanode, drawn when the volume is formatted.
+    /// The random ID of a datanode's volume, generated when it is formatted.
     StorageId, "a storage id of 32 hexadecimal digits"
 );
 random_id!(
-    /// The directory of a namenode, drawn when it is formatted. It tells a directory from another of the same number.
+    /// The random ID of a namenode's directory, generated when it is formatted. It distinguishes directories with the
+    /// same node ID.
     DiskId, "a disk id of 32 hexadecimal digits"
 );
 
@@ -298,7 +300,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ids_parse_what_they_print() {
+    fn ids_round_trip_through_text() {
         assert_eq!("ino_42".parse(), Ok(InodeId::new(42)));
         assert_eq!(InodeId::new(42).to_string(), "ino_42");
         let block = BlockId::new(InodeId::new(7), 3);
@@ -309,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn rubbish_is_not_an_id() {
+    fn malformed_ids_are_rejected() {
         for text in ["", "blk_", "blk_7", "blk_7.", "blk_-1.0", "ino_", "ino_x", "blk_7.4294967296"] {
             assert!(text.parse::<BlockId>().is_err(), "{text}");
             assert!(text.parse::<InodeId>().is_err(), "{text}");

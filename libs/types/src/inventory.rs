@@ -1,15 +1,15 @@
-//! What a volume holds, in a form that two sides can compare without listing it: for each of [`BUCKETS`] groups of
-//! blocks a digest over the complete replicas in it.
+//! Digests with which two nodes compare the inventory of a volume without listing it. Blocks are divided into
+//! [`BUCKETS`] buckets, each with a digest of its finalized replicas.
 //!
-//! A digest does not depend on the order in which replicas were added, and one can be taken out again. It finds
-//! differences between honest sides; it is no defence against a forger.
+//! A digest is independent of the order of insertion and supports removal. It detects accidental differences, but is
+//! not cryptographically secure.
 
 use crate::{BlockId, ByteSize, GenStamp};
 
-/// Groups that the blocks of a volume are divided into.
+/// The number of buckets into which the blocks of a volume are divided.
 pub const BUCKETS: usize = 1024;
 
-/// A complete replica as it is on a disk, or ought to be.
+/// A finalized replica that is, or is expected to be, on a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Stored {
     pub block: BlockId,
@@ -29,37 +29,37 @@ pub enum ReplicaChange {
         block: BlockId,
         generation: GenStamp,
     },
-    /// The bucket does not hold what it did, and nobody changed it.
+    /// The content of the bucket on disk has changed unexpectedly.
     BucketMismatch(Bucket),
-    /// It is not complete, and nobody writes it.
+    /// The replica is incomplete and has no writer.
     Left {
         block: BlockId,
         generation: GenStamp,
     },
 }
 
-/// One of the groups.
+/// A group of blocks that share one digest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Bucket(u16);
 
 impl Bucket {
-    /// The group of a block. Blocks that were allocated together share one, and share directories of a volume: the group
-    /// is read without looking at the rest.
+    /// Returns the bucket of a block. Blocks allocated together share a bucket, and each bucket has its own
+    /// directories, so it can be scanned separately.
     pub const fn of(block: BlockId) -> Self {
         Self((Self::directory_of(block) % BUCKETS as u64) as u16)
     }
 
-    /// Which of the 65,536 directories of a volume a block is in.
+    /// Returns which of the 65,536 directories of a volume holds a block.
     pub const fn directory_of(block: BlockId) -> u64 {
         (block.inode().get().wrapping_add(block.number() as u64) >> 8) & 0xffff
     }
 
-    /// The directories that hold the group.
+    /// Returns the numbers of the directories that belong to this bucket.
     pub fn directories(self) -> impl Iterator<Item = u64> {
         (u64::from(self.0)..0x1_0000).step_by(BUCKETS)
     }
 
-    /// The group with this number, if there is one.
+    /// Returns the bucket with this number, or `None` if it is out of range.
     pub const fn new(number: u32) -> Option<Self> {
         if number < BUCKETS as u32 { Some(Self(number as u16)) } else { None }
     }
@@ -99,7 +99,8 @@ impl Digest {
     }
 }
 
-/// Each part goes through the finisher of SplitMix64, so that neighbours do not cancel out in a sum.
+/// Hashes a replica. Each field passes through the SplitMix64 finalizer, so that similar replicas do not cancel out in
+/// a sum.
 fn fingerprint(stored: &Stored) -> u64 {
     let Stored { block, generation, length } = stored;
     let parts = [block.inode().get(), u64::from(block.number()), generation.get(), length.get()];
@@ -139,7 +140,7 @@ mod tests {
     const GOLDEN: u64 = 11_949_212_829_921_734_004;
 
     #[test]
-    fn the_order_does_not_matter_and_what_was_added_can_be_taken_out() {
+    fn digest_is_order_independent_and_supports_removal() {
         let all = [stored(1, 0, 1, 5), stored(1, 1, 1, 5), stored(2, 0, 3, 0)];
         let mut backwards = all;
         backwards.reverse();
@@ -150,12 +151,12 @@ mod tests {
     }
 
     #[test]
-    fn every_part_of_a_replica_counts() {
+    fn every_field_affects_the_digest() {
         let one = stored(7, 1, 2, 300);
         for other in [stored(8, 1, 2, 300), stored(7, 2, 2, 300), stored(7, 1, 3, 300), stored(7, 1, 2, 301)] {
             assert_ne!(digest(&[one]), digest(&[other]), "{other:?}");
         }
-        // Neighbours that swapped a part are not the same set.
+        // Swapping a field between two replicas changes the digest.
         assert_ne!(
             digest(&[stored(1, 0, 1, 2), stored(2, 0, 1, 1)]),
             digest(&[stored(1, 0, 1, 1), stored(2, 0, 1, 2)])
@@ -163,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn the_directories_of_a_bucket_are_those_of_its_blocks() {
+    fn bucket_directories_cover_its_blocks() {
         for inode in [1, 255, 256, 70_000, 0x12_3456, u64::MAX] {
             let block = BlockId::new(InodeId::new(inode), 3);
             assert!(Bucket::of(block).directories().any(|directory| directory == Bucket::directory_of(block)));

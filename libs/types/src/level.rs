@@ -6,24 +6,24 @@ use minicbor::decode::Error as DecodeError;
 use minicbor::encode::{Error as EncodeError, Write};
 use minicbor::{Decode, Decoder, Encode, Encoder};
 
-/// The version of formats and commands that all nodes of a cluster support. An operator raises it when every node has been
-/// upgraded, and it never falls: what an older program would not understand is neither stored nor sent below its level.
+/// The version of formats and commands that all nodes of a cluster support. An operator raises it after upgrading every
+/// node, and it never decreases. Nothing that needs a higher level is stored or sent.
 ///
-/// As the last field of a stored struct, [`FIRST`](Self::FIRST) is left out, which is how the release of that level wrote it.
+/// As the last field of a stored struct, [`FIRST`](Self::FIRST) is omitted, which matches the encoding of that release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ClusterLevel(u32);
 
 impl ClusterLevel {
     /// The level of release 0.1.0, and of every node that does not report one.
     pub const FIRST: Self = Self(1);
-    /// The highest level that this program supports. It supports all below, too.
+    /// The highest level that this program supports. All lower levels are supported too.
     pub const HIGHEST: Self = Self(4);
 
     pub const fn new(level: u32) -> Self {
         Self(level)
     }
 
-    /// A level from a message, in which 0 stands for a program that does not know levels.
+    /// Converts a level from a message. Zero comes from programs that predate levels, and means [`FIRST`](Self::FIRST).
     pub const fn reported(level: u32) -> Self {
         if level == 0 { Self::FIRST } else { Self(level) }
     }
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[derive(Debug, PartialEq, Encode, Decode)]
-    struct Row {
+    struct RowWithLevel {
         #[n(0)]
         number: u8,
         #[n(1)]
@@ -78,16 +78,16 @@ mod tests {
     }
 
     #[test]
-    fn the_first_level_is_not_stored() {
+    fn first_level_is_not_stored() {
         for (level, golden) in [(ClusterLevel::FIRST, &b"\x81\x07"[..]), (ClusterLevel::new(2), b"\x82\x07\x02")] {
-            let row = Row { number: 7, level };
+            let row = RowWithLevel { number: 7, level };
             assert_eq!(minicbor::to_vec(&row).expect("written"), golden);
-            assert_eq!(minicbor::decode::<Row>(golden).expect("read"), row);
+            assert_eq!(minicbor::decode::<RowWithLevel>(golden).expect("read"), row);
         }
     }
 
     #[test]
-    fn who_reports_no_level_has_the_first() {
+    fn missing_level_means_first() {
         assert_eq!(ClusterLevel::reported(0), ClusterLevel::FIRST);
         assert_eq!(ClusterLevel::reported(3), ClusterLevel::new(3));
     }

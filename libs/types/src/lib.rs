@@ -1,11 +1,11 @@
-//! The vocabulary of Ashlar: ids, units, checksums, paths and error codes.
+//! The basic types of Ashlar: IDs, units, checksums, paths and error codes.
 //!
-//! Everything here is a value: no IO, no clock, no dice. Numbers that mean different things are different types, with
-//! private fields, so that a length cannot be passed where an offset is asked for.
+//! The crate is pure: it has no IO, clock or randomness. Numbers with different meanings have different types with
+//! private fields, so that a length cannot be passed as an offset.
 //!
 //! Invariants, cited by tests:
 //! 1. An id is never reused and never zero, except [`InodeId::NONE`], which names no inode.
-//! 2. What prints an id or a unit also parses it back ([`std::fmt::Display`] and [`std::str::FromStr`] agree).
+//! 2. IDs and units round-trip through [`std::fmt::Display`] and [`std::str::FromStr`].
 //! 3. A [`Path`] is always in normal form: no empty, `.` or `..` component, no NUL, within the limits.
 
 pub mod acl;
@@ -30,14 +30,14 @@ pub mod token;
 mod units;
 pub mod versioning;
 
-/// Changes of an inode with more names than this are told to those who watch it, but not to those who watch directories
-/// that it has names in.
+/// The maximum link count up to which changes of an inode are also reported to watchers of its parent directories.
+/// Watchers of the inode itself are always notified.
 pub const WATCHED_NAMES: u32 = 32;
 
 /// The name under which a directory shows its snapshots. No listing includes it.
 pub const SNAPSHOT_DIRECTORY: &str = ".snapshot";
 
-/// The longest file. Keeps the sums of directories far from the end of 64 bits.
+/// The maximum length of a file. It keeps directory totals far from overflowing 64 bits.
 pub const MAX_FILE: ByteSize = ByteSize::new(1 << 50);
 
 pub use error::{Code, ErrorClass, ErrorKind, Reason};

@@ -7,19 +7,19 @@
 use std::borrow::Cow;
 
 const SLASH: u8 = b'/';
-/// What the name of a directory has behind a component that cannot be a name.
+/// The suffix that escapes a component which is not a valid name.
 const MARK: &[u8] = b".\xFF";
 
 fn needs_mark(component: &[u8]) -> bool {
     matches!(component, b"" | b"." | b"..")
 }
 
-/// The path of a key, of a prefix of keys, or of a position between keys. What follows the last slash stays as it is.
+/// Converts a key, a key prefix or a listing position to a path. The part after the last slash is unchanged.
 pub fn to_path(key: &[u8]) -> Vec<u8> {
     map_directories(key, |name| if needs_mark(name) { [name, MARK].concat().into() } else { name.into() })
 }
 
-/// The key that a path stands for: what [`to_path`] was given.
+/// Converts a path back to its key; the inverse of [`to_path`].
 pub fn from_path(path: &[u8]) -> Vec<u8> {
     map_directories(path, |name| name.strip_suffix(MARK).filter(|rest| needs_mark(rest)).unwrap_or(name).into())
 }

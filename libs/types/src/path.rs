@@ -7,7 +7,7 @@ pub const MAX_NAME: usize = 255;
 /// The longest path, in bytes, separators included.
 pub const MAX_PATH: usize = 4096;
 
-/// Why a text is not a path of the namespace.
+/// The reason why a path or name is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
     #[error("the path is {length} bytes long; at most {MAX_PATH} are allowed")]
@@ -55,18 +55,18 @@ impl fmt::Debug for Name {
     }
 }
 
-/// A path in normal form: zero or more [`Name`]s, seen from a directory that the context names (the root, mostly).
+/// A normalized path: zero or more [`Name`]s, relative to a directory given by the context, usually the root.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Path(Vec<Name>);
 
 impl Path {
-    /// The directory itself.
+    /// Returns the empty path, which refers to the starting directory.
     pub const fn root() -> Self {
         Self(Vec::new())
     }
 
-    /// Reads a path: slashes separate names, and any number of them at the start, at the end or in a row count as one.
-    /// `.` and `..` are refused rather than resolved: what is authorised is what is used.
+    /// Parses a path, ignoring leading, trailing and repeated slashes. `.` and `..` are rejected instead of resolved,
+    /// so that the path that is authorized is the one that is used.
     pub fn parse(bytes: &[u8]) -> Result<Self, PathError> {
         if bytes.len() > MAX_PATH {
             return Err(PathError::PathTooLong { length: bytes.len() });
@@ -87,7 +87,7 @@ impl Path {
         self.0.is_empty()
     }
 
-    /// The directory that holds the last name, and that name; nothing for the root.
+    /// Returns the parent path and the last name, or `None` for the root.
     pub fn split_last(&self) -> Option<(Path, &Name)> {
         let (last, parents) = self.0.split_last()?;
         Some((Self(parents.to_vec()), last))
@@ -97,7 +97,7 @@ impl Path {
         self.0.last()
     }
 
-    /// This path and one more name; refused when the result is too long.
+    /// Returns this path with `name` appended. Fails if the result exceeds [`MAX_PATH`].
     pub fn join(&self, name: Name) -> Result<Self, PathError> {
         let mut names = self.0.clone();
         names.push(name);
@@ -108,12 +108,12 @@ impl Path {
         }
     }
 
-    /// Whether this path is `other` or lies below it.
+    /// Returns whether this path is `other` or lies below it.
     pub fn starts_with(&self, other: &Path) -> bool {
         self.0.starts_with(&other.0)
     }
 
-    /// The bytes that [`Path::parse`] reads back, with a slash in front.
+    /// Returns the path with a leading slash, in the form that [`Path::parse`] accepts.
     pub fn to_bytes(&self) -> Vec<u8> {
         if self.is_root() {
             return b"/".to_vec();
@@ -168,7 +168,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn what_parses_is_stable(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn parsed_path_round_trips(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             if let Ok(path) = Path::parse(&bytes) {
                 prop_assert_eq!(Path::parse(&path.to_bytes()), Ok(path));
             }

@@ -1,6 +1,6 @@
-//! Text files as people save them: with or without a byte-order mark, also in UTF-16.
+//! Decodes text files in UTF-8, with or without a byte-order mark, or in UTF-16 with one.
 
-/// Why the bytes of a file are no text that can be read without guessing.
+/// The reason why a file cannot be decoded as text without guessing.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TextError {
     #[error("line {line} is not UTF-8; save the file as UTF-8")]
@@ -11,7 +11,7 @@ pub enum TextError {
     Nul { line: usize },
 }
 
-/// The text of a file, without its byte-order mark. If all its lines end with a carriage return alone, they get line feeds instead.
+/// Decodes a file and removes its byte-order mark. If it has no line feeds, carriage returns are converted to them.
 pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, rest) = bytes.as_chunks();
@@ -23,14 +23,14 @@ pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
         _ => {
             let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
-            let wrong = |error: std::str::Utf8Error| TextError::NotUtf8 { line: line_at(bytes, error.valid_up_to()) };
-            std::str::from_utf8(bytes).map_err(wrong)?.to_owned()
+            let invalid = |error: std::str::Utf8Error| TextError::NotUtf8 { line: line_at(bytes, error.valid_up_to()) };
+            std::str::from_utf8(bytes).map_err(invalid)?.to_owned()
         }
     };
     let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
     match text.find('\0') {
         None => Ok(text),
-        Some(at) => Err(TextError::Nul { line: line_at(text.as_bytes(), at) }),
+        Some(offset) => Err(TextError::Nul { line: line_at(text.as_bytes(), offset) }),
     }
 }
 
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn marks_are_heeded_and_dropped() {
+    fn byte_order_mark_selects_encoding_and_is_removed() {
         let utf16 = |unit: fn(u16) -> [u8; 2]| "\u{feff}a = 'é'\n".encode_utf16().flat_map(unit).collect::<Vec<_>>();
         let files = ["a = 'é'\n".into(), "\u{feff}a = 'é'\n".into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)];
         for file in files {
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_be_guessed_is_named_with_its_line() {
+    fn undecodable_text_is_rejected_with_its_line() {
         assert_eq!(decode(b"a = 1\nb = 2 # caf\xe9\n"), Err(TextError::NotUtf8 { line: 2 }));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(TextError::NotUtf16));
         assert_eq!(decode(b"\xff\xfe\x00\xd8"), Err(TextError::NotUtf16));

@@ -1,14 +1,14 @@
-//! Block tokens: what shows a datanode that a namenode lets the bearer do something to a block.
+//! Block tokens, which prove to a datanode that a namenode has authorized an operation on a block.
 //!
-//! A token is for one block in one generation and for one right, until a time. It is made with a key of the namenodes. Datanodes
-//! without key pairs know that key; [those with key pairs](datanode) have keys of their own, and accept no other tokens than those for
-//! themselves. The layouts are in `docs/formats/token.md`.
+//! A token grants one right on one generation of one block until it expires. It is signed with a key of the namenodes.
+//! Datanodes without key pairs share that key; [those with key pairs](datanode) have derived keys, and accept only
+//! tokens issued for them. The layouts are in `docs/formats/token.md`.
 //!
-//! A token for a [`Peer`] shows a datanode that another one belongs to the cluster. Without it, who may write a block could
-//! have datanodes connect to any host.
+//! A token for a [`Peer`] proves that another datanode belongs to the cluster. Without it, any writer could make
+//! datanodes connect to arbitrary hosts.
 //!
-//! 1. A token grants the right that it was made for and no other: who may read cannot write, and the other way round.
-//! 2. Whoever has no key accepts nothing. A key that is not known is told apart from a token that is forged.
+//! 1. A token grants exactly one right: a read token cannot write, and a write token cannot read.
+//! 2. A node without keys accepts no token. An unknown key is distinguished from a forged token.
 //! 3. Keys and tokens are not shown by [`fmt::Debug`].
 
 pub mod datanode;
@@ -24,18 +24,19 @@ use sha2::Sha256;
 
 use crate::{BlockId, ClusterId, Code, GenStamp, Timestamp};
 
-/// Bytes of a token of version 1: version (1), right (1), key (4), expiry (8), code (32).
+/// The length of a version 1 token in bytes: version (1), right (1), key ID (4), expiry (8), MAC (32).
 pub const LENGTH: usize = 46;
 const VERSION: u8 = 1;
-/// Bytes before the first code.
-const HEAD: usize = 14;
-/// What the code is made over begins with this: the same key made for something else never fits.
+/// The length of the header, which precedes the first MAC.
+const HEADER_BYTES: usize = 14;
+/// The domain separator at the start of the signed message. It keeps a MAC for one purpose from being valid for
+/// another.
 const DOMAIN: &[u8; 24] = b"ashlar block token 1\0\0\0\0";
 const PARITY_DOMAIN: &[u8; 24] = b"ashlar parity token 1\0\0\0";
 const PEER_DOMAIN: &[u8; 24] = b"ashlar peer token 1\0\0\0\0\0";
 const DATANODE_DOMAIN: &[u8; 24] = b"ashlar datanode key 1\0\0\0";
 
-/// What a key is made of.
+/// The secret bytes of a token key.
 #[derive(Clone, PartialEq, Eq, Encode, Decode)]
 #[cbor(transparent)]
 pub struct Secret(
@@ -60,14 +61,14 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// What the bearer may do.
+/// The operation that a token permits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Right {
     /// Read the block, over the network or through a descriptor.
     Read,
-    /// Write it: begin it, or go on with it in a new generation.
+    /// Write the block, either from its start or continuing in a new generation.
     Write,
-    /// Read it to make another replica: for datanodes.
+    /// Read the block to create another replica. Used by datanodes.
     Copy,
 }
 
@@ -97,7 +98,7 @@ impl fmt::Display for Right {
     }
 }
 
-/// A token as it travels: opaque to all but those who have keys. Empty for none.
+/// An encoded token, opaque to clients. An empty one means that there is no token.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Token(Option<Arc<[u8]>>);
 
@@ -132,16 +133,16 @@ impl<'b, C> Decode<'b, C> for Token {
         decoder.bytes().map(Self::from_bytes)
     }
 
-    /// A peer that knows nothing of tokens sends none.
+    /// Peers that predate tokens omit the field.
     fn nil() -> Option<Self> {
         Some(Self::default())
     }
 }
 
-/// What a token can be about.
+/// Something for which a token can be issued.
 pub trait TokenSubject {
-    /// Adds everything that tells the subject from others.
-    fn add_to(&self, code: &mut Hmac<Sha256>);
+    /// Feeds all fields that identify the subject into the MAC.
+    fn add_to(&self, mac: &mut Hmac<Sha256>);
 }
 
 /// A block in one generation.
@@ -153,13 +154,13 @@ pub struct Subject {
 }
 
 impl TokenSubject for Subject {
-    fn add_to(&self, code: &mut Hmac<Sha256>) {
+    fn add_to(&self, mac: &mut Hmac<Sha256>) {
         let Self { cluster, block, generation } = self;
-        code.update(DOMAIN);
-        code.update(cluster.as_bytes());
-        code.update(&block.inode().get().to_le_bytes());
-        code.update(&block.number().to_le_bytes());
-        code.update(&generation.get().to_le_bytes());
+        mac.update(DOMAIN);
+        mac.update(cluster.as_bytes());
+        mac.update(&block.inode().get().to_le_bytes());
+        mac.update(&block.number().to_le_bytes());
+        mac.update(&generation.get().to_le_bytes());
     }
 }
 
@@ -168,9 +169,9 @@ impl TokenSubject for Subject {
 pub struct ParitySubject(pub Subject);
 
 impl TokenSubject for ParitySubject {
-    fn add_to(&self, code: &mut Hmac<Sha256>) {
-        code.update(PARITY_DOMAIN);
-        self.0.add_to(code);
+    fn add_to(&self, mac: &mut Hmac<Sha256>) {
+        mac.update(PARITY_DOMAIN);
+        self.0.add_to(mac);
     }
 }
 
@@ -179,27 +180,27 @@ impl TokenSubject for ParitySubject {
 pub struct Peer {
     pub cluster: ClusterId,
     pub address: SocketAddr,
-    /// Its public key.
+    /// The public key of the datanode.
     pub key: [u8; 32],
 }
 
 impl TokenSubject for Peer {
-    fn add_to(&self, code: &mut Hmac<Sha256>) {
+    fn add_to(&self, mac: &mut Hmac<Sha256>) {
         let Self { cluster, address, key } = self;
-        code.update(PEER_DOMAIN);
-        code.update(cluster.as_bytes());
-        code.update(key);
-        // An IPv4 address has the same bytes in both of its forms.
+        mac.update(PEER_DOMAIN);
+        mac.update(cluster.as_bytes());
+        mac.update(key);
+        // Normalize, so that an IPv4 address and its IPv6-mapped form sign alike.
         let ip = match address.ip().to_canonical() {
             std::net::IpAddr::V4(ip) => ip.to_ipv6_mapped(),
             std::net::IpAddr::V6(ip) => ip,
         };
-        code.update(&ip.octets());
-        code.update(&address.port().to_le_bytes());
+        mac.update(&ip.octets());
+        mac.update(&address.port().to_le_bytes());
     }
 }
 
-/// Why a token is not accepted.
+/// The reason why a token is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     #[error("the request has no token: request one from a namenode")]
@@ -230,11 +231,11 @@ impl TokenError {
     }
 }
 
-/// A key that tokens are made and checked with.
+/// A key that signs and verifies tokens.
 #[derive(Clone)]
 pub struct Key {
     id: u32,
-    code: Hmac<Sha256>,
+    mac: Hmac<Sha256>,
 }
 
 impl fmt::Debug for Key {
@@ -245,33 +246,33 @@ impl fmt::Debug for Key {
 
 impl Key {
     pub fn new(id: u32, secret: &Secret) -> Self {
-        Self { id, code: Hmac::new_from_slice(&secret.0).expect("a key of any length is taken") }
+        Self { id, mac: Hmac::new_from_slice(&secret.0).expect("a key of any length is taken") }
     }
 
     pub const fn id(&self) -> u32 {
         self.id
     }
 
-    /// Signs a token that everybody accepts who knows the key.
+    /// Signs a version 1 token, which every holder of this key accepts.
     pub fn sign(&self, subject: &impl TokenSubject, right: Right, expires: Timestamp) -> Token {
-        let head = Head { version: VERSION, right, key: self.id, expires };
-        let mut bytes = head.encode().to_vec();
-        bytes.extend(self.code(subject, &head).finalize().into_bytes());
+        let header = TokenHeader { version: VERSION, right, key: self.id, expires };
+        let mut bytes = header.encode().to_vec();
+        bytes.extend(self.mac(subject, &header).finalize().into_bytes());
         Token::from_bytes(&bytes)
     }
 
-    fn code(&self, subject: &impl TokenSubject, head: &Head) -> Hmac<Sha256> {
-        let mut code = self.code.clone();
-        subject.add_to(&mut code);
-        // All but the version, which the rest of the message tells.
-        code.update(&head.encode()[1..]);
-        code
+    fn mac(&self, subject: &impl TokenSubject, header: &TokenHeader) -> Hmac<Sha256> {
+        let mut mac = self.mac.clone();
+        subject.add_to(&mut mac);
+        // The version byte is not signed; the rest of the message implies it.
+        mac.update(&header.encode()[1..]);
+        mac
     }
 }
 
-/// What a token says before its codes.
+/// The fields of a token that precede its MACs.
 #[derive(Debug, Clone, Copy)]
-struct Head {
+struct TokenHeader {
     version: u8,
     right: Right,
     /// The id of the key.
@@ -279,9 +280,9 @@ struct Head {
     expires: Timestamp,
 }
 
-impl Head {
-    fn encode(&self) -> [u8; HEAD] {
-        let mut bytes = [0; HEAD];
+impl TokenHeader {
+    fn encode(&self) -> [u8; HEADER_BYTES] {
+        let mut bytes = [0; HEADER_BYTES];
         bytes[0] = self.version;
         bytes[1] = self.right.number();
         bytes[2..6].copy_from_slice(&self.key.to_le_bytes());
@@ -289,16 +290,16 @@ impl Head {
         bytes
     }
 
-    /// Returns the head of a token, and what follows it.
+    /// Splits a token into its header and the rest. Returns `None` if the header is malformed.
     fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
-        let (head, rest) = bytes.split_first_chunk::<HEAD>()?;
-        let right = Right::from_number(head[1])?;
-        let key = u32::from_le_bytes(head[2..6].try_into().expect("four bytes"));
-        let expires = Timestamp::from_nanos(u64::from_le_bytes(head[6..].try_into().expect("eight bytes")));
-        Some((Self { version: head[0], right, key, expires }, rest))
+        let (header, rest) = bytes.split_first_chunk::<HEADER_BYTES>()?;
+        let right = Right::from_number(header[1])?;
+        let key = u32::from_le_bytes(header[2..6].try_into().expect("four bytes"));
+        let expires = Timestamp::from_nanos(u64::from_le_bytes(header[6..].try_into().expect("eight bytes")));
+        Some((Self { version: header[0], right, key, expires }, rest))
     }
 
-    /// Decides about a token whose code fits.
+    /// Checks the right and the expiry of a token whose MAC has been verified.
     fn check(&self, rights: &[Right], now: Timestamp) -> Result<(), TokenError> {
         if !rights.contains(&self.right) {
             let wanted = rights.first().copied().expect("something is asked for");
@@ -308,7 +309,7 @@ impl Head {
     }
 }
 
-/// The keys that somebody knows.
+/// A set of token keys, indexed by ID.
 #[derive(Debug, Clone, Default)]
 pub struct Keys(BTreeMap<u32, Key>);
 
@@ -323,7 +324,8 @@ impl Keys {
         self.0.is_empty()
     }
 
-    /// Accepts a token that is about `subject` and grants one of `rights`; `now` is the time of the namenodes.
+    /// Verifies that a token is for `subject`, grants one of `rights`, and has not expired. `now` is the namenodes'
+    /// time.
     pub fn check(
         &self,
         token: &Token,
@@ -332,11 +334,12 @@ impl Keys {
         now: Timestamp,
     ) -> Result<(), TokenError> {
         let bytes = self.bytes_of(token)?;
-        let decoded = Head::decode(bytes).filter(|(head, _)| head.version == VERSION && bytes.len() == LENGTH);
-        let (head, code) = decoded.ok_or(TokenError::Malformed)?;
-        // What a token says is believed once its code fits.
-        self.key(&head)?.code(subject, &head).verify_slice(code).map_err(|_| TokenError::Forged)?;
-        head.check(rights, now)
+        let decoded =
+            TokenHeader::decode(bytes).filter(|(header, _)| header.version == VERSION && bytes.len() == LENGTH);
+        let (header, mac) = decoded.ok_or(TokenError::Malformed)?;
+        // Verify the MAC before trusting the right and the expiry.
+        self.key(&header)?.mac(subject, &header).verify_slice(mac).map_err(|_| TokenError::Forged)?;
+        header.check(rights, now)
     }
 
     fn bytes_of<'a>(&self, token: &'a Token) -> Result<&'a [u8], TokenError> {
@@ -347,8 +350,8 @@ impl Keys {
         }
     }
 
-    fn key(&self, head: &Head) -> Result<&Key, TokenError> {
-        self.0.get(&head.key).ok_or(TokenError::UnknownKey { key: head.key })
+    fn key(&self, header: &TokenHeader) -> Result<&Key, TokenError> {
+        self.0.get(&header.key).ok_or(TokenError::UnknownKey { key: header.key })
     }
 }
 
@@ -375,12 +378,12 @@ mod tests {
         [key(1), key(2)].into_iter().collect()
     }
 
-    /// Golden: a token that was made by an older namenode is good.
+    /// Golden: tokens from older namenodes must remain valid.
     #[test]
-    fn the_bytes_of_a_token_stay() {
+    fn token_encoding_is_stable() {
         let token = key(2).sign(&SUBJECT, Right::Write, LATER);
-        let shown: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(shown, GOLDEN);
+        let hex: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, GOLDEN);
         assert_eq!(keys().check(&token, &SUBJECT, &[Right::Write], NOW), Ok(()));
         let mut cbor = Vec::new();
         minicbor::encode(&token, &mut cbor).expect("writing to memory does not fail");
@@ -398,9 +401,9 @@ mod tests {
         assert_eq!(keys().check(&token, &SUBJECT, &[Right::Write], NOW), Err(TokenError::Forged));
     }
 
-    /// Invariant 1.
+    /// Checks invariant 1.
     #[test]
-    fn a_token_grants_its_own_right_alone() {
+    fn token_grants_only_its_own_right() {
         for have in Right::ALL {
             let token = key(1).sign(&SUBJECT, have, LATER);
             for wanted in Right::ALL {
@@ -411,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_for_one_block_one_generation_one_cluster_and_a_time() {
+    fn token_is_bound_to_subject_and_expiry() {
         let token = key(1).sign(&SUBJECT, Right::Read, LATER);
         let check = |subject, now| keys().check(&token, &subject, &[Right::Read, Right::Copy], now);
         assert_eq!(check(SUBJECT, NOW), Ok(()));
@@ -428,12 +431,12 @@ mod tests {
     }
 
     #[test]
-    fn a_token_for_a_peer_is_for_its_address_and_key() {
+    fn peer_token_is_bound_to_address_and_key() {
         let peer =
             Peer { cluster: SUBJECT.cluster, address: "10.0.0.7:9866".parse().expect("an address"), key: [3; 32] };
         let token = key(2).sign(&peer, Right::Write, LATER);
-        let shown: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(shown, GOLDEN_PEER);
+        let hex: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(hex, GOLDEN_PEER);
         let check = |peer: Peer| keys().check(&token, &peer, &[Right::Write], NOW);
         assert_eq!(check(peer), Ok(()));
         assert_eq!(check(Peer { address: "[::ffff:10.0.0.7]:9866".parse().expect("an address"), ..peer }), Ok(()));
@@ -449,9 +452,9 @@ mod tests {
     const GOLDEN_PEER: &str =
         "01020200000000002a36fe9c97177547f313264f3b9b8aec5fc8c4c1feaf60b4127a231a6c60788909f374c2135d";
 
-    /// Invariant 2.
+    /// Checks invariant 2.
     #[test]
-    fn without_its_key_a_token_is_neither_accepted_nor_called_forged() {
+    fn unknown_key_is_distinguished_from_forgery() {
         let check = |keys: &Keys, token: &Token| keys.check(token, &SUBJECT, &[Right::Read], NOW);
         let token = key(9).sign(&SUBJECT, Right::Read, LATER);
         assert_eq!(check(&keys(), &token), Err(TokenError::UnknownKey { key: 9 }));
@@ -473,21 +476,21 @@ mod tests {
         }
     }
 
-    /// Invariant 3.
+    /// Checks invariant 3.
     #[test]
     fn secrets_are_not_shown() {
         let token = key(1).sign(&SUBJECT, Right::Read, LATER);
         let secret = Secret::from_bytes([7; 32]);
-        let shown = format!("{secret:?} {token:?} {:?} {:?} {:?}", Token::default(), key(1), keys());
+        let debug = format!("{secret:?} {token:?} {:?} {:?} {:?}", Token::default(), key(1), keys());
         assert_eq!(
-            shown,
+            debug,
             "Secret(..) Token(..) Token(none) Key { id: 1, .. } Keys({1: Key { id: 1, .. }, 2: Key { id: 2, .. }})"
         );
     }
 
     proptest! {
         #[test]
-        fn rubbish_is_refused(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
+        fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..100)) {
             prop_assert!(keys().check(&Token::from_bytes(&bytes), &SUBJECT, &[Right::Read], NOW).is_err());
         }
     }

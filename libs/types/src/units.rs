@@ -6,7 +6,7 @@ use std::str::FromStr;
 use minicbor::{Decode, Encode};
 use serde::{Deserialize, Serialize};
 
-/// A text that should have been a size and is not.
+/// The error for text that is not a size.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{text:?} is not a size; write a number with an optional unit, such as 128MiB, 1.5GiB or 512")]
 pub struct ParseUnitError {
@@ -57,7 +57,7 @@ bytes!(
 const UNITS: [(u64, &str); 5] =
     [(1 << 50, "PiB"), (1 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
 
-/// Behind the point of a size.
+/// The maximum number of decimal places in a size.
 const MAX_DECIMALS: usize = 6;
 
 impl ByteSize {
@@ -73,7 +73,7 @@ impl ByteSize {
         Self(count << 30)
     }
 
-    /// For people: three significant digits and the unit that fits, such as `1.25GiB`.
+    /// Formats the size with three significant digits and a binary unit, such as `1.25GiB`.
     pub fn human(self) -> String {
         for (unit, name) in UNITS {
             if self.0 >= unit {
@@ -116,9 +116,10 @@ impl fmt::Display for BlockOffset {
 impl FromStr for ByteSize {
     type Err = ParseUnitError;
 
-    /// Powers of two for `KiB`..`PiB` and their short forms `K`..`P`, powers of ten for `KB`..`PB`; in any case.
+    /// Parses a size. `KiB`..`PiB` and `K`..`P` are powers of two, and `KB`..`PB` powers of ten. Units are
+    /// case-insensitive.
     fn from_str(text: &str) -> Result<Self, ParseUnitError> {
-        let wrong = || ParseUnitError { text: text.to_owned() };
+        let invalid = || ParseUnitError { text: text.to_owned() };
         let trimmed = text.trim();
         let digits = trimmed.bytes().take_while(|byte| byte.is_ascii_digit() || *byte == b'.').count();
         let (number, unit) = trimmed.split_at(digits);
@@ -134,28 +135,28 @@ impl FromStr for ByteSize {
             "gb" => 1_000_000_000,
             "tb" => 1_000_000_000_000,
             "pb" => 1_000_000_000_000_000,
-            _ => return Err(wrong()),
+            _ => return Err(invalid()),
         };
-        let (whole, part) = number.split_once('.').unwrap_or((number, "0"));
-        if part.is_empty() || part.len() > MAX_DECIMALS || (scale == 1 && part != "0") {
-            return Err(wrong());
+        let (whole, fraction) = number.split_once('.').unwrap_or((number, "0"));
+        if fraction.is_empty() || fraction.len() > MAX_DECIMALS || (scale == 1 && fraction != "0") {
+            return Err(invalid());
         }
-        let count = |digits: &str| digits.parse::<u64>().map(u128::from).map_err(|_| wrong());
-        let bytes =
-            count(whole)? * u128::from(scale) + count(part)? * u128::from(scale) / 10_u128.pow(part.len() as u32);
-        u64::try_from(bytes).map(Self).map_err(|_| wrong())
+        let count = |digits: &str| digits.parse::<u64>().map(u128::from).map_err(|_| invalid());
+        let bytes = count(whole)? * u128::from(scale)
+            + count(fraction)? * u128::from(scale) / 10_u128.pow(fraction.len() as u32);
+        u64::try_from(bytes).map(Self).map_err(|_| invalid())
     }
 }
 
-/// As a number of bytes in machine-readable output, as a text with a unit (or a number) in configuration.
+/// Serializes as a number of bytes. Deserialization also accepts text with a unit.
 impl Serialize for ByteSize {
-    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_u64(self.0)
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_u64(self.0)
     }
 }
 
 impl<'de> Deserialize<'de> for ByteSize {
-    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Visitor;
         impl serde::de::Visitor<'_> for Visitor {
             type Value = ByteSize;
@@ -176,12 +177,12 @@ impl<'de> Deserialize<'de> for ByteSize {
                 text.parse().map_err(E::custom)
             }
         }
-        from.deserialize_any(Visitor)
+        deserializer.deserialize_any(Visitor)
     }
 }
 
-/// A moment of wall-clock time: nanoseconds since 1970-01-01 UTC, from the year 1677 to 2262. Only stamped by a leader or read
-/// from a file system; never compared with a local clock to time something out.
+/// A wall-clock time in nanoseconds since 1970-01-01 UTC, between the years 1677 and 2262. It is assigned by a leader
+/// or read from a file system, and never compared with a local clock for a timeout.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Encode, Serialize, Deserialize, Default, Debug)]
 #[cbor(transparent)]
 #[serde(transparent)]
@@ -190,12 +191,12 @@ pub struct Timestamp(#[n(0)] i64);
 impl Timestamp {
     pub const EPOCH: Self = Self(0);
 
-    /// Stays at the last representable moment rather than wrapping.
+    /// Creates a timestamp from nanoseconds since the epoch, saturating at the latest representable time.
     pub const fn from_nanos(nanos: u64) -> Self {
         Self(if nanos > i64::MAX as u64 { i64::MAX } else { nanos as i64 })
     }
 
-    /// Zero for what was before 1970, which only programs set.
+    /// Returns the nanoseconds since the epoch, or zero for earlier times, which only applications set.
     pub const fn nanos(self) -> u64 {
         if self.0 < 0 { 0 } else { self.0 as u64 }
     }
@@ -208,13 +209,13 @@ impl Timestamp {
         self.0
     }
 
-    /// This moment and `later`; stays at the last representable moment rather than wrapping.
-    pub const fn saturating_add(self, later: std::time::Duration) -> Self {
-        let nanos = later.as_nanos();
+    /// Adds `duration`, saturating at the latest representable time.
+    pub const fn saturating_add(self, duration: std::time::Duration) -> Self {
+        let nanos = duration.as_nanos();
         Self(self.0.saturating_add(if nanos > i64::MAX as u128 { i64::MAX } else { nanos as i64 }))
     }
 
-    /// The time from `earlier` to this moment, zero if it lies after it.
+    /// Returns the time elapsed since `earlier`, or zero if that is later than `self`.
     pub const fn since(self, earlier: Self) -> std::time::Duration {
         if self.0 <= earlier.0 {
             return std::time::Duration::ZERO;
@@ -223,7 +224,7 @@ impl Timestamp {
     }
 }
 
-/// Earlier programs wrote moments as far as the year 2554: they become the last one.
+/// Older releases wrote times up to the year 2554. They saturate when decoded.
 impl<'b, C> Decode<'b, C> for Timestamp {
     fn decode(d: &mut minicbor::Decoder<'b>, _: &mut C) -> Result<Self, minicbor::decode::Error> {
         let nanos = i128::from(d.int()?);
@@ -232,7 +233,7 @@ impl<'b, C> Decode<'b, C> for Timestamp {
 }
 
 impl From<std::time::SystemTime> for Timestamp {
-    /// The nearest moment that is representable.
+    /// Converts a system time, clamping it to the representable range.
     fn from(time: std::time::SystemTime) -> Self {
         let nanos = |duration: std::time::Duration| i64::try_from(duration.as_nanos());
         Self(match time.duration_since(std::time::UNIX_EPOCH) {
@@ -256,20 +257,20 @@ mod tests {
 
     proptest! {
         #[test]
-        fn sizes_parse_what_they_print(bytes: u64) {
+        fn sizes_round_trip_through_text(bytes: u64) {
             prop_assert_eq!(ByteSize::new(bytes).to_string().parse(), Ok(ByteSize::new(bytes)));
         }
     }
 
     #[test]
-    fn moments_go_through_the_clock_of_the_system_and_through_bytes() {
+    fn timestamps_round_trip_through_system_time_and_cbor() {
         for nanos in [0, 1, -1, -1_500_000_000, 1_234_567_890_123_456_789, i64::MIN, i64::MAX] {
             let time = Timestamp::from_signed_nanos(nanos);
             assert_eq!(Timestamp::from(std::time::SystemTime::from(time)), time);
             let bytes = minicbor::to_vec(time).expect("memory takes it");
             assert_eq!(minicbor::decode::<Timestamp>(&bytes).expect("it was just encoded"), time);
         }
-        // What an earlier program wrote, as the byte that says "eight bytes follow" and those.
+        // An older release's value: the CBOR header of a 64-bit integer, and its bytes.
         let far = [&[0x1b][..], &u64::MAX.to_be_bytes()].concat();
         let last: Timestamp = minicbor::decode(&far).expect("still legal");
         assert_eq!(last, Timestamp::from_signed_nanos(i64::MAX));
@@ -278,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn sizes_read_as_people_write_them() {
+    fn common_spellings_of_sizes_parse() {
         assert_eq!("128MiB".parse(), Ok(ByteSize::mib(128)));
         assert_eq!("4 K".parse(), Ok(ByteSize::kib(4)));
         assert_eq!("2GB".parse(), Ok(ByteSize::new(2_000_000_000)));

@@ -21,20 +21,20 @@ fn acl() -> impl Strategy<Value = Acl> {
 
 proptest! {
     #[test]
-    fn a_list_reads_back_with_its_entries_in_any_order(acl in acl(), turn in any::<prop::sample::Index>()) {
+    fn acl_round_trips_with_entries_in_any_order(acl in acl(), rotation in any::<prop::sample::Index>()) {
         let bytes = acl.to_xattr();
-        prop_assert_eq!(bytes.len(), VERSION.len() + acl.len() * ENTRY);
+        prop_assert_eq!(bytes.len(), VERSION.len() + acl.len() * ENTRY_BYTES);
         prop_assert_eq!(Acl::of_xattr(&bytes), Ok(Some(acl.clone())));
         prop_assert_eq!(acl.clone().into_entries().build(), Ok(acl.clone()));
-        let mut entries: Vec<&[u8]> = bytes[VERSION.len()..].chunks(ENTRY).collect();
-        let by = turn.index(entries.len());
+        let mut entries: Vec<&[u8]> = bytes[VERSION.len()..].chunks(ENTRY_BYTES).collect();
+        let by = rotation.index(entries.len());
         entries.rotate_left(by);
-        let turned = [&VERSION[..], &entries.concat()].concat();
-        prop_assert_eq!(Acl::of_xattr(&turned), Ok(Some(acl)));
+        let rotated = [&VERSION[..], &entries.concat()].concat();
+        prop_assert_eq!(Acl::of_xattr(&rotated), Ok(Some(acl)));
     }
 
     #[test]
-    fn rubbish_is_refused_without_a_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
+    fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..60)) {
         let versioned = [&VERSION[..], &bytes].concat();
         for value in [bytes, versioned] {
             if let Ok(Some(acl)) = Acl::of_xattr(&value) {
@@ -43,9 +43,10 @@ proptest! {
         }
     }
 
-    /// Invariant 2: also after chmod, which leaves alone whom the list names; and nobody inherits more than was asked for.
+    /// Checks invariant 2 after chmod, which keeps named entries, and that inheritance never exceeds the requested
+    /// mode.
     #[test]
-    fn the_mode_shows_the_list(acl in acl(), mode in 0_u32..0o1000) {
+    fn mode_mirrors_the_acl(acl in acl(), mode in 0_u32..0o1000) {
         let mut changed = acl.clone();
         changed.set_mode(mode);
         prop_assert_eq!(changed.mode(), mode);
@@ -65,27 +66,27 @@ fn xattr(entries: &[(u16, u16, u32)]) -> Vec<u8> {
 }
 
 #[test]
-fn lists_that_make_no_sense_say_why() {
-    let minimal = [(USER_OBJ, 7, NOBODY), (GROUP_OBJ, 5, NOBODY), (OTHER, 0, NOBODY)];
+fn invalid_acls_report_the_reason() {
+    let minimal = [(USER_OBJ, 7, UNDEFINED_ID), (GROUP_OBJ, 5, UNDEFINED_ID), (OTHER, 0, UNDEFINED_ID)];
     assert_eq!(Acl::of_xattr(&xattr(&minimal)), Ok(Some(Acl::of_mode(0o750))));
     assert_eq!(Acl::of_xattr(&xattr(&[])), Ok(None));
     for (extra, reason) in [
         (vec![(USER, 7, 5)], AclError::NoMask),
         (vec![(GROUP, 7, 5)], AclError::NoMask),
-        (vec![(USER_OBJ, 7, NOBODY)], AclError::Twice("owner")),
-        (vec![(MASK, 7, NOBODY), (MASK, 7, NOBODY)], AclError::Twice("mask")),
-        (vec![(MASK, 8, NOBODY)], AclError::UnknownPermission(8)),
-        (vec![(USER, 7, NOBODY)], AclError::NoName),
-        (vec![(0x40, 7, NOBODY)], AclError::UnknownTag(0x40)),
-        (vec![(MASK, 7, NOBODY), (USER, 1, 5), (USER, 2, 5)], AclError::UserTwice(5)),
-        (vec![(MASK, 7, NOBODY), (GROUP, 1, 6), (GROUP, 1, 6)], AclError::GroupTwice(6)),
+        (vec![(USER_OBJ, 7, UNDEFINED_ID)], AclError::Twice("owner")),
+        (vec![(MASK, 7, UNDEFINED_ID), (MASK, 7, UNDEFINED_ID)], AclError::Twice("mask")),
+        (vec![(MASK, 8, UNDEFINED_ID)], AclError::UnknownPermission(8)),
+        (vec![(USER, 7, UNDEFINED_ID)], AclError::NoName),
+        (vec![(0x40, 7, UNDEFINED_ID)], AclError::UnknownTag(0x40)),
+        (vec![(MASK, 7, UNDEFINED_ID), (USER, 1, 5), (USER, 2, 5)], AclError::UserTwice(5)),
+        (vec![(MASK, 7, UNDEFINED_ID), (GROUP, 1, 6), (GROUP, 1, 6)], AclError::GroupTwice(6)),
     ] {
         let entries = [&minimal[..], &extra].concat();
         assert_eq!(Acl::of_xattr(&xattr(&entries)), Err(reason), "{extra:?}");
     }
-    for (left_out, name) in ["owner", "owning group", "others"].into_iter().enumerate() {
+    for (omitted, name) in ["owner", "owning group", "others"].into_iter().enumerate() {
         let mut entries = minimal.to_vec();
-        entries.remove(left_out);
+        entries.remove(omitted);
         assert_eq!(Acl::of_xattr(&xattr(&entries)), Err(AclError::Missing(name)));
     }
     assert_eq!(Acl::of_xattr(b""), Err(AclError::Version));
@@ -95,7 +96,7 @@ fn lists_that_make_no_sense_say_why() {
 }
 
 #[test]
-fn a_list_has_at_most_so_many_entries() {
+fn number_of_entries_is_limited() {
     let of = |users: u32| {
         let named = (0..users).map(|id| Named { id, permissions: Permissions::ALL }).collect();
         let entries = AclEntries { mask: Some(Permissions::ALL), users: named, ..Acl::of_mode(0o700).into_entries() };
@@ -110,9 +111,9 @@ fn a_list_has_at_most_so_many_entries() {
     assert_eq!(Acl::of_xattr(&xattr(&entries)), Err(AclError::TooMany));
 }
 
-/// As getfattr(1) shows it of a file with a named user on ext4.
+/// The expected bytes are from getfattr(1), for a file with a named user on ext4.
 #[test]
-fn the_form_is_that_of_linux() {
+fn encoding_matches_linux() {
     let users = vec![Named { id: 1000, permissions: Permissions::of_bits(6) }];
     let entries = AclEntries { mask: Some(Permissions::of_bits(6)), users, ..Acl::of_mode(0o644).into_entries() };
     let bytes = entries.build().expect("a list").to_xattr();

@@ -1,34 +1,36 @@
-//! Tokens that name the datanodes they are for, version 2.
+//! Version 2 tokens, which are valid only for specific datanodes.
 //!
-//! Each datanode with a key pair has token keys of its own: the namenodes derive them from theirs and its public key. A token has a
-//! code for each datanode that may accept it.
+//! Each datanode with a key pair has its own token keys, derived from the namenodes' keys and its public key. A token
+//! carries one MAC for each datanode that may accept it.
 //!
-//! 1. What one datanode knows makes no token that another one accepts.
-//! 2. A datanode with keys of its own accepts no token that all can check.
+//! 1. A datanode cannot create a token that another datanode accepts.
+//! 2. A datanode with its own keys rejects version 1 tokens, which use the shared key.
 
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
-use super::{DATANODE_DOMAIN, Head, Key, Keys, Right, Secret, Token, TokenError, TokenSubject, VERSION as SHARED};
+use super::{
+    DATANODE_DOMAIN, Key, Keys, Right, Secret, Token, TokenError, TokenHeader, TokenSubject, VERSION as SHARED,
+};
 use crate::{Code, NodeId, Timestamp};
 
-/// No token is for more datanodes.
+/// The maximum number of datanodes in one token.
 pub const MAX_DATANODES: usize = 64;
 const VERSION: u8 = 2;
-/// Bytes for each datanode: its number (8), code (32).
-const ENTRY: usize = 40;
+/// The length of one datanode's entry: node ID (8), MAC (32).
+const ENTRY_BYTES: usize = 40;
 
 impl Key {
-    /// Derives the secret of a datanode, which has this public key.
+    /// Derives the secret of the datanode with the given public key.
     pub fn secret_of(&self, datanode: &[u8; 32]) -> Secret {
-        let mut code = self.code.clone();
-        code.update(DATANODE_DOMAIN);
-        code.update(datanode);
-        Secret::from_bytes(code.finalize().into_bytes().into())
+        let mut mac = self.mac.clone();
+        mac.update(DATANODE_DOMAIN);
+        mac.update(datanode);
+        Secret::from_bytes(mac.finalize().into_bytes().into())
     }
 
-    /// Signs a token that these datanodes accept, each with the key that it checks with: one derived from this key, or this key itself.
-    /// Those past [`MAX_DATANODES`] are left out.
+    /// Signs a token for `datanodes`, each given with its verification key: either derived from this key, or this key
+    /// itself. Datanodes beyond [`MAX_DATANODES`] are omitted.
     pub fn sign_for<'a>(
         &self,
         subject: &impl TokenSubject,
@@ -36,50 +38,52 @@ impl Key {
         expires: Timestamp,
         datanodes: impl IntoIterator<Item = (NodeId, &'a Self)>,
     ) -> Token {
-        let head = Head { version: VERSION, right, key: self.id, expires };
-        let mut bytes = head.encode().to_vec();
+        let header = TokenHeader { version: VERSION, right, key: self.id, expires };
+        let mut bytes = header.encode().to_vec();
         for (node, key) in datanodes.into_iter().take(MAX_DATANODES) {
             bytes.extend(node.get().to_le_bytes());
-            bytes.extend(key.code_for(node, subject, &head).finalize().into_bytes());
+            bytes.extend(key.mac_for(node, subject, &header).finalize().into_bytes());
         }
         Token::from_bytes(&bytes)
     }
 
-    fn code_for(&self, node: NodeId, subject: &impl TokenSubject, head: &Head) -> Hmac<Sha256> {
-        let mut code = self.code(subject, head);
-        code.update(&node.get().to_le_bytes());
-        code
+    fn mac_for(&self, node: NodeId, subject: &impl TokenSubject, header: &TokenHeader) -> Hmac<Sha256> {
+        let mut mac = self.mac(subject, header);
+        mac.update(&node.get().to_le_bytes());
+        mac
     }
 }
 
 impl Token {
-    /// Leaves out what lets other datanodes than these accept the token.
+    /// Returns the token restricted to the datanodes that `keep` selects. Anything but a version 2 token is returned
+    /// unchanged.
     #[must_use]
-    pub fn only_for(&self, is_meant: impl Fn(NodeId) -> bool) -> Self {
-        let Some((head, entries)) = entries(self.as_bytes()) else { return self.clone() };
-        let meant = entries.iter().filter(|entry| is_meant(node(entry))).flatten().copied();
-        Self::from_bytes(&head.encode().into_iter().chain(meant).collect::<Vec<_>>())
+    pub fn only_for(&self, keep: impl Fn(NodeId) -> bool) -> Self {
+        let Some((header, entries)) = entries(self.as_bytes()) else { return self.clone() };
+        let kept = entries.iter().filter(|entry| keep(node(entry))).flatten().copied();
+        Self::from_bytes(&header.encode().into_iter().chain(kept).collect::<Vec<_>>())
     }
 }
 
-/// Reads a token of this version; none if it is another, or rubbish.
-fn entries(bytes: &[u8]) -> Option<(Head, &[[u8; ENTRY]])> {
-    let (head, rest) = Head::decode(bytes)?;
+/// Splits a version 2 token into its header and entries. Returns `None` for other versions or malformed bytes.
+fn entries(bytes: &[u8]) -> Option<(TokenHeader, &[[u8; ENTRY_BYTES]])> {
+    let (header, rest) = TokenHeader::decode(bytes)?;
     let (entries, rest) = rest.as_chunks();
-    (head.version == VERSION && rest.is_empty() && entries.len() <= MAX_DATANODES).then_some((head, entries))
+    (header.version == VERSION && rest.is_empty() && entries.len() <= MAX_DATANODES).then_some((header, entries))
 }
 
-fn node(entry: &[u8; ENTRY]) -> NodeId {
+fn node(entry: &[u8; ENTRY_BYTES]) -> NodeId {
     NodeId::new(u64::from_le_bytes(*entry.first_chunk().expect("it has more")))
 }
 
-/// Why a datanode does not accept a token.
+/// The reason why a datanode rejects a token.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum TokenRefusal {
     #[error(transparent)]
     Bad(#[from] TokenError),
-    /// The bearer has an old block map, or the datanode has just got keys of its own.
+    /// The token has no entry for this datanode: the bearer's block map is stale, or the datanode has just received its
+    /// own keys.
     #[error("the token is for other datanodes: request a new one from a namenode")]
     ForOthers,
 }
@@ -88,13 +92,13 @@ impl TokenRefusal {
     pub const fn code(self) -> Code {
         match self {
             Self::Bad(error) => error.code(),
-            // Those who meet this ask for a new block map.
+            // This code makes clients fetch a new block map.
             Self::ForOthers => Code::TokenExpired,
         }
     }
 }
 
-/// What a datanode checks tokens with.
+/// The keys with which a datanode verifies tokens.
 #[derive(Debug, Clone)]
 pub struct DatanodeKeys {
     node: NodeId,
@@ -103,17 +107,18 @@ pub struct DatanodeKeys {
 }
 
 impl DatanodeKeys {
-    /// The keys that all datanodes without key pairs have.
+    /// Wraps the keys that all datanodes without key pairs share.
     pub const fn shared(node: NodeId, keys: Keys) -> Self {
         Self { node, keys, is_shared: true }
     }
 
-    /// The keys that this datanode alone has.
+    /// Wraps the keys that were derived for this datanode.
     pub const fn own(node: NodeId, keys: Keys) -> Self {
         Self { node, keys, is_shared: false }
     }
 
-    /// Accepts a token that is about `subject`, is for this datanode, and grants one of `rights`; `now` is the time of the namenodes.
+    /// Verifies that a token is for `subject` and this datanode, grants one of `rights`, and has not expired. `now` is
+    /// the namenodes' time.
     pub fn check(
         &self,
         token: &Token,
@@ -126,15 +131,15 @@ impl DatanodeKeys {
             return if self.is_shared {
                 Ok(self.keys.check(token, subject, rights, now)?)
             } else {
-                // Invariant 2.
+                // Shared tokens are not valid here (invariant 2).
                 Err(TokenRefusal::ForOthers)
             };
         }
-        let (head, entries) = entries(bytes).ok_or(TokenError::Malformed)?;
+        let (header, entries) = entries(bytes).ok_or(TokenError::Malformed)?;
         let entry = entries.iter().find(|entry| node(entry) == self.node).ok_or(TokenRefusal::ForOthers)?;
-        let code = self.keys.key(&head)?.code_for(self.node, subject, &head);
-        code.verify_slice(&entry[ENTRY - 32..]).map_err(|_| TokenError::Forged)?;
-        Ok(head.check(rights, now)?)
+        let mac = self.keys.key(&header)?.mac_for(self.node, subject, &header);
+        mac.verify_slice(&entry[ENTRY_BYTES - 32..]).map_err(|_| TokenError::Forged)?;
+        Ok(header.check(rights, now)?)
     }
 }
 

@@ -15,12 +15,12 @@ const ONE: NodeId = NodeId::new(1);
 const TWO: NodeId = NodeId::new(2);
 const THREE: NodeId = NodeId::new(3);
 
-/// That of the namenodes.
+/// Returns the key of the namenodes.
 fn key() -> Key {
     Key::new(2, &Secret::from_bytes([2; 32]))
 }
 
-/// That of a datanode whose public key consists of its number.
+/// Returns the derived key of a datanode whose public key repeats its ID.
 fn own(node: NodeId) -> Key {
     Key::new(2, &key().secret_of(&[node.get() as u8; 32]))
 }
@@ -38,12 +38,12 @@ fn check(node: NodeId, token: &Token) -> Result<(), TokenRefusal> {
     keys_of(node).check(token, &SUBJECT, &[Right::Write], NOW)
 }
 
-/// Golden: a token that was made by an older namenode is good.
+/// Golden: tokens from older namenodes must remain valid.
 #[test]
-fn the_bytes_of_a_token_stay() {
+fn token_encoding_is_stable() {
     let token = sign(Right::Write, &[ONE, THREE]);
-    let shown: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(shown, GOLDEN);
+    let hex: String = token.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+    assert_eq!(hex, GOLDEN);
     assert_eq!((check(ONE, &token), check(THREE, &token)), (Ok(()), Ok(())));
 }
 
@@ -53,12 +53,12 @@ const GOLDEN: &str = concat!(
     "030000000000000025ec9a0c0f14afeeec10408a64c62b6990417fd0da52aa0503cbf9c5ea5e3776",
 );
 
-/// Invariant 1.
+/// Checks invariant 1.
 #[test]
-fn a_datanode_cannot_use_what_another_one_knows() {
+fn datanode_cannot_forge_tokens_for_another() {
     let token = sign(Right::Write, &[ONE, TWO]);
     assert_eq!(check(THREE, &token), Err(TokenRefusal::ForOthers));
-    // A datanode that signs for others has its own key alone.
+    // A datanode can try to sign for others only with its own key.
     let forged = [
         own(ONE).sign_for(&SUBJECT, Right::Write, LATER, [(TWO, &own(ONE))]),
         own(ONE).sign_for(&SUBJECT, Right::Write, LATER, [(TWO, &Key::new(2, &own(ONE).secret_of(&[2; 32])))]),
@@ -70,21 +70,21 @@ fn a_datanode_cannot_use_what_another_one_knows() {
     assert_eq!(check(TWO, &own(ONE).sign(&SUBJECT, Right::Write, LATER)), Err(TokenRefusal::ForOthers));
 }
 
-/// Invariant 2.
+/// Checks invariant 2.
 #[test]
-fn a_datanode_with_keys_of_its_own_accepts_no_token_for_all() {
-    let for_all = key().sign(&SUBJECT, Right::Write, LATER);
-    assert_eq!(check(ONE, &for_all), Err(TokenRefusal::ForOthers));
+fn datanode_with_own_keys_rejects_shared_tokens() {
+    let shared_token = key().sign(&SUBJECT, Right::Write, LATER);
+    assert_eq!(check(ONE, &shared_token), Err(TokenRefusal::ForOthers));
     assert_eq!(TokenRefusal::ForOthers.code(), Code::TokenExpired);
 }
 
-/// While the nodes of a cluster get their keys one after the other.
+/// Both versions are in use while a cluster adds keys node by node.
 #[test]
 fn datanodes_without_key_pairs_accept_both_versions() {
     let shared = DatanodeKeys::shared(TWO, [key()].into_iter().collect());
     let mixed = key().sign_for(&SUBJECT, Right::Write, LATER, [(ONE, &own(ONE)), (TWO, &key())]);
-    let for_all = key().sign(&SUBJECT, Right::Write, LATER);
-    for token in [&mixed, &for_all] {
+    let shared_token = key().sign(&SUBJECT, Right::Write, LATER);
+    for token in [&mixed, &shared_token] {
         assert_eq!(shared.check(token, &SUBJECT, &[Right::Write], NOW), Ok(()));
     }
     assert_eq!(check(ONE, &mixed), Ok(()));
@@ -93,7 +93,7 @@ fn datanodes_without_key_pairs_accept_both_versions() {
 }
 
 #[test]
-fn a_token_is_for_one_subject_and_one_right_until_a_time() {
+fn token_is_bound_to_subject_right_and_expiry() {
     let token = sign(Right::Write, &[ONE]);
     let check = |subject: Subject, right, now| keys_of(ONE).check(&token, &subject, &[right], now);
     let other = Subject { generation: GenStamp::new(6), ..SUBJECT };
@@ -107,7 +107,7 @@ fn a_token_is_for_one_subject_and_one_right_until_a_time() {
 }
 
 #[test]
-fn without_its_key_a_token_is_neither_accepted_nor_called_forged() {
+fn unknown_key_is_distinguished_from_forgery() {
     let check = |keys: Keys, token: &Token| DatanodeKeys::own(ONE, keys).check(token, &SUBJECT, &[Right::Write], NOW);
     let token = sign(Right::Write, &[ONE]);
     let newer = Key::new(3, &Secret::from_bytes([3; 32]));
@@ -117,26 +117,26 @@ fn without_its_key_a_token_is_neither_accepted_nor_called_forged() {
 }
 
 #[test]
-fn a_token_can_be_cut_to_some_of_its_datanodes() {
+fn token_can_be_restricted_to_some_datanodes() {
     let token = sign(Right::Write, &[ONE, TWO, THREE]);
-    let cut = token.only_for(|node| node != ONE);
-    assert_eq!(cut, sign(Right::Write, &[TWO, THREE]));
-    assert_eq!((check(ONE, &cut), check(THREE, &cut)), (Err(TokenRefusal::ForOthers), Ok(())));
-    let nobody = token.only_for(|_| false);
-    assert_eq!(check(ONE, &nobody), Err(TokenRefusal::ForOthers));
-    // What is no token of this version stays what it is.
+    let restricted = token.only_for(|node| node != ONE);
+    assert_eq!(restricted, sign(Right::Write, &[TWO, THREE]));
+    assert_eq!((check(ONE, &restricted), check(THREE, &restricted)), (Err(TokenRefusal::ForOthers), Ok(())));
+    let empty = token.only_for(|_| false);
+    assert_eq!(check(ONE, &empty), Err(TokenRefusal::ForOthers));
+    // Anything but a version 2 token is left unchanged.
     for other in [key().sign(&SUBJECT, Right::Read, LATER), Token::default(), Token::from_bytes(b"\x02rubbish")] {
         assert_eq!(other.only_for(|_| false), other);
     }
 }
 
 #[test]
-fn a_token_is_for_so_many_datanodes_at_most() {
+fn number_of_datanodes_is_limited() {
     let nodes: Vec<NodeId> = (1..=MAX_DATANODES as u64 + 1).map(NodeId::new).collect();
     let token = sign(Right::Write, &nodes);
     assert_eq!(check(nodes[MAX_DATANODES - 1], &token), Ok(()));
     assert_eq!(check(nodes[MAX_DATANODES], &token), Err(TokenRefusal::ForOthers));
-    let longer = Token::from_bytes(&[token.as_bytes(), &[0; ENTRY]].concat());
+    let longer = Token::from_bytes(&[token.as_bytes(), &[0; ENTRY_BYTES]].concat());
     assert_eq!(check(ONE, &longer), Err(TokenError::Malformed.into()));
 }
 
@@ -152,7 +152,7 @@ fn every_flipped_bit_is_found() {
 
 proptest! {
     #[test]
-    fn rubbish_is_refused(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 0_u8..4) {
+    fn arbitrary_bytes_are_rejected(bytes in proptest::collection::vec(any::<u8>(), 0..200), version in 0_u8..4) {
         let bytes: Vec<u8> = std::iter::once(version).chain(bytes).collect();
         let token = Token::from_bytes(&bytes);
         prop_assert!(check(ONE, &token).is_err());
