@@ -428,6 +428,6 @@ mod tests {
         assert_eq!(held_block_lines(&stuck), [line, "  and 2 more blocks"]);
         let json = serde_json::to_value(JobJson::of(&stuck)).expect("plain values");
         assert_eq!((&json["held"][0]["reason"], &json["held_total"]), (&"no-source".into(), &3.into()));
-        assert!(!details(&leaving, &[]).lines().iter().any(|line| line.starts_with("done")), "nobody knows yet");
+        assert!(!details(&leaving, &[]).lines().iter().any(|line| line.starts_with("done")), "the total is unknown");
     }
 }

@@ -360,7 +360,7 @@ mod tests {
 
     #[test]
     fn shortfall_reports_missing_hosts_and_racks() {
-        let mut datanodes = healthy().datanodes.expect("they are known");
+        let mut datanodes = healthy().datanodes.expect("the sample has datanodes");
         let short = |replicas, spread, datanodes: &[DatanodeReport]| shortfall(replicas, spread, datanodes);
         assert_eq!(short(3, None, &datanodes), None);
         assert!(short(4, None, &datanodes).is_some_and(|note| note.contains("only 3 hosts have datanodes")));

@@ -206,7 +206,7 @@ mod tests {
 
     #[test]
     fn table_has_one_row_per_datanode() {
-        let mut report = healthy().datanodes.expect("they are known");
+        let mut report = healthy().datanodes.expect("the sample has datanodes");
         report.truncate(2);
         report[1].liveness = Liveness::Dead;
         report[1].storages[0].failed = true;

@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn scrub_ends_when_all_live_volumes_finish_the_pass() {
-        let mut report = healthy().datanodes.expect("they are known");
+        let mut report = healthy().datanodes.expect("the sample has datanodes");
         let nodes: Vec<NodeId> = report.iter().map(|datanode| datanode.node).collect();
         let status = |report: &[DatanodeReport]| {
             let state = ScrubStatusJson::of(report, &nodes[..2], 7);
@@ -187,7 +187,7 @@ mod tests {
         assert_eq!(status(&report), (true, false, nothing.clone()));
         report[0].storages[0].scrub = scrub_pass(6, true);
         report[2].storages[0].scrub = scrub_pass(7, true);
-        assert_eq!(status(&report), (true, false, nothing), "another pass, and a datanode that was not asked");
+        assert_eq!(status(&report), (true, false, nothing), "another pass, and a datanode that is not selected");
         report[0].storages[0].scrub = scrub_pass(7, false);
         report[1].storages[0].scrub = scrub_pass(7, true);
         let line = "6.00MiB of 8.00MiB checked on 2 datanodes, 2 damaged replicas found".to_owned();
@@ -197,6 +197,6 @@ mod tests {
         report[0].storages[0].scrub = None;
         assert!(!status(&report).1);
         report[0].liveness = Liveness::Dead;
-        assert!(status(&report).1, "nobody waits for the dead");
+        assert!(status(&report).1, "dead datanodes are skipped");
     }
 }

@@ -221,7 +221,7 @@ mod tests {
 
     #[test]
     fn datanodes_are_named_by_number_or_host() {
-        let report = || healthy().datanodes.expect("they are known");
+        let report = || healthy().datanodes.expect("the sample has datanodes");
         let chosen = |id_or_host: &str| choose_datanode(report(), id_or_host).map(|found| found.node.get());
         assert_eq!((chosen("2"), chosen("dn3")), (Ok(2), Ok(3)));
         assert!(chosen("9").expect_err("unknown").contains("there is no datanode 9"));
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn drain_progress_lists_remaining_blocks_by_reason() {
-        let mut datanode = healthy().datanodes.expect("they are known").remove(0);
+        let mut datanode = healthy().datanodes.expect("the sample has datanodes").remove(0);
         assert!(describe_drain(&datanode).ends_with("has not scanned all blocks yet"));
         datanode.tally = Some(Tally { replicas: 9, waiting: 5, written: 1, no_target: 2, ..Tally::default() });
         assert_eq!(

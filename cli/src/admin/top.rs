@@ -218,20 +218,20 @@ mod tests {
         let before = CounterSample::of(&facts, start);
         let leader = facts.namenodes[1].status.as_mut().expect("it leads");
         leader.log.commands += 500;
-        facts.datanodes.as_mut().expect("they are known")[0].storages[0].used = ByteSize::mib(1004);
+        facts.datanodes.as_mut().expect("the sample has datanodes")[0].storages[0].used = ByteSize::mib(1004);
         let now = CounterSample::of(&facts, start + Duration::from_secs(2));
         let screen = TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&before));
         assert_eq!((screen.commands, screen.syncs), (Some(250.0), Some(0.0)));
         assert_eq!(screen.datanodes[0].growth, Some(-10.0 * f64::from(1 << 20)));
         assert_eq!(screen.datanodes[1].growth, Some(0.0));
-        assert_eq!(TopScreen::of(Health::Healthy, &facts, &[], &now, None).commands, None, "the first look");
+        assert_eq!(TopScreen::of(Health::Healthy, &facts, &[], &now, None).commands, None, "the first sample");
         let other = CounterSample { leader: Some(9), ..before.clone() };
         assert_eq!(TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&other)).commands, None, "another leader");
         let restarted = CounterSample { commands: u64::MAX, ..before };
         assert_eq!(
             TopScreen::of(Health::Healthy, &facts, &[], &now, Some(&restarted)).commands,
             None,
-            "the same one, started again"
+            "the leader restarted"
         );
     }
 }

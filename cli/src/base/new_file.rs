@@ -127,7 +127,7 @@ mod tests {
         let second = new(b"2");
         drop(new(b"0"));
         assert!(names(dir.path()).iter().all(|name| name.as_bytes().starts_with(b".")));
-        first.publish(false).expect("nothing is there");
+        first.publish(false).expect("the name is free");
         assert_eq!(second.publish(false).expect_err("taken").kind(), io::ErrorKind::AlreadyExists);
         new(b"3").publish(true).expect("it may be replaced");
         assert_eq!((std::fs::read(&destination).expect("reads"), names(dir.path()).len()), (b"3".to_vec(), 1));

@@ -50,7 +50,7 @@ impl CommandOutput {
     /// Prints one JSON value and a newline, pretty-printed on a terminal.
     pub(crate) fn json(&mut self, value: &impl Serialize) -> Result<(), CliError> {
         let text = if self.terminal { serde_json::to_string_pretty(value) } else { serde_json::to_string(value) };
-        self.line(&*printable_json(&text.expect("what is printed has text keys and no floats that JSON lacks")))
+        self.line(&*printable_json(&text.expect("output has string keys and finite floats")))
     }
 
     /// Flushes the buffer. Must be called at the end, because dropping the buffer ignores write errors.
@@ -76,7 +76,7 @@ impl JsonArray {
     pub(crate) fn push(&mut self, out: &mut CommandOutput, value: &impl Serialize) -> Result<(), CliError> {
         out.text(if self.started { ",\n" } else { "[\n" })?;
         self.started = true;
-        let text = serde_json::to_string(value).expect("what is printed has text keys and no floats that JSON lacks");
+        let text = serde_json::to_string(value).expect("output has string keys and finite floats");
         out.text(&*printable_json(&text))
     }
 

@@ -213,7 +213,7 @@ fn line((existing, created): (u64, u64), total: u64, elapsed: Duration) -> Strin
     format!("{so_far}{suffix}; {} files/s, {left:.0} s left", thousands(rate as u64))
 }
 
-#[expect(clippy::print_stderr, reason = "what a person reads while a command works")]
+#[expect(clippy::print_stderr, reason = "progress goes to stderr")]
 fn print_line(line: &str) {
     eprintln!("{line}");
 }

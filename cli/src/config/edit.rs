@@ -113,6 +113,6 @@ mod tests {
         editor.save().expect("saved");
         let text = fs::read_to_string(&path).expect("read");
         assert_eq!(text, "# ours\n[datanode]\n# why\nrack = \"/b\" # here\n\n[log]\nlevel = \"warn\"\n");
-        assert_eq!(fs::metadata(&path).expect("there").mode() & 0o777, 0o640);
+        assert_eq!(fs::metadata(&path).expect("the file exists").mode() & 0o777, 0o640);
     }
 }

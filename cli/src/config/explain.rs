@@ -71,7 +71,7 @@ mod tests {
         let variables = [variable("ASHLAR_DATANODE__HOST", "dn7"), variable("ASHLAR_NAMENODE__NODE", "3")];
         let variables = environment::variables(variables.into_iter());
         let flags = ["datanode.max_copies=2".parse::<SettingOverride>().expect("a flag")];
-        let (_, settings) = explain_with(&path, variables, &flags).expect("it makes sense");
+        let (_, settings) = explain_with(&path, variables, &flags).expect("the file is valid");
         let lookup = |key: &str| {
             let setting = settings.iter().find(|explained| explained.key == key);
             setting.map(|explained| (explained.value.as_str(), explained.origin.clone()))

@@ -116,7 +116,7 @@ mod tests {
     #[tokio::test]
     async fn walk_is_top_down_and_does_not_follow_links() {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        std::fs::create_dir(dir.path().join("d")).expect("makes");
+        std::fs::create_dir(dir.path().join("d")).expect("created");
         std::fs::write(dir.path().join("d/f"), b"12345").expect("writes");
         std::os::unix::fs::symlink("f", dir.path().join("d/l")).expect("links");
 

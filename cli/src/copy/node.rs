@@ -104,7 +104,7 @@ fn temporary_path(to: &Path) -> Result<Path, CliError> {
     getrandom::fill(&mut random).map_err(|error| failed(format!("no source of randomness: {error}")))?;
     let name = &name.as_bytes()[..name.as_bytes().len().min(MAX_PREFIX_BYTES)];
     let suffix = format!(".{:08x}.part", u32::from_ne_bytes(random));
-    let name = Name::new(&[b".", name, suffix.as_bytes()].concat()).expect("a name's beginning makes a name");
+    let name = Name::new(&[b".", name, suffix.as_bytes()].concat()).expect("the shortened name is valid");
     directory.join(name).map_err(|error| failed(error.to_string()))
 }
 

@@ -291,7 +291,7 @@ mod tests {
     }
 
     fn host(text: &str) -> HostSpec {
-        text.parse().expect("it makes sense")
+        text.parse().expect("valid input")
     }
 
     #[test]
@@ -301,7 +301,7 @@ mod tests {
         assert_eq!(host("dn1=127.0.2.1:99,/r1"), full);
         let minimal = HostSpec { name: None, address: address("127.0.2.1:0"), rack: None };
         assert_eq!(host("127.0.2.1"), minimal);
-        let refused = |text: &str| text.parse::<HostSpec>().expect_err("it makes no sense");
+        let refused = |text: &str| text.parse::<HostSpec>().expect_err("invalid input");
         for text in ["", "dn1=", "=127.0.0.1", "../x=127.0.0.1", "a/b=127.0.0.1", "127.0.0.1,r1", "127.0.0.1,/r\"1"] {
             refused(text);
         }
@@ -312,7 +312,7 @@ mod tests {
     fn invalid_or_duplicate_hosts_are_rejected() {
         let three = || ["127.0.1.1", "127.0.1.2", "127.0.1.3"].map(host);
         let failed = |namenodes: &[HostSpec], datanodes: &[HostSpec]| {
-            MultiHostPlan::of(namenodes, datanodes, None, false).expect_err("it makes no sense").to_string()
+            MultiHostPlan::of(namenodes, datanodes, None, false).expect_err("invalid input").to_string()
         };
         assert!(failed(&three()[..2], &[]).contains("1, 3 or 5"));
         assert!(failed(&three(), &[host("127.0.1.1:8020")]).contains("named twice"));
@@ -327,8 +327,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let namenodes = [host("meta=127.0.1.1")];
         let datanodes = [host("127.0.2.1,/r1"), host("127.0.2.2:9000")];
-        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
-        plan.create(dir.path()).expect("makes them");
+        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("valid input");
+        plan.create(dir.path()).expect("created");
         let load =
             |name: &str| config::load_as_written(&layout::node_file(&dir.path().join(name), name)).expect("loads");
         let settings = load("meta").namenode.expect("a namenode's");
@@ -354,15 +354,15 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let namenodes = [host("10.0.0.1")];
         let datanodes = [host("10.0.1.1,/r1"), host("10.0.1.2")];
-        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("it makes sense");
-        plan.create(dir.path()).expect("makes them");
+        let plan = MultiHostPlan::of(&namenodes, &datanodes, None, false).expect("valid input");
+        plan.create(dir.path()).expect("created");
         let load = |file: PathBuf| {
             let loaded = config::load_as_written(&file).expect("loads");
             assert_eq!(loaded.check(&file), Ok(()));
             let credentials = loaded.credentials(&file).expect("readable").expect("it has keys");
             (loaded, credentials.key_pair)
         };
-        let keys = plan.keys.expect("drawn");
+        let keys = plan.keys.expect("generated");
         assert_eq!(load(layout::client_file(dir.path())).1, keys.cluster);
         let (file, pair) = load(layout::node_file(&dir.path().join("nn1"), "nn1"));
         assert_eq!(pair, keys.cluster);

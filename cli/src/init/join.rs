@@ -107,7 +107,7 @@ pub(super) async fn create(
     let mut statuses = Admin::unconnected(&config).status().await;
     let status = match statuses.pop() {
         Some((_, status)) => status?,
-        None => unreachable!("one address is asked"),
+        None => unreachable!("one address is queried"),
     };
     let (dir, _lock) = (layout::create_dir(dir)?, layout::lock(dir)?);
     let cluster = status.cluster.ok_or_else(|| CliError::Failed(format!("{seed}: has no cluster yet")))?;

@@ -43,7 +43,7 @@ impl JoinedCluster {
         let mut statuses = Admin::unconnected(config).status().await;
         let status = match statuses.pop() {
             Some((_, status)) => status?,
-            None => unreachable!("one address is asked"),
+            None => unreachable!("one address is queried"),
         };
         let id = status.cluster.ok_or_else(|| CliError::Failed(format!("{seed}: has no cluster yet")))?;
         let namenodes = status.members.iter().map(|member| member.address.clone()).collect();

@@ -34,7 +34,7 @@ impl ClusterKeys {
     pub(super) fn section(&self) -> String {
         let mut text = "\n[namenode.node_keys]\n".to_owned();
         for (name, pair) in &self.datanodes {
-            writeln!(text, "\"{name}\" = \"{}\"", pair.public()).expect("a String takes everything");
+            writeln!(text, "\"{name}\" = \"{}\"", pair.public()).expect("writing to a String cannot fail");
         }
         text
     }

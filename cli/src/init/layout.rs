@@ -235,7 +235,7 @@ impl ClusterLayout {
         let mut text = format!("# {heading}\n# Relative paths are seen from the directory of this file.\n");
         let quoted: Vec<_> = self.namenodes.iter().map(|address| format!("\"{address}\"")).collect();
         write!(text, "cluster = \"{}\"\nnamenodes = [{}]\n", self.cluster, quoted.join(", "))
-            .expect("a String takes everything");
+            .expect("writing to a String cannot fail");
         text + &self.cluster_key.map_or_else(String::new, |key| keys::credentials(key, key_file))
     }
 

@@ -141,7 +141,7 @@ impl FromStr for MountOption {
 fn unknown(word: &str) -> String {
     let nearest =
         KNOWN.iter().max_by(|one, other| strsim::jaro_winkler(one, word).total_cmp(&strsim::jaro_winkler(other, word)));
-    format!("{word:?} is not an option of this mount; did you mean {}?", nearest.expect("there are some"))
+    format!("{word:?} is not an option of this mount; did you mean {}?", nearest.expect("the list is not empty"))
 }
 
 pub(super) fn path(text: &str) -> Result<Path, String> {

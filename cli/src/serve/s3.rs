@@ -146,10 +146,10 @@ mod tests {
         write_private(&env, text).expect("written");
         assert_eq!(last_address(dir.path()).as_deref(), Some("[::1]:9000"));
         assert_eq!(read_saved_key(&env).expect("readable"), Some(("A".to_owned(), "b=c".to_owned())));
-        prepare(dir.path(), "namenodes = [\"127.0.0.1:1\"]\n").expect("made");
-        let first = fs::read(secrets_file(dir.path())).expect("there");
-        prepare(dir.path(), "").expect("there already");
-        assert_eq!(fs::read(secrets_file(dir.path())).expect("there"), first);
+        prepare(dir.path(), "namenodes = [\"127.0.0.1:1\"]\n").expect("created");
+        let first = fs::read(secrets_file(dir.path())).expect("the file exists");
+        prepare(dir.path(), "").expect("idempotent");
+        assert_eq!(fs::read(secrets_file(dir.path())).expect("the file exists"), first);
         let file = config::load_as_written(&node_file(dir.path())).expect("legal");
         let settings = file.s3.expect("a gateway's");
         assert_eq!(settings.secrets_key, secrets_file(dir.path()), "seen from the file");

@@ -116,8 +116,8 @@ mod tests {
     #[test]
     fn secret_opens_only_with_its_key_and_id() {
         let dir = tempfile::tempdir().expect("a directory");
-        let key = SealingKey::create(&dir.path().join("a")).expect("made");
-        let other = SealingKey::create(&dir.path().join("b")).expect("made");
+        let key = SealingKey::create(&dir.path().join("a")).expect("created");
+        let other = SealingKey::create(&dir.path().join("b")).expect("created");
         let sealed = key.seal("AKIA1", "secret").expect("sealed");
         assert_eq!(key.open("AKIA1", &sealed).expect("opens").as_str(), "secret");
         assert!(key.open("AKIA2", &sealed).is_err());
@@ -135,8 +135,8 @@ mod tests {
     fn key_file_is_private_and_never_overwritten() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("secrets.key");
-        let key = SealingKey::create(&path).expect("made");
-        assert!(SealingKey::create(&path).is_err(), "it is there");
+        let key = SealingKey::create(&path).expect("created");
+        assert!(SealingKey::create(&path).is_err(), "the file exists");
         let sealed = SealingKey::load(&path).expect("private").seal("k", "s").expect("sealed");
         assert_eq!(key.open("k", &sealed).expect("the same key").as_str(), "s");
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o660)).expect("changed");
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn generated_keys_differ() {
-        let (id, secret) = generate().expect("made");
+        let (id, secret) = generate().expect("created");
         assert_eq!((id.len(), secret.len()), (20, 40));
-        assert_ne!(generate().expect("made").1, secret);
+        assert_ne!(generate().expect("created").1, secret);
     }
 }

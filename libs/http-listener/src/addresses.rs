@@ -67,6 +67,6 @@ mod tests {
         assert!(limiter.try_acquire(one).is_none() && limiter.try_acquire(other).is_some());
         drop(first);
         assert!(limiter.try_acquire(one).is_some());
-        assert_eq!(limiter.open().len(), 1, "who has none is forgotten");
+        assert_eq!(limiter.open().len(), 1, "addresses without connections are removed");
     }
 }

@@ -134,7 +134,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn client_at_minimum_rate_is_never_cut_off() {
         assert_eq!(received(10_000, Duration::from_millis(100)).await.expect("100 bytes in a second"), 100_000);
-        assert_eq!(received(1, Duration::from_secs(9)).await.expect("within the patience"), 10);
+        assert_eq!(received(1, Duration::from_secs(9)).await.expect("within the grace time"), 10);
     }
 
     #[tokio::test(start_paused = true)]
@@ -152,7 +152,7 @@ mod tests {
         let mut paced = Paced::new(StreamBody::new(pieces), PACE, counter.clone());
         let mut count = 0;
         while let Some(frame) = paced.frame().await {
-            frame.expect("it is there at once");
+            frame.expect("the frame is ready");
             count += 1;
             tokio::time::sleep(Duration::from_secs(60)).await;
         }

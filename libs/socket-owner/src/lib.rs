@@ -172,7 +172,7 @@ mod tests {
 
     #[tokio::test]
     async fn netlink_and_procfs_find_the_owner() {
-        if skipped_without_root("the_owner_of_a_connected_socket_is_found_in_both_ways") {
+        if skipped_without_root("netlink_and_procfs_find_the_owner") {
             return;
         }
         for listen in ["127.0.0.1:0", "[::1]:0"] {
@@ -189,7 +189,7 @@ mod tests {
     /// Checks invariant 1 for a closed connection.
     #[tokio::test]
     async fn closed_connection_has_no_owner() {
-        if skipped_without_root("a_client_that_closes_at_once_is_nobody") {
+        if skipped_without_root("closed_connection_has_no_owner") {
             return;
         }
         let (client, server) = connection("127.0.0.1:0", ANN).await;
@@ -215,7 +215,7 @@ mod tests {
 
     #[tokio::test]
     async fn overflow_uid_is_refused_only_with_unmapped_users() {
-        if skipped_without_root("nobody_is_refused_only_if_users_are_unmapped") {
+        if skipped_without_root("overflow_uid_is_refused_only_with_unmapped_users") {
             return;
         }
         let (_client, server) = connection("127.0.0.1:0", OVERFLOW_UID).await;

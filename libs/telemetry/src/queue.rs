@@ -125,12 +125,12 @@ mod tests {
         assert_eq!(queue.depth(), 1);
         let waited = now() - second.entered;
         let age = queue.age();
-        assert!(age >= Duration::from_nanos(waited), "a bound from above: {age:?}, {waited}");
+        assert!(age >= Duration::from_nanos(waited), "an upper bound: {age:?}, {waited}");
         drop(second);
         assert_eq!((queue.depth(), queue.age()), (0, Duration::ZERO));
         tick();
         let third = queue.enter();
-        assert!(queue.age() <= Duration::from_nanos(now() - third.entered), "what was before does not count");
+        assert!(queue.age() <= Duration::from_nanos(now() - third.entered), "earlier items do not count");
     }
 
     #[test]

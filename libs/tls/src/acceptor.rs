@@ -184,7 +184,7 @@ struct ClientKeyVerifier {
 
 impl fmt::Debug for ClientKeyVerifier {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Verifier").field("client", &self.client).finish_non_exhaustive()
+        f.debug_struct("ClientKeyVerifier").field("client", &self.client).finish_non_exhaustive()
     }
 }
 

@@ -178,6 +178,6 @@ mod tests {
         assert!(
             reachable_addresses("nn1", [local].into_iter()).expect_err("none is").to_string().contains("/etc/hosts")
         );
-        assert_eq!(reachable_addresses("localhost", [local].into_iter()).expect("it is meant"), [local]);
+        assert_eq!(reachable_addresses("localhost", [local].into_iter()).expect("localhost is exempt"), [local]);
     }
 }

@@ -119,7 +119,7 @@ mod tests {
 
         drop(others.pop());
         drop(handshakes.enter(address(7)));
-        assert!(!others[1..].iter_mut().chain(&mut crowded[1..]).any(is_evicted), "a place that is left is free");
+        assert!(!others[1..].iter_mut().chain(&mut crowded[1..]).any(is_evicted), "a dropped slot is reused");
         assert!(!is_evicted(&mut last));
         drop((others, crowded, last));
         assert!(handshakes.lock().peers.is_empty());

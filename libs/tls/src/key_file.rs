@@ -101,7 +101,7 @@ mod tests {
         let path = dir.path().join("node.key");
         let pair = KeyPair::generate();
         write_new(&path, &pair).expect("written");
-        assert_eq!(fs::metadata(&path).expect("it is there").mode() & 0o777, 0o600);
+        assert_eq!(fs::metadata(&path).expect("the file exists").mode() & 0o777, 0o600);
         assert_eq!(read(&path).expect("read"), pair);
         let error = write_new(&path, &KeyPair::generate()).expect_err("it exists");
         assert!(matches!(error, KeyFileError::Exists { .. }), "{error}");

@@ -110,7 +110,7 @@ mod tests {
         let mut watch = PeerWatch::new(address, PROBE_DELAY * 10);
         let since = Instant::now();
         let gone = timeout(PROBE_TIMEOUT * 2, watch.gone(Some(since))).await;
-        assert!(gone.is_err() && watch.last_success.is_some(), "it has answered");
+        assert!(gone.is_err() && watch.last_success.is_some(), "a probe succeeded");
     }
 
     /// The kernel ignores connection attempts when the backlog is full, which simulates a dead host.
@@ -122,11 +122,11 @@ mod tests {
             held.push(stream);
         }
         let mut watch = PeerWatch::new(address, PROBE_DELAY);
-        assert!(timeout(PROBE_TIMEOUT * 2, watch.gone(None)).await.is_err(), "it owes nothing");
+        assert!(timeout(PROBE_TIMEOUT * 2, watch.gone(None)).await.is_err(), "no reply is outstanding");
         // The probe must complete even though the future is cancelled repeatedly.
         let since = Instant::now();
         while timeout(PROBE_DELAY, watch.gone(Some(since))).await.is_err() {
-            assert!(since.elapsed() < PROBE_TIMEOUT * 20, "nobody noticed");
+            assert!(since.elapsed() < PROBE_TIMEOUT * 20, "the dead host was not detected");
         }
         assert!(since.elapsed() >= PROBE_TIMEOUT);
     }

@@ -240,7 +240,7 @@ async fn malformed_handshake_closes_the_connection() {
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(garbage).await.expect("sent");
         stream.shutdown().await.expect("half closed");
-        let error = served.await.expect("no panic").expect_err("rubbish");
+        let error = served.await.expect("no panic").expect_err("malformed");
         assert!(matches!(error, AcceptError::Tls(_) | AcceptError::Io(_)), "{error}");
     }
 }
@@ -297,7 +297,7 @@ async fn idle_connections_do_not_lock_out_clients() {
                     stream.flush().await.expect("flushed");
                     return stream;
                 }
-                Ok(Accepted::Plain(_)) => panic!("nobody connects without TLS"),
+                Ok(Accepted::Plain(_)) => panic!("no client connects without TLS"),
                 Err(error) => assert!(matches!(error, AcceptError::Crowded), "{error}"),
             }
         }

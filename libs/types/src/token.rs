@@ -246,7 +246,7 @@ impl fmt::Debug for Key {
 
 impl Key {
     pub fn new(id: u32, secret: &Secret) -> Self {
-        Self { id, mac: Hmac::new_from_slice(&secret.0).expect("a key of any length is taken") }
+        Self { id, mac: Hmac::new_from_slice(&secret.0).expect("HMAC accepts keys of any length") }
     }
 
     pub const fn id(&self) -> u32 {
@@ -302,7 +302,7 @@ impl TokenHeader {
     /// Checks the right and the expiry of a token whose MAC has been verified.
     fn check(&self, rights: &[Right], now: Timestamp) -> Result<(), TokenError> {
         if !rights.contains(&self.right) {
-            let wanted = rights.first().copied().expect("something is asked for");
+            let wanted = rights.first().copied().expect("at least one right is required");
             return Err(TokenError::TooWeak { have: self.right, wanted });
         }
         if self.expires <= now { Err(TokenError::Expired) } else { Ok(()) }

@@ -267,7 +267,7 @@ mod tests {
         for nanos in [0, 1, -1, -1_500_000_000, 1_234_567_890_123_456_789, i64::MIN, i64::MAX] {
             let time = Timestamp::from_signed_nanos(nanos);
             assert_eq!(Timestamp::from(std::time::SystemTime::from(time)), time);
-            let bytes = minicbor::to_vec(time).expect("memory takes it");
+            let bytes = minicbor::to_vec(time).expect("writing to memory does not fail");
             assert_eq!(minicbor::decode::<Timestamp>(&bytes).expect("it was just encoded"), time);
         }
         // An older release's value: the CBOR header of a 64-bit integer, and its bytes.

@@ -93,7 +93,7 @@ mod tests {
         let new = write().expect("written");
         assert!(!path.exists(), "the cluster does not know the key yet");
         new.publish().expect("published");
-        assert_eq!(path.metadata().expect("it is there").permissions().mode() & 0o777, 0o600);
+        assert_eq!(path.metadata().expect("the file exists").permissions().mode() & 0o777, 0o600);
         let file = config::load_as_written(&path).expect("loads");
         let credentials = file.credentials(&path).expect("readable").expect("it has a key");
         assert_eq!((credentials.cluster_key, credentials.key_pair), (cluster, pair.clone()));

@@ -244,7 +244,7 @@ fn create(target: &MountWorkloadTarget) -> anyhow::Result<WorkloadOutcome> {
             }
         };
         let threads: Vec<_> = (0..CREATE_THREADS).map(|thread| scope.spawn(writer(thread))).collect();
-        threads.into_iter().map(|thread| thread.join().expect("a maker does not panic")).collect()
+        threads.into_iter().map(|thread| thread.join().expect("a writer does not panic")).collect()
     });
     for latencies in histograms? {
         merged.add(latencies)?;

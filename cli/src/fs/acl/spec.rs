@@ -161,12 +161,12 @@ pub(super) fn apply_edits(
             AclSubject::Group(id) => list.groups.retain(|named| named.id != id),
             AclSubject::Mask => list.mask = None,
             AclSubject::Owner | AclSubject::OwningGroup | AclSubject::Others => {
-                unreachable!("refused when they are read")
+                unreachable!("rejected by the parser")
             }
         }
     }
     for AclEntrySpec { tag, grant, .. } in set {
-        let permissions = grant.expect("what is set says what is granted").resolve(is_executable);
+        let permissions = grant.expect("entries to set have permissions").resolve(is_executable);
         match *tag {
             AclSubject::Owner => list.owner = Some(permissions),
             AclSubject::OwningGroup => list.group = Some(permissions),
@@ -229,7 +229,7 @@ mod tests {
         let acl = removed(&acl, "u:1000,g:7").expect("whole");
         assert_eq!((acl.users(), acl.groups(), acl.mask()), (&[][..], &[][..], Some(bits(5))));
         assert_eq!(removed(&acl, "mask"), Ok(Acl::of_mode(0o750)));
-        assert_eq!(apply(&Acl::of_mode(0o600), "u::rx", false), Acl::of_mode(0o500), "no mask where nobody is named");
+        assert_eq!(apply(&Acl::of_mode(0o600), "u::rx", false), Acl::of_mode(0o500), "no mask without named entries");
     }
 
     #[test]

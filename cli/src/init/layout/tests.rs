@@ -10,7 +10,7 @@ fn cluster_at(namenodes: &[u16], datanodes: &[u16]) -> ListenAddresses {
 }
 
 fn layout(dir: &Path) -> ClusterLayout {
-    let layout = ClusterLayout::generate(cluster_at(&[1001, 1002, 1003], &[2001, 2002]), None).expect("draws an id");
+    let layout = ClusterLayout::generate(cluster_at(&[1001, 1002, 1003], &[2001, 2002]), None).expect("a random id");
     layout.create(dir, None).expect("creates");
     layout
 }
@@ -19,7 +19,7 @@ fn layout(dir: &Path) -> ClusterLayout {
 fn each_file_refers_to_its_own_key() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let keys = ClusterKeys::generate(["dn1".to_owned(), "dn2".to_owned()]);
-    let layout = ClusterLayout::generate(cluster_at(&[1001], &[2001, 2002]), Some(&keys)).expect("draws an id");
+    let layout = ClusterLayout::generate(cluster_at(&[1001], &[2001, 2002]), Some(&keys)).expect("a random id");
     layout.create(dir.path(), Some(&keys)).expect("creates");
     assert_eq!(ClusterLayout::load(dir.path()).expect("loads"), layout);
     let credentials = |path: &Path| {
@@ -43,7 +43,7 @@ fn each_file_refers_to_its_own_key() {
     // An interrupted creation is cleared, including its key files, and can be repeated.
     fs::write(dir.path().join(UNFINISHED_MARKER), b"").expect("writes");
     assert!(!ClusterLayout::exists(dir.path()).expect("readable"));
-    layout.create(dir.path(), Some(&keys)).expect("nothing is in the way");
+    layout.create(dir.path(), Some(&keys)).expect("the directory was cleared");
 }
 
 #[test]

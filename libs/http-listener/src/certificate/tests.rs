@@ -51,7 +51,7 @@ fn files_of_any_tool_and_editor_are_accepted() {
         ("by an editor on Windows", saved(&certificate).into(), saved(&key).into()),
         ("in UTF-16", utf16(&certificate), utf16(&key)),
         ("one file for both", both.clone().into(), both.into()),
-        ("exported, with the name of a friend", latin1, key.into()),
+        ("exported, with a friendlyName", latin1, key.into()),
         ("PKCS #1", PKCS1.into(), PKCS1.into()),
         ("SEC 1", SEC1.into(), SEC1.into()),
     ] {
@@ -103,7 +103,7 @@ fn unusable_files_are_reported_with_the_cause() {
         assert!(error.starts_with(expected), "{error:?} for {expected:?}");
     }
     let files = PemFiles::of(&certificate, &key);
-    std::fs::remove_file(&files.settings.key).expect("it was there");
+    std::fs::remove_file(&files.settings.key).expect("removed");
     assert!(files.load().expect_err("no key").starts_with("key.pem: No such file"));
 }
 
@@ -113,7 +113,7 @@ fn certificate_that_clients_reject_causes_a_warning() {
         let (certificate, key) = self_signed(parameters);
         let files = PemFiles::of(certificate, key);
         std::fs::set_permissions(&files.settings.key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
-            .expect("it is ours");
+            .expect("the test owns the file");
         files.settings.check_files().expect("usable").concat()
     };
     let mut expired = parameters("a.example");

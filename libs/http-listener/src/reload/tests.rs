@@ -37,7 +37,7 @@ fn certificate_is_reloaded_once_its_files_are_stable() {
     for (corrupt, expected) in [
         (&(|settings: &TlsSettings| write(settings, &expired)) as &dyn Fn(&TlsSettings), "expired at 2002-02-03"),
         (&truncate_key, "not a PEM file"),
-        (&|settings: &TlsSettings| std::fs::remove_file(&settings.key).expect("it was there"), "No such file"),
+        (&|settings: &TlsSettings| std::fs::remove_file(&settings.key).expect("removed"), "No such file"),
     ] {
         corrupt(&settings);
         certificate.refresh();

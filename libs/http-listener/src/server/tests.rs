@@ -65,7 +65,7 @@ async fn handler_sees_whether_the_client_uses_tls() {
     let mut malformed = TcpStream::connect(address).await.expect("connects");
     malformed.write_all(&[HANDSHAKE; 64]).await.expect("sent");
     malformed.read_to_end(&mut Vec::new()).await.ok();
-    assert!(get(&mut encrypted).await.ends_with("TLSv1.3."), "it goes on");
+    assert!(get(&mut encrypted).await.ends_with("TLSv1.3."), "other connections are unaffected");
     stop.cancel();
     running.await.expect("ends");
 }

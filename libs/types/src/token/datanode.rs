@@ -73,7 +73,7 @@ fn entries(bytes: &[u8]) -> Option<(TokenHeader, &[[u8; ENTRY_BYTES]])> {
 }
 
 fn node(entry: &[u8; ENTRY_BYTES]) -> NodeId {
-    NodeId::new(u64::from_le_bytes(*entry.first_chunk().expect("it has more")))
+    NodeId::new(u64::from_le_bytes(*entry.first_chunk().expect("an entry starts with a node id")))
 }
 
 /// The reason why a datanode rejects a token.
