@@ -109,7 +109,9 @@ pub(super) async fn create(
         Some((_, status)) => status?,
         None => unreachable!("one address is queried"),
     };
-    let (dir, _lock) = (layout::create_dir(dir)?, layout::lock(dir)?);
+    let canonical = layout::create_dir(dir)?;
+    let _lock = layout::lock(dir)?;
+    let dir = canonical;
     let cluster = status.cluster.ok_or_else(|| CliError::Failed(format!("{seed}: has no cluster yet")))?;
     let founders: Vec<(u64, DiskId)> = status.founders.iter().map(|(node, disk)| (node.get(), *disk)).collect();
     if founders.is_empty() {

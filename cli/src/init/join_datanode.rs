@@ -91,7 +91,9 @@ pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(Pat
     }
     let listen = listen_address(request.listen, seed)?;
     let config = Config { namenodes: vec![seed.to_owned()], ..Config::default() };
-    let (dir, _lock) = (layout::create_dir(dir)?, layout::lock(dir)?);
+    let canonical = layout::create_dir(dir)?;
+    let _lock = layout::lock(dir)?;
+    let dir = canonical;
     let file = layout::node_file(&dir, name);
     if file.exists() {
         return Err(CliError::Failed(format!("{}: already exists; choose another name or directory", file.display())));

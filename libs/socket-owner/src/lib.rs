@@ -108,7 +108,8 @@ impl KernelSocket {
         let NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(response)) = reply.payload else {
             return Err(io::ErrorKind::NotFound.into());
         };
-        let (response, id) = (&response.header, &response.header.socket_id);
+        let response = &response.header;
+        let id = &response.socket_id;
         let address = |ip: IpAddr, port| SocketAddr::new(ip.to_canonical(), port);
         let addresses =
             (address(id.source_address, id.source_port), address(id.destination_address, id.destination_port));
