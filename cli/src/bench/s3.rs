@@ -2,7 +2,7 @@
 //!
 //! Every request is presigned, so that the gateway verifies a signature for each, as it does for real clients.
 
-mod bare;
+mod baseline;
 mod connection;
 
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use super::limits::PIECE_BYTES;
 use super::load::drive;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
-use bare::BaselineServer;
+use baseline::BaselineServer;
 use connection::BenchHttpConnection;
 
 const REGION: &str = "us-east-1";
@@ -111,7 +111,7 @@ impl<'a> S3Benchmark<'a> {
     }
 
     async fn measure(&self, reporter: &mut BenchReporter) -> anyhow::Result<()> {
-        let bare = BaselineServer::start(self.args.size).await?;
+        let baseline = BaselineServer::start(self.args.size).await?;
         self.create_keys().await?;
         let mut limits = vec![Vec::new(); 2];
         let mut samples = vec![Vec::new(); 5];
@@ -124,7 +124,7 @@ impl<'a> S3Benchmark<'a> {
             first_gets.push(self.measure_large(&Method::GET, None).await?);
             for (index, method) in [Method::GET, Method::PUT].iter().enumerate() {
                 self.testbed.settle().await?;
-                limits[index].push(self.measure_large(method, Some(&bare)).await?);
+                limits[index].push(self.measure_large(method, Some(&baseline)).await?);
                 self.testbed.settle().await?;
                 samples[index].push(self.measure_large(method, None).await?);
             }
@@ -133,7 +133,7 @@ impl<'a> S3Benchmark<'a> {
             samples[3].push(self.measure_small(&Method::GET).await?);
             samples[4].push(self.measure_listing().await?);
         }
-        bare.stop().await?;
+        baseline.stop().await?;
         let limits = [("limit.http_get", &limits[0]), ("limit.http_put", &limits[1])]
             .map(|(metric, samples)| Measurement::new(metric, "MB/s", samples));
         for (limit, (metric, samples)) in limits.iter().zip([("s3.get", &samples[0]), ("s3.put", &samples[1])]) {
@@ -147,8 +147,8 @@ impl<'a> S3Benchmark<'a> {
     }
 
     /// Measures transfers of the large objects, using the baseline server if given and otherwise the gateway.
-    async fn measure_large(&self, method: &Method, bare: Option<&BaselineServer>) -> anyhow::Result<BenchSample> {
-        let address = bare.map_or_else(|| self.gateway.address(), BaselineServer::address);
+    async fn measure_large(&self, method: &Method, baseline: Option<&BaselineServer>) -> anyhow::Result<BenchSample> {
+        let address = baseline.map_or_else(|| self.gateway.address(), BaselineServer::address);
         let connections = connect(address, self.args.streams).await?;
         let length = self.args.size.get();
         let targets: Vec<String> = (0..self.args.objects)

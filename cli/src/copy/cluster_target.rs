@@ -6,12 +6,12 @@ use client::{AttrChange, Attributes, Client, CreateOptions, Kind, NodeOptions};
 use types::{Name, Path, PathError, Timestamp};
 
 use super::args::{CopyArgs, PreserveLevel};
-use super::extras::PreservedXattrs;
 use super::node::{self, NewNode, OWNER_RWX, make_directory};
 use super::parallel::TaskPool;
 use super::preserve::SourceMetadata;
 use super::remote_trees::{CopyDestination, DestinationPath};
 use super::upload::failed;
+use super::xattrs::PreservedXattrs;
 use crate::base::exit::CliError;
 use crate::base::mode::umask;
 use crate::base::progress::ProgressDisplay;

@@ -13,8 +13,8 @@ use tokio::sync::{mpsc, oneshot};
 use types::Path;
 
 use super::args::{CopyArgs, PreserveLevel};
-use super::extras::PreservedXattrs;
 use super::preserve::modified;
+use super::xattrs::PreservedXattrs;
 use crate::base::exit::CliError;
 use crate::base::new_file::AtomicFile;
 use crate::base::output::stdout_failed;

@@ -14,11 +14,11 @@ use types::{Name, PathError, Timestamp};
 
 use super::args::{CopyArgs, PreserveLevel};
 use super::download::{download, exists, preserve};
-use super::extras::PreservedXattrs;
 use super::local::{local_name, special_name};
 use super::parallel::TaskPool;
 use super::preserve::modified;
 use super::remote_trees::{CopyDestination, DestinationPath};
+use super::xattrs::PreservedXattrs;
 use crate::base::exit::CliError;
 use crate::base::mode::umask;
 use crate::base::new_file;

@@ -13,12 +13,12 @@ use types::{Path, Timestamp};
 
 use super::args::PreserveLevel;
 use super::destination::ClaimedDestinations;
-use super::extras::PreservedXattrs;
 use super::local::{self, LocalTreeEntry};
 use super::node::{self, NewNode, OWNER_RWX, make_directory};
 use super::parallel::TaskPool;
 use super::preserve::{SourceMetadata, modified};
 use super::upload::{FileUploader, LocalFile};
+use super::xattrs::PreservedXattrs;
 use crate::base::exit::{CliError, print_error};
 use crate::base::mode::umask;
 use crate::cluster::remote;

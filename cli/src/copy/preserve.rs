@@ -7,7 +7,7 @@ use client::{AttrChange, Attributes, Client, CreateOptions, Kind, Place};
 use types::{ErrorKind, Timestamp};
 
 use super::args::PreserveLevel;
-use super::extras::PreservedXattrs;
+use super::xattrs::PreservedXattrs;
 use crate::base::mode::umask;
 
 /// The metadata of a local or remote source.

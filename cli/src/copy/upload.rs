@@ -12,8 +12,8 @@ use types::{Code, Path, Timestamp};
 
 use self::content::{OpenedSource, SourceContent, open};
 use super::args::{CopyArgs, PreserveLevel};
-use super::extras::PreservedXattrs;
 use super::preserve::SourceMetadata;
+use super::xattrs::PreservedXattrs;
 use crate::base::exit::{CliError, advise};
 use crate::base::mode::umask;
 use crate::base::progress::ProgressDisplay;

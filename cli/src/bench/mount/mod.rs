@@ -3,7 +3,7 @@
 //! Each file system is served by a separate process. This process makes the same system calls on both.
 
 mod passthrough;
-mod work;
+mod workloads;
 
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::process::CommandExt as _;
@@ -18,7 +18,7 @@ use types::ByteSize;
 use super::cost::CostMeter;
 use super::report::{BenchReporter, BenchSample, Measurement};
 use super::testbed::{BenchClusterSize, ScratchDirArgs, Testbed};
-use work::MountWorkload;
+use workloads::MountWorkload;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct MountBenchArgs {
@@ -115,8 +115,11 @@ impl MountBenchArgs {
     }
 
     async fn sample(&self, work: MountWorkload, mount: &BenchMount, testbed: &Testbed) -> anyhow::Result<BenchSample> {
-        let target =
-            work::MountWorkloadTarget { root: mount.mountpoint.clone(), bytes: self.size.get(), files: self.files };
+        let target = workloads::MountWorkloadTarget {
+            root: mount.mountpoint.clone(),
+            bytes: self.size.get(),
+            files: self.files,
+        };
         let servers: Vec<u32> = testbed.servers().iter().copied().chain([mount.daemon.id()]).collect();
         // Blocking calls to the mount must not stall the servers in this process, which serve them.
         tokio::task::spawn_blocking(move || {

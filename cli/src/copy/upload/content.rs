@@ -12,8 +12,8 @@ use rustix::io::Errno;
 use tokio::sync::mpsc;
 
 use crate::copy::args::PreserveLevel;
-use crate::copy::extras::PreservedXattrs;
 use crate::copy::preserve::SourceMetadata;
+use crate::copy::xattrs::PreservedXattrs;
 
 /// Files up to this length are read as a whole before anything is sent.
 const MAX_BUFFERED_BYTES: u64 = 1 << 20;
