@@ -243,7 +243,8 @@ proptest! {
         let mut history = history;
         for (operation, index) in history.iter_mut().zip(0_u64..) {
             (operation.outcome, state) = apply(state, operation.action);
-            (operation.called, operation.answered) = (Duration::from_secs(index), Duration::from_millis(index * 1000 + 1));
+            operation.called = Duration::from_secs(index);
+            operation.answered = Duration::from_millis(index * 1000 + 1);
         }
         let reads: Vec<usize> = (0..history.len()).filter(|index| history[*index].action == Action::Read).collect();
         prop_assume!(!reads.is_empty());

@@ -44,7 +44,8 @@ pub fn stripes_in(findings: &[Value]) -> Result<Stripes> {
     for block in findings.iter().map(|finding| &finding["block"]).filter(|block| !block["stripe"].is_null()) {
         let number = |key: &str| block["stripe"][key].as_u64().with_context(|| format!("no {key} in {block}"));
         let stripe = stripes.entry(number("id")?).or_default();
-        (stripe.data, stripe.parity) = (number("data")? as usize, number("parity")? as usize);
+        stripe.data = number("data")? as usize;
+        stripe.parity = number("parity")? as usize;
         let nodes = block["replicas"].as_array().context("an array")?.iter().filter_map(Value::as_u64);
         stripe.members.insert(name_on_disk(block)?, nodes.collect());
     }

@@ -56,7 +56,8 @@ impl Damage {
         for replica in replicas.keys() {
             let (newest, current) = blocks.entry(&replica.block).or_default();
             if replica.generation > *newest {
-                (*newest, *current) = (replica.generation, Vec::new());
+                *newest = replica.generation;
+                *current = Vec::new();
             }
             if replica.generation == *newest {
                 current.push(replica);

@@ -142,8 +142,9 @@ mod tests {
     #[test]
     fn outages_are_bounded_and_all_end() {
         for seed in 0..200 {
-            let (mut down, mut paused, mut is_leader_down): (BTreeSet<usize>, BTreeSet<usize>, bool) =
-                Default::default();
+            let mut down = BTreeSet::new();
+            let mut paused = BTreeSet::new();
+            let mut is_leader_down = false;
             let mut last = Duration::ZERO;
             for (time, step) in plan(seed, RUN_TIME) {
                 assert!(last <= time && time <= RUN_TIME, "seed {seed}");

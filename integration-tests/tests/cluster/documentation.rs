@@ -145,7 +145,8 @@ fn security_examples_behave_as_documented() -> Result<()> {
     bob.run("export ASHLAR_CONFIG=/tmp/cluster/client.toml")?;
     root.run("ashlar init /tmp/keys --keys && cp /tmp/keys/dn1.key /tmp/keys/node.key")?;
     let [namenode, datanode] = ["nn1", "dn1"].map(|name| root.run(&format!("cat /tmp/keys/node-{name}.toml")));
-    let (namenode, datanode): (Table, Table) = (toml::from_str(&namenode?)?, toml::from_str(&datanode?)?);
+    let namenode: Table = toml::from_str(&namenode?)?;
+    let datanode: Table = toml::from_str(&datanode?)?;
     for block in blocks("docs/operations/security.md")? {
         match block.language.as_str() {
             // The mount tests cover this block.

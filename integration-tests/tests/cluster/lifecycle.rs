@@ -41,9 +41,12 @@ async fn noncurrent_versions_markers_and_uploads_expire() -> Result<()> {
     objects.set_versioning(BUCKET, Versioning::Enabled).await?;
     let rules = [("early/", 1), ("late/", 30)].map(|(prefix, days)| {
         let mut rule = LifecycleRule::default();
-        (rule.id, rule.prefix, rule.is_enabled) = (prefix.to_owned(), prefix.to_owned(), true);
+        rule.id = prefix.to_owned();
+        rule.prefix = prefix.to_owned();
+        rule.is_enabled = true;
         rule.noncurrent = Some(NoncurrentExpiration { days, newer_versions: None });
-        (rule.expiration, rule.abort_uploads_after) = (Some(Expiration::DeleteMarkers(true)), Some(days));
+        rule.expiration = Some(Expiration::DeleteMarkers(true));
+        rule.abort_uploads_after = Some(days);
         rule
     });
     objects.set_lifecycle(BUCKET, &rules).await?;

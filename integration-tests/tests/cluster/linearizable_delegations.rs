@@ -128,7 +128,8 @@ async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
             while !run.is_over.load(Ordering::Relaxed) {
                 let seen = round(&config, number, &run).await;
                 let seen = seen.inspect_err(|_| run.is_over.store(true, Ordering::Relaxed))?;
-                (number, revoked) = (number + 1, revoked + usize::from(seen.operations.is_empty()));
+                number += 1;
+                revoked += usize::from(seen.operations.is_empty());
                 history.append(seen);
             }
             ensure!(2 * revoked < number, "{revoked} of {number} rounds lost changes");

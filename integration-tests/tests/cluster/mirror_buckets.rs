@@ -27,7 +27,9 @@ async fn with_locked_bucket() -> Result<Sites> {
     let default = Some(DefaultRetention { mode: RetentionMode::Compliance, period: RetentionPeriod::Days(1) });
     objects.set_versioning("data", Versioning::Locking { default }).await?;
     let mut rule = LifecycleRule::default();
-    (rule.id, rule.is_enabled, rule.expiration) = ("old".to_owned(), true, Some(Expiration::Days(30)));
+    rule.id = "old".to_owned();
+    rule.is_enabled = true;
+    rule.expiration = Some(Expiration::Days(30));
     objects.set_lifecycle("data", &[rule]).await?;
     Ok(sites)
 }

@@ -178,7 +178,8 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
     // The API may be a few seconds stale.
     until("the JSON agrees with the command line", async || {
         let actual = cluster.shell(&format!("{user}; {command}"))?;
-        let (actual, expected): (Value, Value) = (serde_json::from_str(&actual)?, status(&cluster)?);
+        let actual: Value = serde_json::from_str(&actual)?;
+        let expected: Value = status(&cluster)?;
         Ok(["health", "leader", "files", "blocks", "cluster"].iter().all(|key| actual[key] == expected[key]))
     })
     .await?;

@@ -50,7 +50,9 @@ async fn stuck_lifecycle() -> Result<()> {
         "ashlar object mb logs && ashlar fs chown 1000:1000 /s3/logs && echo text | ashlar object put - logs/2020/a",
     )?;
     let mut rule = LifecycleRule::default();
-    (rule.id, rule.is_enabled, rule.expiration) = ("all".to_owned(), true, Some(Expiration::Date(Timestamp::EPOCH)));
+    rule.id = "all".to_owned();
+    rule.is_enabled = true;
+    rule.expiration = Some(Expiration::Date(Timestamp::EPOCH));
     cluster.client().await?.objects().set_lifecycle("logs", &[rule]).await?;
 
     let finding = until_finding(&cluster, "stuck-lifecycle").await?;

@@ -126,7 +126,8 @@ impl Drop for RequestTracker {
         entry.operation = operation_name(&self.method, &summary.operation, summary.key.is_some());
         entry.requester = summary.requester.map(|uid| uid.to_string());
         entry.owner = summary.owner.map(|uid| uid.to_string());
-        (entry.bucket, entry.key) = (summary.bucket, summary.key);
+        entry.bucket = summary.bucket;
+        entry.key = summary.key;
         // The query of a presigned request is a credential, so it is not logged.
         tracing::info!(
             target: "s3_gateway::access",

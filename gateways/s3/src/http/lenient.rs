@@ -56,7 +56,8 @@ impl S3Route for LenientRoute {
         *rewritten.extensions_mut() = extensions;
         let (head, body) = self.0.call(rewritten).await.map_err(S3Error::internal_error)?.into_parts();
         let mut response = S3Response::with_status(body, head.status);
-        (response.headers, response.extensions) = (head.headers, head.extensions);
+        response.headers = head.headers;
+        response.extensions = head.extensions;
         Ok(response)
     }
 }

@@ -95,7 +95,8 @@ fn parse_filter(filter: &LifecycleRuleFilter, rule: &mut LifecycleRule) -> S3Res
     rule.prefix = prefix.clone().unwrap_or_default();
     rule.tags =
         tags.iter().map(|tag| (tag.key.clone().unwrap_or_default(), tag.value.clone().unwrap_or_default())).collect();
-    (rule.larger_than, rule.smaller_than) = (larger.map(size).transpose()?, smaller.map(size).transpose()?);
+    rule.larger_than = larger.map(size).transpose()?;
+    rule.smaller_than = smaller.map(size).transpose()?;
     Ok(())
 }
 

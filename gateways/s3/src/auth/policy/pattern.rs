@@ -162,7 +162,8 @@ mod tests {
         #[test]
         fn matching_agrees_with_reference(pattern in "[ab*?é]{0,8}", text in "[abé]{0,10}") {
             let fast = WildcardPattern::read(&pattern, WILDCARDS).expect("short").matches(&text);
-            let (pattern, text): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
+            let pattern: Vec<char> = pattern.chars().collect();
+            let text: Vec<char> = text.chars().collect();
             prop_assert_eq!(fast, reference_matches(&pattern, &text));
         }
     }
