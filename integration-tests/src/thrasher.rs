@@ -13,17 +13,17 @@
 mod coding;
 mod content;
 mod damage;
-mod dice;
 mod ledger;
 mod plan;
+mod rng;
 mod space;
 mod work;
 
 pub use coding::{ListedStripe, Stripes, fast_coding, name_on_disk, parity_names, set_default_stage, stripes_in};
 pub use content::Content;
 pub use damage::{Damage, Replica, Replicas};
-pub use dice::SeededRng;
 pub use ledger::{Clock, Ledger, Mismatch, State, Ticket};
 pub use plan::{DATANODES, Step, plan};
+pub use rng::SeededRng;
 pub use space::check_space;
 pub use work::{Task, choose};

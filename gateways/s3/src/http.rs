@@ -1,8 +1,8 @@
 //! The HTTP server: connections, request bodies, logs and metrics.
 
 pub(crate) mod access_log;
+pub(crate) mod drain;
 pub(crate) mod exchange;
-pub(crate) mod leftover;
 pub(crate) mod lenient;
 pub(crate) mod metrics;
 pub(crate) mod preflight;

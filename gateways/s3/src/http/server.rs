@@ -21,8 +21,8 @@ use tracing::warn;
 use crate::auth::identity::Identities;
 use crate::auth::signature;
 use crate::auth::signature_v2;
+use crate::http::drain::{self, DrainableBody};
 use crate::http::exchange::{RequestRecorder, RequestTracker, TrackedBody};
-use crate::http::leftover::{self, DrainableBody};
 use crate::http::preflight::CorsHandler;
 use crate::protocol::document::{self, DigestErrorSlot, VerifiedBody};
 use crate::protocol::event_hold;
@@ -76,7 +76,7 @@ impl S3Server {
         let path = request.uri().path().to_owned();
         let pace = Pace { rate: self.settings.min_body_rate.get(), patience: self.settings.body_patience };
         let received = self.recorder.metrics.received.clone();
-        let (request, drainer) = leftover::make_drainable(request.map(|body| Paced::new(body, pace, received)));
+        let (request, drainer) = drain::make_drainable(request.map(|body| Paced::new(body, pace, received)));
         let mut response = self.respond_to(request, peer, &tracker, &id).await;
         if response.status().is_server_error() && drainer.is_broken() {
             // `s3s` reports every failure to read an XML body as an internal error.
