@@ -22,7 +22,7 @@ const CLIENT: Layers = &[
     ("client", &["model", "metadata", "blocks"]),
     ("files", &["model", "metadata", "blocks", "client"]),
     ("objects", &["model", "metadata", "client", "files"]),
-    ("replication", &["model", "metadata", "client", "files", "objects"]),
+    ("snapshot_copy", &["model", "metadata", "client", "files", "objects"]),
     ("admin", &["model", "metadata", "client"]),
     ("health", &["model", "client", "files", "admin"]),
 ];
