@@ -84,7 +84,7 @@ async fn serve(args: CsiArgs, client: Option<Client>) -> Result<(), CliError> {
         tracing::warn!(socket = %paths.keeper().display(), %error, "volumes will not survive a restart of their mount");
     }
     let node = args.node_id.zip(args.volumes);
-    let node = node.map(|(node_id, volumes)| NodeService::with_supervisor(node_id, volumes, Some(paths)));
+    let node = node.map(|(node_id, volumes)| NodeService::new(node_id, volumes, paths));
     let listener =
         csi_driver::listen_privately(&args.endpoint).await.map_err(|error| CliError::local(&args.endpoint, &error))?;
     readiness::announce("csi", &args.name, args.endpoint.display())?;

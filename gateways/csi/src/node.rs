@@ -34,19 +34,14 @@ pub struct NodeService {
 #[derive(Debug)]
 struct NodeMounts {
     volumes: PathBuf,
-    paths: Option<NodePaths>,
+    paths: NodePaths,
     /// Shared while a mount on demand may have no bind yet, and exclusive while those without one are released.
     binding: tokio::sync::RwLock<()>,
 }
 
 impl NodeService {
-    /// `volumes` is the place at which another process mounts the directory `volumes` of the controller.
-    pub fn new(node_id: String, volumes: PathBuf) -> Self {
-        Self::with_supervisor(node_id, volumes, None)
-    }
-
-    /// Like [`Self::new`]. With the paths of a supervisor, it also serves existing directories and options of the FUSE mount.
-    pub fn with_supervisor(node_id: String, volumes: PathBuf, paths: Option<NodePaths>) -> Self {
+    /// Creates the service. `volumes` is the path at which the supervisor mounts the controller's directory `volumes`.
+    pub fn new(node_id: String, volumes: PathBuf, paths: NodePaths) -> Self {
         let mounts = Arc::new(NodeMounts { volumes, paths, binding: Default::default() });
         Self { node_id, mounts, pending: PendingOperations::default() }
     }
@@ -129,9 +124,8 @@ impl NodeMounts {
         let point = if spec == MountSpec::default() {
             self.volumes.clone()
         } else {
-            let paths = self.paths.as_ref().ok_or_else(|| Status::unimplemented("this node has only one mount"))?;
-            let point = paths.directory().join(spec.name());
-            mounts::call(paths, &MountRequest::Attach(spec))?;
+            let point = self.paths.directory().join(spec.name());
+            mounts::call(&self.paths, &MountRequest::Attach(spec))?;
             point
         };
         let (source, directory) = locate(&point, id)?;
@@ -154,11 +148,11 @@ impl NodeMounts {
 
     /// Ends the mounts on demand that no pod uses. Any that it misses are found by the next call.
     fn release_unused(&self) {
-        let (Some(paths), Ok(_binding), Ok(table)) = (&self.paths, self.binding.try_write(), MountTable::read()) else {
-            return;
-        };
+        // The table is read under the lock, so it has the bind of every mount that was attached.
+        let Ok(_binding) = self.binding.try_write() else { return };
+        let Ok(table) = MountTable::read() else { return };
         for name in table.unused() {
-            if let Err(status) = mounts::call(paths, &MountRequest::Release(name.to_owned())) {
+            if let Err(status) = mounts::call(&self.paths, &MountRequest::Release(name.to_owned())) {
                 warn!(name, error = status.message(), "cannot release a mount");
             }
         }
@@ -176,8 +170,7 @@ impl NodeMounts {
             MountState::Unmounted => return Err(elsewhere()),
         };
         let table = MountTable::read().map_err(|error| failed(target, &error))?;
-        let on_demand = self.paths.as_ref().zip(table.name_of(&found.device()));
-        let on_demand = on_demand.map(|(paths, name)| paths.directory().join(name));
+        let on_demand = table.name_of(&found.device()).map(|name| self.paths.directory().join(name));
         if on_demand.as_ref().is_some_and(|point| bind_mount::identify(point).is_ok_and(|(root, _)| root == found)) {
             return Ok(());
         }
