@@ -16,24 +16,31 @@ use types::text::io_reason;
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Phase {
+enum MountPhase {
     Starting,
     Ready,
-    /// With the reason.
-    Ended(String),
+    Ended(MountExit),
+}
+
+/// The outcome of one run of a mount.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct MountExit {
+    reason: String,
+    /// Set if the process failed after it had begun to serve.
+    may_have_lost_data: bool,
 }
 
 /// The handle of the thread that runs a mount.
 #[derive(Debug)]
 pub(super) struct MountProcess {
     point: PathBuf,
-    control: Mutex<Control>,
+    control: Mutex<ProcessControl>,
     /// It changes to `Starting` only under the lock.
-    phase: watch::Receiver<Phase>,
+    phase: watch::Receiver<MountPhase>,
 }
 
 #[derive(Debug)]
-struct Control {
+struct ProcessControl {
     is_wanted: bool,
     /// It is reaped only after it is taken from here, so a signal cannot reach another process.
     child: Option<Child>,
@@ -44,31 +51,33 @@ impl MountProcess {
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // SAFETY: The closure makes one system call, and neither allocates nor takes a lock.
         unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?)) };
-        let (sender, phase) = watch::channel(Phase::Starting);
-        let process = Arc::new(Self { point, control: Mutex::new(Control { is_wanted: true, child: None }), phase });
+        let (sender, phase) = watch::channel(MountPhase::Starting);
+        let process =
+            Arc::new(Self { point, control: Mutex::new(ProcessControl { is_wanted: true, child: None }), phase });
         let own = process.clone();
         std::thread::Builder::new().name("mount".to_owned()).spawn(move || own.supervise(&mut command, &sender))?;
         Ok(process)
     }
 
-    fn supervise(&self, command: &mut Command, phase: &watch::Sender<Phase>) {
-        while let Some(reason) = self.run(command, phase).unwrap_or_else(|error| Some(io_reason(&error).to_string())) {
-            phase.send_replace(Phase::Ended(reason.clone()));
+    fn supervise(&self, command: &mut Command, phase: &watch::Sender<MountPhase>) {
+        let not_started = |error| Some(MountExit { reason: io_reason(&error).to_string(), may_have_lost_data: false });
+        while let Some(exit) = self.run(command, phase).unwrap_or_else(not_started) {
+            phase.send_replace(MountPhase::Ended(exit.clone()));
             if !self.control.lock().is_wanted {
                 return;
             }
-            warn!(point = %self.point.display(), reason, "a mount has ended");
+            warn!(point = %self.point.display(), reason = exit.reason, "a mount has ended");
             std::thread::sleep(RESTART_PAUSE);
         }
     }
 
-    /// Runs the mount once, if it is still wanted, and returns the reason for its end.
-    fn run(&self, command: &mut Command, phase: &watch::Sender<Phase>) -> io::Result<Option<String>> {
+    /// Runs the mount once, until it ends. Returns `None` if it has been stopped or retired.
+    fn run(&self, command: &mut Command, phase: &watch::Sender<MountPhase>) -> io::Result<Option<MountExit>> {
         let mut control = self.control.lock();
         if !control.is_wanted {
             return Ok(None);
         }
-        phase.send_replace(Phase::Starting);
+        phase.send_replace(MountPhase::Starting);
         // `create_dir_all` would examine an existing mount, which does not answer before its successor runs.
         std::fs::create_dir(&self.point).or_else(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => Ok(()),
@@ -77,45 +86,53 @@ impl MountProcess {
         let child = control.child.insert(command.spawn()?);
         let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).expect("both are piped");
         drop(control);
-        let complaint = std::thread::scope(|scope| {
+        let last_error = std::thread::scope(|scope| {
             scope.spawn(|| {
                 if BufReader::new(stdout).lines().next().is_some() {
                     info!(point = %self.point.display(), "mounted");
-                    phase.send_replace(Phase::Ready);
+                    phase.send_replace(MountPhase::Ready);
                 }
             });
             forward_log(stderr)
         });
         let child = self.control.lock().child.take();
         let status = child.expect("only this thread takes it").wait()?;
-        Ok(Some(complaint.unwrap_or_else(|| status.to_string())))
+        let may_have_lost_data = !status.success() && *phase.borrow() == MountPhase::Ready;
+        Ok(Some(MountExit { reason: last_error.unwrap_or_else(|| status.to_string()), may_have_lost_data }))
     }
 
     /// Waits for the outcome of the present start.
     pub(super) async fn ready(&self) -> Result<(), String> {
-        match self.phase.clone().wait_for(|phase| *phase != Phase::Starting).await.as_deref() {
-            Ok(Phase::Ready) => Ok(()),
-            Ok(Phase::Ended(reason)) => Err(reason.clone()),
-            Ok(Phase::Starting) | Err(_) => Err("the mount is being stopped".to_owned()),
+        match self.phase.clone().wait_for(|phase| *phase != MountPhase::Starting).await.as_deref() {
+            Ok(MountPhase::Ready) => Ok(()),
+            Ok(MountPhase::Ended(exit)) => Err(exit.reason.clone()),
+            Ok(MountPhase::Starting) | Err(_) => Err("the mount is being stopped".to_owned()),
         }
     }
 
     /// Prevents further starts, and returns true, unless one is in progress.
     pub(super) fn retire(&self) -> bool {
         let mut control = self.control.lock();
-        control.is_wanted &= *self.phase.borrow() == Phase::Starting;
+        control.is_wanted &= *self.phase.borrow() == MountPhase::Starting;
         !control.is_wanted
     }
 
-    /// Tells the mount to hand over to a successor, and waits for its end.
-    pub(super) async fn stop(&self) {
+    /// Signals the mount to hand over to a successor, and waits for its end. Fails if it may have lost data.
+    pub(super) async fn stop(&self) -> Result<(), String> {
         {
             let mut control = self.control.lock();
             control.is_wanted = false;
             // A process that has ended needs no signal.
             control.child.iter().for_each(|child| _ = kill_process(Pid::from_child(child), Signal::TERM));
         }
+        // The wait ends when the thread drops its sender.
         drop(self.phase.clone().wait_for(|_| false).await);
+        match &*self.phase.borrow() {
+            MountPhase::Ended(exit) if exit.may_have_lost_data => {
+                Err(format!("the mount on {} may have lost writes ({})", self.point.display(), exit.reason))
+            }
+            _ => Ok(()),
+        }
     }
 }
 
@@ -125,4 +142,32 @@ fn forward_log(log: impl Read) -> Option<String> {
     let lines = lines.inspect(|line| _ = io::stderr().write_all(&[line, &b"\n"[..]].concat()));
     let last = lines.filter(|line| line.starts_with(b"ashlar: ") || line.starts_with(b"error: ")).last()?;
     Some(String::from_utf8_lossy(&last).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn start(script: &str) -> Arc<MountProcess> {
+        let mut command = Command::new("sh");
+        command.args(["-c", script]);
+        MountProcess::start("/".into(), command).expect("a thread")
+    }
+
+    #[tokio::test]
+    async fn stop_reports_a_failed_handover() {
+        let failure = Err("the mount on / may have lost writes (ashlar: 2 files)".to_owned());
+        for (on_signal, expected) in [("exit 0", Ok(())), ("echo ashlar: 2 files >&2; exit 1", failure)] {
+            let mount = start(&format!("trap '{on_signal}' TERM; echo mounted; while :; do sleep 0.05; done"));
+            assert_eq!(mount.ready().await, Ok(()));
+            assert_eq!(mount.stop().await, expected);
+        }
+    }
+
+    #[tokio::test]
+    async fn failed_start_has_a_reason_and_loses_nothing() {
+        let mount = start("echo ashlar: refused >&2; echo other >&2; exit 1");
+        assert_eq!(mount.ready().await, Err("ashlar: refused".to_owned()));
+        assert_eq!(mount.stop().await, Ok(()));
+    }
 }

@@ -77,10 +77,12 @@ impl MountSupervisor {
         }
     }
 
-    /// Lets all mounts store their data and hand over, and waits for them.
-    pub async fn stop(&self) {
+    /// Lets all mounts store their data and hand over, and waits for them. Fails if any may have lost data.
+    pub async fn stop(&self) -> Result<(), String> {
         let mounts: Vec<_> = self.mounts.lock().values().cloned().collect();
-        join_all(mounts.iter().map(|mount| mount.stop())).await;
+        let results = join_all(mounts.iter().map(|mount| mount.stop())).await;
+        let failures: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+        if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
     }
 
     async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
@@ -161,5 +163,40 @@ impl MountSupervisor {
         let failure =
             results.into_iter().filter_map(Result::err).find(|error| ![Errno::NOENT, Errno::INVAL].contains(error));
         failure.map_or(Ok(()), |error| Err(format!("{}: {}", point.display(), io_reason(&error.into()))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn supervisor() -> MountSupervisor {
+        let arguments = vec!["-o=threads=2".into()];
+        let command = MountCommand { program: "ashlar".into(), root: "/k/".to_owned(), arguments };
+        MountSupervisor { paths: NodePaths::beside(Path::new("/csi.sock")), command, mounts: Mutex::default() }
+    }
+
+    #[test]
+    fn volume_options_follow_the_shared_arguments() {
+        let spec = MountSpec { directory: None, options: vec!["threads=8".to_owned()] };
+        let command = supervisor().command_for(Path::new("/point"), &spec);
+        assert_eq!(
+            command.get_args().collect::<Vec<_>>().join(" ".as_ref()),
+            "mount /point --foreground --subdir /k/volumes -o allow_other,path_checks=kernel,keeper=/csi.sock.keeper \
+             -o=threads=2 -o threads=8"
+        );
+    }
+
+    #[tokio::test]
+    async fn full_node_refuses_only_new_mounts() {
+        let supervisor = supervisor();
+        // These mount points cannot be created, so no process starts.
+        let ensure = |number: usize| supervisor.ensure(format!("/dev/null/{number}").into(), &MountSpec::default());
+        // The mount for ordinary volumes does not count.
+        assert!((0..=MAX_MOUNTS).all(|number| ensure(number).is_ok()));
+        let refusal = ensure(MAX_MOUNTS + 1).expect_err("the node is full");
+        assert!(refusal.to_string().contains("at most 256"), "{refusal}");
+        assert!(ensure(1).is_ok());
+        assert_eq!(supervisor.stop().await, Ok(()));
     }
 }
