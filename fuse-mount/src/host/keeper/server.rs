@@ -18,10 +18,10 @@ use crate::host::connection;
 const MAX_MOUNTS: usize = 1024;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long requests wait for a successor before they fail.
-const PATIENCE: Duration = Duration::from_secs(60);
-/// A successor that ends sooner does not renew the patience, so a loop of failing starts cannot block programs forever.
-const STABLE: Duration = Duration::from_secs(2);
-const POLL: Duration = Duration::from_millis(100);
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_secs(60);
+/// A successor that ends sooner does not renew that timeout, so a loop of failing starts cannot block programs forever.
+const MIN_STABLE_UPTIME: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Holds the kernel connections of the mounts that name its socket in their option `keeper`.
 #[derive(Debug)]
@@ -36,12 +36,12 @@ struct KeptMount {
     state: String,
     descriptors: Vec<OwnedFd>,
     /// `None` while a process serves the mount. The keeper reads requests only under this lock.
-    vacancy: Mutex<Option<Vacancy>>,
+    outage: Mutex<Option<MountOutage>>,
 }
 
 /// A time in which no process serves a mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Vacancy {
+struct MountOutage {
     since: Instant,
     /// Requests fail from then on.
     deadline: Instant,
@@ -75,7 +75,7 @@ impl Keeper {
                 });
                 if let Err(error) = started {
                     warn!(%error, "cannot accept a mount");
-                    std::thread::sleep(POLL);
+                    std::thread::sleep(POLL_INTERVAL);
                 }
             }
         };
@@ -90,9 +90,9 @@ impl Keeper {
                 (self.insert(device, state, descriptors)?, None, message::send(stream, "kept", &[]))
             }
             ["claim", device] => match self.claim(device) {
-                Ok((mount, vacancy)) => {
+                Ok((mount, outage)) => {
                     let replied = message::send(stream, &format!("granted {}", mount.state), &mount.descriptors);
-                    (mount, Some(vacancy), replied)
+                    (mount, Some(outage), replied)
                 }
                 Err(refusal) => return message::send(stream, refusal, &[]),
             },
@@ -104,10 +104,10 @@ impl Keeper {
             message::wait_for_end(stream);
         }
         let since = Instant::now();
-        let earlier = earlier.filter(|_| since - started < STABLE);
-        self.stand_in(
+        let earlier = earlier.filter(|_| since - started < MIN_STABLE_UPTIME);
+        self.await_successor(
             &mount,
-            Vacancy { since, deadline: earlier.map_or(since + PATIENCE, |earlier| earlier.deadline) },
+            MountOutage { since, deadline: earlier.map_or(since + SUCCESSOR_TIMEOUT, |earlier| earlier.deadline) },
         );
         replied
     }
@@ -122,31 +122,31 @@ impl Keeper {
             device: device.to_owned(),
             state: state.to_owned(),
             descriptors,
-            vacancy: Mutex::default(),
+            outage: Mutex::default(),
         });
         if let Some(replaced) = mounts.insert(device.to_owned(), mount.clone()) {
-            *replaced.vacancy.lock() = None;
+            *replaced.outage.lock() = None;
         }
         Ok(mount)
     }
 
-    fn claim(&self, device: &str) -> Result<(Arc<KeptMount>, Vacancy), &'static str> {
+    fn claim(&self, device: &str) -> Result<(Arc<KeptMount>, MountOutage), &'static str> {
         let mount = self.mounts.lock().get(device).filter(|mount| !mount.has_ended()).cloned().ok_or("unknown")?;
-        let vacancy = mount.vacancy.lock().take().ok_or("busy")?;
-        Ok((mount, vacancy))
+        let outage = mount.outage.lock().take().ok_or("busy")?;
+        Ok((mount, outage))
     }
 
     /// Waits for a successor or the end of the mount. After the deadline it refuses requests, so that programs do not hang.
-    fn stand_in(&self, mount: &Arc<KeptMount>, vacancy: Vacancy) {
-        *mount.vacancy.lock() = Some(vacancy);
+    fn await_successor(&self, mount: &Arc<KeptMount>, outage: MountOutage) {
+        *mount.outage.lock() = Some(outage);
         let is_current =
             |mounts: &HashMap<_, _>| mounts.get(&mount.device).is_some_and(|kept| Arc::ptr_eq(kept, mount));
         let mut buffer = Vec::new();
         while is_current(&self.mounts.lock()) && !mount.has_ended() {
-            let is_late = Instant::now() >= vacancy.deadline;
-            let has_request = is_late && mount.poll(POLL).contains(PollFlags::IN);
-            let present = mount.vacancy.lock();
-            if *present != Some(vacancy) {
+            let is_late = Instant::now() >= outage.deadline;
+            let has_request = is_late && mount.poll(POLL_INTERVAL).contains(PollFlags::IN);
+            let present = mount.outage.lock();
+            if *present != Some(outage) {
                 return;
             }
             if has_request && buffer.is_empty() {
@@ -155,7 +155,7 @@ impl Keeper {
             let has_failed = has_request && connection::refuse_request(&mount.descriptors[0], &mut buffer).is_err();
             drop(present);
             if !is_late || has_failed {
-                std::thread::sleep(POLL);
+                std::thread::sleep(POLL_INTERVAL);
             }
         }
         let mut mounts = self.mounts.lock();
@@ -171,6 +171,8 @@ fn spawn(run: impl FnOnce() + Send + 'static) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read as _, Write as _};
+
     use super::*;
 
     /// Sends a request to a thread of the keeper, and returns the connection.
@@ -203,5 +205,39 @@ mod tests {
             assert!(message::receive(&request(&keeper, line, &[])).is_err(), "{line}");
         }
         assert!(keeper.mounts.lock().is_empty());
+    }
+
+    #[test]
+    fn full_keeper_refuses_a_deposit() {
+        let keeper = Keeper { mounts: Mutex::default() };
+        let insert = |device| keeper.insert(device, "", vec![io::pipe().expect("a pipe").0.into()]);
+        let first = insert("0:1").expect("it is empty");
+        keeper.mounts.lock().extend((2..MAX_MOUNTS).map(|minor| (format!("0:{minor}"), first.clone())));
+        assert!(insert("1:0").is_ok());
+        assert_eq!(insert("1:1").expect_err("it is full").to_string(), "a keeper holds at most 1024 mounts");
+    }
+
+    #[test]
+    fn requests_fail_after_the_deadline_until_a_claim() {
+        let keeper = Arc::new(Keeper { mounts: Mutex::default() });
+        let (mut kernel, device) = UnixStream::pair().expect("a socket pair");
+        kernel.set_read_timeout(Some(SUCCESSOR_TIMEOUT)).expect("a socket");
+        let mount = keeper.insert("0:9", "", vec![device.into()]).expect("it is empty");
+        let since = Instant::now();
+        let outage = MountOutage { since, deadline: since + 3 * POLL_INTERVAL };
+        let waiter = std::thread::spawn({
+            let keeper = keeper.clone();
+            move || keeper.await_successor(&mount, outage)
+        });
+
+        kernel.write_all(&[7; 40]).expect("a request");
+        let mut reply = [0; 16];
+        kernel.read_exact(&mut reply).expect("a reply");
+        assert!(Instant::now() >= outage.deadline);
+        assert_eq!(reply[4..8], (-libc::ENOTCONN).to_ne_bytes());
+        assert_eq!(reply[8..], [7; 8]);
+
+        assert_eq!(keeper.claim("0:9").map(|(_, claimed)| claimed), Ok(outage));
+        waiter.join().expect("the keeper stops reading");
     }
 }
