@@ -8,7 +8,7 @@ use rustix::fs::{AtFlags, CWD, StatVfsMountFlags, StatxAttributes, StatxFlags};
 use rustix::io::Errno;
 use rustix::mount::{MoveMountFlags, OpenTreeFlags, UnmountFlags};
 
-use crate::request::MountOptions;
+use crate::request::BindOptions;
 
 /// The state of a path that may be a mount point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(crate) enum MountState {
     Unmounted,
     /// The process that served the mount has ended, or its directory was deleted.
     Dead,
-    Mounted(DirectoryId, MountOptions),
+    Mounted(DirectoryId, BindOptions),
 }
 
 /// The device and the inode of a directory.
@@ -43,7 +43,7 @@ pub(crate) fn state(path: &Path) -> io::Result<MountState> {
         let flags = rustix::fs::statvfs(path)?.f_flag;
         let read_only = flags.contains(StatVfsMountFlags::RDONLY);
         let no_exec = flags.contains(StatVfsMountFlags::NOEXEC);
-        Ok(MountState::Mounted(id, MountOptions { read_only, no_exec }))
+        Ok(MountState::Mounted(id, BindOptions { read_only, no_exec }))
     };
     match examine() {
         Err(Errno::NOENT) => Ok(MountState::Unmounted),
@@ -53,14 +53,14 @@ pub(crate) fn state(path: &Path) -> io::Result<MountState> {
 }
 
 /// Binds `source` to `target` in one step. A later remount would not reach the other namespaces to which the mount propagates.
-pub(crate) fn bind(source: &Path, target: &Path, options: MountOptions) -> io::Result<()> {
+pub(crate) fn bind(source: &Path, target: &Path, options: BindOptions) -> io::Result<()> {
     let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC | OpenTreeFlags::AT_SYMLINK_NOFOLLOW;
     let tree = rustix::mount::open_tree(CWD, source, flags)?;
     restrict(&tree, options)?;
     Ok(rustix::mount::move_mount(&tree, "", CWD, target, MoveMountFlags::MOVE_MOUNT_F_EMPTY_PATH)?)
 }
 
-fn restrict(tree: &OwnedFd, options: MountOptions) -> io::Result<()> {
+fn restrict(tree: &OwnedFd, options: BindOptions) -> io::Result<()> {
     let read_only = if options.read_only { libc::MOUNT_ATTR_RDONLY } else { 0 };
     let no_exec = if options.no_exec { libc::MOUNT_ATTR_NOEXEC } else { 0 };
     let attr_set = libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NODEV | read_only | no_exec;

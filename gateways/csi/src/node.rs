@@ -18,7 +18,7 @@ use crate::proto::volume_statistics::{Unit, Usage};
 use crate::proto::{
     Empty, NodeInfo, PublishRequest, PublishedVolume, RpcResult, ServiceCapabilities, VolumeStatistics,
 };
-use crate::request::{self, MountOptions};
+use crate::request::{self, BindOptions};
 
 const GET_VOLUME_STATS: i32 = 2;
 
@@ -118,7 +118,7 @@ impl NodeMounts {
         spec: MountSpec,
         id: Option<&ResourceId>,
         target: &Path,
-        options: MountOptions,
+        options: BindOptions,
     ) -> Result<(), Status> {
         let _binding = self.binding.blocking_read();
         let point = if spec == MountSpec::default() {

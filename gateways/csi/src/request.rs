@@ -11,9 +11,9 @@ const DEFAULT_CAPACITY: u64 = 1 << 30;
 /// The largest capacity, for which the quota of any number of replicas can be represented.
 const MAX_CAPACITY: u64 = 1 << 55;
 
-/// The restrictions of a mount.
+/// The restrictions of a bind mount.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct MountOptions {
+pub(crate) struct BindOptions {
     pub(crate) read_only: bool,
     pub(crate) no_exec: bool,
 }
@@ -40,7 +40,7 @@ const MAX_FUSE_OPTIONS: usize = 32;
 pub(crate) fn mount_options(
     capability: &VolumeCapability,
     is_existing_directory: bool,
-) -> Result<(MountOptions, Vec<String>), String> {
+) -> Result<(BindOptions, Vec<String>), String> {
     const READER_MODES: [i32; 2] = [2, 3];
     let mount = capability.mount.as_ref().ok_or("only file systems are supported, not block devices")?;
     let mode = capability.access_mode.map(|mode| mode.number).filter(|mode| (1..=7).contains(mode));
@@ -48,7 +48,7 @@ pub(crate) fn mount_options(
     if !matches!(mount.fs_type.as_str(), "" | "ashlar") {
         return Err(format!("the file system type {:?} is not supported; leave it empty", mount.fs_type));
     }
-    let mut options = MountOptions { read_only: READER_MODES.contains(&mode), no_exec: false };
+    let mut options = BindOptions { read_only: READER_MODES.contains(&mode), no_exec: false };
     let mut fuse_options = Vec::new();
     for flag in mount.mount_flags.iter().flat_map(|flags| flags.split(',')) {
         match flag.split_once('=').map_or(flag, |(name, _)| name) {

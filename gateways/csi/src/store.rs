@@ -114,7 +114,7 @@ impl VolumeStore {
             self.remove_unused_directory(id).await?;
             return Err(refusal);
         }
-        found(self.client.delete(&data, true).await)?;
+        if_exists(self.client.delete(&data, true).await)?;
         match record.source.as_ref().zip(origin) {
             Some((source, origin)) => self.copy(source, &self.directory(origin)?, &directory).await?,
             None => drop(
@@ -180,8 +180,8 @@ impl VolumeStore {
 
     /// Deletes a volume, if it exists. Its snapshots stay.
     pub(crate) async fn delete_volume(&self, id: &ResourceId) -> Result<(), Status> {
-        found(self.client.delete(self.path(&[VOLUME_RECORDS, id.as_str()])?, false).await)?;
-        found(self.client.delete(self.path(&[VOLUMES, id.as_str(), DATA_DIRECTORY])?, true).await)?;
+        if_exists(self.client.delete(self.path(&[VOLUME_RECORDS, id.as_str()])?, false).await)?;
+        if_exists(self.client.delete(self.path(&[VOLUMES, id.as_str(), DATA_DIRECTORY])?, true).await)?;
         self.remove_unused_directory(id).await
     }
 
@@ -191,7 +191,7 @@ impl VolumeStore {
         id: &ResourceId,
         volume: &ResourceId,
     ) -> Result<Option<Snapshot>, Status> {
-        found(self.client.snapshot(self.directory(volume)?, id.as_str()).await)
+        if_exists(self.client.snapshot(self.directory(volume)?, id.as_str()).await)
     }
 
     pub(crate) async fn create_snapshot(&self, id: &ResourceId, record: &SnapshotRecord) -> Result<Snapshot, Status> {
@@ -200,11 +200,11 @@ impl VolumeStore {
     }
 
     pub(crate) async fn delete_snapshot(&self, id: &ResourceId, volume: &ResourceId) -> Result<(), Status> {
-        found(self.client.delete_snapshot(self.directory(volume)?, id.as_str()).await)?;
+        if_exists(self.client.delete_snapshot(self.directory(volume)?, id.as_str()).await)?;
         if self.volume(volume).await?.is_none() {
             self.remove_unused_directory(volume).await?;
         }
-        found(self.client.delete(self.path(&[SNAPSHOT_RECORDS, id.as_str()])?, false).await).map(drop)
+        if_exists(self.client.delete(self.path(&[SNAPSHOT_RECORDS, id.as_str()])?, false).await).map(drop)
     }
 
     /// Copies from a snapshot, so that the clone of a volume in use is that of one instant.
@@ -222,23 +222,23 @@ impl VolumeStore {
     }
 
     async fn temporary_snapshot(&self, directory: &Path) -> Result<Snapshot, Status> {
-        found(self.client.delete_snapshot(directory, CLONE_SNAPSHOT).await)?;
+        if_exists(self.client.delete_snapshot(directory, CLONE_SNAPSHOT).await)?;
         self.client.create_snapshot(directory, CLONE_SNAPSHOT).await.map_err(status)
     }
 
     /// Removes the directory of a deleted volume, unless it has snapshots.
     async fn remove_unused_directory(&self, id: &ResourceId) -> Result<(), Status> {
         let directory = self.directory(id)?;
-        found(self.client.delete_snapshot(&directory, CLONE_SNAPSHOT).await)?;
-        if found(self.client.snapshots(&directory).await)?.flatten().is_none_or(|snapshots| snapshots.count == 0) {
-            found(self.client.delete(&directory, true).await)?;
+        if_exists(self.client.delete_snapshot(&directory, CLONE_SNAPSHOT).await)?;
+        if if_exists(self.client.snapshots(&directory).await)?.flatten().is_none_or(|snapshots| snapshots.count == 0) {
+            if_exists(self.client.delete(&directory, true).await)?;
         }
         Ok(())
     }
 
     async fn read_record<T: DeserializeOwned>(&self, kind: &str, id: &ResourceId) -> Result<Option<T>, Status> {
         let path = self.path(&[kind, id.as_str()])?;
-        let Some(file) = found(self.client.open(&path).await)? else { return Ok(None) };
+        let Some(file) = if_exists(self.client.open(&path).await)? else { return Ok(None) };
         let mut content = vec![0; MAX_RECORD];
         let length = file.read_at(0, &mut content).await.map_err(status)?;
         serde_json::from_slice(&content[..length])
@@ -262,7 +262,7 @@ impl VolumeStore {
     }
 }
 
-fn found<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
+fn if_exists<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
     match result {
         Err(error) if error.code() == Code::NotFound || error.reason() == Some(Reason::SnapshotsNotAllowed) => Ok(None),
         result => result.map(Some).map_err(status),

@@ -40,7 +40,7 @@ pub struct MountCommand {
 pub struct MountSupervisor {
     paths: NodePaths,
     command: MountCommand,
-    /// By mount point.
+    /// The supervised mounts, by mount point.
     mounts: Mutex<HashMap<PathBuf, Arc<MountProcess>>>,
 }
 
@@ -72,7 +72,10 @@ impl MountSupervisor {
             };
             let supervisor = self.clone();
             tokio::spawn(async move {
-                supervisor.answer(stream).await.unwrap_or_else(|error| warn!(%error, "cannot answer the node service"));
+                supervisor
+                    .handle_request(stream)
+                    .await
+                    .unwrap_or_else(|error| warn!(%error, "cannot answer the node service"));
             });
         }
     }
@@ -85,7 +88,7 @@ impl MountSupervisor {
         if failures.is_empty() { Ok(()) } else { Err(failures.join("; ")) }
     }
 
-    async fn answer(&self, mut stream: UnixStream) -> io::Result<()> {
+    async fn handle_request(&self, mut stream: UnixStream) -> io::Result<()> {
         let mut request = Vec::new();
         (&mut stream).take(MAX_MESSAGE).read_to_end(&mut request).await?;
         // A new supervisor connects to see whether this one runs.
