@@ -32,6 +32,47 @@ const REPLICATION_POLL: Duration = Duration::from_secs(30);
 /// The volumes whose records are applied at a time.
 const CONCURRENT_VOLUMES: usize = 16;
 
+/// A validated request to create a volume.
+#[derive(Debug)]
+struct VolumeSpec {
+    id: ResourceId,
+    parameters: VolumeParameters,
+    bounds: CapacityBounds,
+    source: Option<VolumeSource>,
+}
+
+impl VolumeSpec {
+    fn parse(request: &CreateVolumeRequest) -> Result<Self, Status> {
+        let id = ResourceId::for_name(&request.name)?;
+        request::unsupported(&request.capabilities)?.map_or(Ok(()), |reason| Err(Status::invalid_argument(reason)))?;
+        let parameters = VolumeParameters::parse(&request.parameters)?;
+        parameters::refuse_all(&request.mutable_parameters)?;
+        let bounds = CapacityBounds::parse(request.capacity)?;
+        let source = match request.source.as_ref().map(|source| &source.origin) {
+            None => None,
+            Some(Some(Origin::Snapshot(from))) => {
+                Some(VolumeSource::Snapshot(ResourceId::existing("snapshot ID", &from.id)?))
+            }
+            Some(Some(Origin::Volume(from))) => {
+                Some(VolumeSource::Volume(ResourceId::existing("source volume ID", &from.id)?))
+            }
+            Some(None) => {
+                return Err(Status::invalid_argument("the content source is neither a snapshot nor a volume"));
+            }
+        };
+        Ok(Self { id, parameters, bounds, source })
+    }
+
+    /// Returns the capacity of the existing volume of this name, or `ALREADY_EXISTS` if it does not match the request.
+    fn accept_existing(&self, record: &VolumeRecord) -> Result<u64, Status> {
+        if record.source == self.source && record.parameters == self.parameters && self.bounds.contains(record.capacity)
+        {
+            return Ok(record.capacity);
+        }
+        Err(Status::already_exists(format!("volume {} exists with another capacity, source or parameter", self.id)))
+    }
+}
+
 /// The controller service. Only one may run for a directory, and its client must be the superuser.
 #[derive(Debug, Clone)]
 pub struct ControllerService {
@@ -124,44 +165,20 @@ impl ControllerService {
     }
 
     async fn create(self, request: CreateVolumeRequest) -> Result<CreatedVolume, Status> {
-        let id = ResourceId::for_name(&request.name)?;
-        request::unsupported(&request.capabilities)?.map_or(Ok(()), |reason| Err(Status::invalid_argument(reason)))?;
-        let parameters = VolumeParameters::parse(&request.parameters)?;
-        parameters::refuse_all(&request.mutable_parameters)?;
-        let bounds = CapacityBounds::parse(request.capacity)?;
-        let source = match request.source.as_ref().map(|source| &source.origin) {
-            None => None,
-            Some(Some(Origin::Snapshot(from))) => {
-                Some(VolumeSource::Snapshot(ResourceId::existing("snapshot ID", &from.id)?))
-            }
-            Some(Some(Origin::Volume(from))) => {
-                Some(VolumeSource::Volume(ResourceId::existing("source volume ID", &from.id)?))
-            }
-            Some(None) => {
-                return Err(Status::invalid_argument("the content source is neither a snapshot nor a volume"));
-            }
-        };
-        let _lock = self.lock_volume(&id)?;
-        let capacity = match self.store.volume(&id).await? {
-            Some(record)
-                if (&record.source, &record.parameters) == (&source, &parameters)
-                    && bounds.contains(record.capacity) =>
-            {
-                record.capacity
-            }
-            Some(_) => {
-                return Err(Status::already_exists(format!(
-                    "volume {id} exists with another capacity, source or parameter"
-                )));
-            }
+        let spec = VolumeSpec::parse(&request)?;
+        let id = &spec.id;
+        let _lock = self.lock_volume(id)?;
+        let capacity = match self.store.volume(id).await? {
+            Some(record) => spec.accept_existing(&record)?,
             None => {
+                let VolumeSpec { parameters, bounds, source, .. } = spec;
                 let origin = match &source {
                     Some(source) => Some(self.lock_source(source).await?),
                     None => None,
                 };
                 let capacity = bounds.choose(origin.as_ref().map_or(0, |(_, _, capacity)| *capacity))?;
                 let origin_volume = origin.as_ref().map(|(_, volume, _)| volume);
-                self.store.create_volume(&id, &VolumeRecord { capacity, source, parameters }, origin_volume).await?;
+                self.store.create_volume(id, &VolumeRecord { capacity, source, parameters }, origin_volume).await?;
                 info!(volume = %id, capacity, "volume created");
                 capacity
             }
@@ -272,5 +289,68 @@ impl Controller for ControllerService {
 
     async fn delete_snapshot(&self, request: Request<DeleteRequest>) -> RpcResult<Empty> {
         self.run("DeleteSnapshot", |service| service.remove_snapshot(request.into_inner())).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashMap;
+
+    use tonic::Code;
+
+    use super::*;
+    use crate::proto::content_source::Reference;
+    use crate::proto::{CapacityRange, ContentSource, VolumeCapability};
+
+    fn valid() -> CreateVolumeRequest {
+        CreateVolumeRequest {
+            name: "v".to_owned(),
+            capacity: Some(CapacityRange { required_bytes: 5, limit_bytes: 9 }),
+            capabilities: vec![VolumeCapability::file_system(1, &[])],
+            ..CreateVolumeRequest::default()
+        }
+    }
+
+    fn from_snapshot(id: &str) -> CreateVolumeRequest {
+        let origin = Some(Origin::Snapshot(Reference { id: id.to_owned() }));
+        CreateVolumeRequest { source: Some(ContentSource { origin }), ..valid() }
+    }
+
+    fn replication() -> HashMap<String, String> {
+        [("replication".to_owned(), "2".to_owned())].into()
+    }
+
+    #[test]
+    fn invalid_creation_gets_the_code_of_the_specification() {
+        let writer = VolumeCapability::file_system(1, &[]);
+        let block = VolumeCapability { mount: None, ..writer };
+        for (request, expected) in [
+            (CreateVolumeRequest { name: String::new(), ..valid() }, Code::InvalidArgument),
+            (CreateVolumeRequest { capabilities: Vec::new(), ..valid() }, Code::InvalidArgument),
+            (CreateVolumeRequest { capabilities: vec![writer, block], ..valid() }, Code::InvalidArgument),
+            (CreateVolumeRequest { mutable_parameters: replication(), ..valid() }, Code::InvalidArgument),
+            (CreateVolumeRequest { source: Some(ContentSource::default()), ..valid() }, Code::InvalidArgument),
+            (from_snapshot(""), Code::InvalidArgument),
+            (from_snapshot("../s"), Code::NotFound),
+        ] {
+            assert_eq!(VolumeSpec::parse(&request).expect_err("invalid").code(), expected, "{request:?}");
+        }
+    }
+
+    #[test]
+    fn repeated_creation_accepts_only_a_compatible_volume() {
+        for (request, capacity, expected) in [
+            (valid(), 5, Ok(5)),
+            (valid(), 9, Ok(9)),
+            (CreateVolumeRequest { capacity: None, ..valid() }, 10, Ok(10)),
+            (valid(), 4, Err(Code::AlreadyExists)),
+            (valid(), 10, Err(Code::AlreadyExists)),
+            (from_snapshot("s"), 5, Err(Code::AlreadyExists)),
+            (CreateVolumeRequest { parameters: replication(), ..valid() }, 5, Err(Code::AlreadyExists)),
+        ] {
+            let record = VolumeRecord { capacity, source: None, parameters: VolumeParameters::default() };
+            let accepted = VolumeSpec::parse(&request).expect("valid").accept_existing(&record);
+            assert_eq!(accepted.map_err(|status| status.code()), expected, "{request:?}, {capacity}");
+        }
     }
 }

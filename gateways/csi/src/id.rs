@@ -72,4 +72,11 @@ mod tests {
             assert_ne!(ResourceId::for_name(hashed.as_str()).expect("an ID"), hashed);
         }
     }
+
+    #[test]
+    fn ids_keep_their_format() {
+        let id = |name: &str| ResourceId::for_name(name).expect("an ID").0;
+        assert_eq!(id(&"x".repeat(128)), "x".repeat(128));
+        assert_eq!(id("a/b"), "_c14cddc033f64b9dea80ea675cf280a015e672516090a5626781153dc68fea11");
+    }
 }

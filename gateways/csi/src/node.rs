@@ -225,3 +225,50 @@ fn statistics(target: &Path) -> Result<VolumeStatistics, Status> {
     );
     Ok(VolumeStatistics { usage: vec![bytes, usage(Unit::Inodes, space.f_files, space.f_ffree)] })
 }
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+    use crate::proto::VolumeCapability;
+
+    /// Returns a service and a target. Their directory does not exist, so nothing can be mounted.
+    fn node_without_mounts() -> (NodeService, String) {
+        let missing = std::env::temp_dir().join(format!("ashlar-csi-missing-{}", std::process::id()));
+        let paths = NodePaths::beside(&missing.join("csi.sock"));
+        (NodeService::new("n".to_owned(), missing.join("volumes"), paths), missing.join("target").display().to_string())
+    }
+
+    #[tokio::test]
+    async fn failed_publish_gets_the_code_of_the_specification() {
+        let (node, target) = node_without_mounts();
+        let volume = |id: &str| PublishRequest {
+            volume_id: id.to_owned(),
+            target_path: target.clone(),
+            capability: Some(VolumeCapability::file_system(1, &[])),
+            ..PublishRequest::default()
+        };
+        let directory = |id| PublishRequest { attributes: [("path".to_owned(), "/a".to_owned())].into(), ..volume(id) };
+        for (request, expected) in [
+            (PublishRequest { target_path: String::new(), ..volume("v") }, Code::InvalidArgument),
+            (PublishRequest { capability: None, ..volume("v") }, Code::InvalidArgument),
+            (volume(""), Code::InvalidArgument),
+            (directory(""), Code::InvalidArgument),
+            (volume("../v"), Code::NotFound),
+            // These are valid, and can be retried when the mounts run.
+            (volume("v"), Code::Unavailable),
+            (directory("any/handle"), Code::Unavailable),
+        ] {
+            let status = node.node_publish_volume(Request::new(request)).await.expect_err("nothing is mounted");
+            assert_eq!(status.code(), expected, "{status}");
+        }
+    }
+
+    #[tokio::test]
+    async fn unpublished_volume_has_no_statistics() {
+        let (node, path) = node_without_mounts();
+        let request = Request::new(PublishedVolume { volume_id: "v".to_owned(), path });
+        assert_eq!(node.node_get_volume_stats(request).await.expect_err("not published").code(), Code::NotFound);
+    }
+}

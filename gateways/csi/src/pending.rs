@@ -32,3 +32,21 @@ impl Drop for PendingOperation {
         self.all.0.lock().remove(&self.subject);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tonic::Code;
+
+    use super::*;
+
+    #[test]
+    fn busy_subject_is_aborted_until_its_operation_ends() {
+        let pending = PendingOperations::default();
+        let refusal = |subject: &str| pending.clone().begin(subject.to_owned()).err().map(|status| status.code());
+        let first = pending.begin("a".to_owned()).expect("free");
+        // The second attempt shows that a refusal does not release the subject.
+        assert_eq!(["a", "a", "b"].map(refusal), [Some(Code::Aborted), Some(Code::Aborted), None]);
+        drop(first);
+        assert_eq!(refusal("a"), None);
+    }
+}

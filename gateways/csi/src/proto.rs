@@ -12,3 +12,13 @@ impl ServiceCapabilities {
 
 /// The result of a method.
 pub(crate) type RpcResult<T> = Result<tonic::Response<T>, tonic::Status>;
+
+#[cfg(test)]
+impl VolumeCapability {
+    /// Returns the capability of a file system with an access mode and mount flags.
+    pub(crate) fn file_system(mode: i32, flags: &[&str]) -> Self {
+        let mount_flags = flags.iter().map(|&flag| flag.to_owned()).collect();
+        let mount = volume_capability::FileSystem { fs_type: String::new(), mount_flags };
+        Self { mount: Some(mount), access_mode: Some(CapabilityNumber { number: mode }) }
+    }
+}

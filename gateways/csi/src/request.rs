@@ -143,12 +143,66 @@ mod tests {
             (5, 9, 7, Ok(7)),
             (5, 9, 10, Err(Code::OutOfRange)),
             (9, 5, 0, Err(Code::OutOfRange)),
+            (1 << 55, 0, 0, Ok(1 << 55)),
+            ((1 << 55) + 1, i64::MAX, 0, Err(Code::OutOfRange)),
             (i64::MAX, 0, 0, Err(Code::OutOfRange)),
             (-1, 0, 0, Err(Code::InvalidArgument)),
         ] {
             let chosen = CapacityBounds::parse(Some(CapacityRange { required_bytes, limit_bytes }))
                 .and_then(|bounds| bounds.choose(minimum));
             assert_eq!(chosen.map_err(|status| status.code()), expected);
+        }
+    }
+
+    fn options(mode: i32, flags: &[&str]) -> Result<(BindOptions, Vec<String>), String> {
+        mount_options(&VolumeCapability::file_system(mode, flags), false)
+    }
+
+    #[test]
+    fn reader_modes_are_read_only_despite_rw() {
+        let is_read_only = |mode| options(mode, &["rw"]).ok().map(|(bind, _)| bind.read_only);
+        assert_eq!([2, 3].map(is_read_only), [Some(true); 2]);
+        assert_eq!([1, 4, 5, 6, 7].map(is_read_only), [Some(false); 5]);
+        assert_eq!([-1, 0, 8].map(is_read_only), [None; 3]);
+    }
+
+    #[test]
+    fn flags_are_divided_between_the_bind_and_fuse() {
+        let (bind, fuse) = options(1, &["ro,threads=8", "nosuid", "noexec,sync"]).expect("supported");
+        assert_eq!(bind, BindOptions { read_only: true, no_exec: true });
+        assert_eq!(fuse, ["threads=8", "sync"]);
+        assert!(options(1, &["sync"; 32]).is_ok() && options(1, &["sync"; 33]).is_err());
+    }
+
+    #[test]
+    fn unknown_flag_is_refused_without_quoting_it() {
+        for flag in ["", "suid", "ro=secret", "password=secret", "threads=8,keeper=/secret"] {
+            assert!(options(1, &[flag]).is_err_and(|reason| !reason.contains("secret")), "{flag}");
+        }
+    }
+
+    #[test]
+    fn root_squash_needs_an_existing_directory() {
+        let capability = VolumeCapability::file_system(1, &["root_squash"]);
+        assert_eq!(mount_options(&capability, true).expect("supported").1, ["root_squash"]);
+        assert!(mount_options(&capability, false).is_err());
+    }
+
+    #[test]
+    fn foreign_file_system_type_is_refused() {
+        for (fs_type, is_supported) in [("ashlar", true), ("ext4", false)] {
+            let mut capability = VolumeCapability::file_system(1, &[]);
+            capability.mount.as_mut().expect("a file system").fs_type = fs_type.to_owned();
+            assert_eq!(mount_options(&capability, false).is_ok(), is_supported);
+        }
+    }
+
+    #[test]
+    fn existing_directory_is_a_plain_absolute_path() {
+        let directory = |path: &str| existing_directory(&[("path".to_owned(), path.to_owned())].into());
+        assert_eq!(directory("/a b").expect("valid").as_deref(), Some("/a b"));
+        for path in ["", "a", "/a/..", "/a\0"] {
+            assert_eq!(directory(path).expect_err(path).code(), Code::InvalidArgument);
         }
     }
 }

@@ -10,7 +10,7 @@ use client::{
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tonic::Status;
-use types::{Code, Path, Reason};
+use types::{Code, ErrorClass, Path, Reason};
 
 use crate::id::{DATA_DIRECTORY, ResourceId};
 use crate::parameters::VolumeParameters;
@@ -169,10 +169,8 @@ impl VolumeStore {
     async fn raise_quota(&self, directory: &Path, capacity: u64, default_replication: u8) -> Result<(), Status> {
         let policy = self.client.directory_policy(directory).await.map_err(status)?;
         let replicas = policy.replication.map_or(default_replication, |(count, _)| count);
-        let raw_bytes = Some(capacity.saturating_mul(replicas.into()));
         let present = self.client.stat(directory).await.map_err(status)?.quota;
-        if present.and_then(|quota| quota.raw_bytes) < raw_bytes {
-            let quota = Quota { raw_bytes, inodes: present.and_then(|quota| quota.inodes) };
+        if let Some(quota) = raised_quota(present.unwrap_or_default(), capacity, replicas) {
             self.client.set_quota(directory, quota).await.map_err(status)?;
         }
         Ok(())
@@ -262,6 +260,12 @@ impl VolumeStore {
     }
 }
 
+/// Returns the quota for all replicas of a capacity, or `None` if the present one is at least as large.
+fn raised_quota(present: Quota, capacity: u64, replicas: u8) -> Option<Quota> {
+    let raw_bytes = Some(capacity.saturating_mul(replicas.into()));
+    (present.raw_bytes < raw_bytes).then_some(Quota { raw_bytes, ..present })
+}
+
 fn if_exists<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
     match result {
         Err(error) if error.code() == Code::NotFound || error.reason() == Some(Reason::SnapshotsNotAllowed) => Ok(None),
@@ -270,15 +274,18 @@ fn if_exists<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
 }
 
 fn status(error: client::Error) -> Status {
-    let code = match error.errno() {
+    Status::new(status_code(error.class()), error.to_string())
+}
+
+fn status_code(error: ErrorClass) -> tonic::Code {
+    match error.errno() {
         _ if error.reason() == Some(Reason::SafeMode) => tonic::Code::Unavailable,
         libc::EACCES | libc::EPERM | libc::EROFS => tonic::Code::PermissionDenied,
         libc::EDQUOT | libc::ENOSPC => tonic::Code::ResourceExhausted,
         libc::EAGAIN | libc::ETIMEDOUT => tonic::Code::Unavailable,
         libc::EOPNOTSUPP => tonic::Code::FailedPrecondition,
         _ => tonic::Code::Internal,
-    };
-    Status::new(code, error.to_string())
+    }
 }
 
 #[cfg(test)]
@@ -304,5 +311,31 @@ mod tests {
         let snapshot = SnapshotRecord { volume: id("v"), capacity: 7 };
         assert_eq!(serde_json::to_string(&snapshot).expect("JSON"), r#"{"volume":"v","capacity":7}"#);
         assert!(serde_json::from_str::<SnapshotRecord>(r#"{"volume":"../v","capacity":7}"#).is_err());
+    }
+
+    #[test]
+    fn quota_counts_replicas_and_is_never_lowered() {
+        let quota = |raw_bytes| Quota { raw_bytes, inodes: Some(7) };
+        let raised = |present| raised_quota(quota(present), 10, 3);
+        assert_eq!([None, Some(29)].map(raised), [Some(quota(Some(30))); 2]);
+        assert_eq!([Some(30), Some(31)].map(raised), [None; 2]);
+    }
+
+    #[test]
+    fn cluster_errors_become_status_codes() {
+        for (error, expected) in [
+            (ErrorClass::from(Reason::SafeMode), tonic::Code::Unavailable),
+            (Code::TimedOut.into(), tonic::Code::Unavailable),
+            (Code::Unknown.into(), tonic::Code::Unavailable),
+            (Code::Denied.into(), tonic::Code::PermissionDenied),
+            (Reason::NotSuperuser.into(), tonic::Code::PermissionDenied),
+            (Reason::ReadOnlySnapshot.into(), tonic::Code::PermissionDenied),
+            (Reason::SnapshotLimit.into(), tonic::Code::ResourceExhausted),
+            (Code::NoDatanodes.into(), tonic::Code::ResourceExhausted),
+            (Code::NotSupported.into(), tonic::Code::FailedPrecondition),
+            (Code::Corrupt.into(), tonic::Code::Internal),
+        ] {
+            assert_eq!(status_code(error), expected, "{error:?}");
+        }
     }
 }

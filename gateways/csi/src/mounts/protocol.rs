@@ -86,3 +86,21 @@ pub(crate) fn call(paths: &NodePaths, request: &MountRequest) -> Result<(), Stat
     })?;
     reply.map_err(Status::failed_precondition)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_and_names_keep_their_format() {
+        let spec = MountSpec { directory: Some("/a".to_owned()), options: vec!["sync".to_owned()] };
+        assert_eq!(spec.name(), "ashlar-mount-9ef24627efe111a4d0bbf89839f550e8");
+        for (request, text) in [
+            (MountRequest::Attach(spec), r#"{"attach":{"directory":"/a","options":["sync"]}}"#),
+            (MountRequest::Attach(MountSpec::default()), r#"{"attach":{"directory":null,"options":[]}}"#),
+            (MountRequest::Release("m".to_owned()), r#"{"release":"m"}"#),
+        ] {
+            assert_eq!(serde_json::to_string(&request).expect("JSON"), text);
+        }
+    }
+}

@@ -202,4 +202,22 @@ mod tests {
         assert!(ensure(1).is_ok());
         assert_eq!(supervisor.stop().await, Ok(()));
     }
+
+    #[tokio::test]
+    async fn malformed_request_gets_an_error_and_a_probe_no_reply() -> io::Result<()> {
+        for (request, expected) in [
+            ("", ""),
+            ("rubbish", r#"{"Err":"the request is malformed"#),
+            (r#"{"release":".."}"#, r#"{"Err":"the name is malformed"}"#),
+        ] {
+            let (mut client, server) = UnixStream::pair()?;
+            client.write_all(request.as_bytes()).await?;
+            client.shutdown().await?;
+            supervisor().handle_request(server).await?;
+            let mut reply = String::new();
+            client.read_to_string(&mut reply).await?;
+            assert_eq!(reply.split(": ").next(), Some(expected));
+        }
+        Ok(())
+    }
 }
