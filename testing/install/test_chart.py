@@ -67,6 +67,30 @@ def render(*options):
     return {found["metadata"]["name"]: found["spec"]["template"] for found in objects if found and "template" in found.get("spec", {})}
 
 
+@pytest.mark.parametrize(
+    ("setting", "name"),
+    [
+        ("namenode.settings.trash_expiry=7d,s3.settings.connections=9,hdfs.settings.superusers=hdfs,csi.mountOptions={timeout=5s}", None),
+        ("namenode.settings.trash_expiry=soon", "trash_expiry"),
+        ("namenode.settings.block_size=5000", "block_size"),
+        ("datanode.settings.rack=r1", "rack"),
+        ("s3.settings.md5_etags=perhaps", "md5_etags"),
+        ("hdfs.settings.connections=-1", "connections"),
+        ("csi.mountOptions={timeout=5 moons}", "timeout"),
+    ],
+)
+def test_hook_names_the_setting_that_the_program_refuses(setting, name, tmp_path):
+    (tmp_path / "ashlar").symlink_to(os.environ["ASHLAR"])
+    local = {"TMPDIR": str(tmp_path), "PATH": f"{tmp_path}:{os.environ['PATH']}"}
+    errors = []
+    for container in render("--set", setting)["ashlar-check-settings"]["spec"]["containers"]:
+        environment = {variable["name"]: variable["value"] for variable in container["env"]} | local
+        result = subprocess.run(container["command"] + container["args"], env=environment, capture_output=True, text=True, check=False)
+        if result.returncode:
+            errors.append(result.stderr)
+    assert len(errors) == bool(name) and all(name in error for error in errors), errors
+
+
 def test_all_pods_and_containers_take_the_usual_values():
     affinity = {"nodeAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": []}}
     pod = {"nodeSelector": {"a": "b"}, "tolerations": [{"key": "c"}], "priorityClassName": "high"}
@@ -75,7 +99,7 @@ def test_all_pods_and_containers_take_the_usual_values():
     roles = ("namenode", "datanode", "s3", "hdfs", "setup", "csi.controller", "csi.node", "csi.mount")
     settings = [f"--set-json={role}.{key}={json.dumps(value)}" for role in roles for key, value in values.items()]
     templates = render(*settings, "--set=helpers.resources.limits.cpu=3,podSecurityContext.runAsUser=null")
-    assert len(templates) == len(roles) + 1
+    assert len(templates) == len(roles) + 2
     for template in templates.values():
         spec = template["spec"]
         assert (template["metadata"]["annotations"]["d"], template["metadata"]["labels"]["f"]) == ("e", "g")
@@ -88,7 +112,7 @@ def test_all_pods_and_containers_take_the_usual_values():
 
 
 def test_rendered_jobs_change_their_names_with_their_templates():
-    old, new = ({name for name, template in render(f"--set=image.tag={tag}").items() if "restartPolicy" in template["spec"]} for tag in "ab")
+    old, new = ({name for name, template in render(f"--set=image.tag={tag}", "--no-hooks").items() if "restartPolicy" in template["spec"]} for tag in "ab")
     assert len(old) == 2 and not old & new
 
 
@@ -127,6 +151,11 @@ def custom_resource(group, kind, plural, scope):
     metadata = {"name": f"{plural}.{group}", "annotations": {"api-approved.kubernetes.io": "unapproved"}}
     spec = {"group": group, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]}
     return {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec}
+
+
+def without_hooks(commands):
+    """Helm would wait for its hooks, because this API server has no controller that runs jobs."""
+    return commands.replace("helm upgrade", "helm upgrade --no-hooks")
 
 
 class Release:
@@ -176,7 +205,7 @@ def release(tmp_path_factory):
         for workload in get("statefulsets,deployments,jobs")["items"]:
             template = workload["spec"]["template"]["spec"]
             assert template["securityContext"]["runAsNonRoot"] and not any("hostPath" in volume for volume in template["volumes"])
-        run("helm", "upgrade", "ashlar", CHART, "--reuse-values", *EVERYTHING)
+        run("helm", "upgrade", "--no-hooks", "ashlar", CHART, "--reuse-values", *EVERYTHING)
         made = Release(sandbox)
         made.run_job("create-keys")
         made.start(*(f"{role}-{number}" for role in ("namenode", "datanode") for number in range(3)))
@@ -230,7 +259,7 @@ def test_repeated_jobs_keep_the_keys_and_founders_are_fixed(release):
     assert not any(name.startswith("founder") for name in secrets[0])
     assert len(kubectl("get", "secrets", "--selector=app.kubernetes.io/instance=ashlar", "--output=name").split()) == 4
     with pytest.raises(RuntimeError, match="namenode.replicas must stay 3"):
-        run("helm", "upgrade", "ashlar", CHART, "--reuse-values", "--set=namenode.replicas=5")
+        run("helm", "upgrade", "--no-hooks", "ashlar", CHART, "--reuse-values", "--set=namenode.replicas=5")
 
 
 @pytest.mark.parametrize("role", ["namenode", "datanode"])
@@ -295,7 +324,7 @@ def test_datanode_joins_and_is_in_service_again_after_a_removal(release):
         datanodes = json.loads(release.ashlar("admin report --json"))["datanodes"]
         return [(datanode["rack"], datanode["state"], datanode["service"]) for datanode in datanodes if datanode["host"] == "ashlar-datanode-3"]
 
-    run("bash", "-ec", blocks(PAGE, "Add and remove datanodes")[0], cwd=CHECKOUT)
+    run("bash", "-ec", without_hooks(blocks(PAGE, "Add and remove datanodes")[0]), cwd=CHECKOUT)
     assert kubectl("get", "statefulset/ashlar-datanode", "--output=jsonpath={.spec.replicas}") == "4"
     release.start("datanode-3")
     release.until("it is registered", lambda: service() == [("/zone3", "alive", "in-service")])
@@ -349,11 +378,11 @@ def test_empty_volume_of_a_datanode_keeps_its_key_until_the_operator_decides(rel
 
 @pytest.mark.usefixtures("release")
 def test_disks_grow_as_the_page_says():
-    upgrade = ["helm", "upgrade", "ashlar", CHART, "--reuse-values"]
+    upgrade = ["helm", "upgrade", "--no-hooks", "ashlar", CHART, "--reuse-values"]
     with pytest.raises(RuntimeError, match="datanode.storage.size cannot change from 100Gi"):
         run(*upgrade, "--set=datanode.storage.size=200Gi")
     # No controller runs that would release the pods and finish the deletion.
-    commands = blocks(PAGE, "Grow the disks")[-1].replace("--cascade=orphan", "--cascade=background")
+    commands = without_hooks(blocks(PAGE, "Grow the disks")[-1]).replace("--cascade=orphan", "--cascade=background")
     run("bash", "-ec", commands, cwd=CHECKOUT)
     assert get("statefulset/ashlar-datanode")["spec"]["volumeClaimTemplates"][0]["spec"]["resources"]["requests"] == {"storage": "200Gi"}
     run(*upgrade, "--set=datanode.storage.size=204800Mi")
@@ -367,7 +396,7 @@ def mount_template(*options):
 @pytest.mark.usefixtures("release")
 def test_upgrade_changes_the_mounts_only_on_request():
     def upgrade(setting):
-        run("helm", "upgrade", "ashlar", CHART, "--reuse-values", "--set", setting)
+        run("helm", "upgrade", "--no-hooks", "ashlar", CHART, "--reuse-values", "--set", setting)
         return mount_template()
 
     before = mount_template()
@@ -390,9 +419,9 @@ def test_upgrade_from_the_last_release_keeps_all_resources(tmp_path):
 
     run("helm", "install", "upgraded", tmp_path / "ashlar", namespace, "--create-namespace", names, *EVERYTHING)
     before, mount = resources(), mount_template(namespace)
-    run("helm", "upgrade", "upgraded", CHART, namespace, "--reuse-values")
+    run("helm", "upgrade", "--no-hooks", "upgraded", CHART, namespace, "--reuse-values")
     assert mount_template(namespace) == mount
-    run("helm", "upgrade", "upgraded", CHART, namespace, "--reuse-values", "--set=csi.mount.revision=1")
+    run("helm", "upgrade", "--no-hooks", "upgraded", CHART, namespace, "--reuse-values", "--set=csi.mount.revision=1")
     assert mount_template(namespace)["hostPID"]
     assert {"StatefulSet", "CSIDriver"} <= {kind for kind, _, _ in before}
     assert not before - resources()

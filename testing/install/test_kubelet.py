@@ -6,7 +6,7 @@ import pytest
 from commands import run
 from kubernetes import kubectl
 from node import PLUGIN, Node
-from workloads import APPS, Workload, ashlar, chart_values, create_claim, create_from_manual, create_namespace, fuse_mounts, install, kill, pods_of
+from workloads import APPS, Workload, ashlar, chart_values, create_claim, create_from_manual, create_namespace, fuse_mounts, install, kill, pods_of, upgrade
 
 
 @pytest.fixture(scope="module")
@@ -17,8 +17,10 @@ def node(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def writer(node):
+    values = chart_values(nodes=1, gateways=0)
+    values["namenode"]["settings"] = {"trash_expiry": "7d"}
     started = time.monotonic()
-    install(node, chart_values(nodes=1, gateways=0))
+    install(node, values)
     node.register_driver()
     create_namespace()
     create_from_manual("Claims")
@@ -73,6 +75,15 @@ def test_running_pod_keeps_its_volume_when_the_mount_is_killed_or_replaced(node,
     kubectl("delete", "pod", old["metadata"]["name"])
     writer.run("echo replaced >>/shared/log")
     assert writer.run("cat /shared/log; tail -1 /shared/group/file") == "killed\nreplaced\n100000\n"
+
+
+@pytest.mark.usefixtures("writer")
+def test_wrong_setting_fails_the_upgrade_before_any_pod_changes():
+    with pytest.raises(RuntimeError, match=r"ashlar: .*trash_expiry"):
+        upgrade("--set=namenode.settings.trash_expiry=soon")
+    assert "trash_expiry=7d" in kubectl("get", "statefulset/ashlar-namenode", "--output=json")
+    assert "trash_expiry" in kubectl("logs", "job/ashlar-check-settings", "--all-containers")
+    kubectl("delete", "job/ashlar-check-settings")
 
 
 def test_uninstallation_ends_all_pods(node, writer):
