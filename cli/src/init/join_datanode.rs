@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use client::{Admin, Config, Credentials, Invitation, KeyPair};
 use datanode::IdentityError;
 use tls::{NodeAddress, key_file};
-use types::{ClusterId, Code};
+use types::{ClusterId, Reason};
 
 use super::join::{http_address, listen_address};
 use super::{hosts, keys, layout};
@@ -106,7 +106,7 @@ pub(super) async fn create(dir: &Path, request: &NewDatanode<'_>) -> Result<(Pat
             if let Err(error) = admin.invite_node(name, &invitation, false).await {
                 // A key file without a configuration comes from an interrupted run that already registered it.
                 let key = dir.join(format!("{name}.key"));
-                if error.code() != Code::Exists || !key.exists() {
+                if error.reason() != Some(Reason::AdminConflict) || !key.exists() {
                     return Err(error.into());
                 }
                 // Invite before removing the key, so that an interruption in between leads back to this branch.

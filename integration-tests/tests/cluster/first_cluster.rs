@@ -116,3 +116,24 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     ensure!(namenodes.contains(&listen) && !namenodes.contains(&host_address(12)), "{namenodes}");
     cluster.finish(&[]).await
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn interrupted_join_with_the_cluster_key_is_resumed() -> Result<()> {
+    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, keys: true, ..Options::default() }).await?;
+    let seed = cluster.address("nn1")?;
+    let home = cluster.root().join("dn2");
+    let listen = format!("{}:9866", host_address(26));
+    let join = ["init", path_str(&home)?, "--join", &seed, "--datanode", "dn2", "--listen", &listen];
+    cluster.ashlar(&join)?;
+    // The configuration is written last.
+    std::fs::remove_file(home.join("node-dn2.toml"))?;
+    cluster.ashlar(&join)?;
+    cluster.spawn("dn2")?;
+    until("the new datanode is alive", async || {
+        let report = json(&cluster, &["admin", "report", "--json"])?;
+        let datanodes = report["datanodes"].as_array().context("an array")?;
+        Ok(datanodes.iter().any(|node| node["host"] == "dn2" && node["state"] == "alive"))
+    })
+    .await?;
+    cluster.finish(&[]).await
+}

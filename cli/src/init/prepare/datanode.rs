@@ -75,7 +75,7 @@ async fn invite(
     let consent = node.volume.join(CONSENT);
     if !needed.is_empty() && !exists(&consent)? {
         return Err(needs_operator(&format!(
-            "the volume is empty, but {name} has stored data; mount its disk, or create {} if that is lost for good",
+            "the volume is empty, but {name} has stored data; mount its disk, or create {} if that is lost permanently",
             consent.display()
         )));
     }
