@@ -25,8 +25,8 @@ const MIN_BANDWIDTH: ByteSize = ByteSize::mib(1);
 
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "Each round copies what has changed, and ends with a snapshot mirror-copy-TIME of the target. An interrupted round \
-    is continued by the next one. Do not write to the target."
+    after_help = "Each round copies what has changed, and ends with a snapshot mirror-copy-TIME of the target. An interrupted first \
+    round is continued; any other is rolled back and repeated. Do not write to the target."
 )]
 pub(crate) struct MirrorArgs {
     /// Directory to copy

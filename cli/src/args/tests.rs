@@ -51,7 +51,7 @@ fn valid_command_lines_parse() {
         "ashlar quickstart --dir d --namenodes 3 --datanodes 3 --ports 9000",
         "ashlar init d --namenodes 1 --datanodes 2",
         "ashlar namenode -c d/node-nn1.toml --log-level debug",
-        "ashlar datanode --config d/node-dn1.toml --set datanode.rack=r1",
+        "ashlar datanode --config d/node-dn1.toml --set datanode.rack=/r1",
         "ashlar fs ls",
         "ashlar fs ls -l -R /a /b --json --bytes",
         "ashlar fs --cluster 127.0.0.1:8020 ls /",

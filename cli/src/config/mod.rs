@@ -64,7 +64,7 @@ impl std::str::FromStr for SettingOverride {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let invalid = || "write SECTION.KEY=VALUE, such as datanode.rack=r1".to_owned();
+        let invalid = || "write SECTION.KEY=VALUE, such as datanode.rack=/r1".to_owned();
         let (keys, value) = text.split_once('=').ok_or_else(invalid)?;
         let keys: Vec<_> = keys.split('.').map(|key| key.trim().to_owned()).collect();
         match keys.iter().any(String::is_empty) {

@@ -29,7 +29,7 @@ pub(crate) struct ServerArgs {
     /// Use node-NAME.toml in one of the default directories, instead of --config
     #[arg(long, value_name = "NAME")]
     node: Option<String>,
-    /// Override one configuration value, such as datanode.rack=r1
+    /// Override one configuration value, such as datanode.rack=/r1
     #[arg(long, value_name = "SECTION.KEY=VALUE")]
     set: Vec<SettingOverride>,
     #[command(flatten)]
