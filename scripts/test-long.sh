@@ -49,7 +49,7 @@ pairs=()
 step "wheel" scripts/wheel.sh "$CARGO_TARGET_DIR/tested/wheel"
 step "interface thrasher" scripts/isolate.sh testing/interfaces/run.sh --seed "$first_seed" --seconds "$seconds" "${pairs[@]}"
 step "simulation" cargo run "${sim[@]}" -- --seeds "$first_seed..$((first_seed + 3 * seconds))"
-step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster what_clients_see
+step "linearizability" search "ASHLAR_LINEARIZABLE_SECONDS=$((seconds / 6))" cluster history_is_linearizable_under_leader_faults
 step "deferred changes" search "ASHLAR_DEFERRED_HISTORIES=$seconds" cluster deferred_changes_have_the_results
 step "large limits" cargo test "${workspace[@]}" --test limits -- --ignored
 step "mount against a local disk" search "ASHLAR_DIFFERENTIAL_SECONDS=$((seconds / 6))" mount differential::

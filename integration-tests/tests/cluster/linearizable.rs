@@ -317,7 +317,7 @@ pub(crate) fn duration() -> Result<Duration> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_faults_keep_what_clients_see_linearizable() -> Result<()> {
+async fn history_is_linearizable_under_leader_faults() -> Result<()> {
     let duration = duration()?;
     let mut cluster = Cluster::start(Options::default()).await?;
     let last = cluster.client().await?;
