@@ -12,6 +12,7 @@ mod cluster;
 pub mod containers;
 mod content;
 mod disks;
+mod gateway;
 pub mod http;
 mod journal;
 #[cfg(test)]
@@ -34,6 +35,7 @@ pub use clock::ShiftedClock;
 pub use cluster::{Cluster, Options, binary, host_address};
 pub use content::{Pattern, check_content};
 pub use disks::{FrozenDisk, SmallDisks};
+pub use gateway::GatewayProcess;
 pub use journal::{SyncedFile, journal_counts};
 pub use loop_disk::{LoopDisk, no_disks_here};
 pub use machine::{Machine, Terminal, no_machine_here};

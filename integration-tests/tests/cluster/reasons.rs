@@ -3,7 +3,6 @@
 mod csi;
 mod interfaces;
 mod nbd;
-mod server;
 mod table;
 
 use anyhow::{Context as _, Result, ensure};

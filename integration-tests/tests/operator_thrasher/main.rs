@@ -70,6 +70,7 @@ episodes! {
     writers::map_file,
     writers::suspend_journal,
     writers::relay_stream,
+    writers::resume_mount,
 }
 
 fn number(variable: &str) -> Result<Option<u64>> {

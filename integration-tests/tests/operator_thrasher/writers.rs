@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Pattern, SyncedFile, manual};
+use integration_tests::{GatewayProcess, Mounted, Pattern, SyncedFile, http, manual};
 
 use crate::checks::{cure, first_finding, items, jobs_end_or_explain, recovered, settled, statements_hold};
 use crate::coding;
@@ -278,5 +278,37 @@ pub(crate) async fn relay_stream(world: &mut OperatorState) -> Result<()> {
     }
     world.out.clear();
     world.cluster.spawn(datanode)?;
+    world.remove(&path)
+}
+
+/// A mount with a keeper is killed while a program writes, and a successor resumes it.
+pub(crate) async fn resume_mount(world: &mut OperatorState) -> Result<()> {
+    let path = world.new_path();
+    let sockets = tempfile::tempdir()?;
+    let endpoint = format!("{}/csi", sockets.path().display());
+    let durability = ["close", "fsync"][world.rng.roll(2) as usize];
+    let options = ["-o", &format!("keeper={endpoint}.keeper,durability={durability}")];
+    let node_service = ["csi", "--node-id=node", "--volumes=/unused", "--endpoint", &endpoint];
+    let keeper = GatewayProcess::start(world.cluster.command().args(node_service))?;
+    let mut mount = Mounted::start(&world.cluster, &options)?;
+    let local = mount.path().join(path.trim_start_matches('/'));
+
+    // If this process had the file open, starting the successor would close a copy, and wait for that successor.
+    let script = r#"exec 3>"$0" && echo text >&3 && sync "$0" && echo && read -r line"#;
+    let mut writer =
+        Command::new("sh").args(["-c", script]).arg(&local).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    writer.stdout.take().context("it is piped")?.read_exact(&mut [0])?;
+    mount.kill()?;
+    mount.restart(&world.cluster, &options)?;
+    // This closes its input, which ends it.
+    writer.wait()?;
+    ensure!(fs::read(&local)? == b"text\n", "check 5: fsync of a file succeeded");
+
+    let commands = first_finding(world, "lost-writes", &path).await?;
+    let metrics = http::get(world.cluster.web_address(&world.cluster.leader().await?)?, "/metrics", &[]).await?.text();
+    ensure!(metrics.contains("ashlar_namenode_clients_with_lost_writes 1\n"), "check 3: the metrics omit the loss");
+    cure(world, "lost-writes", &commands).await?;
+    drop(keeper);
+    mount.finish().await?;
     world.remove(&path)
 }

@@ -2,12 +2,12 @@
 
 use anyhow::{Result, bail, ensure};
 use integration_tests::Cluster;
+use integration_tests::GatewayProcess;
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request};
 use tonic_prost::ProstCodec;
 
-use super::server::GatewayProcess;
 use crate::storage_classes::run;
 
 /// A `VolumeCapability` with `mount` and the access mode `MULTI_NODE_MULTI_WRITER`.

@@ -4,9 +4,9 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
 use anyhow::Result;
+use integration_tests::GatewayProcess;
 use integration_tests::{Cluster, DEADLINE};
 
-use super::server::GatewayProcess;
 use crate::storage_classes::run;
 
 const FIXED_NEWSTYLE_WITHOUT_ZEROES: u32 = 3;

@@ -6,11 +6,12 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, Result, ensure};
 
 /// A running server. It is killed when it is dropped.
-pub(super) struct GatewayProcess(Child);
+#[derive(Debug)]
+pub struct GatewayProcess(Child);
 
 impl GatewayProcess {
     /// Starts a server, and waits for its ready line.
-    pub(super) fn start(command: &mut Command) -> Result<Self> {
+    pub fn start(command: &mut Command) -> Result<Self> {
         let mut server = Self(command.args(["--log-level", "error"]).stdout(Stdio::piped()).spawn()?);
         let mut lines =
             BufReader::new(server.0.stdout.as_mut().context("the stream is piped")?).lines().map_while(Result::ok);
