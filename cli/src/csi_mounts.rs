@@ -52,6 +52,6 @@ pub(crate) async fn run(args: CsiMountsArgs) -> Result<(), CliError> {
         error = supervisor.serve(listener) => Err(failed(error)),
         _ = stop.recv() => Ok(()),
     };
-    let stopped = supervisor.stop().await.map_err(Failure::Failed);
+    let stopped = supervisor.stop().await.map_err(CliError::Failed);
     stopped.and(served)
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use client::Client;
-use nbd_gateway::{ExportError, ListenAddress, Server, ServerError, ServerSettings, TlsSettings};
+use nbd_gateway::{ExportError, ListenAddress, NbdServer, ServerError, ServerSettings, TlsSettings};
 use types::Code;
 
 use crate::base::exit::{self, CliError};
@@ -77,7 +77,7 @@ pub(crate) async fn run(args: NbdArgs) -> Result<(), CliError> {
 
 async fn serve(client: &Client, settings: ServerSettings, stop: &mut ShutdownSignal) -> Result<(), CliError> {
     let path = settings.path.to_string();
-    let server = stop.or(async { Server::start(client, settings).await.map_err(failure) }).await?;
+    let server = stop.or(async { NbdServer::start(client, settings).await.map_err(failure) }).await?;
     readiness::announce("nbd", &path, server.address())?;
     let shutdown = async {
         let reason = stop.recv().await;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use config_tree::Problem;
+use config_tree::ConfigProblem;
 use types::text::{TextError, io_reason};
 
 /// A configuration that cannot be used.
@@ -15,7 +15,7 @@ pub enum ConfigError {
     #[error("{}: {reason}", .path.display())]
     NotText { path: PathBuf, reason: TextError },
     #[error(transparent)]
-    Wrong(#[from] Problem),
+    Wrong(#[from] ConfigProblem),
     #[error("{}: has no [{section}] section: it is not the file of a {section}{}", .path.display(), .is.map(|is| format!(" but of a {is}")).unwrap_or_default())]
     OtherRole { path: PathBuf, section: &'static str, is: Option<&'static str> },
     #[error("{}: namenodes: {text:?} is not an address; write HOST:PORT, such as 127.0.0.1:8020", .path.display())]

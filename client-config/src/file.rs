@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use client::PublicKey;
-use config_tree::{Node, Origin, Problem};
+use config_tree::{ConfigNode, ConfigProblem, ValueOrigin};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -52,12 +52,12 @@ pub fn read_text(path: &Path) -> Result<String, ConfigError> {
 }
 
 /// Parses the text of the file at `path`, and applies the variables to it.
-pub fn parse_tree(text: &str, path: &Path, variables: Vec<Variable>) -> Result<Node, Problem> {
-    let mut tree = Node::parse(text, path)?;
+pub fn parse_tree(text: &str, path: &Path, variables: Vec<Variable>) -> Result<ConfigNode, ConfigProblem> {
+    let mut tree = ConfigNode::parse(text, path)?;
     for variable in variables {
         // All roles of a machine share the environment, so a variable does not add the section of a server.
         if !SERVER_SECTIONS.contains(&variable.keys[0].as_str()) || tree.has(&variable.keys[0]) {
-            tree.set(&variable.keys, variable.value, Origin::Environment(variable.name));
+            tree.set(&variable.keys, variable.value, ValueOrigin::Environment(variable.name));
         }
     }
     Ok(tree)

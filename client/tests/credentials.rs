@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use client::{Client, Config, Credentials, KeyPair};
 use proto::v1::reply::Result as Reply;
-use tls::{Acceptor, Refusal};
+use tls::{Acceptor, KeyRefusal};
 
 use cluster::{MockAction, MockNamenode, config, file, path};
 
@@ -15,7 +15,7 @@ async fn namenode() -> (MockNamenode, Credentials) {
     let cluster = KeyPair::generate();
     let alice = KeyPair::generate();
     let known = alice.public();
-    let admit = move |key| if key == known { Ok(()) } else { Err(Refusal::Revoked) };
+    let admit = move |key| if key == known { Ok(()) } else { Err(KeyRefusal::Revoked) };
     let script = |_: &_| MockAction::Reply(Reply::Attributes(file(5)));
     let namenode = MockNamenode::lead_with(Acceptor::new(&cluster, admit), script).await;
     (namenode, Credentials { cluster_key: cluster.public(), key_pair: alice })

@@ -21,7 +21,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use transfer::message::HelloAck;
-use transfer::{Control, Failed, Frame, OpenLocal, OpenedLocal, Piece, ReadReply};
+use transfer::{Control, Failed, Frame, OpenLocal, OpenedLocal, ReadPiece, ReadReply};
 use types::checksum::{CHUNK, append_words};
 use types::{BlockId, BlockOffset, ByteSize, Code, InodeId};
 
@@ -130,7 +130,7 @@ async fn serve(mut peer: MockDataConnection, content: Bytes, network_reads: Arc<
             let data = &content[at..end.min(at + PIECE)];
             let mut words = Vec::new();
             append_words(read.block, (at / CHUNK) as u64, data, &mut words);
-            let head = Piece::head(BlockOffset::new(at as u64), data.len());
+            let head = ReadPiece::head(BlockOffset::new(at as u64), data.len());
             peer.send(&[&head[..], &words, data].concat()).await;
         }
     }

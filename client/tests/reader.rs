@@ -13,7 +13,7 @@ use proto::v1;
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
 use tokio::sync::watch;
-use transfer::{Control, Failed, Frame, Piece, Read, ReadReply};
+use transfer::{Control, Failed, Frame, Read, ReadPiece, ReadReply};
 use types::checksum::{CHUNK, append_words};
 use types::{BlockOffset, ByteSize, Code};
 
@@ -138,7 +138,7 @@ async fn serve(
             {
                 data[place - at] ^= 4;
             }
-            let head = Piece::head(BlockOffset::new(at as u64), data.len());
+            let head = ReadPiece::head(BlockOffset::new(at as u64), data.len());
             peer.send(&[&head[..], &words, &data].concat()).await;
         }
     }

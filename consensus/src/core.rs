@@ -25,8 +25,8 @@ use crate::log::{LogError, LogStore};
 use crate::manifest::{AppliedState, Manifest};
 use crate::reads::PendingReads;
 use crate::storage::{Snapshots, Storage};
-use crate::write::Write;
-use crate::{Leadership, Proposal, Refusal, Status};
+use crate::write::LogWrite;
+use crate::{Leadership, Proposal, RaftRefusal, Status};
 use leadership_transfer::LeadershipTransfer;
 use proposals::PendingEntry;
 use reading::ForwardedReads;
@@ -37,7 +37,7 @@ const CAMPAIGN_TRANSFER: &[u8] = b"CampaignTransfer";
 
 /// The configuration of one member's core.
 #[derive(Debug, Clone)]
-pub struct Settings {
+pub struct CoreSettings {
     pub node: u64,
     pub tick: Duration,
     /// The minimum number of entries for a truncation, unless they are large.
@@ -50,8 +50,8 @@ pub struct Settings {
 
 /// The progress of the log and apply stages around the core. All values are monotonic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Progressed {
-    /// The last [`Write::number`] that is durable.
+pub struct StageProgress {
+    /// The last [`LogWrite::number`] that is durable.
     pub written: u64,
     /// The last log index that has been applied to the state.
     pub applied: u64,
@@ -65,12 +65,12 @@ pub struct Progressed {
 
 /// An action that the caller of the core must perform. Outputs are performed in order.
 #[derive(Debug)]
-pub enum Output<P, R> {
+pub enum CoreOutput<P, R> {
     /// Send these messages immediately.
     Send(Vec<Message>),
     /// Append and sync the write if required, report its number as `written`, and only then send its messages
     /// (invariant 1).
-    Write(Write),
+    Write(LogWrite),
     /// Discard the log up to and including `index`, after all earlier writes.
     Truncate {
         index: u64,
@@ -94,15 +94,15 @@ pub enum Output<P, R> {
     },
     /// All members may truncate their logs up to this index.
     Truncatable(u64),
-    Refused(P, Refusal),
+    Refused(P, RaftRefusal),
     /// The read may be served from a state at this index or later.
     Readable(R, u64),
-    ReadRefused(R, Refusal),
+    ReadRefused(R, RaftRefusal),
 }
 
 /// An error that prevents a core from starting.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum StartError {
+pub enum CoreStartError {
     #[error(transparent)]
     Log(#[from] LogError),
     #[error(
@@ -118,11 +118,11 @@ pub enum StartError {
 /// The Raft core of one member. `P` and `R` are the tickets that identify the callers of proposals and of reads.
 pub struct Core<P, R> {
     node: RawNode<Storage>,
-    settings: Settings,
+    settings: CoreSettings,
     now: Duration,
     next_tick: Duration,
     ticks: u64,
-    progress: Progressed,
+    progress: StageProgress,
     /// A snapshot message that is held back while its files are fetched.
     held: Option<(Message, Manifest)>,
     /// A fully fetched snapshot whose message Raft has not processed yet.
@@ -154,7 +154,7 @@ pub struct Core<P, R> {
     /// Whether a write to the disk is hanging.
     stalled: bool,
     active_transfer: Option<LeadershipTransfer>,
-    outputs: Vec<Output<P, R>>,
+    outputs: Vec<CoreOutput<P, R>>,
 }
 
 impl<P, R> std::fmt::Debug for Core<P, R> {
@@ -168,18 +168,18 @@ impl<P, R> Core<P, R> {
     ///
     /// Fails if the log is damaged or does not cover the index of the state.
     pub fn new(
-        settings: Settings,
+        settings: CoreSettings,
         now: Duration,
         applied: &AppliedState,
         log: &Arc<dyn LogStore>,
         snapshots: Arc<dyn Snapshots>,
-    ) -> Result<Self, StartError> {
+    ) -> Result<Self, CoreStartError> {
         let mut contents = log.contents()?;
         if applied.index < contents.truncated.0 {
-            return Err(StartError::Gap { applied: applied.index, cut: contents.truncated.0 });
+            return Err(CoreStartError::Gap { applied: applied.index, cut: contents.truncated.0 });
         }
         if contents.last < applied.index {
-            return Err(StartError::LogShort { applied: applied.index, last: contents.last });
+            return Err(CoreStartError::LogShort { applied: applied.index, last: contents.last });
         }
         check_entries(&**log, applied.index + 1, contents.last)?;
         // The commit index is not synced on its own, so the state may be ahead of it, which makes the library panic.
@@ -193,7 +193,7 @@ impl<P, R> Core<P, R> {
             contents.last,
             snapshots,
         );
-        let library = |error: raft::Error| StartError::Library(error.to_string());
+        let library = |error: raft::Error| CoreStartError::Library(error.to_string());
         let config = config(settings.node, applied.index);
         let mut node = RawNode::new(&config, storage, &crate::logger::logger()).map_err(library)?;
         if applied.group.voters == [settings.node] && applied.group.outgoing.is_empty() {
@@ -209,7 +209,7 @@ impl<P, R> Core<P, R> {
             forwarded: None,
             settings,
             ticks: 0,
-            progress: Progressed::default(),
+            progress: StageProgress::default(),
             held: None,
             staged: None,
             installing: None,
@@ -241,13 +241,13 @@ impl<P, R> Core<P, R> {
     }
 
     /// Moves the pending outputs to the end of `outputs`.
-    pub fn take_outputs(&mut self, outputs: &mut Vec<Output<P, R>>) {
+    pub fn take_outputs(&mut self, outputs: &mut Vec<CoreOutput<P, R>>) {
         outputs.append(&mut self.outputs);
     }
 
     /// Runs the protocol after new inputs or at the deadline. `persisted_by` returns the persisted index that a member
     /// has last reported, or 0 if it has reported none.
-    pub fn advance(&mut self, now: Duration, progressed: Progressed, persisted_by: impl Fn(u64) -> u64) {
+    pub fn advance(&mut self, now: Duration, progressed: StageProgress, persisted_by: impl Fn(u64) -> u64) {
         self.now = now;
         self.progress = progressed;
         self.skip_idle_ticks(now);
@@ -271,7 +271,7 @@ impl<P, R> Core<P, R> {
             self.staged = None;
             while let Some(reads) = self.reads.release(self.progress.applied) {
                 let applied = self.progress.applied;
-                self.outputs.extend(reads.into_iter().map(|ticket| Output::Readable(ticket, applied)));
+                self.outputs.extend(reads.into_iter().map(|ticket| CoreOutput::Readable(ticket, applied)));
             }
         }
     }
@@ -301,7 +301,7 @@ impl<P, R> Core<P, R> {
             MessageType::MsgHeartbeat if self.has_lost_entries(&message) => {
                 let last = self.node.raft.raft_log.last_index();
                 let acknowledged = message.commit;
-                self.outputs.push(Output::Lost { last, acknowledged });
+                self.outputs.push(CoreOutput::Lost { last, acknowledged });
             }
             MessageType::MsgTimeoutNow if self.stalled => {
                 info!(from = message.from, "leadership transfer declined: disk stalled");
@@ -330,7 +330,7 @@ impl<P, R> Core<P, R> {
     }
 
     /// Sets whether this member's disk has stalled. A stalled member transfers its leadership and does not campaign.
-    pub fn stalled(&mut self, now: Duration, stalled: bool) {
+    pub fn set_stalled(&mut self, now: Duration, stalled: bool) {
         self.stalled = stalled;
         if stalled && self.is_leader() && self.active_transfer.is_none() {
             self.transfer(now, None);
@@ -378,7 +378,7 @@ impl<P, R> Core<P, R> {
         let committed = ready.take_committed_entries();
         if !committed.is_empty() {
             let entries = committed.into_iter().map(|entry| self.match_waiters(entry)).collect();
-            self.outputs.push(Output::Apply(entries));
+            self.outputs.push(CoreOutput::Apply(entries));
         }
         let mut messages = ready.take_persisted_messages();
         let entries = ready.take_entries();
@@ -407,13 +407,13 @@ impl<P, R> Core<P, R> {
         }
         if sync || !messages.is_empty() {
             self.last_submitted = number;
-            self.outputs.push(Output::Write(Write { number, entries, hard_state, sync, messages }));
+            self.outputs.push(CoreOutput::Write(LogWrite { number, entries, hard_state, sync, messages }));
         }
     }
 
     fn send(&mut self, messages: Vec<Message>) {
         if !messages.is_empty() {
-            self.outputs.push(Output::Send(messages));
+            self.outputs.push(CoreOutput::Send(messages));
         }
     }
 

@@ -2,9 +2,9 @@
 
 use namespace::Effect;
 use namespace::command::{Command, Reply, Request, SetLevel};
-use namespace::log::{Batch, DecodeError};
+use namespace::log::{DecodeError, LogEntryBatch};
 use namespace::overlay::Overlay;
-use namespace::view::{View, ViewError, Write};
+use namespace::view::{RowWrite, View, ViewError};
 use raft::eraftpb::{Entry, EntryType};
 use types::ClusterLevel;
 
@@ -97,7 +97,7 @@ pub fn execute_watched<P, V: View>(
     overlay: &mut Overlay<'_, V>,
     state: &mut AppliedState,
     entries: Vec<Committed<P>>,
-    mut watch: impl FnMut(&Overlay<'_, V>, &Request, &[Write]) -> Result<(), ViewError>,
+    mut watch: impl FnMut(&Overlay<'_, V>, &Request, &[RowWrite]) -> Result<(), ViewError>,
 ) -> Result<Executed<P>, ExecuteError> {
     let mut executed = Executed::default();
     for Committed { entry, waiters, group } in entries {
@@ -123,7 +123,7 @@ pub fn execute_watched<P, V: View>(
         if entry.data.is_empty() {
             continue;
         }
-        let batch = Batch::decode(&entry.data).map_err(|error| ExecuteError::Decode { index, error })?;
+        let batch = LogEntryBatch::decode(&entry.data).map_err(|error| ExecuteError::Decode { index, error })?;
         let mut outcomes = Vec::with_capacity(batch.requests.len());
         for request in &batch.requests {
             executed.keys_changed |= matches!(request.command, Command::AddTokenKey(_));
@@ -136,7 +136,7 @@ pub fn execute_watched<P, V: View>(
             }
             let applied = namespace::apply(overlay, request).map_err(|error| ExecuteError::View { index, error })?;
             watch(overlay, request, &applied.writes).map_err(|error| ExecuteError::View { index, error })?;
-            executed.nodes_changed |= applied.writes.iter().any(Write::is_of_datanode);
+            executed.nodes_changed |= applied.writes.iter().any(RowWrite::affects_datanode);
             overlay.absorb(applied.writes);
             executed.effects.extend(applied.effects);
             outcomes.push(applied.reply);
@@ -154,7 +154,7 @@ pub fn execute_watched<P, V: View>(
 mod tests {
     use namespace::command::{ExpireTrash, ForgetDatanode, Format, Job, RegisterDatanode, SetService};
     use namespace::memory::MemoryView;
-    use namespace::row::{NodeRow, Service};
+    use namespace::row::{NodeRow, ServiceState};
     use types::{ClusterId, NodeId, StorageId, Timestamp};
 
     use super::*;
@@ -170,7 +170,7 @@ mod tests {
             index += 1;
             let request =
                 Request { time: Timestamp::from_nanos(index), origin: None, command, principal: None, relay: None };
-            let data = Batch { requests: vec![request] }.encode().into();
+            let data = LogEntryBatch { requests: vec![request] }.encode().into();
             let entry = Entry { index, data, ..Entry::default() };
             let entries = vec![Committed::<()> { entry, waiters: vec![], group: None }];
             execute(&mut overlay, &mut state, entries).expect("one readable entry").nodes_changed
@@ -189,11 +189,11 @@ mod tests {
         let node = NodeId::new(100);
         let by = Some("root".to_owned());
         let mut serve = |service| changed(SetService { node, service, only_if: None, by: by.clone() }.into());
-        assert!(serve(Service::Decommissioning));
-        assert!(!serve(Service::Decommissioning), "it is decommissioning already");
+        assert!(serve(ServiceState::Decommissioning));
+        assert!(!serve(ServiceState::Decommissioning), "it is decommissioning already");
         let order = namespace::job::JobOrder::Cancel { job: types::JobId::new(1), by: "root".to_owned() };
         assert!(changed(Job { order }.into()), "the datanode returns to service");
-        changed(SetService { node, service: Service::Decommissioned, only_if: None, by: None }.into());
+        changed(SetService { node, service: ServiceState::Decommissioned, only_if: None, by: None }.into());
         assert!(changed(ForgetDatanode { node }.into()));
         assert!(!changed(ExpireTrash { limit: 1 }.into()));
     }
@@ -212,7 +212,7 @@ mod tests {
             let format = Format { cluster: ClusterId::from_bytes([7; 16]), owner: None }.into();
             let mut requests = vec![Request { command: format, ..request(&1) }];
             requests.extend(levels.iter().map(request));
-            let data = Batch { requests }.encode().into();
+            let data = LogEntryBatch { requests }.encode().into();
             let entry = Entry { index: 1, data, ..Entry::default() };
             let mut state = AppliedState::new(Group::of(&[1]));
             let mut overlay = Overlay::new(&view);

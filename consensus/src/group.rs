@@ -15,7 +15,7 @@ const MAX_MEMBERS: usize = 9;
 
 /// A namenode that belongs to the group, whether it votes or not.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Member {
+pub struct GroupMember {
     #[n(0)]
     pub node: u64,
     /// The address of the member. Empty until a leader has recorded it.
@@ -44,7 +44,7 @@ pub struct Group {
     pub auto_leave: bool,
     /// All members, sorted by id.
     #[n(5)]
-    pub members: Vec<Member>,
+    pub members: Vec<GroupMember>,
     /// The ids of removed members, which are never reused (invariant 2).
     #[n(6)]
     pub removed: Vec<u64>,
@@ -55,9 +55,9 @@ pub struct Group {
 
 /// A membership change that a leader can propose.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Change {
+pub enum MembershipChange {
     /// Adds a learner, which is promoted once it has caught up.
-    Add(Member),
+    Add(GroupMember),
     Remove(u64),
     Promote(u64),
     /// Updates the addresses of members.
@@ -87,18 +87,18 @@ pub enum ChangeError {
 
 impl Group {
     /// Returns the initial group of a cluster, in which all members vote (invariant 1).
-    pub fn founding(members: Vec<Member>) -> Self {
+    pub fn founding(members: Vec<GroupMember>) -> Self {
         let voters = members.iter().map(|member| member.node).collect();
         Self { voters, members, ..Self::default() }
     }
 
     /// Returns a group of voters without addresses and directory ids.
     pub fn of(voters: &[u64]) -> Self {
-        let member = |node: &u64| Member { node: *node, address: String::new(), disk: None };
+        let member = |node: &u64| GroupMember { node: *node, address: String::new(), disk: None };
         Self::founding(voters.iter().map(member).collect())
     }
 
-    pub fn member(&self, node: u64) -> Option<&Member> {
+    pub fn member(&self, node: u64) -> Option<&GroupMember> {
         self.members.iter().find(|member| member.node == node)
     }
 
@@ -119,7 +119,7 @@ impl Group {
     }
 
     /// Returns the group after the change at `index`, which has produced `state` and carries the members in `updated`.
-    pub(crate) fn after(&self, index: u64, state: ConfState, updated: Vec<Member>) -> Self {
+    pub(crate) fn after(&self, index: u64, state: ConfState, updated: Vec<GroupMember>) -> Self {
         let sorted = |mut nodes: Vec<u64>| {
             nodes.sort_unstable();
             nodes
@@ -141,7 +141,7 @@ impl Group {
         let belongs = |node: u64| {
             [&next.voters, &next.learners, &next.outgoing, &next.learners_next].iter().any(|list| list.contains(&node))
         };
-        let (mut members, removed): (Vec<Member>, Vec<Member>) =
+        let (mut members, removed): (Vec<GroupMember>, Vec<GroupMember>) =
             std::mem::take(&mut next.members).into_iter().partition(|member| belongs(member.node));
         members.sort_by_key(|member| member.node);
         next.members = members;
@@ -151,26 +151,31 @@ impl Group {
     }
 
     /// Validates a change against this group, and builds the entry for the leader `proposer`.
-    pub(crate) fn propose(&self, proposer: u64, change: &Change) -> Result<ConfChangeV2, ChangeError> {
+    pub(crate) fn propose(&self, proposer: u64, change: &MembershipChange) -> Result<ConfChangeV2, ChangeError> {
         use ConfChangeTransition::{Auto, Implicit};
         use ConfChangeType::{AddLearnerNode, AddNode, RemoveNode};
         let (kind, node, transition, updated) = match change {
-            Change::Add(member) if self.removed.contains(&member.node) => {
+            MembershipChange::Add(member) if self.removed.contains(&member.node) => {
                 return Err(ChangeError::Removed(member.node));
             }
-            Change::Add(member) => match self.member(member.node) {
+            MembershipChange::Add(member) => match self.member(member.node) {
                 Some(known) if known.disk != member.disk => return Err(ChangeError::Taken(member.node)),
-                Some(_) => return self.propose(proposer, &Change::Record(vec![(member.node, member.address.clone())])),
+                Some(_) => {
+                    return self
+                        .propose(proposer, &MembershipChange::Record(vec![(member.node, member.address.clone())]));
+                }
                 None if self.members.len() >= MAX_MEMBERS => return Err(ChangeError::Full),
                 None => (AddLearnerNode, member.node, Auto, vec![member.clone()]),
             },
-            Change::Promote(node) if self.learners.contains(node) => (AddNode, *node, Implicit, vec![]),
-            Change::Remove(node) if *node == proposer => return Err(ChangeError::Leads(*node)),
-            Change::Remove(node) if self.voters.contains(node) => (RemoveNode, *node, Implicit, vec![]),
-            Change::Remove(node) if self.learners.contains(node) => (RemoveNode, *node, Auto, vec![]),
-            Change::Promote(node) | Change::Remove(node) => return Err(ChangeError::Stranger(*node)),
+            MembershipChange::Promote(node) if self.learners.contains(node) => (AddNode, *node, Implicit, vec![]),
+            MembershipChange::Remove(node) if *node == proposer => return Err(ChangeError::Leads(*node)),
+            MembershipChange::Remove(node) if self.voters.contains(node) => (RemoveNode, *node, Implicit, vec![]),
+            MembershipChange::Remove(node) if self.learners.contains(node) => (RemoveNode, *node, Auto, vec![]),
+            MembershipChange::Promote(node) | MembershipChange::Remove(node) => {
+                return Err(ChangeError::Stranger(*node));
+            }
             // Adding an existing voter is a no-op for the library, so the entry only carries the addresses.
-            Change::Record(addresses) => (AddNode, proposer, Auto, self.with_addresses(addresses)),
+            MembershipChange::Record(addresses) => (AddNode, proposer, Auto, self.with_addresses(addresses)),
         };
         let single = ConfChangeSingle { change_type: kind, node_id: node, ..ConfChangeSingle::default() };
         let context = encode(&updated).into();
@@ -179,34 +184,34 @@ impl Group {
         Ok(change)
     }
 
-    fn with_addresses(&self, addresses: &[(u64, String)]) -> Vec<Member> {
+    fn with_addresses(&self, addresses: &[(u64, String)]) -> Vec<GroupMember> {
         let updated = |(node, address): &(u64, String)| {
             let member = self.member(*node)?;
-            Some(Member { address: address.clone(), ..member.clone() })
+            Some(GroupMember { address: address.clone(), ..member.clone() })
         };
         addresses.iter().filter_map(updated).collect()
     }
 
     /// Returns the voters after `change` has completed.
-    pub(crate) fn voters_after(&self, change: &Change) -> Vec<u64> {
+    pub(crate) fn voters_after(&self, change: &MembershipChange) -> Vec<u64> {
         let mut voters = self.voters.clone();
         match change {
-            Change::Remove(removed) => voters.retain(|node| node != removed),
-            Change::Promote(node) => voters.push(*node),
-            Change::Add(_) | Change::Record(_) => {}
+            MembershipChange::Remove(removed) => voters.retain(|node| node != removed),
+            MembershipChange::Promote(node) => voters.push(*node),
+            MembershipChange::Add(_) | MembershipChange::Record(_) => {}
         }
         voters
     }
 }
 
-fn encode(updated: &[Member]) -> Vec<u8> {
+fn encode(updated: &[GroupMember]) -> Vec<u8> {
     let mut bytes = Vec::new();
     minicbor::encode(updated, &mut bytes).expect("writing to memory does not fail");
     bytes
 }
 
 /// Decodes a membership change and the members that it carries. Returns `None` if it is malformed.
-pub(crate) fn read(data: &[u8]) -> Option<(ConfChangeV2, Vec<Member>)> {
+pub(crate) fn read(data: &[u8]) -> Option<(ConfChangeV2, Vec<GroupMember>)> {
     // The library's own entry, which ends a joint change, is empty.
     let change = ConfChangeV2::parse_from_bytes(data).ok()?;
     let updated = if change.context.is_empty() { Vec::new() } else { minicbor::decode(&change.context).ok()? };

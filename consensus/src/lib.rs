@@ -1,7 +1,7 @@
 //! The Raft core of a namenode: a state machine that takes events and returns actions as data.
 //!
 //! [`Core`] wraps the library's `RawNode`. It has no threads, clock, randomness or IO: the time is an argument,
-//! election timeouts derive from a seed, the log is behind [`LogStore`], and every action is an [`Output`]. The
+//! election timeouts derive from a seed, the log is behind [`LogStore`], and every action is an [`CoreOutput`]. The
 //! namenode drives it with three threads, and the simulator runs many cores in one thread.
 //!
 //! Invariants, cited by tests and comments:
@@ -37,13 +37,13 @@ mod write;
 
 use namespace::command::Request;
 
-pub use crate::core::{Core, Output, Progressed, Settings, StartError};
+pub use crate::core::{Core, CoreOutput, CoreSettings, CoreStartError, StageProgress};
 pub use execute::{Committed, ExecuteError, Executed, ProposalReplies, Waiter, execute, execute_watched};
-pub use group::{Change, ChangeError, Group, Member};
-pub use log::{Append, Contents, LogError, LogStore};
+pub use group::{ChangeError, Group, GroupMember, MembershipChange};
+pub use log::{LogAppend, LogContents, LogError, LogStore};
 pub use manifest::{AppliedState, Manifest, ManifestFile};
 pub use storage::Snapshots;
-pub use write::{Merged, Write};
+pub use write::{LogWrite, LogWriteBatch};
 
 /// The maximum number of requests that are batched into one entry.
 pub const ENTRY_REQUESTS: usize = 512;
@@ -52,7 +52,7 @@ pub const ENTRY_BYTES: usize = 256 << 10;
 
 /// The reason why a proposal or a read was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Refusal {
+pub enum RaftRefusal {
     /// This member is not the leader, or has lost its leadership; a proposal may still take effect. For a read, the
     /// member did not obtain or reach a read index in time.
     NotLeader,

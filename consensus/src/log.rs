@@ -12,7 +12,7 @@ pub enum LogError {
 
 /// The hard state and the index range of a log when it is opened.
 #[derive(Debug, Clone, PartialEq, Default)]
-pub struct Contents {
+pub struct LogContents {
     pub hard_state: HardState,
     /// The index and the term of the last truncated entry, or zeros if there is none.
     pub truncated: (u64, u64),
@@ -22,7 +22,7 @@ pub struct Contents {
 
 /// The entries and the hard state of one log write.
 #[derive(Debug, Default)]
-pub struct Append {
+pub struct LogAppend {
     /// Contiguous entries, which replace the log from their first index on.
     pub entries: Vec<Entry>,
     pub hard_state: Option<HardState>,
@@ -30,14 +30,14 @@ pub struct Append {
 
 /// A log on stable storage. One thread writes; reads come from others.
 pub trait LogStore: Send + Sync + 'static {
-    fn contents(&self) -> Result<Contents, LogError>;
+    fn contents(&self) -> Result<LogContents, LogError>;
 
     /// Reads the entries in `low..high` while their total size is within `budget` bytes, but always at least one.
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError>;
 
     /// Appends durably and returns the number of bytes written. After an error the state of the log is unknown, and the
     /// caller must not write again.
-    fn append(&self, append: &Append) -> Result<u64, LogError>;
+    fn append(&self, append: &LogAppend) -> Result<u64, LogError>;
 
     /// Discards the entries up to and including `index`, whose term is `term`.
     fn truncate(&self, index: u64, term: u64) -> Result<(), LogError>;

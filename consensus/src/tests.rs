@@ -6,7 +6,7 @@ use nonpoison::Mutex;
 use protobuf::Message as _;
 use raft::eraftpb::Entry;
 
-use crate::{Append, Contents, LogError, LogStore, Manifest, Snapshots};
+use crate::{LogAppend, LogContents, LogError, LogStore, Manifest, Snapshots};
 
 #[derive(Debug)]
 pub(crate) struct NoSnapshots;
@@ -30,8 +30,8 @@ impl Snapshots for NoSnapshots {
 pub(crate) struct FixedLog(pub(crate) Mutex<Vec<Entry>>);
 
 impl LogStore for FixedLog {
-    fn contents(&self) -> Result<Contents, LogError> {
-        Ok(Contents::default())
+    fn contents(&self) -> Result<LogContents, LogError> {
+        Ok(LogContents::default())
     }
 
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
@@ -47,7 +47,7 @@ impl LogStore for FixedLog {
         Ok(fitting.map(|(_, entry)| entry.clone()).collect())
     }
 
-    fn append(&self, _: &Append) -> Result<u64, LogError> {
+    fn append(&self, _: &LogAppend) -> Result<u64, LogError> {
         Ok(0)
     }
 

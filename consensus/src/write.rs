@@ -2,11 +2,11 @@
 
 use raft::eraftpb::{Entry, HardState, Message};
 
-use crate::log::Append;
+use crate::log::LogAppend;
 
 /// The log write for one ready of the library.
 #[derive(Debug)]
-pub struct Write {
+pub struct LogWrite {
     /// Raft's number of the ready.
     pub number: u64,
     pub entries: Vec<Entry>,
@@ -18,8 +18,8 @@ pub struct Write {
 
 /// A batch of writes that share one sync.
 #[derive(Debug, Default)]
-pub struct Merged {
-    pub append: Append,
+pub struct LogWriteBatch {
+    pub append: LogAppend,
     pub bytes: usize,
     /// Whether there is anything to append.
     pub sync: bool,
@@ -29,8 +29,8 @@ pub struct Merged {
     pub messages: Vec<Message>,
 }
 
-impl Merged {
-    pub fn add(&mut self, write: Write) {
+impl LogWriteBatch {
+    pub fn add(&mut self, write: LogWrite) {
         if let Some(first) = write.entries.first() {
             // New entries may replace earlier ones of the same batch.
             while self.append.entries.pop_if(|entry| entry.index >= first.index).is_some() {}
@@ -56,8 +56,9 @@ mod tests {
     #[test]
     fn new_entries_replace_tail_of_batch() {
         let entry = |index, term| Entry { index, term, ..Entry::default() };
-        let write = |number, entries, hard_state, sync| Write { number, entries, hard_state, sync, messages: vec![] };
-        let mut merged = Merged::default();
+        let write =
+            |number, entries, hard_state, sync| LogWrite { number, entries, hard_state, sync, messages: vec![] };
+        let mut merged = LogWriteBatch::default();
         merged.add(write(1, vec![entry(1, 1), entry(2, 1), entry(3, 1)], None, true));
         merged.add(write(2, vec![entry(2, 4)], Some(HardState { term: 4, ..HardState::default() }), true));
         merged.add(write(3, vec![], Some(HardState { term: 4, commit: 2, ..HardState::default() }), false));

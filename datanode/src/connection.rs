@@ -12,7 +12,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::either::Either;
-use transfer::frame::{self, HEADER, Header, Kind};
+use transfer::frame::{self, FrameKind, HEADER, Header};
 use transfer::message::{Hello, VERSION};
 use transfer::{Buffer, Buffers, Control, Failed, Frame, FrameError, Hop, Packet};
 use types::{ClusterId, Code};
@@ -239,9 +239,11 @@ impl FrameReader {
             if self.body.is_none() && self.head_filled == HEADER {
                 let header = Header::decode(&self.head)?;
                 let body = match header.kind {
-                    Kind::Control => FrameBody::Small(Vec::with_capacity(header.length.min(CONTROL_CAPACITY))),
-                    Kind::Packet | Kind::Piece if !accepts_data => return Err(ConnectionError::DataWithoutRequest),
-                    Kind::Packet | Kind::Piece => FrameBody::pooled(header, &self.buffers),
+                    FrameKind::Control => FrameBody::Small(Vec::with_capacity(header.length.min(CONTROL_CAPACITY))),
+                    FrameKind::Packet | FrameKind::Piece if !accepts_data => {
+                        return Err(ConnectionError::DataWithoutRequest);
+                    }
+                    FrameKind::Packet | FrameKind::Piece => FrameBody::pooled(header, &self.buffers),
                 };
                 self.body = Some((header, body));
             }
@@ -407,7 +409,7 @@ impl PeerPool {
 #[cfg(test)]
 mod tests {
     use tokio::net::TcpListener;
-    use transfer::Piece;
+    use transfer::ReadPiece;
     use types::BlockOffset;
 
     use super::*;
@@ -416,7 +418,7 @@ mod tests {
     async fn data_before_a_request_is_refused_at_its_header() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let mut peer = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("it listens");
-        peer.write_all(&Piece::head(BlockOffset::new(0), frame::MAX_DATA)).await.expect("sent");
+        peer.write_all(&ReadPiece::head(BlockOffset::new(0), frame::MAX_DATA)).await.expect("sent");
         let (stream, _) = listener.accept().await.expect("accepted");
         let mut connection =
             TransferConnection::new(Either::Right(stream), &Buffers::new(frame::MAX_BODY, 1)).expect("a socket");

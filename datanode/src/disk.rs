@@ -10,7 +10,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use nonpoison::{Condvar, Mutex, MutexGuard};
-use telemetry::Waiting as QueueTicket;
+use telemetry::QueuedGuard as QueueTicket;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::throttle::LongestWait;
@@ -31,7 +31,7 @@ pub(crate) struct DiskPool {
     /// Limits idle jobs to one at a time.
     idle_capacity: Arc<Semaphore>,
     /// Tracks the queued regular jobs for metrics.
-    waiting: Arc<telemetry::Queue>,
+    waiting: Arc<telemetry::QueueGauge>,
     /// The longest time that a regular job has spent in the queue.
     pub(crate) longest_wait: Arc<LongestWait>,
     threads: Mutex<Vec<JoinHandle<()>>>,
@@ -82,7 +82,7 @@ impl DiskPool {
     }
 
     /// Returns the metrics of the queue: its depth and waiting time.
-    pub(crate) fn queue(&self) -> &Arc<telemetry::Queue> {
+    pub(crate) fn queue(&self) -> &Arc<telemetry::QueueGauge> {
         &self.waiting
     }
 

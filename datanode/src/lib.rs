@@ -66,7 +66,7 @@ use types::{NodeId, StorageId};
 
 pub use identity::{IdentityError, adopt, format};
 pub use probe::Probe;
-pub use settings::{Config, Settings};
+pub use settings::{DatanodeConfig, DatanodeSettings};
 pub use volume_setting::VolumeSetting;
 
 use crate::local::LocalListener;
@@ -80,7 +80,7 @@ pub(crate) const VERSION: &str = concat!("ashlar-", env!("CARGO_PKG_VERSION"));
 
 /// An error that prevents a datanode from starting.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub enum DatanodeStartError {
     #[error("invalid configuration: {0}")]
     Config(String),
     #[error(transparent)]
@@ -98,7 +98,7 @@ pub enum StartError {
 /// A fatal error of a running datanode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{part}: {reason}")]
-pub struct Failure {
+pub struct DatanodeFailure {
     /// The part that failed.
     pub part: &'static str,
     pub reason: String,
@@ -110,20 +110,20 @@ pub struct Datanode {
     node: Arc<NodeContext>,
     stop: CancellationToken,
     tasks: JoinSet<()>,
-    failure: watch::Receiver<Option<Failure>>,
+    failure: watch::Receiver<Option<DatanodeFailure>>,
 }
 
 impl Datanode {
     /// Opens the volumes, starts the servers and the heartbeats, and registers the metrics in `registry`.
     #[boxed]
-    pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
-        config.check().map_err(StartError::Config)?;
-        erasure::self_test().map_err(StartError::SelfTest)?;
+    pub async fn start(config: DatanodeConfig, registry: &mut Registry) -> Result<Self, DatanodeStartError> {
+        config.check().map_err(DatanodeStartError::Config)?;
+        erasure::self_test().map_err(DatanodeStartError::SelfTest)?;
         let volume_failed = Arc::new(Notify::new());
         let volumes = Volumes::open(&config, &volume_failed)?;
-        let Config { cluster, namenodes, credentials, settings } = config;
+        let DatanodeConfig { cluster, namenodes, credentials, settings } = config;
         let addresses = resolve(&settings.listen).await?;
-        let listen = |(address, reason)| StartError::Listen { address, reason };
+        let listen = |(address, reason)| DatanodeStartError::Listen { address, reason };
         let listener = tls::Listener::bind(&addresses).await.map_err(listen)?;
         let address = match &settings.advertise {
             Some(advertise) => resolve(advertise).await?[0],
@@ -192,7 +192,7 @@ impl Datanode {
     }
 
     /// Returns a future that resolves when every volume has failed.
-    pub fn failed(&self) -> impl Future<Output = Failure> + Send + 'static {
+    pub fn failed(&self) -> impl Future<Output = DatanodeFailure> + Send + 'static {
         let mut failure = self.failure.clone();
         async move {
             let found = failure.wait_for(Option::is_some).await.map(|found| found.clone());
@@ -224,12 +224,13 @@ impl Drop for Datanode {
 async fn watch_volumes(
     node: Arc<NodeContext>,
     changed: Arc<Notify>,
-    failed: watch::Sender<Option<Failure>>,
+    failed: watch::Sender<Option<DatanodeFailure>>,
     stop: CancellationToken,
 ) {
     loop {
         if node.has_failed() {
-            failed.send_replace(Some(Failure { part: "volumes", reason: "every volume has failed".to_owned() }));
+            failed
+                .send_replace(Some(DatanodeFailure { part: "volumes", reason: "every volume has failed".to_owned() }));
         }
         tokio::select! {
             () = stop.cancelled() => return,
@@ -238,6 +239,6 @@ async fn watch_volumes(
     }
 }
 
-async fn resolve(address: &NodeAddress) -> Result<Vec<SocketAddr>, StartError> {
-    address.resolve_all_own().await.map_err(|reason| StartError::Resolve { address: address.clone(), reason })
+async fn resolve(address: &NodeAddress) -> Result<Vec<SocketAddr>, DatanodeStartError> {
+    address.resolve_all_own().await.map_err(|reason| DatanodeStartError::Resolve { address: address.clone(), reason })
 }

@@ -16,9 +16,9 @@ use tokio::io::Interest;
 use tokio::net::{UnixListener, UnixStream};
 use tracing::warn;
 
-use crate::StartError;
+use crate::DatanodeStartError;
 use crate::boot::boot_id;
-use crate::settings::Settings;
+use crate::settings::DatanodeSettings;
 use crate::volumes::Volumes;
 
 /// The default file name of the socket, in the first volume that could be opened.
@@ -35,10 +35,13 @@ pub(crate) struct LocalListener {
 impl LocalListener {
     /// Binds the socket. Failure at a configured path is an error. Failure at the default path returns `None`, because
     /// readers can use the network instead.
-    pub(crate) async fn open(settings: &Settings, volumes: &Volumes) -> Result<Option<Self>, StartError> {
+    pub(crate) async fn open(
+        settings: &DatanodeSettings,
+        volumes: &Volumes,
+    ) -> Result<Option<Self>, DatanodeStartError> {
         if !settings.local_socket.as_os_str().is_empty() {
             let path = settings.local_socket.clone();
-            let failed = |reason| StartError::ListenLocal { path, reason };
+            let failed = |reason| DatanodeStartError::ListenLocal { path, reason };
             return Self::bind_at(&settings.local_socket).await.map(Some).map_err(failed);
         }
         let is_open = |path: &&PathBuf| volumes.opened.values().any(|volume| volume.root == **path);

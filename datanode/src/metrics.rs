@@ -9,7 +9,7 @@ use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::Registry;
 use proto::v1;
-use telemetry::Queues;
+use telemetry::QueueGauges;
 use types::Code;
 
 use crate::store::{Volume, VolumeReport};
@@ -119,7 +119,7 @@ impl DatanodeMetrics {
         scoped.register("volume_failed", "1 if the volume is out of service", metrics.failed.clone());
         let help = "Time since the least recently verified data of the volume was verified";
         scoped.register("volume_oldest_unverified_seconds", help, metrics.oldest_unverified.clone());
-        let mut queues = Queues::default();
+        let mut queues = QueueGauges::default();
         for volume in volumes {
             queues.add(format!("disk {}", volume.root.display()), volume.disk.queue());
         }

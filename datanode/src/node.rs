@@ -21,7 +21,7 @@ use crate::foreground::LatencyCounters;
 use crate::metrics::DatanodeMetrics;
 use crate::namenodes::KnownNamenodes;
 use crate::pace::ByteRateLimiter;
-use crate::settings::Settings;
+use crate::settings::DatanodeSettings;
 use crate::store::{Volume, VolumeReport};
 use crate::stripe::{DecodeSlots, StripeLocator};
 use crate::suspects::Suspects;
@@ -33,7 +33,7 @@ use crate::volumes::{UnavailableVolume, Volumes};
 #[derive(Debug)]
 pub(crate) struct NodeContext {
     pub(crate) cluster: ClusterId,
-    pub(crate) settings: Settings,
+    pub(crate) settings: DatanodeSettings,
     /// A random number that identifies this process.
     pub(crate) instance: u64,
     /// The advertised address of the transfer server.
@@ -151,7 +151,7 @@ pub(crate) struct HeartbeatContent {
 impl NodeContext {
     pub(crate) fn new(
         cluster: ClusterId,
-        settings: Settings,
+        settings: DatanodeSettings,
         address: SocketAddr,
         local: Option<v1::LocalSocket>,
         volumes: Volumes,

@@ -37,7 +37,7 @@ impl Probe {
     }
 
     /// Returns whether the datanode can serve requests, and its problems, most severe first.
-    pub fn complaints(&self) -> (bool, Vec<String>) {
+    pub fn health(&self) -> (bool, Vec<String>) {
         match self.0.upgrade() {
             Some(node) => assess_health(
                 node.id().is_some(),

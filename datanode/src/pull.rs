@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::timeout;
-use transfer::{Control, DamagedChunks, Failed, Frame, Read, ReadError, Reader};
+use transfer::{Control, DamagedChunks, Failed, Frame, Read, ReadError, ReadMachine};
 use types::token::Token;
 use types::{BlockId, BlockOffset, ByteSize, Code, ErrorKind, GenStamp, StorageId};
 
@@ -123,7 +123,7 @@ async fn pull_from(
         length: ByteSize::new(length - *pulled),
         token: part.token.clone(),
     };
-    let mut reader = Reader::new(request.clone());
+    let mut reader = ReadMachine::new(request.clone());
     if let Some(volume) = local_volume(node, part, &source) {
         for frame in read_local(volume, request).await? {
             *pulled += append(node, part, rate, &mut reader, frame, builder).await?;
@@ -145,7 +145,7 @@ async fn append(
     node: &NodeContext,
     part: &PullRange,
     rate: u64,
-    reader: &mut Reader,
+    reader: &mut ReadMachine,
     frame: Frame,
     builder: &mut ReplicaBuilder,
 ) -> Result<u64, PullError> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use transfer::frame::MAX_DATA;
-use transfer::{Flags, Level, Packet};
+use transfer::{DurabilityLevel, Flags, Packet};
 use types::checksum::{CHUNK, append_words};
 use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp};
 
@@ -42,7 +42,7 @@ impl ReplicaBuilder {
     ) -> Result<BuildStart, (Code, String)> {
         let exists = on_disk(volume, move |volume| {
             let max_length = length.max(ByteSize::new(1));
-            let begin = BeginWrite { block, generation, level: Level::Close, max_length, resume: None };
+            let begin = BeginWrite { block, generation, level: DurabilityLevel::Close, max_length, resume: None };
             volume.forget_deleted(block);
             match volume.begin(&begin) {
                 Err(StoreError::Stale { have }) if have == generation => {

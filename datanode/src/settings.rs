@@ -13,19 +13,19 @@ use crate::volume_setting::VolumeSetting;
 
 /// Everything that a datanode needs to start.
 #[derive(Debug, Clone)]
-pub struct Config {
+pub struct DatanodeConfig {
     pub cluster: ClusterId,
     /// The RPC addresses of all namenodes.
     pub namenodes: Vec<NodeAddress>,
     /// The keys for connections to namenodes. With `None`, connections are not encrypted.
     pub credentials: Option<Credentials>,
-    pub settings: Settings,
+    pub settings: DatanodeSettings,
 }
 
 /// The `[datanode]` section of a configuration file.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
-pub struct Settings {
+pub struct DatanodeSettings {
     /// The address of the transfer server. Port 0 selects a free port. A host name is resolved at startup.
     pub listen: NodeAddress,
     /// The address that others connect to, if it differs from `listen`, as with a forwarded port.
@@ -73,7 +73,7 @@ pub struct Settings {
     pub scrub_interval: Duration,
 }
 
-impl Default for Settings {
+impl Default for DatanodeSettings {
     fn default() -> Self {
         Self {
             listen: SocketAddr::from((Ipv4Addr::LOCALHOST, 9866)).into(),
@@ -99,7 +99,7 @@ impl Default for Settings {
     }
 }
 
-impl Config {
+impl DatanodeConfig {
     /// Returns an error message for each configured directory that is not a volume of this cluster.
     pub fn check_files(&self) -> Vec<String> {
         let checked = self.settings.volumes.iter().map(|volume| identity::check(&volume.path, self.cluster));
@@ -108,7 +108,7 @@ impl Config {
 
     /// Validates the configuration without accessing the disks. The error describes the first problem.
     pub fn check(&self) -> Result<(), String> {
-        let Settings {
+        let DatanodeSettings {
             listen,
             advertise,
             rack,
@@ -165,7 +165,7 @@ impl Config {
     }
 }
 
-impl Settings {
+impl DatanodeSettings {
     /// Returns the configured host name, or else that of the system.
     pub(crate) fn host_name(&self) -> String {
         if !self.host.is_empty() {
@@ -183,10 +183,10 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn config(text: &str) -> Config {
+    fn config(text: &str) -> DatanodeConfig {
         let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into()];
         let settings = toml::from_str(text).expect("settings");
-        Config { cluster: ClusterId::from_bytes([1; 16]), namenodes, credentials: None, settings }
+        DatanodeConfig { cluster: ClusterId::from_bytes([1; 16]), namenodes, credentials: None, settings }
     }
 
     #[test]
@@ -199,7 +199,7 @@ mod tests {
         let cluster_key = tls::KeyPair::generate().public();
         let key_pair = tls::KeyPair::generate();
         let credentials = Some(Credentials { cluster_key, key_pair });
-        let with_keys = |text| Config { credentials: credentials.clone(), ..config(text) }.check();
+        let with_keys = |text| DatanodeConfig { credentials: credentials.clone(), ..config(text) }.check();
         assert_eq!(with_keys("volumes = [\"/d\"]\nlisten = \"10.0.0.1:9866\""), Ok(()));
         let refused =
             with_keys("volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"").expect_err("the address is unspecified");
@@ -207,6 +207,6 @@ mod tests {
         let advertised = "volumes = [\"/d\"]\nlisten = \"0.0.0.0:9866\"\nadvertise = \"10.0.0.1:9866\"";
         assert_eq!(with_keys(advertised), Ok(()));
         assert!(config("").check().is_err());
-        assert!(toml::from_str::<Settings>("volume = 1").is_err());
+        assert!(toml::from_str::<DatanodeSettings>("volume = 1").is_err());
     }
 }

@@ -18,7 +18,7 @@ use crate::coding;
 use crate::copy::{self, CopyTask};
 use crate::gather::{self, GatherOutcome, GatherTask};
 use crate::node::NodeContext;
-use crate::store::{ReplicaOffer, StoreError, Volume};
+use crate::store::{StoreError, TakeoverOffer, Volume};
 
 /// The capacity of each queue. A task that does not fit is dropped, and the leader resends it because it gets no
 /// result.
@@ -348,7 +348,7 @@ async fn short_task(node: &NodeContext, queued: QueuedTask, active: &RunningTask
     let outcome = match (&key, &mut task.kind) {
         (&TaskKey::Offer(storage, block, generation), _) => {
             let offered = on_volume(node, storage, move |volume| volume.offer(block, generation)).await;
-            offered.map(|ReplicaOffer { length, intact, reaches_sync_mark, has_all_syncs }| {
+            offered.map(|TakeoverOffer { length, intact, reaches_sync_mark, has_all_syncs }| {
                 result.offered = Some(v1::Offered { length: length.get(), intact, reaches_sync_mark, has_all_syncs });
             })
         }

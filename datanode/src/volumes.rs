@@ -9,7 +9,7 @@ use tracing::{error, warn};
 use types::{NodeId, StorageId};
 
 use crate::identity::{self, IdentityError};
-use crate::settings::{Config, Settings};
+use crate::settings::{DatanodeConfig, DatanodeSettings};
 use crate::store::Volume;
 use crate::volume_setting::VolumeSetting;
 
@@ -31,8 +31,8 @@ pub(crate) struct UnavailableVolume {
 impl Volumes {
     /// Opens all volumes. Fails if the configuration is wrong, or if a volume is unavailable and no other one records
     /// the datanode id.
-    pub(crate) fn open(config: &Config, failed: &Arc<Notify>) -> Result<Self, IdentityError> {
-        let Settings { threads_per_volume, reserve, ref volumes, .. } = config.settings;
+    pub(crate) fn open(config: &DatanodeConfig, failed: &Arc<Notify>) -> Result<Self, IdentityError> {
+        let DatanodeSettings { threads_per_volume, reserve, ref volumes, .. } = config.settings;
         let mut result = Self::default();
         let mut first_error = None;
         for VolumeSetting { path, .. } in volumes {
@@ -90,9 +90,15 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
 
     fn open(paths: &[PathBuf]) -> Result<Volumes, IdentityError> {
-        let settings = Settings { volumes: paths.iter().cloned().map(Into::into).collect(), ..Settings::default() };
+        let settings = DatanodeSettings {
+            volumes: paths.iter().cloned().map(Into::into).collect(),
+            ..DatanodeSettings::default()
+        };
         let namenodes = vec![SocketAddr::from((Ipv4Addr::LOCALHOST, 1)).into()];
-        Volumes::open(&Config { cluster: CLUSTER, namenodes, credentials: None, settings }, &Arc::new(Notify::new()))
+        Volumes::open(
+            &DatanodeConfig { cluster: CLUSTER, namenodes, credentials: None, settings },
+            &Arc::new(Notify::new()),
+        )
     }
 
     #[test]

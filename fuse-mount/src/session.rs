@@ -20,7 +20,7 @@ use crate::host::{connection, read_ahead};
 use crate::kernel::intake::Intake;
 use crate::kernel::mounted::MountedFilesystem;
 use crate::model::attributes::KernelIds;
-use crate::model::options::{Durability, Options, PathChecks, Refused};
+use crate::model::options::{DisabledFeature, DurabilityMode, FuseOptions, PathChecks};
 use crate::model::personal::PersonalIds;
 use crate::model::users::UserMap;
 use crate::succession::{self, Succession};
@@ -72,7 +72,7 @@ impl Mount {
     /// otherwise removed first.
     /// Must be called on a runtime, which then serves it.
     #[boxed]
-    pub async fn new(client: Client, point: &Path, options: Options) -> Result<Self, MountError> {
+    pub async fn new(client: Client, point: &Path, options: FuseOptions) -> Result<Self, MountError> {
         let client = client.with_op_timeout(options.timeout);
         let root = client.stat(&options.subdir).await?;
         if !root.is_directory() {
@@ -102,7 +102,7 @@ impl Mount {
             records.end_predecessors().await;
             tokio::spawn(records.maintain());
         }
-        if options.durability == Durability::Fsync && !options.synchronous {
+        if options.durability == DurabilityMode::Fsync && !options.synchronous {
             client.defer_changes();
         }
         let config = config(&options);
@@ -269,7 +269,7 @@ fn check_prerequisites() -> Result<(), MountError> {
     Ok(())
 }
 
-fn config(options: &Options) -> fuser::Config {
+fn config(options: &FuseOptions) -> fuser::Config {
     let mut config = fuser::Config::default();
     let unless = |feature, allowed, refused| if options.refused.contains(&feature) { refused } else { allowed };
     config.mount_options = vec![
@@ -278,9 +278,9 @@ fn config(options: &Options) -> fuser::Config {
         MountOption::CUSTOM("subtype=ashlar".to_owned()),
         // The kernel checks permissions too, and rejects what it can without a request.
         MountOption::DefaultPermissions,
-        unless(Refused::Privileges, MountOption::Suid, MountOption::NoSuid),
-        unless(Refused::Devices, MountOption::Dev, MountOption::NoDev),
-        unless(Refused::Programs, MountOption::Exec, MountOption::NoExec),
+        unless(DisabledFeature::Privileges, MountOption::Suid, MountOption::NoSuid),
+        unless(DisabledFeature::Devices, MountOption::Dev, MountOption::NoDev),
+        unless(DisabledFeature::Programs, MountOption::Exec, MountOption::NoExec),
         if options.read_only { MountOption::RO } else { MountOption::RW },
     ];
     config.acl = if options.allow_other { SessionACL::All } else { SessionACL::Owner };

@@ -15,12 +15,12 @@ use crate::host::connection::{self, KernelOffer};
 use crate::host::keeper::{self, Deposit, KeeperLink};
 use crate::host::{mount_point, mount_table};
 use crate::kernel::filesystem::CAPABILITIES;
-use crate::model::options::{Options, Refused};
+use crate::model::options::{DisabledFeature, FuseOptions};
 
 /// Returns all that the kernel has fixed for the life of a mount. A successor must agree with it.
-pub(crate) fn terms(cluster: ClusterId, root: InodeId, options: &Options) -> String {
-    let refused =
-        [Refused::Privileges, Refused::Devices, Refused::Programs].map(|what| options.refused.contains(&what));
+pub(crate) fn terms(cluster: ClusterId, root: InodeId, options: &FuseOptions) -> String {
+    let refused = [DisabledFeature::Privileges, DisabledFeature::Devices, DisabledFeature::Programs]
+        .map(|what| options.refused.contains(&what));
     let flags = [options.read_only, options.allow_other].into_iter().chain(refused);
     let flags: String = flags.map(|is_set| if is_set { '1' } else { '0' }).collect();
     format!("{cluster} {} {} {flags}", root.get(), CAPABILITIES.bits())
@@ -95,7 +95,7 @@ mod tests {
     /// If this changes, an upgrade cannot resume the mounts of the previous version.
     #[test]
     fn state_keeps_its_format() {
-        let options = Options { allow_other: true, ..Options::default() };
+        let options = FuseOptions { allow_other: true, ..FuseOptions::default() };
         let terms = terms(ClusterId::from_bytes([1; 16]), InodeId::new(7), &options);
         let state = "45 9 01010101010101010101010101010101 7 68997657690 01000";
         assert_eq!(parse_state(state, &terms), Some(KernelOffer { minor_version: 45, capabilities: 9 }));

@@ -17,7 +17,7 @@ use serde_json::Value;
 use test_ports::ReservedPort;
 
 use crate::loop_disk::LoopDisk;
-use crate::network::Network;
+use crate::network::VirtualNetwork;
 use crate::wait::until;
 
 /// Returns the path of the `ashlar` binary under test (invariant 1).
@@ -44,13 +44,13 @@ fn is_package_variable(variable: &OsStr) -> bool {
 
 /// The topology and configuration of a test cluster.
 #[derive(Debug, Clone)]
-pub struct Options {
+pub struct ClusterOptions {
     pub namenodes: usize,
     pub datanodes: usize,
     /// Whether each node has its own host, which is a separate directory and address.
     pub hosts: bool,
     /// The network of these hosts. It has an additional host named `client`, on which all other programs run.
-    pub network: Option<Arc<Network>>,
+    pub network: Option<Arc<VirtualNetwork>>,
     /// Additional arguments of `ashlar init`.
     pub init: Vec<&'static str>,
     /// The environment variables of every process, which override its configuration.
@@ -59,14 +59,14 @@ pub struct Options {
     pub settings: Vec<(&'static str, String)>,
     /// The processes whose directory is on a dedicated disk, with its size in MiB.
     pub disks: Vec<(&'static str, u64)>,
-    /// The binary that initializes the cluster and runs its nodes, unless [`Cluster::install`] overrides it. Defaults
+    /// The binary that initializes the cluster and runs its nodes, unless [`TestCluster::install`] overrides it. Defaults
     /// to [`binary`].
     pub program: Option<PathBuf>,
     /// Whether commands and clients act as uid 0 even if an ordinary user runs the test, as the owner of a cluster may.
     pub superuser: bool,
 }
 
-impl Default for Options {
+impl Default for ClusterOptions {
     fn default() -> Self {
         Self {
             namenodes: 3,
@@ -83,7 +83,7 @@ impl Default for Options {
     }
 }
 
-impl Options {
+impl ClusterOptions {
     pub fn with(mut self, name: &'static str, value: impl Into<String>) -> Self {
         self.environment.push((name, value.into()));
         self
@@ -114,9 +114,9 @@ impl Options {
 
 /// A running cluster. Dropping it kills all its processes (invariant 2).
 #[derive(Debug)]
-pub struct Cluster {
+pub struct TestCluster {
     directory: tempfile::TempDir,
-    options: Options,
+    options: ClusterOptions,
     processes: BTreeMap<String, Child>,
     /// The binary of each process that does not run the default one.
     programs: BTreeMap<String, PathBuf>,
@@ -125,9 +125,9 @@ pub struct Cluster {
     ports: Vec<ReservedPort>,
 }
 
-impl Cluster {
+impl TestCluster {
     /// Creates a stopped cluster from the files that `prepare` writes to [`Self::root`].
-    pub fn prepared(options: Options, prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
+    pub fn prepared(options: ClusterOptions, prepare: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
         let keep = std::env::var_os("ASHLAR_KEEP_CLUSTERS").is_some();
         let directory = tempfile::Builder::new().prefix("ashlar-test-").disable_cleanup(keep).tempdir()?;
         let processes = BTreeMap::new();
@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     /// Initializes a cluster, starts all nodes, and waits until it is healthy.
-    pub async fn start(options: Options) -> Result<Self> {
+    pub async fn start(options: ClusterOptions) -> Result<Self> {
         let mut cluster = Self::prepared(options, |_| Ok(()))?;
         let namenodes = cluster.options.namenodes;
         let datanodes = cluster.options.datanodes;
@@ -346,7 +346,7 @@ impl Cluster {
     }
 
     /// Waits until a process exits by itself. Fails if its exit status is success.
-    pub async fn gone(&mut self, name: &str) -> Result<()> {
+    pub async fn wait_for_crash(&mut self, name: &str) -> Result<()> {
         let mut child = self.processes.remove(name).with_context(|| format!("{name} is not running"))?;
         let exited = until(&format!("{name} ends"), async || Ok(child.try_wait()?.is_some())).await;
         if exited.is_err() {
@@ -407,7 +407,7 @@ impl Cluster {
     }
 
     /// Returns whether the last scan found missing or corrupt replicas.
-    pub fn is_short(&self) -> Result<bool> {
+    pub fn is_under_replicated(&self) -> Result<bool> {
         Ok(self.defect_count()?.is_some_and(|count| count > 0))
     }
 
@@ -423,7 +423,7 @@ impl Cluster {
     }
 
     /// Returns whether `admin fsck` currently finds all replicas of every block on live datanodes.
-    pub fn is_whole(&self) -> bool {
+    pub fn passes_fsck(&self) -> bool {
         self.ashlar_raw(&["admin", "fsck"]).status.success()
     }
 
@@ -548,7 +548,7 @@ impl Cluster {
     }
 }
 
-impl Drop for Cluster {
+impl Drop for TestCluster {
     fn drop(&mut self) {
         for child in self.processes.values_mut() {
             let _ = child.kill();

@@ -8,13 +8,13 @@ use tokio::net::TcpStream;
 
 /// A complete HTTP response.
 #[derive(Debug, Clone)]
-pub struct Answer {
+pub struct HttpTestResponse {
     pub status: u16,
     headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpTestResponse {
     /// Returns the value of a header. `name` must be lowercase.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.iter().find(|(header, _)| header == name).map(|(_, value)| value.as_str())
@@ -30,24 +30,24 @@ impl Answer {
     }
 }
 
-pub async fn get(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<Answer> {
+pub async fn get(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<HttpTestResponse> {
     send(address, "GET", path, headers, &[]).await
 }
 
 /// Sends a `HEAD` request, whose response has no body.
-pub async fn head(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<Answer> {
+pub async fn head(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<HttpTestResponse> {
     send(address, "HEAD", path, headers, &[]).await
 }
 
-pub async fn post(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+pub async fn post(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<HttpTestResponse> {
     send(address, "POST", path, headers, body).await
 }
 
-pub async fn put(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+pub async fn put(address: SocketAddr, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<HttpTestResponse> {
     send(address, "PUT", path, headers, body).await
 }
 
-pub async fn delete(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<Answer> {
+pub async fn delete(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Result<HttpTestResponse> {
     send(address, "DELETE", path, headers, &[]).await
 }
 
@@ -58,7 +58,7 @@ pub async fn send(
     path: &str,
     headers: &[(&str, &str)],
     body: &[u8],
-) -> Result<Answer> {
+) -> Result<HttpTestResponse> {
     let mut head = format!("{method} {path} HTTP/1.1\r\nhost: {address}\r\nconnection: close\r\n");
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));
@@ -75,12 +75,12 @@ pub async fn send(
     parse(&response).with_context(|| format!("{method} {path} of {address}: {}", String::from_utf8_lossy(&response)))
 }
 
-fn parse(response: &[u8]) -> Option<Answer> {
+fn parse(response: &[u8]) -> Option<HttpTestResponse> {
     let end = response.windows(4).position(|window| window == b"\r\n\r\n")?;
     let head = std::str::from_utf8(&response[..end]).ok()?;
     let mut lines = head.split("\r\n");
     let status = lines.next()?.split(' ').nth(1)?.parse().ok()?;
     let headers = lines.filter_map(|line| line.split_once(": "));
     let headers = headers.map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned())).collect();
-    Some(Answer { status, headers, body: response[end + 4..].to_vec() })
+    Some(HttpTestResponse { status, headers, body: response[end + 4..].to_vec() })
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
 
-use crate::cluster::Cluster;
+use crate::cluster::TestCluster;
 use crate::content::Pattern;
 use crate::http::get;
 use crate::wait::until;
@@ -63,7 +63,7 @@ impl SyncedFile {
     }
 
     /// Writes until the cluster has a journal, and then some more, which are usually only in the journal when this returns.
-    pub async fn write_into_journal(&mut self, cluster: &Cluster) -> Result<()> {
+    pub async fn write_into_journal(&mut self, cluster: &TestCluster) -> Result<()> {
         until("the file has a write journal", async || {
             self.write_synced(20)?;
             Ok(journal_counts(cluster).await?.0 > 0)
@@ -82,7 +82,7 @@ impl SyncedFile {
 }
 
 /// Returns the numbers of journals that clients hold and that wait for recovery, from the metrics of the leader.
-pub async fn journal_counts(cluster: &Cluster) -> Result<(u64, u64)> {
+pub async fn journal_counts(cluster: &TestCluster) -> Result<(u64, u64)> {
     let metrics = get(cluster.web_address(&cluster.leader().await?)?, "/metrics", &[]).await?.text();
     let gauge = |name: &str| -> Result<u64> {
         Ok(metrics.lines().find_map(|line| line.strip_prefix(name)).context("the gauge exists")?.parse()?)

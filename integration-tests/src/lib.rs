@@ -3,9 +3,9 @@
 //!
 //! Invariants, on which the tests rely:
 //! 1. The binary under test is the one named by `ASHLAR`, or else is built from the current sources.
-//! 2. No process outlives its [`Cluster`], however the test ends.
+//! 2. No process outlives its [`TestCluster`], however the test ends.
 //! 3. Every wait has a deadline, and a timeout reports the condition that was awaited.
-//! 4. A test that calls [`Cluster::finish`] fails on any ERROR in the logs that it did not expect.
+//! 4. A test that calls [`TestCluster::finish`] fails on any ERROR in the logs that it did not expect.
 
 mod clock;
 mod cluster;
@@ -32,19 +32,19 @@ mod wait;
 mod wire;
 
 pub use clock::ShiftedClock;
-pub use cluster::{Cluster, Options, binary, host_address};
+pub use cluster::{ClusterOptions, TestCluster, binary, host_address};
 pub use content::{Pattern, check_content};
 pub use disks::{FrozenDisk, SmallDisks};
 pub use gateway::GatewayProcess;
 pub use journal::{SyncedFile, journal_counts};
 pub use loop_disk::{LoopDisk, no_disks_here};
 pub use machine::{Machine, Terminal, no_machine_here};
-pub use mount::{Mounted, no_mounts_here};
-pub use network::{Capture, Network, no_network_here};
+pub use mount::{TestMount, no_mounts_here};
+pub use network::{Capture, VirtualNetwork, no_network_here};
 pub use released::Release;
 pub use skip::skipped;
-pub use strace::{Tampering, no_strace_here};
+pub use strace::{SyscallFault, no_strace_here};
 pub use test_ports::ReservedPort;
-pub use tree::{Snapshot, Tree, snapshot};
+pub use tree::{SampleTree, Snapshot, snapshot};
 pub use wait::{DEADLINE, until, until_ok, until_some};
-pub use wire::{Direction, Wire};
+pub use wire::{CorruptingProxy, Direction};

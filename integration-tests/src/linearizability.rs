@@ -24,17 +24,17 @@ use search::SearchFailure;
 
 /// A value written to a register. A history is most informative if each write has a unique value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Value(pub u64);
+pub struct RegisterValue(pub u64);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
+pub enum RegisterAction {
     /// Writes a value. Refused if the key exists.
-    Create(Value),
-    Put(Value),
+    Create(RegisterValue),
+    Put(RegisterValue),
     /// Compares and swaps. Refused unless the key holds `expected`.
     Replace {
-        expected: Value,
-        with: Value,
+        expected: RegisterValue,
+        with: RegisterValue,
     },
     Read,
     /// Deletes the key. Refused if it does not exist.
@@ -43,9 +43,9 @@ pub enum Action {
     Remove,
 }
 
-impl Action {
+impl RegisterAction {
     /// Returns the value that the action writes, or `None` for reads and deletions.
-    pub fn written(self) -> Option<Value> {
+    pub fn written(self) -> Option<RegisterValue> {
         match self {
             Self::Create(value) | Self::Put(value) | Self::Replace { with: value, .. } => Some(value),
             Self::Read | Self::Delete | Self::Remove => None,
@@ -54,11 +54,11 @@ impl Action {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub enum RegisterOutcome {
     /// The operation took effect.
     Done,
     /// A read returned this value, or `None` for a missing key.
-    Found(Option<Value>),
+    Found(Option<RegisterValue>),
     /// The precondition of the operation did not hold.
     Refused,
     /// The operation failed regardless of the key's value, and will never take effect.
@@ -67,11 +67,11 @@ pub enum Outcome {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Operation {
+pub struct RegisterOperation {
     pub key: String,
     pub client: usize,
-    pub action: Action,
-    pub outcome: Outcome,
+    pub action: RegisterAction,
+    pub outcome: RegisterOutcome,
     /// The time of the call, on a monotonic clock common to all clients.
     pub called: Duration,
     /// The time of the return. Ignored if the outcome is unknown.
@@ -80,9 +80,9 @@ pub struct Operation {
 
 /// The reason why a history is not accepted.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum LinearizabilityError {
     #[error("no order of these operations on {key} explains their outcomes:{}", lines(.window))]
-    NoOrder { key: String, window: Vec<Operation> },
+    NoOrder { key: String, window: Vec<RegisterOperation> },
     #[error(
         "the operations on {key} up to {answered:?} have more than {limit} orders at once; use more keys or fewer clients"
     )]
@@ -90,54 +90,54 @@ pub enum Refusal {
 }
 
 /// Checks that a history is linearizable (invariant 1). The operations may be in any order.
-pub fn check(history: Vec<Operation>) -> Result<(), Refusal> {
-    let mut keys: BTreeMap<String, Vec<Operation>> = BTreeMap::new();
+pub fn check(history: Vec<RegisterOperation>) -> Result<(), LinearizabilityError> {
+    let mut keys: BTreeMap<String, Vec<RegisterOperation>> = BTreeMap::new();
     for operation in history {
         keys.entry(operation.key.clone()).or_default().push(operation);
     }
     for (key, mut operations) in keys {
-        operations.retain(|operation| operation.outcome != Outcome::Failed);
+        operations.retain(|operation| operation.outcome != RegisterOutcome::Failed);
         operations.sort_by_key(|operation| operation.called);
         match search::run(&operations, [None]) {
             Ok(()) => {}
             Err(SearchFailure::NoOrder { index }) => {
-                return Err(Refusal::NoOrder { key, window: search::window(operations, index) });
+                return Err(LinearizabilityError::NoOrder { key, window: search::window(operations, index) });
             }
             Err(SearchFailure::TooMany { index }) => {
                 let answered = operations[index].answered;
-                return Err(Refusal::TooManyOrders { key, answered, limit: search::MAX_ORDERS });
+                return Err(LinearizabilityError::TooManyOrders { key, answered, limit: search::MAX_ORDERS });
             }
         }
     }
     Ok(())
 }
 
-impl fmt::Display for Operation {
+impl fmt::Display for RegisterOperation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?}..", self.called)?;
-        if self.outcome != Outcome::Unknown {
+        if self.outcome != RegisterOutcome::Unknown {
             write!(f, "{:?}", self.answered)?;
         }
         write!(f, " client {}: ", self.client)?;
         match self.action {
-            Action::Create(value) => write!(f, "create {}", value.0)?,
-            Action::Put(value) => write!(f, "put {}", value.0)?,
-            Action::Replace { expected, with } => write!(f, "replace {} with {}", expected.0, with.0)?,
-            Action::Read => write!(f, "read")?,
-            Action::Delete => write!(f, "delete")?,
-            Action::Remove => write!(f, "remove")?,
+            RegisterAction::Create(value) => write!(f, "create {}", value.0)?,
+            RegisterAction::Put(value) => write!(f, "put {}", value.0)?,
+            RegisterAction::Replace { expected, with } => write!(f, "replace {} with {}", expected.0, with.0)?,
+            RegisterAction::Read => write!(f, "read")?,
+            RegisterAction::Delete => write!(f, "delete")?,
+            RegisterAction::Remove => write!(f, "remove")?,
         }
         match self.outcome {
-            Outcome::Done => write!(f, ": done"),
-            Outcome::Found(Some(value)) => write!(f, ": found {}", value.0),
-            Outcome::Found(None) => write!(f, ": found nothing"),
-            Outcome::Refused => write!(f, ": refused"),
-            Outcome::Failed => write!(f, ": failed"),
-            Outcome::Unknown => write!(f, ": unknown"),
+            RegisterOutcome::Done => write!(f, ": done"),
+            RegisterOutcome::Found(Some(value)) => write!(f, ": found {}", value.0),
+            RegisterOutcome::Found(None) => write!(f, ": found nothing"),
+            RegisterOutcome::Refused => write!(f, ": refused"),
+            RegisterOutcome::Failed => write!(f, ": failed"),
+            RegisterOutcome::Unknown => write!(f, ": unknown"),
         }
     }
 }
 
-fn lines(operations: &[Operation]) -> String {
+fn lines(operations: &[RegisterOperation]) -> String {
     operations.iter().map(|operation| format!("\n  {operation}")).collect()
 }

@@ -87,12 +87,12 @@ impl LoopDisk {
     }
 
     /// Detaches the disk, leaving an empty mount point. Open files remain usable.
-    pub fn take_away(&self) -> Result<()> {
+    pub fn detach(&self) -> Result<()> {
         Ok(unmount(&self.point, UnmountFlags::DETACH)?)
     }
 
     /// Mounts a detached disk again.
-    pub fn put_back(&self) -> Result<()> {
+    pub fn reattach(&self) -> Result<()> {
         self.mount()
     }
 

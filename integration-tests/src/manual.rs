@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 
 /// A fenced block of a page.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Block {
+pub struct FencedBlock {
     /// The nearest heading above it.
     pub heading: String,
     /// The info string of the fence, such as `sh`.
@@ -17,16 +17,16 @@ pub struct Block {
 
 /// A command of a `console` block.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Exchange {
+pub struct ConsoleExample {
     /// Whether the prompt is `#` rather than `$`.
     pub is_root: bool,
     pub command: String,
     /// The output that the page shows.
-    pub shown: String,
+    pub expected_output: String,
 }
 
 /// Returns all fenced blocks of a page. `page` is relative to the repository root.
-pub fn blocks(page: &str) -> Result<Vec<Block>> {
+pub fn blocks(page: &str) -> Result<Vec<FencedBlock>> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(page);
     let text = fs::read_to_string(&path).with_context(|| path.display().to_string())?;
     let mut heading = String::new();
@@ -36,7 +36,7 @@ pub fn blocks(page: &str) -> Result<Vec<Block>> {
         match (&mut open, line.strip_prefix("```")) {
             (Some(_), Some(_)) => found.extend(open.take()),
             (None, Some(language)) => {
-                open = Some(Block { heading: heading.clone(), language: language.to_owned(), lines: Vec::new() });
+                open = Some(FencedBlock { heading: heading.clone(), language: language.to_owned(), lines: Vec::new() });
             }
             (Some(block), None) => block.lines.push(line.to_owned()),
             (None, None) if line.starts_with('#') => {
@@ -56,29 +56,29 @@ pub fn commands(page: &str, heading: &str, values: &[(&str, &str)]) -> Result<Ve
 }
 
 /// Returns the commands in the `console` blocks directly under a heading of a page in `docs/operations`.
-pub fn dialogue(page: &str, heading: &str) -> Result<Vec<Exchange>> {
+pub fn console_examples(page: &str, heading: &str) -> Result<Vec<ConsoleExample>> {
     let blocks = section(page, heading, "console")?;
-    Ok(blocks.iter().map(Block::exchanges).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
+    Ok(blocks.iter().map(FencedBlock::exchanges).collect::<Result<Vec<_>>>()?.into_iter().flatten().collect())
 }
 
-fn section(page: &str, heading: &str, language: &str) -> Result<Vec<Block>> {
+fn section(page: &str, heading: &str, language: &str) -> Result<Vec<FencedBlock>> {
     let mut found = blocks(&format!("docs/operations/{page}"))?;
     found.retain(|block| block.heading == heading && block.language == language);
     ensure!(!found.is_empty(), "{page} has no {language} block under {heading:?}");
     Ok(found)
 }
 
-impl Block {
+impl FencedBlock {
     /// Parses a `console` block into commands and their output.
-    pub fn exchanges(&self) -> Result<Vec<Exchange>> {
-        let mut found: Vec<Exchange> = Vec::new();
+    pub fn exchanges(&self) -> Result<Vec<ConsoleExample>> {
+        let mut found: Vec<ConsoleExample> = Vec::new();
         for line in &self.lines {
             match line.split_at_checked(2) {
                 Some((prompt @ ("# " | "$ "), command)) => {
                     let is_root = prompt == "# ";
-                    found.push(Exchange { is_root, command: command.to_owned(), shown: String::new() });
+                    found.push(ConsoleExample { is_root, command: command.to_owned(), expected_output: String::new() });
                 }
-                _ => found.last_mut().context("a command comes first")?.shown.push_str(&format!("{line}\n")),
+                _ => found.last_mut().context("a command comes first")?.expected_output.push_str(&format!("{line}\n")),
             }
         }
         Ok(found)

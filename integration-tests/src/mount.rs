@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use rustix::mount::UnmountFlags;
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::cluster::{Cluster, binary};
+use crate::cluster::{TestCluster, binary};
 use crate::wait::until;
 
 /// Returns the reason why FUSE mounts are unavailable on this machine, or `None` if they work.
@@ -21,19 +21,19 @@ pub fn no_mounts_here() -> Option<&'static str> {
 
 /// A mount of the cluster on a temporary directory. Dropping it kills the daemon and unmounts.
 #[derive(Debug)]
-pub struct Mounted {
+pub struct TestMount {
     point: tempfile::TempDir,
     daemon: Child,
 }
 
-impl Mounted {
+impl TestMount {
     /// Mounts the cluster, with additional `arguments` for `ashlar mount`.
-    pub fn start(cluster: &Cluster, arguments: &[&str]) -> Result<Self> {
+    pub fn start(cluster: &TestCluster, arguments: &[&str]) -> Result<Self> {
         Self::start_with(cluster, binary(), arguments)
     }
 
     /// Mounts the cluster like [`Self::start`], with another binary.
-    pub fn start_with(cluster: &Cluster, program: &Path, arguments: &[&str]) -> Result<Self> {
+    pub fn start_with(cluster: &TestCluster, program: &Path, arguments: &[&str]) -> Result<Self> {
         let point = tempfile::Builder::new().prefix("ashlar-mount-").tempdir()?;
         let daemon = spawn(cluster.command_of(program), point.path(), arguments)?;
         Ok(Self { point, daemon })
@@ -74,13 +74,13 @@ impl Mounted {
     }
 
     /// Starts a new daemon on the mount point of a killed one.
-    pub fn restart(&mut self, cluster: &Cluster, arguments: &[&str]) -> Result<()> {
+    pub fn restart(&mut self, cluster: &TestCluster, arguments: &[&str]) -> Result<()> {
         self.daemon = spawn(cluster.command(), self.point.path(), arguments)?;
         Ok(())
     }
 
     /// Detaches the mount and starts a new daemon in its place. Returns the previous one, which ends when its last file is closed.
-    pub fn replace(&mut self, cluster: &Cluster) -> Result<Child> {
+    pub fn replace(&mut self, cluster: &TestCluster) -> Result<Child> {
         rustix::mount::unmount(self.point.path(), UnmountFlags::DETACH)?;
         Ok(std::mem::replace(&mut self.daemon, spawn(cluster.command(), self.point.path(), &[])?))
     }
@@ -112,7 +112,7 @@ fn spawn(mut command: Command, point: &Path, arguments: &[&str]) -> Result<Child
     Ok(daemon)
 }
 
-impl Drop for Mounted {
+impl Drop for TestMount {
     fn drop(&mut self) {
         // Errors are ignored, because the daemon or the mount may already be gone.
         let _ = self.daemon.kill();

@@ -38,13 +38,13 @@ pub fn no_network_here() -> Option<&'static str> {
 
 /// A set of hosts that can reach only each other. Their namespaces are deleted on drop.
 #[derive(Debug)]
-pub struct Network {
+pub struct VirtualNetwork {
     /// The name prefix of the namespaces.
     prefix: String,
     hosts: Vec<String>,
 }
 
-impl Network {
+impl VirtualNetwork {
     pub fn of(hosts: Vec<String>) -> Result<Self> {
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let prefix = format!("ashlar-{}-{}", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed));
@@ -166,7 +166,7 @@ impl Network {
     }
 }
 
-impl Drop for Network {
+impl Drop for VirtualNetwork {
     fn drop(&mut self) {
         for host in self.hosts.iter().map(String::as_str).chain(["switch"]) {
             // The namespace may not exist if the setup failed.

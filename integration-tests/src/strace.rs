@@ -16,11 +16,11 @@ pub fn no_strace_here() -> Option<&'static str> {
 
 /// Injects faults into the system calls of a process, until it is dropped or the process exits.
 #[derive(Debug)]
-pub struct Tampering {
+pub struct SyscallFault {
     strace: Child,
 }
 
-impl Tampering {
+impl SyscallFault {
     /// Attaches to a process and injects `fault` into the comma-separated `calls`.
     ///
     /// `fault` has the syntax of strace(1), such as `error=EIO`, `delay_enter=100ms` or `signal=KILL:when=3+`. With
@@ -56,7 +56,7 @@ fn is_traced(pid: u32) -> Result<bool> {
     Ok(true)
 }
 
-impl Drop for Tampering {
+impl Drop for SyscallFault {
     fn drop(&mut self) {
         // strace detaches on SIGTERM. SIGKILL would leave the traced process stopped.
         let pid = i32::try_from(self.strace.id()).ok().and_then(Pid::from_raw);

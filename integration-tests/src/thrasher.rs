@@ -20,10 +20,10 @@ mod space;
 mod work;
 
 pub use coding::{ListedStripe, Stripes, fast_coding, name_on_disk, parity_names, set_default_stage, stripes_in};
-pub use content::Content;
-pub use damage::{Damage, Replica, Replicas};
-pub use ledger::{Clock, Ledger, Mismatch, State, Ticket};
-pub use plan::{DATANODES, Step, plan};
-pub use rng::SeededRng;
+pub use content::ExpectedContent;
+pub use damage::{DamageTracker, DiskReplica, Replicas};
+pub use ledger::{Ledger, LedgerMismatch, LedgerTicket, LedgerTime, PathState};
+pub use plan::{DATANODES, FaultStep, plan};
+pub use rng::ThrasherRng;
 pub use space::check_space;
-pub use work::{Task, choose};
+pub use work::{WorkerTask, choose};

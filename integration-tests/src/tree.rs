@@ -14,9 +14,9 @@ pub type Snapshot = BTreeMap<PathBuf, Option<Vec<u8>>>;
 /// A generator of realistic trees, with empty files, spaces and umlauts in names, deep directories, and sizes around
 /// the limits of inline files and packets.
 #[derive(Debug)]
-pub struct Tree;
+pub struct SampleTree;
 
-impl Tree {
+impl SampleTree {
     /// Creates `files` files below `root`.
     pub fn make(root: &Path, files: usize) -> Result<()> {
         let sizes = [0, 1, 700, 4095, 4096, 4097, 16 << 10, (16 << 10) + 1, 100_000, (1 << 20) + 3];

@@ -22,13 +22,13 @@ pub enum Direction {
 
 /// A proxy that flips one bit per `interval` bytes in one direction, regardless of the protocol.
 #[derive(Debug)]
-pub struct Wire {
+pub struct CorruptingProxy {
     pub address: SocketAddr,
     flipped: Arc<AtomicU64>,
     task: tokio::task::JoinHandle<()>,
 }
 
-impl Wire {
+impl CorruptingProxy {
     /// Starts a proxy to `target` on a free loopback port. An `interval` of zero disables corruption.
     pub async fn to(target: SocketAddr, direction: Direction, interval: Arc<AtomicU64>) -> Result<Self> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -67,7 +67,7 @@ impl Wire {
     }
 }
 
-impl Drop for Wire {
+impl Drop for CorruptingProxy {
     fn drop(&mut self) {
         self.task.abort();
     }
@@ -127,7 +127,8 @@ mod tests {
     #[tokio::test]
     async fn proxy_flips_bits_in_one_direction_only() -> Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let wire = Wire::to(listener.local_addr()?, Direction::Up, Arc::new(AtomicU64::new(100_000))).await?;
+        let wire =
+            CorruptingProxy::to(listener.local_addr()?, Direction::Up, Arc::new(AtomicU64::new(100_000))).await?;
         let mut client = TcpStream::connect(wire.address).await?;
         let (mut server, _) = listener.accept().await?;
         let sent = vec![0; 1 << 20];

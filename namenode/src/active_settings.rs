@@ -9,26 +9,26 @@ use nonpoison::Mutex;
 use tracing::{info, warn};
 use types::ByteSize;
 
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::state::store::StateStore;
 
 /// Combines the local configuration with the cluster policies, and caches the result.
 #[derive(Debug)]
 pub(crate) struct ActiveSettings {
-    local: Settings,
+    local: NamenodeSettings,
     store: Arc<StateStore>,
     /// The policies at the last call of [`Self::current`], and the settings computed from them.
-    cached: Mutex<(BTreeMap<Policy, u64>, Arc<Settings>)>,
+    cached: Mutex<(BTreeMap<Policy, u64>, Arc<NamenodeSettings>)>,
 }
 
 impl ActiveSettings {
-    pub(crate) fn new(local: Settings, store: Arc<StateStore>) -> Self {
+    pub(crate) fn new(local: NamenodeSettings, store: Arc<StateStore>) -> Self {
         let cached = Mutex::new((BTreeMap::new(), Arc::new(local.clone())));
         Self { local, store, cached }
     }
 
     /// Returns this member's configuration, without the policies.
-    pub(crate) const fn local(&self) -> &Settings {
+    pub(crate) const fn local(&self) -> &NamenodeSettings {
         &self.local
     }
 
@@ -41,7 +41,7 @@ impl ActiveSettings {
     }
 
     /// Returns the effective settings. A policy takes effect as soon as its command is applied.
-    pub(crate) fn current(&self) -> Arc<Settings> {
+    pub(crate) fn current(&self) -> Arc<NamenodeSettings> {
         let policies = policy::all(&*self.store);
         let mut cached = self.cached.lock();
         match policies {
@@ -58,7 +58,7 @@ impl ActiveSettings {
     }
 }
 
-fn apply_policies(local: &Settings, policies: &BTreeMap<Policy, u64>) -> Settings {
+fn apply_policies(local: &NamenodeSettings, policies: &BTreeMap<Policy, u64>) -> NamenodeSettings {
     let mut settings = local.clone();
     for (policy, value) in policies {
         match policy {
@@ -75,7 +75,7 @@ fn apply_policies(local: &Settings, policies: &BTreeMap<Policy, u64>) -> Setting
 }
 
 /// Returns the configured value that applies while `policy` is not set. Durations are in nanoseconds.
-pub(crate) fn configured(local: &Settings, policy: Policy) -> u64 {
+pub(crate) fn configured(local: &NamenodeSettings, policy: Policy) -> u64 {
     let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
     match policy {
         Policy::Replication => u64::from(local.files.replication),
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn policies_override_configuration() {
-        let local = Settings::default();
+        let local = NamenodeSettings::default();
         let set = [(Policy::Replication, 5), (Policy::TrashExpiry, 0)];
         let settings = apply_policies(&local, &set.into_iter().collect());
         assert_eq!((settings.files.replication, settings.removal.trash_expiry), (5, Duration::ZERO));

@@ -2,14 +2,14 @@
 
 use namespace::class;
 use namespace::query::FileBlocks;
-use namespace::repair::{self, Facts};
+use namespace::repair::{self, ClusterFacts};
 use namespace::row::{BlockRow, BlockState};
 use proto::v1;
 use types::storage_class::StorageClass;
 use types::{BlockId, ByteSize};
 
 /// Returns all classes with the usage of these blocks.
-pub(crate) fn of_blocks(blocks: &[(BlockId, BlockRow)], facts: &Facts) -> Vec<v1::ClassState> {
+pub(crate) fn of_blocks(blocks: &[(BlockId, BlockRow)], facts: &ClusterFacts) -> Vec<v1::ClassState> {
     let empty = |class: &StorageClass| v1::ClassState {
         class: Some(class.clone().into()),
         stages: vec![v1::StageUsage::default(); class.stages.len()],
@@ -30,7 +30,7 @@ pub(crate) fn of_blocks(blocks: &[(BlockId, BlockRow)], facts: &Facts) -> Vec<v1
 }
 
 /// Returns the progress of one page of a file.
-pub(crate) fn of_file(page: &FileBlocks, facts: &Facts) -> v1::ClassProgress {
+pub(crate) fn of_file(page: &FileBlocks, facts: &ClusterFacts) -> v1::ClassProgress {
     let mut usage = v1::StageUsage::default();
     page.extents.iter().for_each(|(length, row)| add(&mut usage, *length, row, facts));
     let v1::StageUsage { bytes, coded_bytes, waiting_bytes, .. } = usage;
@@ -42,7 +42,7 @@ fn holds_data(block: BlockId, row: &BlockRow) -> bool {
     row.state == BlockState::Committed && row.dead_at.is_none() && !is_parity
 }
 
-fn add(usage: &mut v1::StageUsage, length: ByteSize, row: &BlockRow, facts: &Facts) {
+fn add(usage: &mut v1::StageUsage, length: ByteSize, row: &BlockRow, facts: &ClusterFacts) {
     let bytes_if = |counts: bool| if counts { length.get() } else { 0 };
     let is_coded = row.stripe.is_some();
     let wants_code = facts.goal(row).stage.code.is_some();
@@ -76,7 +76,7 @@ mod tests {
             (block(3), BlockRow { class: None, ..member.clone() }),
             (stripe.parity_block(0), member),
         ];
-        let states = of_blocks(&blocks, &Facts::default());
+        let states = of_blocks(&blocks, &ClusterFacts::default());
         let coded = v1::StageUsage { blocks: 1, bytes: 10, coded_bytes: 10, ..Default::default() };
         assert_eq!(states[1].stages, [coded]);
         assert_eq!(states[0].stages, [v1::StageUsage { waiting_bytes: 10, ..coded }], "STANDARD requests replicas");

@@ -3,9 +3,9 @@
 use crate::datanodes::racks;
 use crate::member::identity;
 use crate::rpc;
-use crate::settings::{Config, DatanodeSettings, MemberSettings};
+use crate::settings::{DatanodeSettings, MemberSettings, NamenodeConfig};
 
-impl Config {
+impl NamenodeConfig {
     /// Returns the problems that the namenode would have with the configured files and directories.
     pub fn check_files(&self) -> Vec<String> {
         let MemberSettings { dir, node, .. } = &self.settings.member;

@@ -16,13 +16,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use namespace::balance::foreground::{self, Foreground};
+use namespace::balance::foreground::{self, BalanceThrottle};
 use namespace::class::ClassTable;
 use namespace::placement::Policy;
 use namespace::query::KeyedNode;
 use namespace::repair::Liveness;
-use namespace::repair::stability::{Held, Stability};
-use namespace::row::{NodeRow, Service};
+use namespace::repair::stability::{HoldDown, Stability};
+use namespace::row::{NodeRow, ServiceState};
 use nonpoison::{Mutex, MutexGuard, RwLock};
 use prometheus_client::metrics::counter::Counter;
 use proto::v1;
@@ -32,7 +32,7 @@ use types::{ClusterId, NodeId, StorageId};
 
 use crate::clock::{RunningClock, wall_clock};
 use crate::diagnostics::HeartbeatDiagnostics;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::tokens::TokenSigner;
 use load::LoadSampler;
 use racks::RackResolver;
@@ -235,7 +235,11 @@ const SMALL_CLUSTER: usize = 64;
 
 impl DatanodeRegistry {
     /// Creates an empty registry. Fails if the rack map is invalid and no earlier valid copy exists.
-    pub(crate) fn open(cluster: ClusterId, settings: &Settings, clock: Arc<RunningClock>) -> Result<Self, String> {
+    pub(crate) fn open(
+        cluster: ClusterId,
+        settings: &NamenodeSettings,
+        clock: Arc<RunningClock>,
+    ) -> Result<Self, String> {
         Ok(Self {
             topology: TopologyCache::default(),
             searches: Counter::default(),
@@ -313,7 +317,8 @@ impl DatanodeRegistry {
     pub(crate) fn expelled(&self, name: &str) -> Option<NodeId> {
         let table = self.table();
         let mut named = table.rows.values().filter(|row| row.host == name || name.parse() == Ok(row.id.get()));
-        let is_leaving = |row: &NodeRow| matches!(row.service(), Service::Decommissioning | Service::Decommissioned);
+        let is_leaving =
+            |row: &NodeRow| matches!(row.service(), ServiceState::Decommissioning | ServiceState::Decommissioned);
         named.find(|row| is_leaving(row) && !table.keys.contains_key(&row.id)).map(|row| row.id)
     }
 
@@ -342,7 +347,7 @@ impl DatanodeRegistry {
         let table = self.table();
         let mut others = table.rows.range(node..).chain(table.rows.range(..node)).filter(|(id, _)| **id != node);
         let (_, row) = others.find(|(id, row)| {
-            row.service() != Service::Decommissioned
+            row.service() != ServiceState::Decommissioned
                 && table.heartbeats.get(id).is_some_and(|entry| self.is_running(entry))
         })?;
         Some(row.transfer.clone())
@@ -396,7 +401,7 @@ impl DatanodeRegistry {
         load.record(at, reads, writes);
         if is_back {
             stability.returned(at - self.started, self.hold_down);
-            if let Some(Held { left, returns }) = stability.held(at - self.started) {
+            if let Some(HoldDown { left, returns }) = stability.held(at - self.started) {
                 warn!(%node, returns, ?left, "datanode is flapping; temporarily excluded from placement");
             }
         }
@@ -420,14 +425,14 @@ impl DatanodeRegistry {
     }
 
     /// Returns the datanodes on which a balance is throttled because client latency is, or recently was, high.
-    pub(crate) fn throttled(&self) -> BTreeMap<NodeId, Foreground> {
+    pub(crate) fn throttled(&self) -> BTreeMap<NodeId, BalanceThrottle> {
         let table = self.table();
         let loads = table.heartbeats.iter().map(|(node, entry)| (*node, entry.load.foreground.clone()));
-        loads.filter(|(_, foreground)| foreground.share() < foreground::WHOLE).collect()
+        loads.filter(|(_, foreground)| foreground.share() < foreground::FULL_SHARE).collect()
     }
 
     /// Returns the hold-down of a flapping datanode, if one is in effect.
-    fn held(&self, entry: &DatanodeEntry) -> Option<Held> {
+    fn held(&self, entry: &DatanodeEntry) -> Option<HoldDown> {
         entry.stability.held(self.clock.since(self.started))
     }
 
@@ -485,12 +490,13 @@ impl DatanodeRegistry {
 
     /// Returns the datanodes that are being decommissioned, and those whose maintenance has expired, with their service
     /// state.
-    pub(crate) fn services(&self) -> (BTreeSet<NodeId>, Vec<(NodeId, Service)>) {
+    pub(crate) fn services(&self) -> (BTreeSet<NodeId>, Vec<(NodeId, ServiceState)>) {
         let table = self.table();
         let now = wall_clock();
         let services = || table.rows.values().map(|row| (row.id, row.service()));
-        let leaving = services().filter(|(_, service)| *service == Service::Decommissioning).map(|(node, _)| node);
-        let has_expired = |service: &Service| matches!(service, Service::Maintenance { until } if *until <= now);
+        let leaving = services().filter(|(_, service)| *service == ServiceState::Decommissioning).map(|(node, _)| node);
+        let has_expired =
+            |service: &ServiceState| matches!(service, ServiceState::Maintenance { until } if *until <= now);
         (leaving.collect(), services().filter(|(_, service)| has_expired(service)).collect())
     }
 
@@ -499,7 +505,7 @@ impl DatanodeRegistry {
         let table = self.table();
         let silence =
             |node| Some(self.silence(table.heartbeats.get(node))).filter(|silence| *silence > self.suspect_after);
-        let serving = table.rows.values().filter(|row| row.service() == Service::InService);
+        let serving = table.rows.values().filter(|row| row.service() == ServiceState::InService);
         serving.map(|row| (row.id, row.rack.clone(), silence(&row.id))).collect()
     }
 

@@ -64,7 +64,7 @@ pub use member::failure::NamenodeFailure;
 pub use member::identity::{Founder, IdentityError, found, join};
 pub use probe::Probe;
 pub use settings::audit::Audit;
-pub use settings::{Config, Durability, LocalAccess, Settings};
+pub use settings::{DefaultDurability, LocalAccess, NamenodeConfig, NamenodeSettings};
 pub use state::backup::{RestoreError, RestoredBackup, restore};
 pub use state::raft::{InstallError, LogError, RaftError};
 pub use state::store::StoreError;
@@ -82,7 +82,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An error that prevents a namenode from starting.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
+pub enum NamenodeStartError {
     #[error("invalid configuration: {0}")]
     Config(String),
     #[error(transparent)]
@@ -116,14 +116,15 @@ impl Namenode {
     /// Opens the stores in the configured directory, registers the metrics in `registry`, and serves at this member's
     /// address.
     #[boxed]
-    pub async fn start(config: Config, registry: &mut Registry) -> Result<Self, StartError> {
-        config.check().map_err(StartError::Config)?;
+    pub async fn start(config: NamenodeConfig, registry: &mut Registry) -> Result<Self, NamenodeStartError> {
+        config.check().map_err(NamenodeStartError::Config)?;
         let identity =
             member::identity::admit(&config.settings.member.dir, config.cluster, config.settings.member.node)?;
         let resolved = config.address().resolve_all_own().await;
-        let addresses = resolved.map_err(|source| StartError::Resolve { address: config.address().clone(), source })?;
+        let addresses =
+            resolved.map_err(|source| NamenodeStartError::Resolve { address: config.address().clone(), source })?;
         let bound = tls::Listener::bind(&addresses).await;
-        let listener = bound.map_err(|(address, source)| StartError::Bind { address, source })?;
+        let listener = bound.map_err(|(address, source)| NamenodeStartError::Bind { address, source })?;
         let address = listener.local_addr()?;
         let metrics = NamenodeMetrics::new(registry);
         let failures = FailureReporter::new();

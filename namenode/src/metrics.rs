@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::Refusal;
+use consensus::RaftRefusal;
 use namespace::audit::{AuditClass, AuditedOperation};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
@@ -20,7 +20,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 use proto::v1;
-use telemetry::{Queue, Queues};
+use telemetry::{QueueGauge, QueueGauges};
 use types::Code;
 
 use self::leader::LeaderMetrics;
@@ -47,12 +47,12 @@ struct StateLabel {
 /// The queues between the threads.
 #[derive(Debug, Default)]
 pub(crate) struct ThreadQueues {
-    pub(crate) raft: Arc<Queue>,
-    pub(crate) log: Arc<Queue>,
-    pub(crate) apply: Arc<Queue>,
-    pub(crate) readers: Arc<Queue>,
-    pub(crate) duties: Arc<Queue>,
-    pub(crate) locks: Arc<Queue>,
+    pub(crate) raft: Arc<QueueGauge>,
+    pub(crate) log: Arc<QueueGauge>,
+    pub(crate) apply: Arc<QueueGauge>,
+    pub(crate) readers: Arc<QueueGauge>,
+    pub(crate) duties: Arc<QueueGauge>,
+    pub(crate) locks: Arc<QueueGauge>,
 }
 
 /// The lines of the audit log that were written, and those that were dropped.
@@ -175,7 +175,7 @@ impl NamenodeMetrics {
         registry.register("tasks_failed", "Tasks that failed on datanodes", self.tasks.failed.clone());
         self.leader.register(registry);
         self.observed.register(registry);
-        let mut queues = Queues::default();
+        let mut queues = QueueGauges::default();
         let ThreadQueues { raft, log, apply, readers, duties, locks } = &self.queues;
         for (name, queue) in
             [("raft", raft), ("log", log), ("apply", apply), ("readers", readers), ("duties", duties), ("locks", locks)]
@@ -198,12 +198,12 @@ impl NamenodeMetrics {
     }
 
     /// Counts operations that Raft refused, and that clients must retry.
-    pub(crate) fn refuse(&self, refusal: Refusal, operations: usize) {
+    pub(crate) fn refuse(&self, refusal: RaftRefusal, operations: usize) {
         let kind = match refusal {
-            Refusal::NotLeader => "not_leader",
-            Refusal::Busy => "busy",
-            Refusal::Unknown => "unknown",
-            Refusal::NotFinalized => "not_finalized",
+            RaftRefusal::NotLeader => "not_leader",
+            RaftRefusal::Busy => "busy",
+            RaftRefusal::Unknown => "unknown",
+            RaftRefusal::NotFinalized => "not_finalized",
         };
         self.refuse_as(kind, operations);
     }
@@ -258,7 +258,7 @@ mod tests {
         let metrics = NamenodeMetrics::new(&mut registry);
         // A family is only exported once it has a member.
         metrics.record_reply(&AuditedOperation::change("Mkdir"), None, Duration::ZERO);
-        metrics.refuse(Refusal::Busy, 1);
+        metrics.refuse(RaftRefusal::Busy, 1);
         metrics.hand_out(&[v1::Task { kind: Some(v1::task::Kind::Scrub(v1::Scrub::default())) }]);
         metrics.task_failed("copy");
         metrics.leader.add_round("bulk", Duration::ZERO);
@@ -279,7 +279,7 @@ mod tests {
         metrics.record_reply(&mkdir, None, Duration::from_millis(2));
         metrics.record_reply(&mkdir, Some(Code::Exists), Duration::from_millis(2));
         metrics.record_reply(&stat, Some(Code::Denied), Duration::from_millis(2));
-        metrics.refuse(Refusal::Busy, 3);
+        metrics.refuse(RaftRefusal::Busy, 3);
         let status = v1::StatusReply { files: 7, term: 2, stalled: true, datanodes_dead: 1, ..Default::default() };
         let status = v1::StatusReply { safe_mode: Some(v1::SafeMode::default()), ..status };
         metrics.observed.set(&status, 5, true, &[("copy", 4)]);

@@ -4,23 +4,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::{RecvError, RecvTimeoutError, SendError, TryRecvError, TrySendError};
-use telemetry::{Queue, Waiting};
+use telemetry::{QueueGauge, QueuedGuard};
 
 pub(crate) struct Sender<T> {
-    channel: crossbeam_channel::Sender<(T, Waiting)>,
-    queue: Arc<Queue>,
+    channel: crossbeam_channel::Sender<(T, QueuedGuard)>,
+    queue: Arc<QueueGauge>,
 }
 
-pub(crate) struct Receiver<T>(crossbeam_channel::Receiver<(T, Waiting)>);
+pub(crate) struct Receiver<T>(crossbeam_channel::Receiver<(T, QueuedGuard)>);
 
 /// Creates a channel that holds up to `capacity` messages.
-pub(crate) fn bounded<T>(capacity: usize, queue: &Arc<Queue>) -> (Sender<T>, Receiver<T>) {
+pub(crate) fn bounded<T>(capacity: usize, queue: &Arc<QueueGauge>) -> (Sender<T>, Receiver<T>) {
     let (channel, receiver) = crossbeam_channel::bounded(capacity);
     (Sender { channel, queue: Arc::clone(queue) }, Receiver(receiver))
 }
 
 /// Creates an unbounded channel. Its senders must limit the number of messages themselves.
-pub(crate) fn unbounded<T>(queue: &Arc<Queue>) -> (Sender<T>, Receiver<T>) {
+pub(crate) fn unbounded<T>(queue: &Arc<QueueGauge>) -> (Sender<T>, Receiver<T>) {
     let (channel, receiver) = crossbeam_channel::unbounded();
     (Sender { channel, queue: Arc::clone(queue) }, Receiver(receiver))
 }
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn depth_counts_only_queued_messages() {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(QueueGauge::default());
         let (sender, receiver) = bounded(2, &queue);
         sender.send(1).expect("there is room");
         sender.try_send(2).expect("there is room");

@@ -7,7 +7,7 @@ use namespace::ancestry::AncestryCache;
 use namespace::command::Principal;
 use namespace::delegation::{Delegation, DelegationGuard};
 use namespace::view::CachingView;
-use namespace::{Caller, QueryError};
+use namespace::{AccessContext, QueryError};
 use proto::v1;
 use types::SessionId;
 
@@ -65,7 +65,7 @@ impl ReaderPool {
         progress: &Arc<RaftProgress>,
         datanodes: &Arc<DatanodeRegistry>,
         watches: &Arc<Watches>,
-        queue_metrics: &Arc<telemetry::Queue>,
+        queue_metrics: &Arc<telemetry::QueueGauge>,
         failures: &FailureReporter,
     ) -> std::io::Result<(Self, Sender<ReaderJob>)> {
         let (sender, jobs) = queue::unbounded(queue_metrics);
@@ -107,7 +107,7 @@ impl ReaderThread {
             let ancestry = AncestryCache::default();
             for (tag, query, principal) in queries {
                 let principal = principal.as_deref();
-                let caller = Caller::of_query(&snapshot, principal).map_err(|error| error.to_string())?;
+                let caller = AccessContext::of_query(&snapshot, principal).map_err(|error| error.to_string())?;
                 let datanodes = &*self.datanodes;
                 let watches = &*self.watches;
                 let guard = DelegationGuard::new(&snapshot).map_err(|error| error.to_string())?;

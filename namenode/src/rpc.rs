@@ -54,7 +54,7 @@ use crate::leader::{LeaderEvent, LeaderStatus};
 use crate::member::failure::FailureReporter;
 use crate::metrics::NamenodeMetrics;
 use crate::queue::Sender;
-use crate::state::raft::{NewPeerQueues, ProposalResults, Refusal, SnapshotFetch};
+use crate::state::raft::{NewPeerQueues, ProposalResults, RaftRefusal, SnapshotFetch};
 
 pub(crate) use access::{AccessControl, trusted_users};
 use parts::{ConnectedClients, MemberContext, ReplicatedState, ServiceLifetime};
@@ -112,7 +112,7 @@ impl ServiceContext {
     }
 
     /// Proposes commands without a session or a principal, and waits for their results.
-    async fn propose(&self, commands: Vec<Command>) -> Result<ProposalResults, Refusal> {
+    async fn propose(&self, commands: Vec<Command>) -> Result<ProposalResults, RaftRefusal> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let time = wall_clock();
         let requests = commands
@@ -121,8 +121,8 @@ impl ServiceContext {
             .collect();
         self.state.raft.propose(requests, Box::new(move |result| drop(sender.send(result))));
         match tokio::time::timeout(PROPOSAL_TIMEOUT, receiver).await {
-            Ok(result) => result.unwrap_or(Err(Refusal::NotLeader)),
-            Err(_) => Err(Refusal::Unknown),
+            Ok(result) => result.unwrap_or(Err(RaftRefusal::NotLeader)),
+            Err(_) => Err(RaftRefusal::Unknown),
         }
     }
 }

@@ -17,7 +17,7 @@ use section::section;
 
 /// Everything that a namenode needs to start.
 #[derive(Debug, Clone)]
-pub struct Config {
+pub struct NamenodeConfig {
     pub cluster: ClusterId,
     /// The RPC addresses of the members, in the same order on all of them. A member's id is its position, counted from
     /// 1.
@@ -26,19 +26,19 @@ pub struct Config {
     pub credentials: Option<Credentials>,
     /// The previous key pair during a rotation, for peers that do not know the new one yet.
     pub old_key: Option<KeyPair>,
-    pub settings: Settings,
+    pub settings: NamenodeSettings,
 }
 
 /// The default durability level of writes. A client may choose another when it opens a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Durability {
+pub enum DefaultDurability {
     Memory,
     Close,
     Always,
 }
 
-impl Durability {
+impl DefaultDurability {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Memory => "memory",
@@ -79,7 +79,7 @@ impl Placement {
 
 section! {
     /// The section `[namenode]` of a configuration file.
-    pub struct Settings {
+    pub struct NamenodeSettings {
         /// The identity, addresses and local resources of this member.
         member: MemberSettings {
             /// This member's position in the list of namenodes, from 1.
@@ -116,7 +116,7 @@ section! {
             block_size: ByteSize = ByteSize::mib(128),
             /// The maximum length of a file that is stored inline in the metadata.
             inline_max: ByteSize = ByteSize::kib(16),
-            durability: Durability = Durability::Close,
+            durability: DefaultDurability = DefaultDurability::Close,
             /// How long a block token is valid. A client then requests a new block map.
             token_lifetime: Duration = Duration::from_secs(3600),
             /// The interval at which the key that signs block tokens is rotated.
@@ -261,7 +261,7 @@ const LOCAL_KEYS: [&str; 11] = [
     "node_keys",
 ];
 
-impl Settings {
+impl NamenodeSettings {
     /// Returns these settings with `change` applied.
     #[must_use]
     pub fn but(mut self, change: impl FnOnce(&mut Self)) -> Self {
@@ -290,10 +290,10 @@ const MAX_MEMBERS: usize = 9;
 /// The highest `inline_max` that a configuration may have. The state machine stores less, see `effective_inline_max`.
 const INLINE_LIMIT: ByteSize = ByteSize::kib(256);
 
-impl Config {
+impl NamenodeConfig {
     /// Validates the configuration. The error describes the first problem.
     pub fn check(&self) -> Result<(), String> {
-        let Settings { member, files, sessions, datanodes, log, audit, .. } = &self.settings;
+        let NamenodeSettings { member, files, sessions, datanodes, log, audit, .. } = &self.settings;
         let MemberSettings { node, ref listen, ref advertise, .. } = *member;
         if !(1..=MAX_MEMBERS).contains(&self.namenodes.len()) {
             return Err(format!(
@@ -402,7 +402,7 @@ impl Config {
     }
 }
 
-impl Settings {
+impl NamenodeSettings {
     /// Returns the path and the rotation limits of the audit log.
     pub(crate) fn audit_target(&self) -> AuditTarget {
         let path = self.audit.audit_log.clone().unwrap_or_else(|| self.member.dir.join("audit.log"));
@@ -424,16 +424,22 @@ impl Settings {
 mod tests {
     use super::*;
 
-    fn config(namenodes: &[&str], settings: Settings) -> Config {
+    fn config(namenodes: &[&str], settings: NamenodeSettings) -> NamenodeConfig {
         let namenodes = namenodes.iter().map(|text| text.parse().expect("an address")).collect();
-        Config { cluster: ClusterId::from_bytes([1; 16]), namenodes, credentials: None, old_key: None, settings }
+        NamenodeConfig {
+            cluster: ClusterId::from_bytes([1; 16]),
+            namenodes,
+            credentials: None,
+            old_key: None,
+            settings,
+        }
     }
 
     #[test]
     fn remote_members_need_keys_and_reachable_address() {
         let key_pair = KeyPair::generate();
         let credentials = Credentials { cluster_key: key_pair.public(), key_pair };
-        let with_keys = |namenodes: &[&str], settings| Config {
+        let with_keys = |namenodes: &[&str], settings| NamenodeConfig {
             credentials: Some(credentials.clone()),
             ..config(namenodes, settings)
         };
@@ -441,7 +447,7 @@ mod tests {
         let three = ["10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1"];
         let second = with_keys(
             &three,
-            Settings::default().but(|settings| {
+            NamenodeSettings::default().but(|settings| {
                 settings.member.node = 2;
                 settings.member.listen = wildcard(1);
             }),
@@ -453,61 +459,68 @@ mod tests {
         );
         let forwarded = with_keys(
             &three,
-            Settings::default().but(|settings| settings.member.advertise = "10.9.9.9:7".parse().ok()),
+            NamenodeSettings::default().but(|settings| settings.member.advertise = "10.9.9.9:7".parse().ok()),
         );
         assert_eq!((forwarded.check(), forwarded.advertised().to_string()), (Ok(()), "10.9.9.9:7".into()));
 
         let later = with_keys(
             &three,
-            Settings::default().but(|settings| {
+            NamenodeSettings::default().but(|settings| {
                 settings.member.node = 4;
                 settings.member.listen = wildcard(1);
             }),
         );
         assert!(later.check().expect_err("it has no reachable address").contains("advertise"));
-        let plain = config(&["127.0.0.1:1"], Settings::default().but(|settings| settings.member.listen = wildcard(1)));
+        let plain =
+            config(&["127.0.0.1:1"], NamenodeSettings::default().but(|settings| settings.member.listen = wildcard(1)));
         assert!(plain.check().expect_err("it has no keys").contains("--add-keys"));
-        let keys_only = Settings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);
+        let keys_only = NamenodeSettings::default().but(|settings| settings.access.local_access = LocalAccess::Keys);
         assert_eq!(with_keys(&three, keys_only.clone()).check(), Ok(()));
         assert!(config(&["127.0.0.1:1"], keys_only).check().expect_err("it has none").contains("cluster_key"));
         let other = Credentials { cluster_key: credentials.cluster_key, key_pair: KeyPair::generate() };
-        let wrong_key = Config { credentials: Some(other), ..second };
+        let wrong_key = NamenodeConfig { credentials: Some(other), ..second };
         assert!(wrong_key.check().expect_err("the key of a node").contains("cluster.key"));
     }
 
     #[test]
     fn bad_configuration_is_refused_with_its_reason() {
         let good = ["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"];
-        assert_eq!(config(&good, Settings::default()).check(), Ok(()));
+        assert_eq!(config(&good, NamenodeSettings::default()).check(), Ok(()));
         let refusal = |namenodes: &[&str], settings| config(namenodes, settings).check().expect_err("must be refused");
-        assert!(refusal(&[], Settings::default()).contains("1 to 9"));
-        let later = Settings::default().but(|settings| {
+        assert!(refusal(&[], NamenodeSettings::default()).contains("1 to 9"));
+        let later = NamenodeSettings::default().but(|settings| {
             settings.member.node = 4;
             settings.member.listen = "127.0.0.1:4".parse().ok();
         });
         assert_eq!(config(&good, later).check(), Ok(()));
-        assert!(refusal(&["10.0.0.1:1"], Settings::default()).contains("without keys is limited to one machine"));
-        assert!(refusal(&good, Settings::default().but(|settings| settings.member.node = 4)).contains("position"));
         assert!(
-            refusal(&good, Settings::default().but(|settings| settings.files.replication = 0)).contains("at least 1")
+            refusal(&["10.0.0.1:1"], NamenodeSettings::default()).contains("without keys is limited to one machine")
         );
-        let short_abort = Settings::default().but(|settings| settings.log.stall_abort = Duration::from_secs(1));
+        assert!(
+            refusal(&good, NamenodeSettings::default().but(|settings| settings.member.node = 4)).contains("position")
+        );
+        assert!(
+            refusal(&good, NamenodeSettings::default().but(|settings| settings.files.replication = 0))
+                .contains("at least 1")
+        );
+        let short_abort = NamenodeSettings::default().but(|settings| settings.log.stall_abort = Duration::from_secs(1));
         assert!(refusal(&good, short_abort).contains("stall_abort"));
-        let limits = Settings::default().but(|settings| settings.sessions.lease_hard_limit = Duration::from_secs(1));
+        let limits =
+            NamenodeSettings::default().but(|settings| settings.sessions.lease_hard_limit = Duration::from_secs(1));
         assert!(refusal(&good, limits).contains("lease_soft_limit"));
         assert!(
-            refusal(&good, Settings::default().but(|settings| settings.files.block_size = ByteSize::new(5)))
+            refusal(&good, NamenodeSettings::default().but(|settings| settings.files.block_size = ByteSize::new(5)))
                 .contains("4096")
         );
     }
 
     #[test]
     fn settings_read_units_and_refuse_unknown_fields() {
-        let settings: Settings = toml::from_str("block_size = \"1MiB\"\ndead_after = \"7s\"").expect("legal");
+        let settings: NamenodeSettings = toml::from_str("block_size = \"1MiB\"\ndead_after = \"7s\"").expect("legal");
         assert_eq!(
             (settings.files.block_size, settings.datanodes.dead_after),
             (ByteSize::mib(1), Duration::from_secs(7))
         );
-        assert!(toml::from_str::<Settings>("dead_aftr = \"7s\"").is_err());
+        assert!(toml::from_str::<NamenodeSettings>("dead_aftr = \"7s\"").is_err());
     }
 }

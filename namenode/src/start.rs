@@ -31,7 +31,7 @@ use crate::state::raft::{
     self, Inbox, MemberDirectory, Outbox, RaftMemberConfig, RaftThreads, SnapshotExports, StallTimeouts,
 };
 use crate::state::store::StateStore;
-use crate::{Config, StartError, StoreError};
+use crate::{NamenodeConfig, NamenodeStartError, StoreError};
 
 /// The minimum number of entries that one truncation removes from the log.
 const TRUNCATE_ENTRIES: u64 = 4096;
@@ -71,19 +71,19 @@ impl NamenodeThreads {
 pub(crate) type StartedNamenode = (Arc<ServiceContext>, NamenodeThreads, raft::NewPeerQueues);
 
 pub(crate) fn open(
-    config: Config,
+    config: NamenodeConfig,
     identity: DirectoryIdentity,
     metrics: Arc<NamenodeMetrics>,
     lifetime: ServiceLifetime,
     failures: &FailureReporter,
     runtime: &Runtime,
-) -> Result<StartedNamenode, StartError> {
+) -> Result<StartedNamenode, NamenodeStartError> {
     let settings = config.settings.clone();
     let home = MemberDirectory::new(&settings.member.dir);
     raft::finish_install(&home)?;
 
     let store = Arc::new(StateStore::open(&home.state(), settings.member.cache)?);
-    let access = Arc::new(AccessControl::new(&config, Arc::clone(&store)).map_err(StartError::Config)?);
+    let access = Arc::new(AccessControl::new(&config, Arc::clone(&store)).map_err(NamenodeStartError::Config)?);
     let clock = Arc::new(RunningClock::default());
     runtime.spawn(RunningClock::run(Arc::downgrade(&clock)));
     let mut datanodes = open_datanodes(&config, &store, clock.clone())?;
@@ -193,12 +193,13 @@ pub(crate) fn open(
 
 /// Creates the datanode registry and loads it from the state.
 fn open_datanodes(
-    config: &Config,
+    config: &NamenodeConfig,
     store: &StateStore,
     clock: Arc<RunningClock>,
-) -> Result<DatanodeRegistry, StartError> {
+) -> Result<DatanodeRegistry, NamenodeStartError> {
     let unreadable = |error: ViewError| StoreError::Rocks { action: "read", reason: error.to_string() };
-    let datanodes = DatanodeRegistry::open(config.cluster, &config.settings, clock).map_err(StartError::Config)?;
+    let datanodes =
+        DatanodeRegistry::open(config.cluster, &config.settings, clock).map_err(NamenodeStartError::Config)?;
     datanodes.load(namespace::query::nodes(store).map_err(unreadable)?);
     datanodes.load_keys(namespace::query::keyed_nodes(store).map_err(unreadable)?);
     datanodes.load_drains(namespace::query::draining_volumes(store).map_err(unreadable)?);
@@ -208,11 +209,11 @@ fn open_datanodes(
 }
 
 fn open_member(
-    config: Config,
+    config: NamenodeConfig,
     identity: &DirectoryIdentity,
     store: &Arc<StateStore>,
     failures: &FailureReporter,
-) -> Result<MemberContext, StartError> {
+) -> Result<MemberContext, NamenodeStartError> {
     let local = LocalMember {
         cluster: config.cluster,
         node: config.settings.member.node,
@@ -250,6 +251,6 @@ fn membership(member: &MemberContext, identity: &DirectoryIdentity) -> RaftMembe
 }
 
 /// Returns a random id that distinguishes this process from others with the same directory.
-fn random_instance_id() -> Result<u64, StartError> {
-    getrandom::u64().map_err(|error| StartError::Io(std::io::Error::other(error.to_string())))
+fn random_instance_id() -> Result<u64, NamenodeStartError> {
+    getrandom::u64().map_err(|error| NamenodeStartError::Io(std::io::Error::other(error.to_string())))
 }

@@ -15,7 +15,7 @@ use tls::PublicKey;
 use types::token::{Key, ParitySubject, Peer, Right, Subject, TokenSubject};
 use types::{BlockId, ClusterId, GenStamp, NodeId, Timestamp};
 
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 /// The age at which a key has reached every healthy datanode through heartbeat replies.
 const PROPAGATION_TIME: Duration = Duration::from_secs(10);
@@ -62,7 +62,7 @@ pub(crate) struct KeyRotation {
 }
 
 impl TokenSigner {
-    pub(crate) fn new(cluster: ClusterId, settings: &Settings) -> Self {
+    pub(crate) fn new(cluster: ClusterId, settings: &NamenodeSettings) -> Self {
         let lifetime = settings.files.token_lifetime;
         let interval = settings.files.token_key_interval;
         Self { cluster, lifetime, interval, signing_keys: Mutex::default() }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     fn tokens() -> TokenSigner {
-        let settings = Settings::default().but(|settings| {
+        let settings = NamenodeSettings::default().but(|settings| {
             settings.files.token_lifetime = Duration::from_secs(100);
             settings.files.token_key_interval = Duration::from_secs(1000);
         });

@@ -38,7 +38,7 @@ use types::storage_class::ClassId;
 use types::{Code, ErrorClass, InodeId, MAX_PATH, Timestamp};
 
 use crate::MAX_LABEL;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 pub(crate) use attributes::spread_of;
 pub(crate) use content::size;
@@ -125,7 +125,10 @@ impl From<WireError> for RequestRefusal {
 }
 
 /// Decodes and validates an operation that is not a query.
-pub(crate) fn request(kind: Option<v1::op::Kind>, settings: &Settings) -> Result<ClientRequest, RequestRefusal> {
+pub(crate) fn request(
+    kind: Option<v1::op::Kind>,
+    settings: &NamenodeSettings,
+) -> Result<ClientRequest, RequestRefusal> {
     use v1::op::Kind;
     let command = match kind.ok_or(invalid_field("Op.kind", "is missing or unknown"))? {
         Kind::OpenSession(open) => {
@@ -350,7 +353,7 @@ const fn time_set_to_now(atime: bool, mtime: bool) -> Option<TimeKind> {
     }
 }
 
-fn put_inline(put: v1::PutInline, settings: &Settings) -> Result<Command, RequestRefusal> {
+fn put_inline(put: v1::PutInline, settings: &NamenodeSettings) -> Result<Command, RequestRefusal> {
     let wire = put.destination.ok_or(invalid_field("PutInline.destination", "is missing"))?;
     Ok(Command::PutInline(PutInline {
         destination: destination(wire, "PutInline.destination")?,
@@ -370,12 +373,12 @@ pub(crate) fn principal(wire: v1::Principal) -> Result<Principal, WireError> {
     Ok(Principal { uid, gid, groups, path_check: None })
 }
 
-fn special_kind(kind: v1::Kind) -> Result<row::Kind, WireError> {
+fn special_kind(kind: v1::Kind) -> Result<row::InodeKind, WireError> {
     match kind {
-        v1::Kind::Fifo => Ok(row::Kind::Fifo),
-        v1::Kind::Socket => Ok(row::Kind::Socket),
-        v1::Kind::CharDevice => Ok(row::Kind::CharDevice),
-        v1::Kind::BlockDevice => Ok(row::Kind::BlockDevice),
+        v1::Kind::Fifo => Ok(row::InodeKind::Fifo),
+        v1::Kind::Socket => Ok(row::InodeKind::Socket),
+        v1::Kind::CharDevice => Ok(row::InodeKind::CharDevice),
+        v1::Kind::BlockDevice => Ok(row::InodeKind::BlockDevice),
         v1::Kind::Unspecified | v1::Kind::File | v1::Kind::Directory | v1::Kind::Symlink => {
             Err(invalid_field("Mknod.kind", "is neither a fifo, a socket nor a device"))
         }
@@ -401,14 +404,14 @@ fn set_directory_policy(set: v1::SetDirectoryPolicy) -> Result<Command, WireErro
 
 #[cfg(test)]
 mod tests {
-    use namespace::command::Layout;
+    use namespace::command::FileLayout;
     use types::ByteSize;
     use v1::op::Kind;
 
     use super::*;
 
     fn code(kind: Option<Kind>) -> Code {
-        request(kind, &Settings::default()).expect_err("must be refused").class.code()
+        request(kind, &NamenodeSettings::default()).expect_err("must be refused").class.code()
     }
 
     #[test]
@@ -424,11 +427,11 @@ mod tests {
             mtime: None,
         };
         let Ok(ClientRequest::Command(Command::PutInline(PutInline { layout, destination, .. }), None)) =
-            request(Some(Kind::PutInline(put.clone())), &Settings::default())
+            request(Some(Kind::PutInline(put.clone())), &NamenodeSettings::default())
         else {
             panic!("must be accepted");
         };
-        assert_eq!(layout, Layout { replication: 3, block_size: ByteSize::mib(128), spread: None, class: None });
+        assert_eq!(layout, FileLayout { replication: 3, block_size: ByteSize::mib(128), spread: None, class: None });
         assert_eq!(destination.place.base, InodeId::ROOT);
         put.content = vec![0; (16 << 10) + 1].into();
         assert_eq!(code(Some(Kind::PutInline(put.clone()))), Code::TooLarge);

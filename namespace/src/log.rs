@@ -11,7 +11,7 @@ pub const MAX_ENTRY: usize = 64 << 20;
 
 /// The requests of one log entry, which are applied in order and stored together.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Encode, Decode)]
-pub struct Batch {
+pub struct LogEntryBatch {
     #[n(0)]
     pub requests: Vec<Request>,
 }
@@ -33,7 +33,7 @@ pub enum DecodeError {
     Trailing { extra: usize },
 }
 
-impl Batch {
+impl LogEntryBatch {
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
     }

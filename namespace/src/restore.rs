@@ -10,7 +10,7 @@ use types::{ClusterId, ClusterLevel, GenStamp, InodeId, NodeId, SessionId, Stora
 
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
 use crate::model::{
-    BlockRow, JournalRow, Overlay, Policy, PolicyRow, PolicyValue, Rows, View, ViewError, Write, codec, key,
+    BlockRow, JournalRow, Overlay, Policy, PolicyRow, PolicyValue, RowWrite, Rows, View, ViewError, codec, key,
 };
 use crate::rules::{inode_numbers, replica_index};
 
@@ -36,7 +36,7 @@ pub enum RestoreError {
 }
 
 /// Returns the writes to apply to a restored state of `cluster` before it is served. `now` is the time of the restore.
-pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Vec<Write>, RestoreError> {
+pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Vec<RowWrite>, RestoreError> {
     let mut system = view.system()?.ok_or(RestoreError::Empty)?;
     match system.cluster {
         Some(found) if found == cluster => {}
@@ -74,7 +74,7 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     let by = Some(SAFE_MODE_AUTHOR.to_owned());
     policies.values.push(PolicyValue { policy, value: 1, since, by });
     policies.values.sort_by_key(|value| value.policy);
-    let write = |key: &[u8], value: Vec<u8>| Write { key: key.to_vec(), value: Some(value) };
+    let write = |key: &[u8], value: Vec<u8>| RowWrite { key: key.to_vec(), value: Some(value) };
     // A holder has used inode numbers that the backup still has as reserved, and may have returned and got delegations since.
     system.delegations = None;
     // The replicas of a journal are deleted soon after it was closed, so its recovery would not end.
@@ -90,15 +90,15 @@ pub fn writes(view: &impl View, cluster: ClusterId, now: Timestamp) -> Result<Ve
     writes.extend(cancel_removals(view)?);
     for (key, _) in pending {
         let block = key::block(key::pending_block(&key)?);
-        writes.extend([key, block].map(|key| Write { key, value: None }));
+        writes.extend([key, block].map(|key| RowWrite { key, value: None }));
     }
     for range in key::delegation_ranges().into_iter().chain([key::reconciled_volumes()]) {
-        writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| Write { key, value: None }));
+        writes.extend(view.page(&range, usize::MAX)?.into_iter().map(|(key, _)| RowWrite { key, value: None }));
     }
     for (key, value) in view.page(&key::all_journals(), usize::MAX)? {
         let JournalRow { session, block, .. } = codec::decode(&key, &value)?;
         let rows = [key, key::journal_of_session(session, block.inode()), key::block(block)];
-        writes.extend(rows.map(|key| Write { key, value: None }));
+        writes.extend(rows.map(|key| RowWrite { key, value: None }));
     }
     let mut rows = Overlay::new(view);
     rows.absorb(writes);
@@ -115,7 +115,7 @@ pub fn skip(counter: u64, now: Timestamp) -> u64 {
 
 /// Cancels the removals of replicas whose blocks exist. After the backup, the same volume may have received the block again, and may now
 /// hold its only replica.
-fn cancel_removals(view: &impl View) -> Result<Vec<Write>, ViewError> {
+fn cancel_removals(view: &impl View) -> Result<Vec<RowWrite>, ViewError> {
     let mut writes = Vec::new();
     let mut range = key::all_removals();
     loop {
@@ -126,8 +126,8 @@ fn cancel_removals(view: &impl View) -> Result<Vec<Write>, ViewError> {
             let block = key::removal_of(&key)?.block;
             if let Some(row) = view.block(block)? {
                 let row = BlockRow { leaving: Vec::new(), ..row };
-                writes.push(Write { key, value: None });
-                writes.push(Write { key: key::block(block), value: Some(codec::encode(&row)) });
+                writes.push(RowWrite { key, value: None });
+                writes.push(RowWrite { key: key::block(block), value: Some(codec::encode(&row)) });
             }
         }
     }

@@ -6,8 +6,8 @@ use types::{BlockId, BlockOffset, ByteSize, StorageId, Timestamp};
 
 use crate::model::view::Row;
 use crate::model::{
-    BlockLocation, BlockRow, BlockState, Destination, ExtentRow, FileData, Layout, MemoryView, Ownership, Reply, Where,
-    codec, key,
+    BlockLocation, BlockRow, BlockState, ExtentRow, FileData, FileDestination, FileLayout, MemoryView, OwnerAndMode,
+    PathRef, Reply, codec, key,
 };
 use crate::rules::classes;
 use crate::rules::transaction::Transaction;
@@ -34,16 +34,16 @@ impl SyntheticState {
         let count = replicas.len() as u64;
         let mut txn = Transaction::begin(&self.names, Timestamp::EPOCH, None, None).ok()?;
         let new = NewFileSpec {
-            ownership: Ownership { uid: 0, gid: 0, mode: 0o644, umask: None },
-            layout: Layout { replication: 3, block_size: length, spread: None, class: None },
+            ownership: OwnerAndMode { uid: 0, gid: 0, mode: 0o644, umask: None },
+            layout: FileLayout { replication: 3, block_size: length, spread: None, class: None },
             mtime: txn.now,
             writing: false,
             length: ByteSize::new(count * length.get()),
             data: FileData::Blocks { next_block: count.try_into().ok()?, extents: count },
         };
         let mut file = tree::new_file(&mut txn, new).ok()?;
-        let place = Where { base: types::InodeId::ROOT, path: path.into() };
-        tree::place_file(&mut txn, &Destination { place, overwrite: false, parents: true }, &mut file).ok()?;
+        let place = PathRef { base: types::InodeId::ROOT, path: path.into() };
+        tree::place_file(&mut txn, &FileDestination { place, overwrite: false, parents: true }, &mut file).ok()?;
         txn.system.blocks += count;
         let mut blocks = Vec::new();
         for (number, locations) in (0..).zip(replicas) {
@@ -80,7 +80,7 @@ mod tests {
 
     use super::*;
     use crate::command::SetLevel;
-    use crate::model::Write;
+    use crate::model::RowWrite;
     use crate::tests::{TestNamespace, location};
     use crate::{invariants, query};
 
@@ -94,7 +94,7 @@ mod tests {
         assert_eq!(generator.add_file("/b", &replicas), None);
         let rows = blocks.into_iter().flatten().flat_map(|(_, rows)| rows).chain(generator.into_rows());
         let mut state = MemoryView::new();
-        state.store(rows.map(|(key, value)| Write { key, value: Some(value) }).collect());
+        state.store(rows.map(|(key, value)| RowWrite { key, value: Some(value) }).collect());
         invariants::check(&state);
         assert_eq!(query::totals(&state).map(|totals| totals.blocks), Ok(6));
     }

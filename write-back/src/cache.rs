@@ -7,17 +7,17 @@ use types::InodeId;
 
 /// The value of the cache's invalidation counter when a request was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Ticket(pub u64);
+pub struct CacheTicket(pub u64);
 
 /// Tracks changes by other clients, so that attributes and block maps can be cached.
 ///
 /// The engine may call these methods while it holds the lock of a file: they must not call back into it.
 pub trait AttributeCache: Debug + Send + Sync {
     /// Returns the ticket for a request that is about to be sent.
-    fn ticket(&self) -> Ticket;
+    fn ticket(&self) -> CacheTicket;
 
     /// Returns whether the file is watched and has not been invalidated since `ticket`.
-    fn is_fresh(&self, inode: InodeId, ticket: Ticket) -> bool;
+    fn is_fresh(&self, inode: InodeId, ticket: CacheTicket) -> bool;
 
     /// Returns how long a reply may be used if it is not known to be fresh.
     fn unwatched_lifetime(&self) -> Duration;

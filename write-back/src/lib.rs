@@ -29,7 +29,7 @@ use async_recursion::async_recursion as boxed;
 
 pub use actor::{Actor, WriteOrigin};
 pub use append_buffer::MAX_WRITE;
-pub use cache::{AttributeCache, Ticket};
+pub use cache::{AttributeCache, CacheTicket};
 pub use error::{Cause, Error};
 pub use file::{BufferedFile, DataMap};
 pub use losses::Losses;

@@ -10,7 +10,7 @@ use types::{ByteSize, SessionId, Timestamp};
 
 use crate::actor::{Actor, WriteOrigin};
 use crate::append_buffer::AppendBuffer;
-use crate::cache::Ticket;
+use crate::cache::CacheTicket;
 use crate::dirty::{DirtyBatch, DirtyData, is_sent_as_is};
 use crate::error::Cause;
 use crate::ledger::{BatchWrites, JournalLedger};
@@ -48,7 +48,7 @@ pub(crate) struct OpenJournal {
 #[derive(Debug, Clone)]
 pub(crate) struct BlockMap {
     pub(crate) reader: Arc<FileReader>,
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: CacheTicket,
     pub(crate) fetched_at: Instant,
     /// Whether the reader was kept across a commit instead of being opened.
     pub(crate) is_derived: bool,
@@ -61,7 +61,7 @@ pub(crate) struct FileState {
     /// The attributes that the cluster last returned.
     pub(crate) attributes: Attributes,
     /// The ticket of the request for `attributes`, or for an older version of which all changes are known.
-    pub(crate) attributes_ticket: Option<Ticket>,
+    pub(crate) attributes_ticket: Option<CacheTicket>,
     /// The `ctime` that the last commit of this file set, or else that at its opening.
     pub(crate) last_commit: Timestamp,
     /// The time at which the newest dirty byte was written.

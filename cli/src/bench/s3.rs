@@ -13,7 +13,7 @@ use anyhow::anyhow;
 use bytes::Bytes;
 use client::User;
 use http::Method;
-use s3_gateway::{Gateway, Presign, Settings};
+use s3_gateway::{Presign, S3Gateway, S3Settings};
 use tokio::sync::Mutex;
 use types::{ByteSize, Path};
 
@@ -67,7 +67,7 @@ pub(crate) struct S3Args {
 struct S3Benchmark<'a> {
     args: &'a S3Args,
     testbed: &'a Testbed,
-    gateway: Gateway,
+    gateway: S3Gateway,
     bucket: String,
     access_key: String,
     secret: String,
@@ -97,15 +97,15 @@ impl<'a> S3Benchmark<'a> {
         let base = testbed.base();
         client.mkdir(base, client::MkdirOptions { parents: true, ..client::MkdirOptions::default() }).await?;
         client.objects().create_bucket(&bucket, &scratch, 0o700).await?;
-        let settings = Settings {
+        let settings = S3Settings {
             listen: ([127, 0, 0, 1], 0).into(),
             secrets_key,
             root: base.to_string(),
             region: REGION.to_owned(),
             md5_etags: !args.without_md5,
-            ..Settings::default()
+            ..S3Settings::default()
         };
-        let gateway = Gateway::start(settings, testbed.config()).await?;
+        let gateway = S3Gateway::start(settings, testbed.config()).await?;
         client.close().await?;
         Ok(Self { args, testbed, gateway, bucket, access_key, secret: secret.to_string() })
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::Value;
 
-use super::{ConfigError, ConfigFile, Node, SettingOverride, environment, load_tree, read_tree};
+use super::{ConfigError, ConfigFile, ConfigNode, SettingOverride, environment, load_tree, read_tree};
 
 /// The effective value of one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,7 +38,7 @@ fn explain_with(
     Ok((file, settings))
 }
 
-fn walk(tree: &Node, keys: &mut Vec<String>, value: &Value, settings: &mut Vec<EffectiveSetting>) {
+fn walk(tree: &ConfigNode, keys: &mut Vec<String>, value: &Value, settings: &mut Vec<EffectiveSetting>) {
     match value {
         // Omit optional settings that are unset.
         Value::Null => {}

@@ -13,7 +13,7 @@ use std::path::Path;
 
 use client::{Credentials, KeyPair, PublicKey};
 use client_config::{CredentialsSection, environment, read_text};
-use config_tree::Value;
+use config_tree::ConfigValue;
 use serde::{Deserialize, Serialize};
 use types::ClusterId;
 
@@ -21,7 +21,7 @@ use crate::base::exit::CliError;
 use crate::base::logging::LogFormat;
 
 pub(crate) use client_config::ConfigError;
-pub(crate) use config_tree::{Node, Origin, Problem};
+pub(crate) use config_tree::{ConfigNode, ConfigProblem, ValueOrigin};
 pub(crate) use edit::{ConfigEditor, write_key_like};
 pub(crate) use explain::{EffectiveSetting, explain};
 #[cfg(feature = "servers")]
@@ -94,15 +94,15 @@ fn load_with(
 
 /// Finds values that parse but are certainly mistakes: a file without settings, or an empty path for a directory.
 pub(crate) fn find_blank(path: &Path, flags: &[SettingOverride]) -> Result<Option<&'static str>, ConfigError> {
-    fn child<'a>(node: &'a Node, key: &str) -> Option<&'a Node> {
-        if let Value::Table(table) = &node.value { table.get(key) } else { None }
+    fn child<'a>(node: &'a ConfigNode, key: &str) -> Option<&'a ConfigNode> {
+        if let ConfigValue::Table(table) = &node.value { table.get(key) } else { None }
     }
-    fn is_blank(node: &Node) -> bool {
+    fn is_blank(node: &ConfigNode) -> bool {
         match &node.value {
-            Value::String(text) | Value::Text(text) => text.is_empty(),
-            Value::Array(items) => items.iter().any(is_blank),
-            Value::Table(table) => table.is_empty(),
-            Value::Boolean(_) | Value::Integer(_) | Value::Float(_) => false,
+            ConfigValue::String(text) | ConfigValue::Text(text) => text.is_empty(),
+            ConfigValue::Array(items) => items.iter().any(is_blank),
+            ConfigValue::Table(table) => table.is_empty(),
+            ConfigValue::Boolean(_) | ConfigValue::Integer(_) | ConfigValue::Float(_) => false,
         }
     }
     let tree = load_tree(path, Vec::new(), flags)?;
@@ -120,7 +120,7 @@ fn load_tree(
     path: &Path,
     variables: Vec<environment::Variable>,
     flags: &[SettingOverride],
-) -> Result<Node, ConfigError> {
+) -> Result<ConfigNode, ConfigError> {
     Ok(tree_of(&read_text(path)?, path, variables, flags)?)
 }
 
@@ -129,10 +129,10 @@ fn tree_of(
     path: &Path,
     variables: Vec<environment::Variable>,
     flags: &[SettingOverride],
-) -> Result<Node, Problem> {
+) -> Result<ConfigNode, ConfigProblem> {
     let mut tree = client_config::parse_tree(text, path, variables)?;
     for SettingOverride { keys, value } in flags {
-        tree.set(keys, value.clone(), Origin::Flag(format!("--set {}", keys.join("."))));
+        tree.set(keys, value.clone(), ValueOrigin::Flag(format!("--set {}", keys.join("."))));
     }
     Ok(tree)
 }
@@ -143,11 +143,11 @@ fn read(
     path: &Path,
     variables: Vec<environment::Variable>,
     flags: &[SettingOverride],
-) -> Result<ConfigFile, Problem> {
+) -> Result<ConfigFile, ConfigProblem> {
     read_tree(&tree_of(text, path, variables, flags)?, path)
 }
 
-fn read_tree(tree: &Node, path: &Path) -> Result<ConfigFile, Problem> {
+fn read_tree(tree: &ConfigNode, path: &Path) -> Result<ConfigFile, ConfigProblem> {
     let mut file: ConfigFile = tree.read()?;
     let base = path.parent().unwrap_or(Path::new(""));
     file.credentials.resolve_paths(base);

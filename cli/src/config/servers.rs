@@ -9,11 +9,11 @@ use types::ClusterId;
 
 use super::{ConfigError, ConfigFile};
 
-pub(super) type NamenodeSection = namenode::Settings;
-pub(super) type DatanodeSection = datanode::Settings;
-pub(super) type S3Section = s3_gateway::Settings;
-pub(super) type HdfsSection = hdfs_gateway::Settings;
-pub(super) type HttpSection = web::Settings;
+pub(super) type NamenodeSection = namenode::NamenodeSettings;
+pub(super) type DatanodeSection = datanode::DatanodeSettings;
+pub(super) type S3Section = s3_gateway::S3Settings;
+pub(super) type HdfsSection = hdfs_gateway::HdfsSettings;
+pub(super) type HttpSection = web::HttpSettings;
 
 /// Parses the addresses of the namenodes.
 pub(crate) fn addresses(path: &Path, texts: &[String]) -> Result<Vec<NodeAddress>, ConfigError> {
@@ -93,15 +93,19 @@ impl ConfigFile {
         };
         if let Some(settings) = self.namenode.clone() {
             let (cluster, namenodes) = membership()?;
-            namenode::Config { cluster, namenodes, credentials: credentials.clone(), old_key, settings }.check()?;
+            namenode::NamenodeConfig { cluster, namenodes, credentials: credentials.clone(), old_key, settings }
+                .check()?;
         }
         if let Some(settings) = self.datanode.clone() {
             let (cluster, namenodes) = membership()?;
-            datanode::Config { cluster, namenodes, credentials, settings }.check()?;
+            datanode::DatanodeConfig { cluster, namenodes, credentials, settings }.check()?;
         }
         self.http.check()?;
-        self.hdfs.as_ref().map_or(Ok(()), hdfs_gateway::Settings::check).map_err(|error| format!("hdfs: {error}"))?;
-        self.s3.as_ref().map_or(Ok(()), s3_gateway::Settings::check).map_err(|error| format!("s3: {error}"))
+        self.hdfs
+            .as_ref()
+            .map_or(Ok(()), hdfs_gateway::HdfsSettings::check)
+            .map_err(|error| format!("hdfs: {error}"))?;
+        self.s3.as_ref().map_or(Ok(()), s3_gateway::S3Settings::check).map_err(|error| format!("s3: {error}"))
     }
 
     /// Returns the problems that a server would have with the configured files and directories.
@@ -110,12 +114,18 @@ impl ConfigFile {
         let namenodes: Vec<NodeAddress> = self.namenodes.iter().filter_map(|address| address.parse().ok()).collect();
         if let (Some(cluster), Some(settings)) = (self.cluster, self.namenode.clone()) {
             problems.extend(
-                namenode::Config { cluster, namenodes: namenodes.clone(), credentials: None, old_key: None, settings }
-                    .check_files(),
+                namenode::NamenodeConfig {
+                    cluster,
+                    namenodes: namenodes.clone(),
+                    credentials: None,
+                    old_key: None,
+                    settings,
+                }
+                .check_files(),
             );
         }
         if let (Some(cluster), Some(settings)) = (self.cluster, self.datanode.clone()) {
-            problems.extend(datanode::Config { cluster, namenodes, credentials: None, settings }.check_files());
+            problems.extend(datanode::DatanodeConfig { cluster, namenodes, credentials: None, settings }.check_files());
         }
         let keys = self.http.secrets_key.iter().chain(self.s3.iter().map(|settings| &settings.secrets_key));
         problems.extend(keys.filter_map(|path| SealingKey::load(path).err()).map(|error| error.to_string()));

@@ -198,7 +198,7 @@ fn every_key_is_documented() {
     let rack_map = Some("racks".into());
     let rack_script = Some("racks.sh".into());
     let audit_log = Some("audit".into());
-    let namenode = namenode::Settings::default().but(|settings| {
+    let namenode = namenode::NamenodeSettings::default().but(|settings| {
         (settings.member.listen, settings.member.advertise) = (listen(), listen());
         settings.datanodes.rack_map = rack_map;
         settings.datanodes.rack_script = rack_script;
@@ -207,9 +207,12 @@ fn every_key_is_documented() {
     });
     let sections = [
         serde_json::to_value(namenode),
-        serde_json::to_value(datanode::Settings { advertise: listen(), ..datanode::Settings::default() }),
-        serde_json::to_value(s3_gateway::Settings::default()),
-        serde_json::to_value(hdfs_gateway::Settings::default()),
+        serde_json::to_value(datanode::DatanodeSettings {
+            advertise: listen(),
+            ..datanode::DatanodeSettings::default()
+        }),
+        serde_json::to_value(s3_gateway::S3Settings::default()),
+        serde_json::to_value(hdfs_gateway::HdfsSettings::default()),
         serde_json::to_value(client::Config::default()),
     ];
     for (name, section) in ["namenode", "datanode", "s3", "hdfs", "client"].iter().zip(sections) {

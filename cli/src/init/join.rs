@@ -172,7 +172,7 @@ pub(super) async fn run(dir: &Path, request: &NewNamenode<'_>) -> Result<(), Cli
 /// Returns configuration lines for the cluster's non-default shared settings, which must not depend on which member
 /// leads.
 async fn shared_settings(config: &Config) -> String {
-    let default = namenode::Settings::default().shared();
+    let default = namenode::NamenodeSettings::default().shared();
     // Older namenodes do not report their settings.
     let description = Admin::unconnected(config).describe().await.into_iter().find_map(|(_, details)| details.ok());
     let settings =

@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use client::Client;
-use fuse_mount::{Mount, Options};
+use fuse_mount::{FuseOptions, Mount};
 
 use crate::base::exit::CliError;
 use crate::base::logging;
@@ -106,7 +106,7 @@ pub(crate) fn helper_arguments(original: Vec<OsString>) -> Vec<OsString> {
 }
 
 pub(crate) async fn run(mut args: MountArgs) -> Result<(), CliError> {
-    let mut options = Options { device: args.device.clone(), ..Options::default() };
+    let mut options = FuseOptions { device: args.device.clone(), ..FuseOptions::default() };
     let mut cluster = Vec::new();
     for option in &args.options {
         match option {
@@ -162,7 +162,7 @@ pub(crate) async fn run(mut args: MountArgs) -> Result<(), CliError> {
 }
 
 /// Mounts, reports readiness, and serves until the file system is unmounted or a signal arrives.
-async fn serve(args: &MountArgs, options: Options) -> Result<(), CliError> {
+async fn serve(args: &MountArgs, options: FuseOptions) -> Result<(), CliError> {
     let mut stop = ShutdownSignal::listen()?;
     let client = stop.or(args.cluster.connect()).await?;
     let mut mounted = ActiveMount::new(client, &args.point, options).await?;
@@ -198,7 +198,7 @@ pub(crate) struct ActiveMount {
 }
 
 impl ActiveMount {
-    pub(crate) async fn new(client: Client, point: &Path, options: Options) -> Result<Self, CliError> {
+    pub(crate) async fn new(client: Client, point: &Path, options: FuseOptions) -> Result<Self, CliError> {
         // This process may change its directory later.
         let point = std::path::absolute(point).map_err(|error| CliError::local(point, &error))?;
         let mount = Mount::new(client.clone(), &point, options).await;

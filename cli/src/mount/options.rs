@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use fuse_mount::{AccessTimes, Durability, Options, PathChecks, Refused};
+use fuse_mount::{AccessTimes, DisabledFeature, DurabilityMode, FuseOptions, PathChecks};
 use rustix::mount::MountFlags;
 use types::{ByteSize, Path};
 
@@ -16,8 +16,8 @@ pub(super) enum MountOption {
     ReadOnly(bool),
     AccessTimes(AccessTimes),
     Synchronous(bool),
-    Durability(Durability),
-    Refuse(Refused),
+    Durability(DurabilityMode),
+    Refuse(DisabledFeature),
     /// Applies `ro`, `nosuid` and similar flags to an existing mount.
     Remount,
     AllowOther,
@@ -100,12 +100,12 @@ impl FromStr for MountOption {
             "noatime" => Self::AccessTimes(AccessTimes::Ignored),
             "sync" => Self::Synchronous(true),
             "async" => Self::Synchronous(false),
-            "durability" if value == "fsync" => Self::Durability(Durability::Fsync),
+            "durability" if value == "fsync" => Self::Durability(DurabilityMode::Fsync),
             "durability" if value != "close" => return Err(needs_value("fsync or durability=close")),
-            "durability" | "dirsync" => Self::Durability(Durability::Close),
-            "nosuid" => Self::Refuse(Refused::Privileges),
-            "nodev" => Self::Refuse(Refused::Devices),
-            "noexec" => Self::Refuse(Refused::Programs),
+            "durability" | "dirsync" => Self::Durability(DurabilityMode::Close),
+            "nosuid" => Self::Refuse(DisabledFeature::Privileges),
+            "nodev" => Self::Refuse(DisabledFeature::Devices),
+            "noexec" => Self::Refuse(DisabledFeature::Programs),
             "allow_other" => Self::AllowOther,
             "root_squash" => Self::RootSquash(true),
             "no_root_squash" => Self::RootSquash(false),
@@ -149,7 +149,7 @@ pub(super) fn path(text: &str) -> Result<Path, String> {
 }
 
 impl MountOption {
-    pub(super) fn apply(&self, options: &mut Options, cluster: &mut Vec<String>) {
+    pub(super) fn apply(&self, options: &mut FuseOptions, cluster: &mut Vec<String>) {
         match self {
             Self::ReadOnly(read_only) => options.read_only = *read_only,
             Self::AccessTimes(mode) => options.access_times = *mode,
@@ -172,11 +172,11 @@ impl MountOption {
 }
 
 /// Changes the kernel's flags for the mount at `point`. The daemon's settings are not affected.
-pub(super) fn remount(point: &std::path::Path, options: &Options) -> Result<(), CliError> {
+pub(super) fn remount(point: &std::path::Path, options: &FuseOptions) -> Result<(), CliError> {
     let refused = options.refused.iter().map(|feature| match feature {
-        Refused::Privileges => MountFlags::NOSUID,
-        Refused::Devices => MountFlags::NODEV,
-        Refused::Programs => MountFlags::NOEXEC,
+        DisabledFeature::Privileges => MountFlags::NOSUID,
+        DisabledFeature::Devices => MountFlags::NODEV,
+        DisabledFeature::Programs => MountFlags::NOEXEC,
     });
     let read_only = options.read_only.then_some(MountFlags::RDONLY);
     rustix::mount::mount_remount(point, refused.chain(read_only).collect(), c"")
@@ -189,23 +189,23 @@ mod tests {
 
     #[test]
     fn fstab_options_are_parsed() {
-        let mut options = Options::default();
+        let mut options = FuseOptions::default();
         let mut cluster = Vec::new();
         let line = "defaults,_netdev,noatime,durability=fsync,sync,nosuid,nodev,ro,write_memory=1GiB,timeout=9s,attr_timeout=5s,subdir=/a/b,cluster=h:1,cluster=h:2,x-systemd.automount";
         for word in line.split(',') {
             word.parse::<MountOption>().expect("legal").apply(&mut options, &mut cluster);
         }
-        let expected = Options {
+        let expected = FuseOptions {
             read_only: true,
             access_times: AccessTimes::Ignored,
             synchronous: true,
-            durability: Durability::Fsync,
+            durability: DurabilityMode::Fsync,
             timeout: Duration::from_secs(9),
-            refused: vec![Refused::Privileges, Refused::Devices],
+            refused: vec![DisabledFeature::Privileges, DisabledFeature::Devices],
             write_memory: ByteSize::mib(1024),
             attr_timeout: Duration::from_secs(5),
             subdir: Path::parse(b"/a/b").expect("legal"),
-            ..Options::default()
+            ..FuseOptions::default()
         };
         assert_eq!((options, cluster), (expected, vec!["h:1".to_owned(), "h:2".to_owned()]));
     }

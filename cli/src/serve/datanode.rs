@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use datanode::{Config, Datanode};
+use datanode::{Datanode, DatanodeConfig};
 use futures::TryFutureExt as _;
 use prometheus_client::registry::Registry;
 
@@ -55,10 +55,11 @@ pub(crate) async fn run(DatanodeArgs { server: args, command }: DatanodeArgs) ->
         host => host.to_owned(),
     };
 
-    let failed = |error: datanode::StartError| CliError::Failed(format!("datanode {name}: {error}"));
+    let failed = |error: datanode::DatanodeStartError| CliError::Failed(format!("datanode {name}: {error}"));
     let mut registry = Registry::default();
     let mut stop = ShutdownSignal::listen()?;
-    let starting = Datanode::start(Config { cluster, namenodes, credentials, settings }, &mut registry).map_err(failed);
+    let starting =
+        Datanode::start(DatanodeConfig { cluster, namenodes, credentials, settings }, &mut registry).map_err(failed);
     let server = stop.or(starting).await?;
     let client = client::Config { namenodes: texts, ..file.client };
     let web = match http::datanode(&file.http, registry, &server, &client).await {

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use hdfs_gateway::{Gateway, Settings};
+use hdfs_gateway::{HdfsGateway, HdfsSettings};
 
 use super::ServerArgs;
 use crate::base::exit::CliError;
@@ -26,8 +26,8 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-async fn start(settings: Settings, config: client::Config) -> Result<Gateway, CliError> {
-    Gateway::start(settings, config).await.map_err(|error| CliError::Failed(format!("hdfs gateway: {error}")))
+async fn start(settings: HdfsSettings, config: client::Config) -> Result<HdfsGateway, CliError> {
+    HdfsGateway::start(settings, config).await.map_err(|error| CliError::Failed(format!("hdfs gateway: {error}")))
 }
 
 /// Returns the directory for `HADOOP_CONF_DIR`.
@@ -36,12 +36,16 @@ pub(crate) fn hadoop_directory(dir: &Path) -> PathBuf {
 }
 
 /// Starts the gateway of a cluster in one directory, and writes the configuration of Hadoop's clients.
-pub(crate) async fn quickstart(dir: &Path, listen: SocketAddr, client: client::Config) -> Result<Gateway, CliError> {
+pub(crate) async fn quickstart(
+    dir: &Path,
+    listen: SocketAddr,
+    client: client::Config,
+) -> Result<HdfsGateway, CliError> {
     let path = hdfs_files::node_file(dir);
     let file = config::load(&path, &[])?;
     let Some(settings) = file.hdfs else { return Err(file.other_role(&path, "hdfs").into()) };
     let gateway =
-        start(Settings { listen, ..settings }, client::Config { user: file.client.user, ..client.clone() }).await?;
+        start(HdfsSettings { listen, ..settings }, client::Config { user: file.client.user, ..client.clone() }).await?;
     let written = write_hadoop_files(&hadoop_directory(dir), gateway.address(), client).await;
     match written {
         Ok(()) => Ok(gateway),

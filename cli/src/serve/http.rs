@@ -7,7 +7,7 @@ use ::namenode::Namenode;
 use futures::FutureExt as _;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
-use web::{Cluster, HttpServer, Pages, Role, Settings, Verdict};
+use web::{ClusterMonitor, HealthVerdict, HttpServer, HttpSettings, NodeEndpoints, SiteBackend};
 
 use super::certificate;
 use crate::base::exit::CliError;
@@ -18,28 +18,28 @@ fn failed(error: web::Error) -> CliError {
 
 /// Starts the HTTP server of a namenode, if configured. Its health endpoint covers the whole cluster.
 pub(super) async fn namenode(
-    settings: &Settings,
+    settings: &HttpSettings,
     registry: Registry,
     server: &Namenode,
     config: client::Config,
 ) -> Result<Option<HttpServer>, CliError> {
     let stop = CancellationToken::new();
     let probe = server.probe();
-    let cluster = Cluster::watch(config.clone(), stop.clone());
+    let cluster = ClusterMonitor::watch(config.clone(), stop.clone());
     let observe = Arc::new(move || {
         let probe = probe.clone();
         async move { probe.observe().await }.boxed()
     });
     let judge = cluster.judge();
-    let pages = Some(Pages { cluster, config: config.clone() });
-    let role = Role { verdict_of: "cluster", registry, observe, judge, pages };
+    let pages = Some(SiteBackend { cluster, config: config.clone() });
+    let role = NodeEndpoints { verdict_of: "cluster", registry, observe, judge, pages };
     let http = HttpServer::open(settings, role, stop).await.map_err(failed)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "namenode", http.address(), &config)))
 }
 
 /// Starts the HTTP server of a datanode, if configured. Its health endpoint covers only that datanode.
 pub(super) async fn datanode(
-    settings: &Settings,
+    settings: &HttpSettings,
     registry: Registry,
     server: &Datanode,
     config: &client::Config,
@@ -51,10 +51,10 @@ pub(super) async fn datanode(
         async {}.boxed()
     });
     let judge = Arc::new(move || {
-        let (is_serving, reasons) = health_probe.complaints();
-        async move { Verdict::of(is_serving, reasons) }.boxed()
+        let (is_serving, reasons) = health_probe.health();
+        async move { HealthVerdict::of(is_serving, reasons) }.boxed()
     });
-    let role = Role { verdict_of: "datanode", registry, observe, judge, pages: None };
+    let role = NodeEndpoints { verdict_of: "datanode", registry, observe, judge, pages: None };
     let http = HttpServer::open(settings, role, CancellationToken::new()).await.map_err(failed)?;
     Ok(http.inspect(|http| certificate::watch(http.certificate(), "datanode", http.address(), config)))
 }

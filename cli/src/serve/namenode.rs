@@ -1,7 +1,7 @@
 //! `ashlar namenode`: runs a namenode.
 
 use futures::TryFutureExt as _;
-use namenode::{Config, Namenode};
+use namenode::{Namenode, NamenodeConfig};
 use prometheus_client::registry::Registry;
 
 use super::{ServerArgs, http};
@@ -19,11 +19,12 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     let Some(settings) = file.namenode.clone() else { return Err(file.other_role(&path, "namenode").into()) };
     let name = format!("nn{}", settings.member.node);
 
-    let failed = |error: namenode::StartError| CliError::Failed(format!("namenode {name}: {error}"));
+    let failed = |error: namenode::NamenodeStartError| CliError::Failed(format!("namenode {name}: {error}"));
     let mut registry = Registry::default();
     let mut stop = ShutdownSignal::listen()?;
     let starting =
-        Namenode::start(Config { cluster, namenodes, credentials, old_key, settings }, &mut registry).map_err(failed);
+        Namenode::start(NamenodeConfig { cluster, namenodes, credentials, old_key, settings }, &mut registry)
+            .map_err(failed);
     let server = stop.or(starting).await?;
     let client = client::Config { namenodes: texts, ..file.client };
     let web = match http::namenode(&file.http, registry, &server, client).await {

@@ -16,7 +16,7 @@ use futures::FutureExt as _;
 use futures::future::{join_all, select_all};
 use namenode::Namenode;
 use prometheus_client::registry::Registry;
-use s3_gateway::Gateway;
+use s3_gateway::S3Gateway;
 use web::HttpServer;
 
 use super::{LOG_DEFAULT, hdfs, http, ready, s3, superuser};
@@ -115,7 +115,7 @@ async fn mount(cluster: &QuickstartCluster, mountpoint: &Path) -> Result<ActiveM
         std::fs::create_dir_all(mountpoint).map_err(|error| CliError::local(mountpoint, &error))?;
     }
     let config = cluster.client_config();
-    let options = fuse_mount::Options { source: config.namenodes.join(","), ..fuse_mount::Options::default() };
+    let options = fuse_mount::FuseOptions { source: config.namenodes.join(","), ..fuse_mount::FuseOptions::default() };
     ActiveMount::new(Client::connect(config).await?, mountpoint, options).await
 }
 
@@ -233,8 +233,8 @@ impl QuickstartOptions {
 pub(crate) struct QuickstartCluster {
     namenodes: Vec<(String, Namenode)>,
     datanodes: Vec<(String, Datanode)>,
-    gateway: Option<Gateway>,
-    hdfs_gateway: Option<hdfs_gateway::Gateway>,
+    gateway: Option<S3Gateway>,
+    hdfs_gateway: Option<hdfs_gateway::HdfsGateway>,
     http_servers: Vec<HttpServer>,
     addresses: Vec<(String, SocketAddr)>,
     client: client::Config,
@@ -301,7 +301,7 @@ impl QuickstartCluster {
             let mut registry = Registry::default();
             let credentials = file.credentials(&path)?;
             let old_key = file.old_key()?;
-            let config = namenode::Config { cluster, namenodes, credentials, old_key, settings };
+            let config = namenode::NamenodeConfig { cluster, namenodes, credentials, old_key, settings };
             let started = Namenode::start(config, &mut registry).await;
             let server = started.map_err(|error| CliError::Failed(format!("namenode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));
@@ -316,7 +316,8 @@ impl QuickstartCluster {
             let namenodes = config::addresses(&path, &texts)?;
             let Some(settings) = file.datanode.clone() else { return Err(file.other_role(&path, "datanode").into()) };
             let mut registry = Registry::default();
-            let config = datanode::Config { cluster, namenodes, credentials: file.credentials(&path)?, settings };
+            let config =
+                datanode::DatanodeConfig { cluster, namenodes, credentials: file.credentials(&path)?, settings };
             let started = Datanode::start(config, &mut registry).await;
             let server = started.map_err(|error| CliError::Failed(format!("datanode {name}: {error}")))?;
             self.addresses.push((name.clone(), server.address()));

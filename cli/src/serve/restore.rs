@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{BufReader, Read, stdin};
 use std::path::{Path, PathBuf};
 
-use namenode::Config;
+use namenode::NamenodeConfig;
 
 use super::ServerArgs;
 use crate::base::exit::CliError;
@@ -37,7 +37,8 @@ pub(crate) async fn run(RestoreArgs { server, backup }: RestoreArgs) -> Result<(
     };
     let node = settings.member.node;
     let dir = settings.member.dir.clone();
-    let work = move || namenode::restore(&Config { cluster, namenodes, credentials, old_key: None, settings }, source);
+    let work =
+        move || namenode::restore(&NamenodeConfig { cluster, namenodes, credentials, old_key: None, settings }, source);
     let restored = tokio::task::spawn_blocking(work).await.map_err(|error| CliError::Failed(error.to_string()))?;
     let restored = restored.map_err(|error| CliError::Failed(format!("{}: {error}", backup.display())))?;
     let mut out = CommandOutput::stdout();

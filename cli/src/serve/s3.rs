@@ -13,7 +13,7 @@ use std::path::Path;
 
 use access_keys::SealingKey;
 use client::{Client, User};
-use s3_gateway::{Gateway, Settings};
+use s3_gateway::{S3Gateway, S3Settings};
 use types::Code;
 
 use super::{ServerArgs, certificate};
@@ -37,20 +37,20 @@ pub(crate) async fn run(args: ServerArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-pub(crate) async fn start(settings: Settings, config: client::Config) -> Result<Gateway, CliError> {
-    let started = Gateway::start(settings, config.clone()).await;
+pub(crate) async fn start(settings: S3Settings, config: client::Config) -> Result<S3Gateway, CliError> {
+    let started = S3Gateway::start(settings, config.clone()).await;
     let gateway = started.map_err(|error| CliError::Failed(format!("s3 gateway: {error}")))?;
     certificate::watch(gateway.certificate(), "S3 gateway", gateway.address(), &config);
     Ok(gateway)
 }
 
 /// Starts the gateway of a quickstart cluster, and creates an access key for the current user.
-pub(crate) async fn quickstart(dir: &Path, address: SocketAddr, client: client::Config) -> Result<Gateway, CliError> {
+pub(crate) async fn quickstart(dir: &Path, address: SocketAddr, client: client::Config) -> Result<S3Gateway, CliError> {
     let path = node_file(dir);
     let file = config::load(&path, &[])?;
     let Some(settings) = file.s3 else { return Err(file.other_role(&path, "s3").into()) };
     let region = settings.region.clone();
-    let gateway = start(Settings { listen: address, ..settings }, client.clone()).await?;
+    let gateway = start(S3Settings { listen: address, ..settings }, client.clone()).await?;
     let scheme = if file_has_tls(&path)? { "https" } else { "http" };
     let endpoint = format!("{scheme}://{}", gateway.address());
     match ensure_access_key(dir, client, &endpoint, &region).await {

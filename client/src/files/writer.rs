@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
-use transfer::{Buffer, Buffers, Level};
+use transfer::{Buffer, Buffers, DurabilityLevel};
 use types::{Code, SessionId};
 
 use crate::blocks::memory::MemoryShare;
@@ -392,11 +392,11 @@ impl WriterTaskHandle {
 }
 
 /// Returns the durability level of a write; `None` selects the cluster's default.
-pub(crate) fn level(client: &Client, durability: Option<Durability>) -> Level {
+pub(crate) fn level(client: &Client, durability: Option<Durability>) -> DurabilityLevel {
     match durability.unwrap_or(client.defaults().durability) {
-        Durability::Memory => Level::Memory,
-        Durability::Close => Level::Close,
-        Durability::Always => Level::Always,
+        Durability::Memory => DurabilityLevel::Memory,
+        Durability::Close => DurabilityLevel::Close,
+        Durability::Always => DurabilityLevel::Always,
     }
 }
 

@@ -244,7 +244,7 @@ fn replica(wire: &v1::Location) -> Result<ReplicaSource, Fault> {
 
 pub(crate) fn new_block(wire: v1::NewBlock) -> Result<NewBlock, Fault> {
     let targets: Vec<Hop> = wire.targets.iter().map(hop).collect::<Result<_, _>>()?;
-    if targets.is_empty() || targets.len() > transfer::message::MAX_CHAIN {
+    if targets.is_empty() || targets.len() > transfer::message::MAX_HOPS {
         return Err(protocol_fault(format!("a new block has {} targets", targets.len())));
     }
     Ok(NewBlock {

@@ -15,7 +15,7 @@ use proto::v1;
 use proto::v1::metadata_server::{Metadata, MetadataServer};
 use proto::v1::op::Kind as Op;
 use proto::v1::reply::Result as Reply;
-use tls::{Accepted, Acceptor, DataStream, KeyPair, PublicKey};
+use tls::{AcceptedStream, Acceptor, DataStream, KeyPair, PublicKey};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -339,7 +339,7 @@ impl MockDatanode {
                 tokio::spawn(async move {
                     let accepted = match acceptor {
                         Some(acceptor) => acceptor.accept(stream, client).await.expect("a client of TLS"),
-                        None => Accepted::Plain(stream),
+                        None => AcceptedStream::Plain(stream),
                     };
                     let mut peer = MockDataConnection { stream: accepted.into(), received: BytesMut::new() };
                     match peer.receive().await {

@@ -7,7 +7,7 @@ use tracing::{info, warn};
 use super::proposals::PendingEntry;
 use super::{Core, Duration};
 use crate::execute::Waiter;
-use crate::group::{self, Change, ChangeError, Group};
+use crate::group::{self, ChangeError, Group, MembershipChange};
 
 /// The number of silent ticks after which a member does not count toward the quorum of a change. It spans several
 /// election timeouts, because a busy member recovers.
@@ -18,7 +18,12 @@ const MAX_LEARNER_LAG: u64 = 1024;
 impl<P, R> Core<P, R> {
     /// Proposes a membership change. On success, the ticket is returned later with the committed entry or with a
     /// refusal.
-    pub fn change(&mut self, now: Duration, change: &Change, ticket: impl FnOnce() -> P) -> Result<(), ChangeError> {
+    pub fn change(
+        &mut self,
+        now: Duration,
+        change: &MembershipChange,
+        ticket: impl FnOnce() -> P,
+    ) -> Result<(), ChangeError> {
         self.propose_change(now, change)?;
         let index = self.node.raft.raft_log.last_index();
         let term = self.node.raft.term;
@@ -27,7 +32,7 @@ impl<P, R> Core<P, R> {
         Ok(())
     }
 
-    fn propose_change(&mut self, now: Duration, change: &Change) -> Result<(), ChangeError> {
+    fn propose_change(&mut self, now: Duration, change: &MembershipChange) -> Result<(), ChangeError> {
         if !self.is_leader() {
             return Err(ChangeError::NotLeader);
         }
@@ -56,7 +61,7 @@ impl<P, R> Core<P, R> {
     pub fn record(&mut self, now: Duration, addresses: Vec<(u64, String)>) {
         if self.is_leader() && !self.node.raft.has_pending_conf() && !addresses.is_empty() {
             // A refusal is harmless, because the caller retries.
-            let _ = self.propose_change(now, &Change::Record(addresses));
+            let _ = self.propose_change(now, &MembershipChange::Record(addresses));
         }
     }
 
@@ -80,7 +85,7 @@ impl<P, R> Core<P, R> {
         });
         if let Some(node) = ready {
             // A refusal is harmless, because a later tick retries.
-            let _ = self.propose_change(self.now, &Change::Promote(node));
+            let _ = self.propose_change(self.now, &MembershipChange::Promote(node));
         }
     }
 

@@ -4,13 +4,13 @@ use namespace::command::{
     AdoptStripe, Command, Delete, DropUnlisted, Exchange, KeepMargin, Mkdir, PutInline, RemoveXattr, Rename,
     ReplicasDeleted, Request, SetAttr, SetQuota, SetXattr,
 };
-use namespace::log::Batch;
+use namespace::log::LogEntryBatch;
 use raft::eraftpb::{Entry, EntryType};
 use tracing::debug;
 
-use super::{Core, Output, announce};
+use super::{Core, CoreOutput, announce};
 use crate::execute::{Committed, Waiter};
-use crate::{ENTRY_BYTES, ENTRY_REQUESTS, Proposal, Refusal};
+use crate::{ENTRY_BYTES, ENTRY_REQUESTS, Proposal, RaftRefusal};
 
 /// The maximum number of proposed requests that are not committed yet. Further proposals are refused as busy.
 const MAX_PENDING_REQUESTS: usize = 1 << 16;
@@ -28,7 +28,7 @@ pub(super) struct PendingEntry<P> {
 impl<P, R> Core<P, R> {
     /// Queues a proposal. The next [`advance`](Self::advance) proposes it, or refuses it if this member is not the
     /// leader.
-    pub fn take(&mut self, proposal: Proposal<P>) {
+    pub fn submit(&mut self, proposal: Proposal<P>) {
         self.proposals.push(proposal);
     }
 
@@ -51,16 +51,17 @@ impl<P, R> Core<P, R> {
         }
         let proposals = std::mem::take(&mut self.proposals);
         if !self.is_leader() {
-            let refused = proposals.into_iter().map(|proposal| Output::Refused(proposal.ticket, Refusal::NotLeader));
+            let refused =
+                proposals.into_iter().map(|proposal| CoreOutput::Refused(proposal.ticket, RaftRefusal::NotLeader));
             self.outputs.extend(refused);
             return;
         }
-        let mut batch = Batch::default();
+        let mut batch = LogEntryBatch::default();
         let mut bytes = 0;
         let mut waiters = Vec::new();
         for proposal in proposals {
             if self.waiting_requests + batch.requests.len() >= MAX_PENDING_REQUESTS {
-                self.outputs.push(Output::Refused(proposal.ticket, Refusal::Busy));
+                self.outputs.push(CoreOutput::Refused(proposal.ticket, RaftRefusal::Busy));
                 continue;
             }
             let size = proposal.requests.iter().map(estimated_size).sum::<usize>();
@@ -78,12 +79,13 @@ impl<P, R> Core<P, R> {
         }
     }
 
-    fn propose_entry(&mut self, batch: Batch, waiters: Vec<Waiter<P>>) {
+    fn propose_entry(&mut self, batch: LogEntryBatch, waiters: Vec<Waiter<P>>) {
         let requests = batch.requests.len();
         if let Err(error) = self.node.propose(Vec::new(), batch.encode()) {
             // The library drops the proposal if too much is uncommitted or a leadership transfer is in progress.
             debug!(%error, requests, "proposal refused");
-            self.outputs.extend(waiters.into_iter().map(|waiter| Output::Refused(waiter.ticket, Refusal::Busy)));
+            self.outputs
+                .extend(waiters.into_iter().map(|waiter| CoreOutput::Refused(waiter.ticket, RaftRefusal::Busy)));
             return;
         }
         let index = self.node.raft.raft_log.last_index();
@@ -104,14 +106,14 @@ impl<P, R> Core<P, R> {
             let waiting = self.waiting.pop_front().expect("just seen");
             self.waiting_requests -= waiting.requests;
             let refusal = if (waiting.index, waiting.term) != (entry.index, entry.term) {
-                Refusal::Unknown
+                RaftRefusal::Unknown
             } else if waiting.change != is_change {
-                Refusal::Busy
+                RaftRefusal::Busy
             } else {
                 waiters = waiting.waiters;
                 continue;
             };
-            self.outputs.extend(waiting.waiters.into_iter().map(|waiter| Output::Refused(waiter.ticket, refusal)));
+            self.outputs.extend(waiting.waiters.into_iter().map(|waiter| CoreOutput::Refused(waiter.ticket, refusal)));
         }
         let group = if is_change { self.apply_membership_change(&entry) } else { None };
         Committed { entry, waiters, group }
@@ -121,7 +123,7 @@ impl<P, R> Core<P, R> {
         let proposed = std::mem::take(&mut self.proposals).into_iter().map(|proposal| proposal.ticket);
         let waiting = std::mem::take(&mut self.waiting).into_iter().flat_map(|waiting| waiting.waiters);
         let tickets = proposed.chain(waiting.map(|waiter| waiter.ticket));
-        self.outputs.extend(tickets.map(|ticket| Output::Refused(ticket, Refusal::NotLeader)));
+        self.outputs.extend(tickets.map(|ticket| CoreOutput::Refused(ticket, RaftRefusal::NotLeader)));
         self.waiting_requests = 0;
     }
 }

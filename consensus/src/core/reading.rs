@@ -7,8 +7,8 @@
 use raft::eraftpb::{Message, MessageType};
 use tracing::debug;
 
-use super::{Core, Output};
-use crate::Refusal;
+use super::{Core, CoreOutput};
+use crate::RaftRefusal;
 use crate::lease::ELECTION_TICKS;
 use crate::reads::Requesters;
 
@@ -29,7 +29,7 @@ pub(super) struct ForwardedReads {
 }
 
 impl<P, R> Core<P, R> {
-    /// Queues a read. Its ticket is returned in [`Output::Readable`] or [`Output::ReadRefused`].
+    /// Queues a read. Its ticket is returned in [`CoreOutput::Readable`] or [`CoreOutput::ReadRefused`].
     pub fn read(&mut self, ticket: R) {
         self.reads.add(ticket);
     }
@@ -133,7 +133,7 @@ impl<P, R> Core<P, R> {
 
     pub(super) fn refuse_reads(&mut self) {
         let reads = self.reads.refuse();
-        self.outputs.extend(reads.map(|ticket| Output::ReadRefused(ticket, Refusal::NotLeader)));
+        self.outputs.extend(reads.map(|ticket| CoreOutput::ReadRefused(ticket, RaftRefusal::NotLeader)));
     }
 }
 

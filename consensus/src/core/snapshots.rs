@@ -4,7 +4,7 @@ use raft::eraftpb::Message;
 use raft::{ProgressState, Ready, SnapshotStatus};
 use tracing::{debug, info, warn};
 
-use super::{Core, Output};
+use super::{Core, CoreOutput};
 use crate::manifest::Manifest;
 
 /// The number of ticks without a fetch after which the leader resends a snapshot message.
@@ -36,7 +36,7 @@ impl<P, R> Core<P, R> {
         match Manifest::decode(&message.get_snapshot().data) {
             Ok(manifest) if manifest.at() == (index, term) => {
                 info!(from = message.from, index, bytes = manifest.bytes(), "fetching a snapshot");
-                self.outputs.push(Output::Fetch { from: message.from, manifest: manifest.clone() });
+                self.outputs.push(CoreOutput::Fetch { from: message.from, manifest: manifest.clone() });
                 self.held = Some((message, manifest));
             }
             Ok(manifest) => warn!(index, told = ?manifest.at(), "manifest belongs to another snapshot"),
@@ -62,11 +62,11 @@ impl<P, R> Core<P, R> {
         let metadata = ready.snapshot().get_metadata();
         let at = (metadata.index, metadata.term);
         let manifest = self.staged.take().filter(|manifest| manifest.at() == at).expect("invariant 8");
-        self.outputs.push(Output::Install(manifest.clone()));
+        self.outputs.push(CoreOutput::Install(manifest.clone()));
         self.installing = Some((ready, manifest));
     }
 
-    /// Reports that the snapshot of [`Output::Install`] has replaced the state and the log.
+    /// Reports that the snapshot of [`CoreOutput::Install`] has replaced the state and the log.
     pub fn installed(&mut self) {
         let Some((ready, manifest)) = self.installing.take() else { return };
         let (index, term) = manifest.at();

@@ -4,7 +4,7 @@ use raft::eraftpb::Entry;
 
 use super::*;
 use crate::execute::Waiter;
-use crate::group::{Change, Group};
+use crate::group::{Group, MembershipChange};
 use crate::lease::LEASE_TICKS;
 use crate::tests::{FixedLog, NoSnapshots};
 
@@ -14,8 +14,8 @@ const TICK: Duration = Duration::from_millis(50);
 pub(super) struct CoreFixture {
     pub(super) core: Core<u64, u64>,
     pub(super) now: Duration,
-    pub(super) progressed: Progressed,
-    outputs: Vec<Output<u64, u64>>,
+    pub(super) progressed: StageProgress,
+    outputs: Vec<CoreOutput<u64, u64>>,
 }
 
 impl CoreFixture {
@@ -29,11 +29,11 @@ impl CoreFixture {
 
     pub(super) fn as_member(node: u64, voters: &[u64], seed: u64) -> Self {
         let log: Arc<dyn LogStore> = Arc::new(FixedLog::default());
-        let settings = Settings { node, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed };
+        let settings = CoreSettings { node, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed };
         let applied = AppliedState::new(Group::of(voters));
         let now = Duration::from_secs(9);
         let core = Core::new(settings, now, &applied, &log, Arc::new(NoSnapshots)).expect("starts");
-        Self { core, now, progressed: Progressed::default(), outputs: Vec::new() }
+        Self { core, now, progressed: StageProgress::default(), outputs: Vec::new() }
     }
 
     /// Advances the core and collects its outputs, as the Raft thread does after an input.
@@ -58,14 +58,14 @@ impl CoreFixture {
         self.turn();
     }
 
-    pub(super) fn extract<T>(&mut self, take: impl Fn(&mut Output<u64, u64>) -> Option<Vec<T>>) -> Vec<T> {
+    pub(super) fn extract<T>(&mut self, take: impl Fn(&mut CoreOutput<u64, u64>) -> Option<Vec<T>>) -> Vec<T> {
         self.outputs.iter_mut().filter_map(take).flatten().collect()
     }
 
     /// Takes the messages that were sent to `node`, and returns their types.
     pub(super) fn sent(&mut self, node: u64) -> Vec<MessageType> {
         let kinds = self.extract(|output| match output {
-            Output::Send(messages) => Some(messages.extract_if(.., |message| message.to == node).collect()),
+            CoreOutput::Send(messages) => Some(messages.extract_if(.., |message| message.to == node).collect()),
             _ => None,
         });
         kinds.iter().map(Message::get_msg_type).collect()
@@ -74,7 +74,7 @@ impl CoreFixture {
     /// Takes the messages that wait for a log write, and returns their types.
     fn waiting(&mut self) -> Vec<MessageType> {
         let messages = self.extract(|output| match output {
-            Output::Write(write) => Some(std::mem::take(&mut write.messages)),
+            CoreOutput::Write(write) => Some(std::mem::take(&mut write.messages)),
             _ => None,
         });
         messages.iter().map(Message::get_msg_type).collect()
@@ -103,7 +103,7 @@ impl CoreFixture {
     /// Returns the reads that have become readable since the last call.
     pub(super) fn readable(&mut self) -> Vec<u64> {
         self.extract(|output| match output {
-            Output::Readable(ticket, _) => Some(vec![std::mem::take(ticket)]),
+            CoreOutput::Readable(ticket, _) => Some(vec![std::mem::take(ticket)]),
             _ => None,
         })
         .into_iter()
@@ -114,7 +114,7 @@ impl CoreFixture {
     /// Returns the reads that were refused since the last call.
     pub(super) fn unreadable(&mut self) -> Vec<u64> {
         self.extract(|output| match output {
-            Output::ReadRefused(ticket, Refusal::NotLeader) => Some(vec![std::mem::take(ticket)]),
+            CoreOutput::ReadRefused(ticket, RaftRefusal::NotLeader) => Some(vec![std::mem::take(ticket)]),
             _ => None,
         })
         .into_iter()
@@ -125,7 +125,7 @@ impl CoreFixture {
     /// Takes the messages of type `kind` that were sent to `node`.
     pub(super) fn messages(&mut self, node: u64, kind: MessageType) -> Vec<Message> {
         self.extract(|output| match output {
-            Output::Send(messages) => {
+            CoreOutput::Send(messages) => {
                 let of_kind = |message: &mut Message| message.to == node && message.get_msg_type() == kind;
                 Some(messages.extract_if(.., of_kind).collect())
             }
@@ -142,7 +142,7 @@ impl CoreFixture {
     /// Confirms the leader's current read round as member 2.
     pub(super) fn prove(&mut self) {
         let sent = self.extract(|output| match output {
-            Output::Send(messages) => Some(messages.extract_if(.., |message| message.to == 2).collect()),
+            CoreOutput::Send(messages) => Some(messages.extract_if(.., |message| message.to == 2).collect()),
             _ => None,
         });
         let round = sent.iter().rfind(|message| !message.context.is_empty()).expect("a round is under way");
@@ -151,10 +151,10 @@ impl CoreFixture {
     }
 
     /// Returns the proposals that were refused since the last call.
-    fn refused(&mut self) -> Vec<(u64, Refusal)> {
+    fn refused(&mut self) -> Vec<(u64, RaftRefusal)> {
         self.core.take_outputs(&mut self.outputs);
         self.extract(|output| match output {
-            Output::Refused(ticket, refusal) => Some(vec![(std::mem::take(ticket), *refusal)]),
+            CoreOutput::Refused(ticket, refusal) => Some(vec![(std::mem::take(ticket), *refusal)]),
             _ => None,
         })
         .into_iter()
@@ -272,9 +272,9 @@ fn waiter_gets_only_entry_of_its_own_term() {
     assert_eq!(fixture.core.match_waiters(entry(5, 2)).waiters.len(), 1);
     assert_eq!(fixture.core.match_waiters(entry(6, 3)).waiters.len(), 0);
     assert_eq!(fixture.core.match_waiters(entry(8, 3)).waiters.len(), 0);
-    assert_eq!(fixture.refused(), [(6, Refusal::Unknown), (7, Refusal::Unknown)]);
+    assert_eq!(fixture.refused(), [(6, RaftRefusal::Unknown), (7, RaftRefusal::Unknown)]);
     fixture.core.refuse_all();
-    assert_eq!(fixture.refused(), [(9, Refusal::NotLeader)]);
+    assert_eq!(fixture.refused(), [(9, RaftRefusal::NotLeader)]);
     assert_eq!(fixture.core.waiting_requests, 0);
 }
 
@@ -295,7 +295,7 @@ fn snapshot_waits_for_its_files_unless_obsolete() {
     };
     fixture.receive(&snapshot(70, 1));
     let fetch = fixture.extract(|output| match output {
-        Output::Fetch { from, manifest } => Some(vec![(*from, manifest.at())]),
+        CoreOutput::Fetch { from, manifest } => Some(vec![(*from, manifest.at())]),
         _ => None,
     });
     assert_eq!(fetch, [(2, (70, 1))]);
@@ -310,7 +310,7 @@ fn snapshot_waits_for_its_files_unless_obsolete() {
     let entries: Vec<Entry> = (1..=80).map(|index| entry(index, 1)).collect();
     fixture.receive(&Message { entries: entries.into(), commit: 75, ..message(MessageType::MsgAppend, 1) });
     fixture.written();
-    assert!(fixture.outputs.iter().any(|output| matches!(output, Output::Apply(_))), "committed");
+    assert!(fixture.outputs.iter().any(|output| matches!(output, CoreOutput::Apply(_))), "committed");
     fixture.waiting();
     fixture.receive(&snapshot(70, 1));
     assert!(fixture.core.held.is_none());
@@ -332,7 +332,7 @@ fn snapshot_is_installed_before_it_is_acknowledged() {
     fixture.receive(&offer);
     fixture.core.fetched((70, 1), true);
     fixture.turn();
-    assert!(matches!(fixture.outputs.pop(), Some(Output::Install(manifest)) if manifest.at() == (70, 1)));
+    assert!(matches!(fixture.outputs.pop(), Some(CoreOutput::Install(manifest)) if manifest.at() == (70, 1)));
     assert_eq!(fixture.waiting(), []);
     // Act as the apply thread.
     fixture.progressed.applied = 70;
@@ -518,7 +518,7 @@ fn resent_entries_keep_their_indexes() {
     fixture.core.step(fixture.now, Message { reject: true, reject_hint: 1, ..response(2, 2) });
     fixture.turn();
     let appends = fixture.extract(|output| match output {
-        Output::Send(messages) => Some(messages.iter().filter(|message| message.to == 2).cloned().collect()),
+        CoreOutput::Send(messages) => Some(messages.iter().filter(|message| message.to == 2).cloned().collect()),
         _ => None,
     });
     let first = |message: &Message| message.entries.first().map(|entry| (message.index, entry.index));
@@ -531,7 +531,7 @@ fn resent_entries_keep_their_indexes() {
 fn membership_change_is_written_with_commit_index() {
     let changes = |fixture: &mut CoreFixture| {
         fixture.extract(|output| match output {
-            Output::Write(write) => {
+            CoreOutput::Write(write) => {
                 let change = write.entries.iter().any(|entry| entry.get_entry_type() == EntryType::EntryConfChangeV2);
                 change.then(|| vec![write.hard_state.as_ref().map(|state| (state.term, state.commit))])
             }
@@ -542,7 +542,7 @@ fn membership_change_is_written_with_commit_index() {
     let mut fixture = CoreFixture::start(&[1, 2, 3]);
     fixture.lead();
     fixture.written();
-    let change = Change::Record(vec![(2, "elsewhere".to_owned())]);
+    let change = MembershipChange::Record(vec![(2, "elsewhere".to_owned())]);
     assert_eq!(fixture.core.change(fixture.now, &change, || 7), Ok(()));
     fixture.turn();
     assert_eq!(changes(&mut fixture), [Some((1, 1))]);
@@ -566,13 +566,13 @@ fn truncation_stops_at_applied_index_of_library() {
     fixture.receive(&Message { entries: entries.into(), commit: 30, ..message(MessageType::MsgAppend, 1) });
     // The state contains all entries although the log write is still pending.
     (fixture.progressed.applied, fixture.progressed.persisted, fixture.progressed.truncatable) = (30, 30, 30);
-    fixture.core.cut(fixture.progressed, |_| 30);
+    fixture.core.truncate_now(fixture.progressed, |_| 30);
     fixture.turn();
     for _ in 0..2 * ELECTION_TICKS {
         fixture.tick();
     }
     assert!(fixture.waiting().contains(&MessageType::MsgRequestPreVote), "it campaigns");
     fixture.written();
-    fixture.core.cut(fixture.progressed, |_| 30);
+    fixture.core.truncate_now(fixture.progressed, |_| 30);
     assert_eq!(fixture.core.node.raft.raft_log.first_index(), 31);
 }

@@ -2,7 +2,7 @@
 
 use tracing::{debug, warn};
 
-use super::{Core, Output, Progressed};
+use super::{Core, CoreOutput, StageProgress};
 
 impl<P, R> Core<P, R> {
     /// Keeps at least this much log for an absent member from now on.
@@ -11,7 +11,7 @@ impl<P, R> Core<P, R> {
     }
 
     /// Truncates the log as far as permitted, even if that frees only one entry.
-    pub fn cut(&mut self, progressed: Progressed, persisted_by: impl Fn(u64) -> u64) {
+    pub fn truncate_now(&mut self, progressed: StageProgress, persisted_by: impl Fn(u64) -> u64) {
         self.progress = progressed;
         self.apply_progress();
         self.truncate(persisted_by, 1);
@@ -30,7 +30,7 @@ impl<P, R> Core<P, R> {
             let min_persisted = min_persisted(own, others.map(persisted_by));
             let index = min_persisted.max(storage.length().floor(self.settings.log_keep)).min(own);
             truncatable = truncatable.max(storage.hold().map_or(index, |hold| index.min(hold)));
-            self.outputs.push(Output::Truncatable(truncatable));
+            self.outputs.push(CoreOutput::Truncatable(truncatable));
         }
         let storage = self.node.store();
         let index = truncatable.min(own);
@@ -41,7 +41,7 @@ impl<P, R> Core<P, R> {
         match self.node.mut_store().truncate(index) {
             Ok(term) => {
                 debug!(index, "log prefix truncated");
-                self.outputs.push(Output::Truncate { index, term });
+                self.outputs.push(CoreOutput::Truncate { index, term });
             }
             Err(error) => warn!(index, %error, "cannot truncate the log"),
         }

@@ -1,7 +1,7 @@
 use super::*;
 
-fn member(node: u64) -> Member {
-    Member { node, address: String::new(), disk: Some(DiskId::from_bytes([node as u8; 16])) }
+fn member(node: u64) -> GroupMember {
+    GroupMember { node, address: String::new(), disk: Some(DiskId::from_bytes([node as u8; 16])) }
 }
 
 /// A member that has no role left is removed permanently.
@@ -14,7 +14,7 @@ fn member_without_any_role_is_removed() {
     assert_eq!((&joint.voters, &joint.outgoing, joint.changed), (&vec![1, 3], &vec![1, 2, 3], 8));
     assert_eq!(joint.members, group.members, "its vote is still needed");
     assert!(joint.votes(1) && !joint.votes(2));
-    let moved = Member { address: "127.0.0.1:3".to_owned(), ..member(3) };
+    let moved = GroupMember { address: "127.0.0.1:3".to_owned(), ..member(3) };
     let left = joint.after(9, ConfState { voters: vec![1, 3], ..ConfState::default() }, vec![moved.clone()]);
     assert_eq!((left.members, left.removed), (vec![member(1), moved], vec![2]));
 }
@@ -23,8 +23,8 @@ fn member_without_any_role_is_removed() {
 #[test]
 fn add_entry_encoding_is_stable() {
     let group = Group::founding(vec![member(1)]);
-    let new = Member { address: "127.0.0.1:2".to_owned(), ..member(2) };
-    let change = group.propose(1, &Change::Add(new.clone())).expect("legal");
+    let new = GroupMember { address: "127.0.0.1:2".to_owned(), ..member(2) };
+    let change = group.propose(1, &MembershipChange::Add(new.clone())).expect("legal");
     let bytes = change.write_to_bytes().expect("encodes");
     let members = [&b"\x81\x83\x02\x6b127.0.0.1:2\x50"[..], &[2; 16]].concat();
     let golden = [&b"\x12\x04\x08\x02\x10\x02\x1a"[..], &[members.len() as u8], &members].concat();

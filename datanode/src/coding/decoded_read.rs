@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio_util::task::AbortOnDropHandle;
-use transfer::{Piece, Read};
+use transfer::{Read, ReadPiece};
 use types::{BlockId, GenStamp, StorageId};
 
 use super::decoder::MemberDecoder;
@@ -38,7 +38,7 @@ pub(crate) struct DecodedRead {
     /// A stream is tried once.
     may_stream: bool,
     /// The pieces at the beginning of `remaining`.
-    running: VecDeque<AbortOnDropHandle<Result<Vec<Piece>, DecodeError>>>,
+    running: VecDeque<AbortOnDropHandle<Result<Vec<ReadPiece>, DecodeError>>>,
 }
 
 impl DecodedRead {
@@ -87,7 +87,7 @@ impl DecodedRead {
     }
 
     /// Returns the next verified pieces, or none at the end of the range.
-    pub(crate) async fn next(&mut self) -> Result<Vec<Piece>, DecodeError> {
+    pub(crate) async fn next(&mut self) -> Result<Vec<ReadPiece>, DecodeError> {
         if self.remaining.is_empty() {
             return Ok(Vec::new());
         }
@@ -125,7 +125,7 @@ impl DecodedRead {
         self.stream.is_some()
     }
 
-    async fn first_running(&mut self) -> Result<Vec<Piece>, DecodeError> {
+    async fn first_running(&mut self) -> Result<Vec<ReadPiece>, DecodeError> {
         self.running.pop_front().expect("the next piece is running").await.expect("decoding does not panic")
     }
 

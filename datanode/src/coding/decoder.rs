@@ -10,7 +10,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use nonpoison::{Mutex, MutexGuard};
 use tokio::time::timeout;
 use tracing::error;
-use transfer::Piece;
+use transfer::ReadPiece;
 use types::checksum::CHUNK;
 use types::{BlockId, BlockOffset};
 
@@ -42,7 +42,7 @@ struct DecodeInputs {
 }
 
 impl DecodeInputs {
-    fn decode(&self, layout: &StripeLayout, member: &StripeBlock) -> Option<Piece> {
+    fn decode(&self, layout: &StripeLayout, member: &StripeBlock) -> Option<ReadPiece> {
         let first_row = (layout.table_offset(self.range.start) - layout.table_chunks(&self.range).start) as usize;
         let tables: Vec<_> = self.tables.iter().map(|table| &table.data[first_row..]).collect();
         decode_member(layout, member, self.range.start, &self.slices, &tables)
@@ -65,7 +65,7 @@ impl MemberDecoder {
     }
 
     /// Decodes a range of the member that begins at a chunk, as one or more verified pieces.
-    pub(super) async fn decode(&self, range: Range<u64>) -> Result<Vec<Piece>, DecodeError> {
+    pub(super) async fn decode(&self, range: Range<u64>) -> Result<Vec<ReadPiece>, DecodeError> {
         let mut start = self.member.start + range.start;
         let end = self.member.start + range.end.next_multiple_of(CHUNK_BYTES);
         let mut pieces = Vec::new();
@@ -92,7 +92,7 @@ impl MemberDecoder {
     }
 
     /// Reads the beginning of a range from a replica of the member itself. A damaged one has intact chunks that the other columns may lack.
-    async fn read_own(&self, range: Range<u64>) -> Option<Piece> {
+    async fn read_own(&self, range: Range<u64>) -> Option<ReadPiece> {
         let read = async |range: Range<u64>| self.reader.read(self.member.column, &range).await;
         let ColumnSlice { mut data, words, .. } = match read(range.clone()).await {
             Ok(slice) => slice,
@@ -101,7 +101,7 @@ impl MemberDecoder {
         };
         data.truncate((self.member.extent().end - range.start) as usize);
         let offset = BlockOffset::new(range.start - self.member.start);
-        Some(Piece { offset, words: words.into(), data: data.into() })
+        Some(ReadPiece { offset, words: words.into(), data: data.into() })
     }
 
     /// Returns K other columns of which nothing suggests that they fail or are slow in a range, if there are as many.
@@ -127,7 +127,7 @@ impl MemberDecoder {
     }
 
     /// Decodes one chunk with every choice of columns and tables, until one verifies.
-    async fn search(&self, start: u64) -> Result<Piece, DecodeError> {
+    async fn search(&self, start: u64) -> Result<ReadPiece, DecodeError> {
         let inputs = self.gather(start..start + CHUNK_BYTES, true).await?;
         let layout = Arc::clone(&self.stripe.layout);
         let member = self.member.clone();

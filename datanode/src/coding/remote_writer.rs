@@ -6,7 +6,7 @@ use std::time::Instant;
 use bytes::Bytes;
 use tokio::time::timeout;
 use transfer::machine::{WriterInput, WriterOutput};
-use transfer::{Control, Frame, Hop, Level, STALLED_AFTER, Writer, WriterOptions};
+use transfer::{Control, DurabilityLevel, Frame, Hop, STALLED_AFTER, WriteMachine, WriterOptions};
 use types::token::Token;
 use types::{ByteSize, Code};
 
@@ -19,7 +19,7 @@ const WINDOW: usize = 2 << 20;
 
 /// A replica that is being written on another datanode. Any failure is final.
 pub(super) struct RemoteWriter {
-    writer: Writer,
+    writer: WriteMachine,
     peer: DatanodePeer,
     connection: TransferConnection,
     started: Instant,
@@ -36,8 +36,8 @@ impl RemoteWriter {
     ) -> Result<Self, (Code, String)> {
         let peer = DatanodePeer::from(&hop);
         let connection = node.peers.open(peer).await.map_err(|error| describe(peer, &error))?;
-        let options = WriterOptions::new(block.id, Level::Close, ByteSize::new(block.length));
-        let writer = Writer::new(options, (block.generation, token), vec![hop], node.buffers.clone());
+        let options = WriterOptions::new(block.id, DurabilityLevel::Close, ByteSize::new(block.length));
+        let writer = WriteMachine::new(options, (block.generation, token), vec![hop], node.buffers.clone());
         let mut this = Self { writer, peer, connection, started: Instant::now(), is_finished: false };
         this.handle(WriterInput::Start).await?;
         while this.receive().await? != Control::Ready {}

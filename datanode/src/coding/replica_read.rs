@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 use transfer::frame::MAX_DATA;
-use transfer::{Failed, Frame, Piece, Read, ReadError, Reader};
+use transfer::{Failed, Frame, Read, ReadError, ReadMachine, ReadPiece};
 use types::{BlockOffset, ByteSize, Code, ErrorKind};
 
 use crate::connection::{ConnectionError, TransferConnection};
@@ -57,7 +57,7 @@ pub(super) struct ReplicaStream {
     /// The part of the range that has not been returned.
     request: Read,
     block_length: u64,
-    remote: Option<(TransferConnection, Reader)>,
+    remote: Option<(TransferConnection, ReadMachine)>,
 }
 
 impl ReplicaStream {
@@ -79,7 +79,7 @@ impl ReplicaStream {
     }
 
     /// Returns the next verified piece, or `None` at the end of the range. The stream is unusable after an error or a cancellation.
-    pub(super) async fn next(&mut self) -> Result<Option<Piece>, SourceError> {
+    pub(super) async fn next(&mut self) -> Result<Option<ReadPiece>, SourceError> {
         let Read { offset, length, .. } = self.request;
         if length == ByteSize::ZERO {
             return Ok(None);
@@ -96,7 +96,7 @@ impl ReplicaStream {
         Ok(Some(piece))
     }
 
-    async fn next_remote(&mut self) -> Result<Piece, SourceError> {
+    async fn next_remote(&mut self) -> Result<ReadPiece, SourceError> {
         let peers = &self.node.peers;
         let peer = self.source.peer;
         let mut idle = if self.remote.is_none() { peers.reuse(peer) } else { None };
@@ -105,8 +105,8 @@ impl ReplicaStream {
             let is_requested = self.remote.is_some();
             let (mut connection, mut reader) = match (self.remote.take(), idle.take()) {
                 (Some(remote), _) => remote,
-                (None, Some(connection)) => (connection, Reader::new(self.request.clone())),
-                (None, None) => (peers.open(peer).await?, Reader::new(self.request.clone())),
+                (None, Some(connection)) => (connection, ReadMachine::new(self.request.clone())),
+                (None, None) => (peers.open(peer).await?, ReadMachine::new(self.request.clone())),
             };
             let result = receive(&mut connection, &mut reader, is_requested).await;
             match &result {
@@ -128,9 +128,9 @@ impl ReplicaStream {
 /// Returns the next piece of a read, after sending its request if necessary.
 async fn receive(
     connection: &mut TransferConnection,
-    reader: &mut Reader,
+    reader: &mut ReadMachine,
     is_requested: bool,
-) -> Result<Piece, SourceError> {
+) -> Result<ReadPiece, SourceError> {
     if !is_requested {
         connection.writer.send(&reader.request()).await?;
     }
@@ -144,7 +144,7 @@ async fn receive(
     }
 }
 
-async fn read_local(volume: &Arc<Volume>, request: Read, expected: u64) -> Result<Piece, SourceError> {
+async fn read_local(volume: &Arc<Volume>, request: Read, expected: u64) -> Result<ReadPiece, SourceError> {
     let Read { block, generation, storage, offset, length, .. } = request;
     let failed = move |error: StoreError| error.into_read_error(storage);
     let on_disk = Arc::clone(volume);

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use futures::future::join_all;
 use tokio::time::timeout;
-use transfer::Piece;
+use transfer::ReadPiece;
 use types::BlockId;
 use types::checksum::CHUNK;
 
@@ -59,7 +59,7 @@ impl StreamedDecode {
     }
 
     /// Returns the next verified piece, or `None` if the read has to continue in another way.
-    pub(super) async fn next(&mut self) -> Option<Piece> {
+    pub(super) async fn next(&mut self) -> Option<ReadPiece> {
         let reader = &self.decoder.reader;
         let fills = join_all(self.columns.iter_mut().map(|column| column.fill(reader)));
         let _ = timeout(LATE_AFTER, fills).await;

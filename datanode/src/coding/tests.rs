@@ -22,7 +22,7 @@ use crate::namenodes::KnownNamenodes;
 use crate::node::NodeContext;
 use crate::replica::{ReplicaLayout, final_path};
 use crate::replica_builder::{BuildStart, ReplicaBuilder};
-use crate::settings::{Config, Settings};
+use crate::settings::{DatanodeConfig, DatanodeSettings};
 use crate::store::Volume;
 use crate::stripe::StripeLayout;
 use crate::volumes::Volumes;
@@ -187,13 +187,13 @@ fn open_node(directory: &TempDir) -> Arc<NodeContext> {
     for path in &paths {
         crate::format(path, CLUSTER).expect("formats");
     }
-    let settings = Settings {
+    let settings = DatanodeSettings {
         volumes: paths.map(Into::into).into(),
         reserve: ByteSize::ZERO,
         max_decodes: 1,
         ..Default::default()
     };
-    let config = Config { cluster: CLUSTER, namenodes: Vec::new(), credentials: None, settings };
+    let config = DatanodeConfig { cluster: CLUSTER, namenodes: Vec::new(), credentials: None, settings };
     let volumes = Volumes::open(&config, &Arc::default()).expect("opens");
     let namenodes = Arc::new(KnownNamenodes::new([], BTreeSet::new(), None));
     let metrics = DatanodeMetrics::default();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::time::timeout;
 use tracing::warn;
-use transfer::{ALIVE_EVERY, Alive, Control, Failed, Piece, Read};
+use transfer::{ALIVE_EVERY, Alive, Control, Failed, Read, ReadPiece};
 
 use crate::coding::{DecodeError, DecodedRead};
 use crate::connection::{ConnectionError, TransferConnection};
@@ -57,8 +57,8 @@ async fn send_pieces(
         if pieces.is_empty() {
             return Ok(());
         }
-        for Piece { offset, words, data } in pieces {
-            client.writer.send_parts([&Piece::head(offset, data.len()), &words, &data]).await?;
+        for ReadPiece { offset, words, data } in pieces {
+            client.writer.send_parts([&ReadPiece::head(offset, data.len()), &words, &data]).await?;
             node.metrics.decoded.inc_by(data.len() as u64);
             node.metrics.sent.inc_by(data.len() as u64);
         }

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tls::{Accepted, Acceptor};
+use tls::{AcceptedStream, Acceptor};
 use tokio::net::TcpStream;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinSet;
@@ -96,9 +96,9 @@ async fn serve_connection(
 ) -> Result<(), ConnectionError> {
     let accepted = match acceptor {
         Some(acceptor) => acceptor.accept(stream, peer).await?,
-        None => Accepted::Plain(stream),
+        None => AcceptedStream::Plain(stream),
     };
-    let is_exposed = matches!(accepted, Accepted::Plain(_)) && !peer.ip().to_canonical().is_loopback();
+    let is_exposed = matches!(accepted, AcceptedStream::Plain(_)) && !peer.ip().to_canonical().is_loopback();
     let mut connection = TransferConnection::new(accepted.into(), &node.buffers)?;
     if is_exposed {
         let failed = Failed::new(NO_STORAGE, Code::Denied, "connections from other machines must be encrypted");

@@ -13,7 +13,7 @@ use tokio::io::Interest;
 use tokio::time::{Instant, timeout};
 use tracing::warn;
 use transfer::frame::MAX_DATA;
-use transfer::{Control, Failed, Piece, Read};
+use transfer::{Control, Failed, Read, ReadPiece};
 use types::token::Right;
 use types::{BlockOffset, Code, StorageId};
 
@@ -266,7 +266,7 @@ impl ReplicaSender {
             self.head.clear();
             self.head_sent = 0;
         }
-        self.head.extend_from_slice(&Piece::head(BlockOffset::new(self.next), length as usize));
+        self.head.extend_from_slice(&ReadPiece::head(BlockOffset::new(self.next), length as usize));
         self.replica.words(self.next, length, &mut self.head)?;
         self.piece_end = self.next + length;
         Ok(())

@@ -3,7 +3,7 @@
 use nonpoison::{Mutex, MutexGuard};
 use tokio::time::Instant;
 use transfer::Alive;
-use transfer::message::MAX_CHAIN;
+use transfer::message::MAX_HOPS;
 
 #[derive(Debug)]
 pub(super) struct SetupProgress(Mutex<SetupTimes>);
@@ -34,7 +34,7 @@ impl SetupProgress {
     }
 
     pub(super) fn set_downstream(&self, mut downstream: Vec<u32>) {
-        downstream.truncate(MAX_CHAIN - 1);
+        downstream.truncate(MAX_HOPS - 1);
         self.times().downstream = downstream;
     }
 

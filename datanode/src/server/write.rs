@@ -1,4 +1,4 @@
-//! Serves one write as a hop of a pipeline. [`Relay`] makes the decisions, and this module does the IO.
+//! Serves one write as a hop of a pipeline. [`RelayMachine`] makes the decisions, and this module does the IO.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,9 +10,9 @@ use tokio::time::{Instant, interval_at, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info};
 use transfer::machine::{RelayInput as Input, RelayOutput as Output};
-use transfer::message::{MAX_BLOCK, MAX_CHAIN};
+use transfer::message::{MAX_BLOCK, MAX_HOPS};
 use transfer::{
-    ALIVE_EVERY, ASKED_AFTER, Control, Extent, Failed, Flags, Frame, Hop, Packet, Relay, STALLED_AFTER, Setup,
+    ALIVE_EVERY, Control, Extent, Failed, Flags, Frame, Hop, PROBE_AFTER, Packet, RelayMachine, STALLED_AFTER, Setup,
 };
 use types::token::Right;
 use types::{ByteSize, Code};
@@ -117,8 +117,8 @@ fn check(node: &NodeContext, setup: &Setup) -> Result<(Arc<Volume>, bool), Faile
         Err(_) if node.tokens.check_parity(&setup.token, setup.block, setup.generation).is_ok() => false,
         Err(error) => return failed(error.code(), error.to_string()),
     };
-    if setup.downstream.len() >= MAX_CHAIN {
-        return failed(Code::InvalidArgument, format!("a pipeline can have at most {MAX_CHAIN} hops"));
+    if setup.downstream.len() >= MAX_HOPS {
+        return failed(Code::InvalidArgument, format!("a pipeline can have at most {MAX_HOPS} hops"));
     }
     if setup.max_length == ByteSize::ZERO || setup.max_length > MAX_BLOCK {
         return failed(Code::TooLarge, format!("the block size limit is {MAX_BLOCK}, not {}", setup.max_length));
@@ -209,7 +209,7 @@ async fn set_up(
     progress: &SetupProgress,
 ) -> Result<(), SetupError> {
     downstream.writer.send(request).await.map_err(SetupError::Connection)?;
-    let mut host_watch = PeerWatch::new(hop.address, ASKED_AFTER);
+    let mut host_watch = PeerWatch::new(hop.address, PROBE_AFTER);
     let timed_out = |reason: String| SetupError::Failed(Failed::new(hop.storage, Code::TimedOut, reason));
     loop {
         let reply = tokio::select! {
@@ -240,7 +240,7 @@ struct PipelineHop<'a> {
     volume: &'a Arc<Volume>,
     setup: &'a Setup,
     acked: AckedExtent,
-    relay: Relay,
+    relay: RelayMachine,
     started: Instant,
     downstream: Option<Downstream>,
     /// The packets that have not been submitted to the disk.
@@ -271,25 +271,25 @@ impl Downstream {
             }
             Ok(writer)
         });
-        let host_watch = PeerWatch::new(peer.address, ASKED_AFTER);
+        let host_watch = PeerWatch::new(peer.address, PROBE_AFTER);
         Self { peer, host_watch, reader, packets, sender: AbortOnDropHandle::new(sender), broken: None }
     }
 
     /// Returns the next message of the downstream hop, or its loss. Reading continues after a send error, because the
     /// hop may have reported the cause.
     async fn next(&mut self, silent_since: Option<Instant>) -> Input {
-        let lost = |error: ConnectionError| Input::BelowLost { code: error.code(), reason: error.to_string() };
+        let lost = |error: ConnectionError| Input::DownstreamLost { code: error.code(), reason: error.to_string() };
         loop {
             tokio::select! {
                 frame = self.reader.next() => return match frame {
-                    Ok(Some(Frame::Control(control))) => Input::Below(control),
+                    Ok(Some(Frame::Control(control))) => Input::Downstream(control),
                     Ok(Some(Frame::Packet(_) | Frame::Piece(_))) => lost(ConnectionError::Unexpected { what: "data" }),
                     Ok(None) => lost(self.broken.take().unwrap_or(ConnectionError::Closed)),
                     Err(error) if error.code() == Code::Corrupt => lost(error),
                     Err(error) => lost(self.broken.take().unwrap_or(error)),
                 },
                 () = self.host_watch.gone(silent_since) => {
-                    return Input::BelowLost { code: Code::TimedOut, reason: HOST_UNREACHABLE.to_owned() };
+                    return Input::DownstreamLost { code: Code::TimedOut, reason: HOST_UNREACHABLE.to_owned() };
                 }
                 sent = &mut self.sender, if self.broken.is_none() => {
                     self.broken = Some(match sent {
@@ -324,7 +324,7 @@ impl<'a> PipelineHop<'a> {
             volume,
             setup,
             acked,
-            relay: Relay::new(setup, extent),
+            relay: RelayMachine::new(setup, extent),
             started: Instant::now(),
             downstream: downstream.map(|(connection, peer)| Downstream::new(connection, peer)),
             to_store: Vec::new(),
@@ -390,7 +390,7 @@ impl<'a> PipelineHop<'a> {
                 None => std::future::pending().await,
             }
         };
-        let silent_since = self.relay.below_silent_since().map(|since| self.started + since);
+        let silent_since = self.relay.downstream_silent_since().map(|since| self.started + since);
         let downstream = async {
             match &mut self.downstream {
                 Some(downstream) => downstream.next(silent_since).await,
@@ -423,7 +423,7 @@ impl<'a> PipelineHop<'a> {
                 Ok(None) => HopEvent::Upstream(ConnectionError::Closed),
                 // The connection is still open, so the sender can receive the error and retry.
                 Err(ConnectionError::Frame(error)) => {
-                    HopEvent::Input(Input::AboveLost { code: error.code(), reason: error.to_string() })
+                    HopEvent::Input(Input::UpstreamLost { code: error.code(), reason: error.to_string() })
                 }
                 Err(error) => HopEvent::Upstream(error),
             },

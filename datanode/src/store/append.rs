@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::Ordering;
 
 use tracing::{info, warn};
-use transfer::{Extent, Level, Packet};
+use transfer::{DurabilityLevel, Extent, Packet};
 use types::BlockId;
 use types::checksum::CHUNK;
 
@@ -53,7 +53,7 @@ impl Volume {
         // Write directly only past the end of the file, where no concurrent reader can bring stale content into the
         // page cache.
         let extends_file = offset == writing.written.length && !writing.zeros.is_on();
-        let is_wanted = writing.level != Level::Memory && self.direct_allowed.load(Ordering::Relaxed);
+        let is_wanted = writing.level != DurabilityLevel::Memory && self.direct_allowed.load(Ordering::Relaxed);
         if !(is_wanted && extends_file && direct::is_suitable(&run[0].data)) {
             return Ok(0);
         }
@@ -92,7 +92,7 @@ impl Volume {
             unsynced.update(&packet.data[(writing.written.length - offset) as usize..]);
         }
         writing.written = Extent { length: packet.end(), partial };
-        if level != Level::Memory && packet.end() - writing.writeback_end.min(packet.end()) >= WRITE_BEHIND {
+        if level != DurabilityLevel::Memory && packet.end() - writing.writeback_end.min(packet.end()) >= WRITE_BEHIND {
             write_behind::start(file, layout.data(writing.writeback_end), packet.end() - writing.writeback_end);
             writing.writeback_end = packet.end();
         }

@@ -17,7 +17,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use transfer::Level;
+use transfer::DurabilityLevel;
 use types::{BlockId, GenStamp};
 
 use super::StoreError;
@@ -28,18 +28,23 @@ use crate::replica::{ReplicaHeader, SyncMarks, WRITING, final_directory, final_p
 
 impl Volume {
     /// Finalizes the file of a replica. `header` holds the final length.
-    pub(super) fn finish_file(&self, file: &File, header: &ReplicaHeader, level: Level) -> Result<(), StoreError> {
+    pub(super) fn finish_file(
+        &self,
+        file: &File,
+        header: &ReplicaHeader,
+        level: DurabilityLevel,
+    ) -> Result<(), StoreError> {
         let block = header.block;
         let generation = header.generation;
         self.rewrite_header(file, header)?;
-        if level != Level::Memory {
+        if level != DurabilityLevel::Memory {
             self.sync(file, "syncing the replica")?;
         }
         let directory = final_directory(&self.root, block);
         self.make_final_directory(&directory, block)?;
         fs::rename(writing_path(&self.root, block, generation), final_path(&self.root, block, generation))
             .map_err(|error| self.write_failed("moving the replica into place", error))?;
-        if level != Level::Memory {
+        if level != DurabilityLevel::Memory {
             self.sync_final_directory(block)?;
         }
         Ok(())

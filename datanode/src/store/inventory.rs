@@ -21,7 +21,7 @@ const MAX_LOG: usize = 1 << 16;
 const ATTEMPTS: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct BucketSummary {
+struct InventoryBucket {
     digest: Digest,
     replicas: i64,
     bytes: i64,
@@ -29,7 +29,7 @@ struct BucketSummary {
 
 #[derive(Debug, Clone, Copy, Default)]
 struct BucketState {
-    sum: BucketSummary,
+    sum: InventoryBucket,
     counted: bool,
     /// The number of changes in progress.
     in_progress: u32,
@@ -45,7 +45,7 @@ struct InventoryState {
     /// The usage that the previous process has saved.
     saved_usage: Option<VolumeUsage>,
     /// The net change since the volume was opened.
-    since: BucketSummary,
+    since: InventoryBucket,
     /// The number of the first change in `log`.
     first: u64,
     log: VecDeque<ReplicaChange>,
@@ -80,7 +80,7 @@ impl VolumeInventory {
             buckets: vec![BucketState::default(); BUCKETS],
             uncounted: BUCKETS,
             saved_usage,
-            since: BucketSummary::default(),
+            since: InventoryBucket::default(),
             first: 0,
             log: VecDeque::new(),
         }))
@@ -113,7 +113,7 @@ impl VolumeInventory {
 
     /// Stores a count. Returns whether it differs from the known summary, and the number of missing replicas. Returns
     /// `None` if the bucket has changed since the count began (invariant 1).
-    fn end_count(&self, bucket: Bucket, changes_at_start: u64, sum: BucketSummary) -> Option<(bool, u64)> {
+    fn end_count(&self, bucket: Bucket, changes_at_start: u64, sum: InventoryBucket) -> Option<(bool, u64)> {
         let mut sums = self.sums();
         let state = &mut sums.buckets[bucket.index()];
         if state.in_progress > 0 || state.changes != changes_at_start {
@@ -151,7 +151,7 @@ impl InventoryState {
 
     fn usage(&self) -> VolumeUsage {
         let sums = self.buckets.iter().map(|state| state.sum);
-        let counted = sums.fold(BucketSummary::default(), |total, sum| BucketSummary {
+        let counted = sums.fold(InventoryBucket::default(), |total, sum| InventoryBucket {
             digest: total.digest,
             replicas: total.replicas + sum.replicas,
             bytes: total.bytes + sum.bytes,

@@ -35,7 +35,7 @@ pub(crate) use inventory::BucketCount;
 pub(crate) use read::ReadableReplica;
 pub(crate) use scrub::{ScrubCursor, ScrubRecord};
 pub(crate) use scrubbing::ScrubPassProgress;
-pub(crate) use takeover::ReplicaOffer;
+pub(crate) use takeover::TakeoverOffer;
 pub(crate) use verify::ReplicaVerifier;
 pub(crate) use volume::{Volume, VolumeReport};
 pub(crate) use write::BeginWrite;

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
 
-use transfer::{Extent, Piece};
+use transfer::{Extent, ReadPiece};
 use types::checksum::chunks_in;
 use types::{BlockId, BlockOffset, GenStamp};
 
@@ -53,13 +53,13 @@ impl ReadableReplica {
     }
 
     /// Reads a range with its checksums, without verifying it. The range must be aligned as for [`Self::words`].
-    pub(crate) fn piece(&self, offset: BlockOffset, length: u64) -> Result<Piece, StoreError> {
+    pub(crate) fn piece(&self, offset: BlockOffset, length: u64) -> Result<ReadPiece, StoreError> {
         let mut words = Vec::new();
         let mut data = vec![0; length as usize];
         self.words(offset.get(), length, &mut words)
             .and_then(|()| self.file.read_exact_at(&mut data, self.data(offset.get())))
             .map_err(during("reading a replica"))?;
-        Ok(Piece { offset, words: words.into(), data: data.into() })
+        Ok(ReadPiece { offset, words: words.into(), data: data.into() })
     }
 }
 

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
 use transfer::frame::MAX_DATA;
-use transfer::{Extent, Level};
+use transfer::{DurabilityLevel, Extent};
 use types::checksum::{self, CHUNK, chunks_in, word};
 use types::{BlockId, ByteSize, GenStamp};
 
@@ -49,7 +49,7 @@ impl Volume {
             generation: header.generation,
             max_length: header.max_length,
             layout,
-            level: Level::Close,
+            level: DurabilityLevel::Close,
             file: None,
             is_deferred: false,
             written: extent,

@@ -12,7 +12,7 @@
 
 use std::fs::File;
 
-use transfer::{Level, Resume};
+use transfer::{DurabilityLevel, Resume};
 use types::{BlockId, BlockOffset, ByteSize, GenStamp};
 
 use super::StoreError;
@@ -25,7 +25,7 @@ use crate::store::writing::IncompleteReplica;
 
 /// The part of a replica that a recovery can rely on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct ReplicaOffer {
+pub(crate) struct TakeoverOffer {
     /// The length of the prefix that matches its checksums.
     pub(crate) length: ByteSize,
     /// Whether the prefix is known to contain all bytes ever stored. False for an incomplete replica after a restart.
@@ -38,7 +38,7 @@ pub(crate) struct ReplicaOffer {
 
 impl Volume {
     /// Fences the writers of generations below `recovery`, and returns the verified extent of the newest replica.
-    pub(crate) fn offer(&self, block: BlockId, recovery: GenStamp) -> Result<ReplicaOffer, StoreError> {
+    pub(crate) fn offer(&self, block: BlockId, recovery: GenStamp) -> Result<TakeoverOffer, StoreError> {
         self.check_alive()?;
         self.with_block(block, |writing| {
             let newest = self.newest(block, writing.as_ref())?;
@@ -67,7 +67,7 @@ impl Volume {
             let is_current = marks.digest.is_some() || marks.latest.partial.is_some();
             let has_all_syncs = reaches_sync_mark && is_current && length >= marks.latest.length;
             let intact = intact && length == extent.length;
-            Ok(ReplicaOffer { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
+            Ok(TakeoverOffer { length: ByteSize::new(length), intact, reaches_sync_mark, has_all_syncs })
         })
     }
 
@@ -89,7 +89,7 @@ impl Volume {
             }
             let replica = writing.as_mut().expect("it was there, or was reopened");
             let file = self.verify_and_truncate(block, recovery, length, replica)?;
-            replica.level = Level::Close;
+            replica.level = DurabilityLevel::Close;
             self.finish(&file, block, writing)?;
             self.lift_fence(block, recovery);
             Ok(())
@@ -134,7 +134,7 @@ impl Volume {
         let begin = BeginWrite {
             block,
             generation: recovery,
-            level: Level::Close,
+            level: DurabilityLevel::Close,
             max_length: replica.max_length,
             resume: Some(resume),
         };

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
-use transfer::{Extent, Flags, Level, Packet, Resume};
+use transfer::{DurabilityLevel, Extent, Flags, Packet, Resume};
 use types::checksum::{CHUNK, append_words};
 use types::{BlockId, BlockOffset, ByteSize, ClusterId, GenStamp, InodeId};
 
@@ -71,7 +71,7 @@ impl VolumeFixture {
             .map(|(from, offset)| Resume { from_generation: GenStamp::new(from), offset: BlockOffset::new(offset) });
         let block = block();
         let generation = GenStamp::new(generation);
-        self.volume.begin(&BeginWrite { block, generation, level: Level::Close, max_length: MAX, resume })
+        self.volume.begin(&BeginWrite { block, generation, level: DurabilityLevel::Close, max_length: MAX, resume })
     }
 
     fn append(&self, generation: u64, packet: Packet) -> Result<(), StoreError> {
@@ -317,8 +317,13 @@ fn write_into_reserve_is_refused() {
     let directory = tempfile::tempdir().expect("a directory");
     crate::format(directory.path(), CLUSTER).expect("formats");
     let volume = open(directory.path(), ByteSize::new(1 << 60));
-    let begin =
-        BeginWrite { block: block(), generation: GenStamp::FIRST, level: Level::Close, max_length: MAX, resume: None };
+    let begin = BeginWrite {
+        block: block(),
+        generation: GenStamp::FIRST,
+        level: DurabilityLevel::Close,
+        max_length: MAX,
+        resume: None,
+    };
     assert!(matches!(volume.begin(&begin), Err(StoreError::NoSpace { .. })));
     assert_eq!(volume.probe().free, 0);
 }
@@ -374,8 +379,13 @@ fn full_disk_keeps_stored_unacknowledged_packets() {
     crate::format(disk.0.path(), CLUSTER).expect("formats");
     let volume = open(disk.0.path(), ByteSize::ZERO);
     let bytes = content(1 << 20);
-    let begin =
-        BeginWrite { block: block(), generation: GenStamp::FIRST, level: Level::Close, max_length: MAX, resume: None };
+    let begin = BeginWrite {
+        block: block(),
+        generation: GenStamp::FIRST,
+        level: DurabilityLevel::Close,
+        max_length: MAX,
+        resume: None,
+    };
     volume.begin(&begin).expect("begins");
     let append = |packets: &[Packet]| volume.append(block(), GenStamp::FIRST, packets);
     append(&[packet(0, &bytes[..8192], Flags::NONE)]).expect("stores");
@@ -393,8 +403,13 @@ fn full_disk_fails_write_and_keeps_acknowledged_bytes() {
     crate::format(disk.0.path(), CLUSTER).expect("formats");
     let volume = open(disk.0.path(), ByteSize::ZERO);
     let bytes = content(1 << 20);
-    let begin =
-        BeginWrite { block: block(), generation: GenStamp::FIRST, level: Level::Close, max_length: MAX, resume: None };
+    let begin = BeginWrite {
+        block: block(),
+        generation: GenStamp::FIRST,
+        level: DurabilityLevel::Close,
+        max_length: MAX,
+        resume: None,
+    };
     let (_, acked) = volume.begin(&begin).expect("begins");
     let append = |packet| volume.append(block(), GenStamp::FIRST, &[packet]);
     let first = packet(0, &bytes[..100], Flags::NONE);

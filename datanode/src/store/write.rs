@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
-use transfer::{Extent, Flags, Level, Packet, Resume};
+use transfer::{DurabilityLevel, Extent, Flags, Packet, Resume};
 use types::checksum::{CHUNK, word};
 use types::inventory::Stored;
 use types::{BlockId, ByteSize, GenStamp};
@@ -22,7 +22,7 @@ use crate::store::writing::{AckedExtent, IncompleteReplica, ZerosAhead};
 pub(crate) struct BeginWrite {
     pub(crate) block: BlockId,
     pub(crate) generation: GenStamp,
-    pub(crate) level: Level,
+    pub(crate) level: DurabilityLevel,
     pub(crate) max_length: ByteSize,
     pub(crate) resume: Option<Resume>,
 }
@@ -62,7 +62,7 @@ impl Volume {
             };
             let result = (started.written, started.acked.clone());
             *writing = Some(started);
-            if begin.level == Level::Memory || !self.containers.takes_records() {
+            if begin.level == DurabilityLevel::Memory || !self.containers.takes_records() {
                 self.create_deferred(begin.block, writing)?;
             }
             Ok(result)

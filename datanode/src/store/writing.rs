@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 
 use nonpoison::Mutex;
-use transfer::{Extent, Level};
+use transfer::{DurabilityLevel, Extent};
 use types::{ByteSize, GenStamp};
 
 use crate::replica::{ReplicaLayout, SyncMarks};
@@ -15,7 +15,7 @@ pub(crate) struct IncompleteReplica {
     pub(super) generation: GenStamp,
     pub(super) max_length: ByteSize,
     pub(super) layout: ReplicaLayout,
-    pub(super) level: Level,
+    pub(super) level: DurabilityLevel,
     /// The open file, or `None` if the replica has no writer or is deferred.
     pub(super) file: Option<File>,
     /// Whether the file is yet to be created. The first packet decides whether the replica goes into a container.

@@ -2,7 +2,7 @@
 //!
 //! A `table` argument consists of the rows of the table from the chunk at `offset` of the columns on.
 
-use transfer::Piece;
+use transfer::ReadPiece;
 use types::checksum::{self, CHUNK, Mismatch};
 use types::{BlockId, BlockOffset};
 
@@ -81,7 +81,7 @@ pub(crate) fn decode_member(
     offset: u64,
     slices: &[ColumnSlice],
     tables: &[&[u8]],
-) -> Option<Piece> {
+) -> Option<ReadPiece> {
     combinations(slices.len(), layout.code.data()).find_map(|choice| {
         let data = decode(layout, choice.iter().map(|&index| &slices[index]), &[member.column]).remove(0);
         verified_piece(layout, member, offset, data, tables)
@@ -95,14 +95,14 @@ pub(crate) fn verified_piece(
     offset: u64,
     mut data: Vec<u8>,
     tables: &[&[u8]],
-) -> Option<Piece> {
+) -> Option<ReadPiece> {
     data.truncate((member.extent().end - offset) as usize);
     let offset = offset - member.start;
     let words = tables
         .iter()
         .map(|table| column_words(layout, table, member.column, data.len()))
         .find(|words| checksum::verify(member.id, offset / CHUNK as u64, &data, words).is_ok())?;
-    Some(Piece { offset: BlockOffset::new(offset), words: words.into(), data: data.into() })
+    Some(ReadPiece { offset: BlockOffset::new(offset), words: words.into(), data: data.into() })
 }
 
 fn decode<'a>(layout: &StripeLayout, slices: impl Iterator<Item = &'a ColumnSlice>, outputs: &[usize]) -> Vec<Vec<u8>> {

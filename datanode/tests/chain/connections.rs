@@ -1,7 +1,7 @@
 //! Connections that clients keep between operations.
 
-use datanode::Settings;
-use transfer::Level;
+use datanode::DatanodeSettings;
+use transfer::DurabilityLevel;
 
 use crate::fixture::{TestConnection, TestDatanode, block, content, read_on, write};
 use crate::namenode::FakeNamenode;
@@ -9,8 +9,10 @@ use crate::namenode::FakeNamenode;
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_make_room_for_new_ones() {
     let namenode = FakeNamenode::start().await;
-    let node = TestDatanode::with_settings(&namenode, Settings { max_connections: 3, ..Settings::default() }).await;
-    write(block(1), Level::Memory, vec![node.hop()], &content(10)).await;
+    let node =
+        TestDatanode::with_settings(&namenode, DatanodeSettings { max_connections: 3, ..DatanodeSettings::default() })
+            .await;
+    write(block(1), DurabilityLevel::Memory, vec![node.hop()], &content(10)).await;
     let mut kept = Vec::new();
     for _ in 0..10 {
         let mut wire = TestConnection::to(&node.hop()).await.expect("connects");

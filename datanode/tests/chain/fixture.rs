@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use datanode::{Config, Datanode, Settings, VolumeSetting};
+use datanode::{Datanode, DatanodeConfig, DatanodeSettings, VolumeSetting};
 use prometheus_client::registry::Registry;
 use proto::v1;
 use tempfile::TempDir;
@@ -15,7 +15,9 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use transfer::machine::{WriterInput as Input, WriterOutput as Output};
 use transfer::message::Hello;
-use transfer::{Buffers, Control, Frame, Hop, Level, Read, ReadError, Reader, Writer, WriterOptions, frame};
+use transfer::{
+    Buffers, Control, DurabilityLevel, Frame, Hop, Read, ReadError, ReadMachine, WriteMachine, WriterOptions, frame,
+};
 use types::storage_class::Medium;
 use types::token::{Right, Subject, Token};
 use types::{BlockId, BlockOffset, ByteSize, ClusterId, Code, GenStamp, InodeId, NodeId, StorageId, Timestamp};
@@ -72,19 +74,19 @@ pub(crate) struct TestDatanode {
     _port: ReservedPort,
     namenode: SocketAddr,
     credentials: Option<Credentials>,
-    settings: Settings,
+    settings: DatanodeSettings,
 }
 
 impl TestDatanode {
     pub(crate) async fn start(namenode: &FakeNamenode) -> Self {
-        Self::with_settings(namenode, Settings::default()).await
+        Self::with_settings(namenode, DatanodeSettings::default()).await
     }
 
     pub(crate) async fn scrubbed_every(namenode: &FakeNamenode, scrub_interval: Duration) -> Self {
-        Self::with_settings(namenode, Settings { scrub_interval, ..Settings::default() }).await
+        Self::with_settings(namenode, DatanodeSettings { scrub_interval, ..DatanodeSettings::default() }).await
     }
 
-    pub(crate) async fn with_settings(namenode: &FakeNamenode, settings: Settings) -> Self {
+    pub(crate) async fn with_settings(namenode: &FakeNamenode, settings: DatanodeSettings) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let storage = datanode::format(directory.path(), CLUSTER).expect("formats");
         let port = ReservedPort::new().expect("a free port");
@@ -115,14 +117,14 @@ impl TestDatanode {
     }
 
     pub(crate) async fn launch(&mut self) {
-        let settings = Settings {
+        let settings = DatanodeSettings {
             listen: self.address.into(),
             volumes: vec![VolumeSetting { path: self.directory.path().to_owned(), medium: self.medium }],
             heartbeat: Duration::from_millis(50),
             reserve: ByteSize::mib(1),
             ..self.settings.clone()
         };
-        let config = Config {
+        let config = DatanodeConfig {
             cluster: CLUSTER,
             namenodes: vec![self.namenode.into()],
             credentials: self.credentials.clone(),
@@ -225,15 +227,15 @@ impl TestConnection {
 
 /// Drives the state machine of a writer over a real connection.
 pub(crate) struct TestPipeline {
-    pub(crate) writer: Writer,
+    pub(crate) writer: WriteMachine,
     wire: Option<TestConnection>,
     begun: Instant,
 }
 
 impl TestPipeline {
-    pub(crate) async fn open(block: BlockId, level: Level, hops: Vec<Hop>) -> Self {
+    pub(crate) async fn open(block: BlockId, level: DurabilityLevel, hops: Vec<Hop>) -> Self {
         let options = WriterOptions { packet: 64 << 10, ..WriterOptions::new(block, level, MAX) };
-        let writer = Writer::new(
+        let writer = WriteMachine::new(
             options,
             (GenStamp::FIRST, token(block, GenStamp::FIRST, Right::Write)),
             hops,
@@ -303,7 +305,7 @@ impl TestPipeline {
 }
 
 /// Writes a whole block.
-pub(crate) async fn write(block: BlockId, level: Level, hops: Vec<Hop>, content: &Bytes) {
+pub(crate) async fn write(block: BlockId, level: DurabilityLevel, hops: Vec<Hop>, content: &Bytes) {
     let replicas = hops.iter().map(|hop| hop.storage).collect();
     let mut pipeline = TestPipeline::open(block, level, hops).await;
     pipeline.feed(Input::Write(content.clone())).await;
@@ -330,7 +332,7 @@ pub(crate) async fn read_on(
     offset: u64,
     length: u64,
 ) -> Result<Vec<u8>, ReadError> {
-    let mut reader = Reader::new(Read {
+    let mut reader = ReadMachine::new(Read {
         block,
         generation: GenStamp::new(generation),
         storage: node.storage,

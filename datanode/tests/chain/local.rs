@@ -81,7 +81,7 @@ async fn passed_file_stays_readable_after_deletion() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     let content = content(LENGTH);
-    write(block(1), Level::Close, vec![node.hop()], &content).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
     let (read, file) = content_of(open(&node, 1, node.storage, read_token(1)).await);
     assert!(read == content);
     assert!(std::io::Write::write(&mut &file, b"x").is_err(), "it is open for reading only");
@@ -97,7 +97,7 @@ async fn incomplete_or_missing_replica_is_not_passed() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     let content = content(LENGTH);
-    let mut pipeline = TestPipeline::open(block(1), Level::Close, vec![node.hop()]).await;
+    let mut pipeline = TestPipeline::open(block(1), DurabilityLevel::Close, vec![node.hop()]).await;
     pipeline.feed(Input::Write(content.clone())).await;
     pipeline.flush(true).await;
     assert_eq!(code_of(open(&node, 1, node.storage, read_token(1)).await), Code::Busy);
@@ -112,7 +112,7 @@ async fn incomplete_or_missing_replica_is_not_passed() {
 async fn local_socket_survives_garbage_and_foreign_clients() {
     let namenode = FakeNamenode::start().await;
     let mut node = TestDatanode::start(&namenode).await;
-    write(block(1), Level::Close, vec![node.hop()], &content(LENGTH)).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(LENGTH)).await;
     let socket = node.directory.path().join("local.sock");
     let exchange = |bytes: Vec<u8>| {
         let socket = socket.clone();

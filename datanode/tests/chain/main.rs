@@ -17,7 +17,7 @@ use std::os::unix::fs::FileExt;
 use proto::v1;
 use tokio::io::AsyncWriteExt;
 use transfer::machine::{WriterInput as Input, WriterOutput as Output};
-use transfer::{Control, Failed, Frame, Level, ReadError, Setup, frame};
+use transfer::{Control, DurabilityLevel, Failed, Frame, ReadError, Setup, frame};
 use types::token::{Right, Token};
 use types::{ByteSize, ClusterId, Code, GenStamp, StorageId};
 
@@ -55,7 +55,7 @@ async fn encrypted_writes_and_reads_round_trip() {
 async fn write_and_read_at_every_level(namenode: &FakeNamenode) {
     let nodes = start_three(namenode).await;
     let content = content((3 << 20) + 777);
-    for (number, level) in [(1, Level::Memory), (2, Level::Close), (3, Level::Always)] {
+    for (number, level) in [(1, DurabilityLevel::Memory), (2, DurabilityLevel::Close), (3, DurabilityLevel::Always)] {
         write(block(number), level, nodes.iter().map(TestDatanode::hop).collect(), &content).await;
         for node in &nodes {
             assert!(read(node, block(number), 1, 0, content.len() as u64).await.expect("reads") == content);
@@ -81,7 +81,7 @@ async fn one_connection_serves_many_reads() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     let content = content(3 << 20);
-    write(block(1), Level::Memory, vec![node.hop()], &content).await;
+    write(block(1), DurabilityLevel::Memory, vec![node.hop()], &content).await;
     let mut wire = TestConnection::connect(node.address, CLUSTER).await.expect("connects");
     for offset in (0..2 << 20).step_by(100_001) {
         let read = read_on(&mut wire, &node, block(1), 1, offset as u64, 1 << 20).await.expect("reads");
@@ -96,7 +96,8 @@ async fn flushed_bytes_are_readable_during_write() {
     let namenode = FakeNamenode::start().await;
     let nodes = start_three(&namenode).await;
     let content = content(300_000);
-    let mut pipeline = TestPipeline::open(block(1), Level::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
+    let mut pipeline =
+        TestPipeline::open(block(1), DurabilityLevel::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
     let mut written = 0;
     for (length, sync) in [(10, false), (5000, true), (5001, false), (200_000, false), (300_000, true)] {
         pipeline.feed(Input::Write(content.slice(written..length))).await;
@@ -114,7 +115,8 @@ async fn write_and_lose_hop(lost: usize) {
     let namenode = FakeNamenode::start().await;
     let mut nodes = start_three(&namenode).await;
     let content = content(3 << 20);
-    let mut pipeline = TestPipeline::open(block(1), Level::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
+    let mut pipeline =
+        TestPipeline::open(block(1), DurabilityLevel::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
     pipeline.feed(Input::Write(content.slice(..1_000_005))).await;
     pipeline.flush(false).await;
 
@@ -164,7 +166,7 @@ async fn synced_bytes_of_open_block_survive_restart() {
     let namenode = FakeNamenode::start().await;
     let mut node = TestDatanode::start(&namenode).await;
     let content = content(200_000);
-    let mut pipeline = TestPipeline::open(block(1), Level::Close, vec![node.hop()]).await;
+    let mut pipeline = TestPipeline::open(block(1), DurabilityLevel::Close, vec![node.hop()]).await;
     pipeline.feed(Input::Write(content.slice(..100_001))).await;
     pipeline.flush(true).await;
     drop(pipeline);
@@ -178,7 +180,7 @@ async fn zombie_writer_is_fenced_by_next_generation() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     let content = content(100_000);
-    let mut zombie = TestPipeline::open(block(1), Level::Close, vec![node.hop()]).await;
+    let mut zombie = TestPipeline::open(block(1), DurabilityLevel::Close, vec![node.hop()]).await;
     zombie.feed(Input::Write(content.slice(..5000))).await;
     zombie.flush(false).await;
 
@@ -189,7 +191,7 @@ async fn zombie_writer_is_fenced_by_next_generation() {
             generation: GenStamp::new(generation),
             storage: node.storage,
             downstream: Vec::new(),
-            level: Level::Close,
+            level: DurabilityLevel::Close,
             max_length: MAX,
             resume: Some(transfer::Resume {
                 from_generation: GenStamp::FIRST,
@@ -219,7 +221,7 @@ async fn reader_detects_corruption_on_disk() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
     let content = content(100_000);
-    write(block(1), Level::Close, vec![node.hop()], &content).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
     let file = File::options().write(true).open(&node.complete()[0]).expect("opens");
     let data = file.metadata().expect("a size").len() - content.len() as u64;
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
@@ -290,7 +292,7 @@ async fn copy_and_delete(namenode: &FakeNamenode) {
     let nodes = start_three(namenode).await;
     let [good, bad, new] = &nodes;
     let content = content((2 << 20) + 5);
-    write(block(1), Level::Close, vec![good.hop(), bad.hop()], &content).await;
+    write(block(1), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
     let file = File::options().write(true).open(&bad.complete()[0]).expect("opens");
     let data = file.metadata().expect("a size").len() - content.len() as u64;
     file.write_all_at(&[!content[1_500_000]], data + 1_500_000).expect("writes");
@@ -355,8 +357,8 @@ async fn gather_joins_ranges_and_skips_damaged_source() {
     let nodes = start_three(&namenode).await;
     let [good, bad, new] = &nodes;
     let content = content(900_000);
-    write(block(1), Level::Close, vec![good.hop(), bad.hop()], &content).await;
-    write(block(2), Level::Close, vec![good.hop(), bad.hop()], &content).await;
+    write(block(1), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
+    write(block(2), DurabilityLevel::Close, vec![good.hop(), bad.hop()], &content).await;
     let file = File::options().write(true).open(&bad.complete()[0]).expect("opens");
     let data = file.metadata().expect("a size").len() - content.len() as u64;
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
@@ -392,7 +394,7 @@ async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
     let namenode = FakeNamenode::start().await;
     let [remote, local, _] = &start_three(&namenode).await;
     let content = content(100_000);
-    write(block(1), Level::Close, vec![remote.hop(), local.hop()], &content).await;
+    write(block(1), DurabilityLevel::Close, vec![remote.hop(), local.hop()], &content).await;
     let file = File::options().write(true).open(&local.complete()[0]).expect("opens");
     let data = file.metadata().expect("a size").len() - content.len() as u64;
     file.write_all_at(&[!content[50_000]], data + 50_000).expect("writes");
@@ -411,7 +413,7 @@ async fn compaction_prefers_a_local_replica_and_reports_its_damage() {
 async fn orders_of_deposed_leader_are_ignored() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
-    write(block(1), Level::Close, vec![node.hop()], &content(10)).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(10)).await;
     assert_eq!(result_of(&namenode, &node, delete(&node, 77)).await.error, None);
     let id = node.id().expect("registered");
     namenode.with_state(|leader| {
@@ -444,10 +446,10 @@ async fn server_survives_garbage_and_foreign_clients() {
     assert!(matches!(wire.next().await, Some(Frame::Control(Control::Failed(_)))));
 
     let unknown = transfer::Hop { storage: StorageId::from_bytes([9; 16]), ..node.hop() };
-    let mut pipeline = TestPipeline::open(block(1), Level::Close, vec![unknown]).await;
+    let mut pipeline = TestPipeline::open(block(1), DurabilityLevel::Close, vec![unknown]).await;
     let outcome = pipeline.finish().await;
     assert!(matches!(&outcome, Output::Broken { failed } if failed.code == Code::NotFound), "{outcome:?}");
-    write(block(1), Level::Close, vec![node.hop()], &content(10)).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(10)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -455,7 +457,8 @@ async fn pipeline_reports_unreachable_hop() {
     let namenode = FakeNamenode::start().await;
     let mut nodes = start_three(&namenode).await;
     nodes[2].stop().await;
-    let mut pipeline = TestPipeline::open(block(1), Level::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
+    let mut pipeline =
+        TestPipeline::open(block(1), DurabilityLevel::Close, nodes.iter().map(TestDatanode::hop).collect()).await;
     let Output::Lost { failed, survivors, .. } = pipeline.next().await else { panic!("a hop is lost") };
     assert_eq!(failed.storage, nodes[2].storage);
     assert_eq!(survivors, [nodes[0].storage, nodes[1].storage]);
@@ -488,7 +491,7 @@ async fn node_keeps_id_and_replicas_across_restart() {
     let mut node = TestDatanode::start(&namenode).await;
     until("it is registered", || node.id().is_some()).await;
     let id = node.id();
-    write(block(1), Level::Close, vec![node.hop()], &content(10)).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(10)).await;
     node.stop().await;
     node.run().await;
     assert_eq!(node.id(), id);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use nonpoison::Mutex;
 use proto::v1;
 use proto::v1::datanodes_server::{Datanodes, DatanodesServer};
-use tls::{Acceptor, Credentials, KeyPair, Refusal};
+use tls::{Acceptor, Credentials, KeyPair, KeyRefusal};
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
@@ -74,7 +74,7 @@ impl FakeNamenode {
         let server = tonic::transport::Server::builder().add_service(DatanodesServer::new(state.clone()));
         let acceptor = keys.as_ref().map(|(cluster, node)| {
             let known = node.public();
-            Acceptor::new(cluster, move |key| if key == known { Ok(()) } else { Err(Refusal::Unknown) })
+            Acceptor::new(cluster, move |key| if key == known { Ok(()) } else { Err(KeyRefusal::Unknown) })
         });
         let serving = tokio::spawn(async move {
             let served = match acceptor {

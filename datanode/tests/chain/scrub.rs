@@ -32,7 +32,7 @@ fn bad(namenode: &FakeNamenode) -> Vec<u32> {
 async fn two_of_four_damaged(node: &TestDatanode) {
     let content = content(CONTENT);
     for number in 1..=4 {
-        write(block(number), Level::Close, vec![node.hop()], &content).await;
+        write(block(number), DurabilityLevel::Close, vec![node.hop()], &content).await;
     }
     let mut complete = node.complete();
     complete.sort();

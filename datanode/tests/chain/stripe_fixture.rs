@@ -4,9 +4,9 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 
 use bytes::Bytes;
-use datanode::Settings;
+use datanode::DatanodeSettings;
 use proto::v1;
-use transfer::{Frame, Level, Read, ReadError, Reader};
+use transfer::{DurabilityLevel, Frame, Read, ReadError, ReadMachine};
 use types::token::Right;
 use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, NodeId, StorageId, StripeId};
 
@@ -64,7 +64,12 @@ fn random_content(seed: usize, length: usize) -> Bytes {
 
 impl Stripe {
     /// Stores members of these lengths, but no parity.
-    pub(crate) async fn written(namenode: FakeNamenode, columns: &[&[usize]], m: usize, settings: Settings) -> Self {
+    pub(crate) async fn written(
+        namenode: FakeNamenode,
+        columns: &[&[usize]],
+        m: usize,
+        settings: DatanodeSettings,
+    ) -> Self {
         let mut nodes = Vec::new();
         for _ in 0..columns.len() + m {
             nodes.push(TestDatanode::with_settings(&namenode, settings.clone()).await);
@@ -76,7 +81,7 @@ impl Stripe {
             for (index, &length) in lengths.iter().enumerate() {
                 let block = BlockId::new(InodeId::new(100 + column as u64), index as u32);
                 let content = random_content(members.len(), length);
-                write(block, Level::Memory, vec![nodes[column].hop()], &content).await;
+                write(block, DurabilityLevel::Memory, vec![nodes[column].hop()], &content).await;
                 blocks.push(stripe_block(block, length, &nodes[column]));
                 members.push((column, block, content));
             }
@@ -99,7 +104,7 @@ impl Stripe {
 
     /// Returns an encoded stripe with two parity columns, which the namenode locates.
     pub(crate) async fn encoded(columns: &[&[usize]]) -> Self {
-        Self::written(FakeNamenode::start().await, columns, 2, Settings::default()).await.encode().await
+        Self::written(FakeNamenode::start().await, columns, 2, DatanodeSettings::default()).await.encode().await
     }
 
     pub(crate) async fn encode(mut self) -> Self {
@@ -174,7 +179,7 @@ impl Stripe {
         types::checksum::append_words(block, 0, &content, &mut words);
         self.layout.parity_checksums[index] = crc32fast::hash(&words);
         let node = TestDatanode::start(&self.namenode).await;
-        write(block, Level::Memory, vec![node.hop()], &content.into()).await;
+        write(block, DurabilityLevel::Memory, vec![node.hop()], &content.into()).await;
         self.layout.parity[index].sources = vec![location(&node)];
         self.nodes[home] = node;
         self.publish();
@@ -206,9 +211,9 @@ impl Stripe {
     }
 
     /// Sends a request, and returns the connection with its reader.
-    pub(crate) async fn send(&self, node: usize, request: Read) -> (TestConnection, Reader) {
+    pub(crate) async fn send(&self, node: usize, request: Read) -> (TestConnection, ReadMachine) {
         let mut wire = TestConnection::to(&self.nodes[node].hop()).await.expect("connects");
-        let reader = Reader::new(request);
+        let reader = ReadMachine::new(request);
         wire.send(&Frame::Control(reader.request())).await;
         (wire, reader)
     }
@@ -222,7 +227,7 @@ impl Stripe {
     }
 }
 
-pub(crate) async fn receive((mut wire, mut reader): (TestConnection, Reader)) -> Result<Vec<u8>, ReadError> {
+pub(crate) async fn receive((mut wire, mut reader): (TestConnection, ReadMachine)) -> Result<Vec<u8>, ReadError> {
     let mut bytes = Vec::new();
     while !reader.is_done() {
         let frame = wire.next().await.expect("the connection stays open");

@@ -1,6 +1,6 @@
 //! Reads from decoders.
 
-use datanode::Settings;
+use datanode::DatanodeSettings;
 use proto::v1;
 use tokio::net::TcpListener;
 use transfer::{Control, Frame, Read, ReadError};
@@ -166,7 +166,7 @@ async fn late_column_is_replaced_before_it_times_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_hedged_reads_are_refused_at_the_limit() {
-    let settings = Settings { max_decodes: 1, ..Settings::default() };
+    let settings = DatanodeSettings { max_decodes: 1, ..DatanodeSettings::default() };
     let mut stripe =
         Stripe::written(FakeNamenode::start().await, &[&[4096; 4], &[4096; 4]], 1, settings).await.encode().await;
     // Member 0 needs a source that hangs, member 1 has a replica, member 2 has none, and that of member 3 fails.

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use datanode::Settings;
+use datanode::DatanodeSettings;
 use proto::v1;
 use types::Code;
 use types::checksum::append_words;
@@ -21,7 +21,7 @@ const PASSED: (Option<Code>, bool, Vec<v1::SuspectReplica>) = (None, false, Vec:
 const MISMATCH: (Option<Code>, bool, Vec<v1::SuspectReplica>) = (Some(Code::Corrupt), true, Vec::new());
 
 async fn written(columns: &[&[usize]]) -> Stripe {
-    Stripe::written(FakeNamenode::start().await, columns, 2, Settings::default()).await
+    Stripe::written(FakeNamenode::start().await, columns, 2, DatanodeSettings::default()).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,7 +78,8 @@ async fn sources_and_all_targets_may_be_local() {
 async fn stripe_of_512_members_works_over_encrypted_connections() {
     let column = [3000; 256];
     let stripe =
-        Stripe::written(FakeNamenode::start_with_keys().await, &[&column, &column], 2, Settings::default()).await;
+        Stripe::written(FakeNamenode::start_with_keys().await, &[&column, &column], 2, DatanodeSettings::default())
+            .await;
     let stripe = stripe.encode().await;
     assert_eq!(outcome(stripe.run_check().await), PASSED);
     assert_eq!(stripe.decode(3, 511).await, Ok(()));

@@ -94,7 +94,7 @@ impl BlockOperation {
             Self::OpenLocal => return Control::OpenLocal(OpenLocal { block, generation, storage, token }),
         };
         let downstream = Vec::new();
-        let level = Level::Close;
+        let level = DurabilityLevel::Close;
         Control::Setup(Setup { block, generation, storage, downstream, level, max_length: MAX, resume, token })
     }
 
@@ -163,7 +163,7 @@ async fn check_all_operations(namenode: &FakeNamenode) {
     let id = NodeId::new(node.id().expect("registered"));
     let has_own_keys = id.get() >= FIRST_KEYED;
     let content = content(LENGTH as usize);
-    write(block(1), Level::Close, vec![node.hop()], &content).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content).await;
     let is_unchanged = async || {
         let writing = std::fs::read_dir(node.directory.path().join("writing")).expect("lists").count();
         (writing, node.complete().len()) == (0, 1)
@@ -207,7 +207,7 @@ async fn datanode_with_own_keys_requires_its_own_token() {
 async fn copy_with_invalid_token_fails_without_blaming_source() {
     let namenode = FakeNamenode::start().await;
     let [source, target] = [TestDatanode::start(&namenode).await, TestDatanode::start(&namenode).await];
-    write(block(1), Level::Close, vec![source.hop()], &content(LENGTH as usize)).await;
+    write(block(1), DurabilityLevel::Close, vec![source.hop()], &content(LENGTH as usize)).await;
     let id = NodeId::new(source.id().expect("registered"));
     let subject = Subject { cluster: CLUSTER, block: block(1), generation: GenStamp::FIRST };
     for (flaw, token, code) in bad_tokens(id, subject, &[Right::Copy, Right::Read]) {
@@ -227,7 +227,7 @@ async fn copy_with_invalid_token_fails_without_blaming_source() {
 async fn node_is_busy_until_it_receives_keys() {
     let namenode = FakeNamenode::start().await;
     let mut node = TestDatanode::start(&namenode).await;
-    write(block(1), Level::Close, vec![node.hop()], &content(LENGTH as usize)).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(LENGTH as usize)).await;
     node.stop().await;
     namenode.with_state(|leader| leader.keys.clear());
     node.launch().await;
@@ -246,7 +246,7 @@ async fn node_is_busy_until_it_receives_keys() {
 async fn heartbeats_add_and_remove_keys() {
     let namenode = FakeNamenode::start().await;
     let node = TestDatanode::start(&namenode).await;
-    write(block(1), Level::Close, vec![node.hop()], &content(LENGTH as usize)).await;
+    write(block(1), DurabilityLevel::Close, vec![node.hop()], &content(LENGTH as usize)).await;
     let [old, new] = [1, 2].map(|id| {
         let subject = Subject { cluster: CLUSTER, block: block(1), generation: GenStamp::FIRST };
         shared_token(id, &subject, Right::Read, NOW.saturating_add(Duration::from_secs(3600)))

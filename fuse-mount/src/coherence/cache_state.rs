@@ -8,7 +8,7 @@ use std::time::Instant;
 use client::{Attributes, Changed, Entry, Kind};
 use tracing::debug;
 use types::{InodeId, WATCHED_NAMES};
-use write_back::Ticket;
+use write_back::CacheTicket;
 
 use super::absent::NegativeDentries;
 use super::dentry_key::DentryKey;
@@ -35,7 +35,7 @@ pub(super) enum KernelNotice {
 /// The names, attributes and pages that the kernel may have cached.
 #[derive(Debug, Default)]
 pub(super) struct CacheState {
-    /// A logical clock that advances with each notification, new watch and local change. A [`Ticket`] is a reading of
+    /// A logical clock that advances with each notification, new watch and local change. A [`CacheTicket`] is a reading of
     /// it.
     pub(super) clock: u64,
     /// The clock when all caches were last invalidated.
@@ -94,7 +94,7 @@ pub(super) struct WatchedDirectory {
     pub(super) names: HashMap<Arc<[u8]>, InodeId>,
     /// The ticket of the last complete listing, and the time since which the kernel has had the attributes of all its
     /// entries.
-    pub(super) listed: Option<(Ticket, Instant)>,
+    pub(super) listed: Option<(CacheTicket, Instant)>,
 }
 
 impl WatchedDirectory {
@@ -159,7 +159,7 @@ impl CacheState {
 
     /// Returns whether a directory has been watched and unchanged since `ticket` (invariant 2). This covers its names
     /// and its own attributes.
-    pub(super) fn is_current(&self, directory: InodeId, ticket: Ticket) -> bool {
+    pub(super) fn is_current(&self, directory: InodeId, ticket: CacheTicket) -> bool {
         let tracked = self.directories.get(&directory);
         let is_watched = tracked.is_some_and(|tracked| {
             tracked.since.is_some_and(|since| since <= ticket.0) && tracked.last_change <= ticket.0
@@ -169,7 +169,7 @@ impl CacheState {
 
     /// Returns whether an inode has been watched through its directory, without a notification, since `ticket`
     /// (invariant 2).
-    pub(super) fn is_fresh(&self, inode: InodeId, ticket: Ticket) -> bool {
+    pub(super) fn is_fresh(&self, inode: InodeId, ticket: CacheTicket) -> bool {
         let Some(node) = self.nodes.get(&inode) else { return false };
         let since = self.directories.get(&node.directory).and_then(|tracked| tracked.since);
         since.is_some_and(|since| since <= ticket.0) && node.last_change <= ticket.0 && self.invalidated_all <= ticket.0
@@ -178,7 +178,7 @@ impl CacheState {
     /// Records the reply to a lookup. Returns whether the name and the attributes, respectively, get the long lifetime.
     pub(super) fn grant(
         &mut self,
-        ticket: Ticket,
+        ticket: CacheTicket,
         slot: &DentryKey,
         attributes: &Attributes,
         now: Instant,
@@ -246,7 +246,7 @@ impl CacheState {
     }
 
     /// Records a reply with attributes. Returns whether they get the long lifetime.
-    pub(super) fn grant_attributes(&mut self, ticket: Ticket, attributes: &Attributes, now: Instant) -> bool {
+    pub(super) fn grant_attributes(&mut self, ticket: CacheTicket, attributes: &Attributes, now: Instant) -> bool {
         let inode = attributes.inode;
         let is_long_lived = match attributes.kind {
             Kind::Directory => self.is_current(inode, ticket),
@@ -261,7 +261,7 @@ impl CacheState {
     }
 
     /// Returns whether no client, including this mount, has changed the attributes since `ticket`.
-    pub(super) fn is_unchanged(&self, inode: InodeId, ticket: Ticket) -> bool {
+    pub(super) fn is_unchanged(&self, inode: InodeId, ticket: CacheTicket) -> bool {
         self.is_fresh(inode, ticket) && self.nodes.get(&inode).is_some_and(|node| node.changed <= ticket.0)
     }
 
@@ -276,7 +276,7 @@ impl CacheState {
     }
 
     /// Returns whether this mount has removed or renamed entries of a directory since `ticket`.
-    pub(super) fn has_moved(&self, directory: InodeId, ticket: Ticket) -> bool {
+    pub(super) fn has_moved(&self, directory: InodeId, ticket: CacheTicket) -> bool {
         self.directories.get(&directory).is_some_and(|tracked| tracked.moved > ticket.0)
     }
 
@@ -288,13 +288,13 @@ impl CacheState {
 
     /// Returns whether a reply shows no extended attributes or access control lists, and this mount has set none since
     /// `ticket`.
-    fn shows_bare(&self, ticket: Ticket, attributes: &Attributes) -> bool {
+    fn shows_bare(&self, ticket: CacheTicket, attributes: &Attributes) -> bool {
         let has_lists = attributes.access_acl || attributes.default_acl;
         attributes.no_xattrs && !has_lists && self.xattrs_changed <= ticket.0
     }
 
     /// Records attributes that get only the short lifetime.
-    fn record_short_lived(&mut self, ticket: Ticket, attributes: &Attributes, now: Instant) {
+    fn record_short_lived(&mut self, ticket: CacheTicket, attributes: &Attributes, now: Instant) {
         if self.shows_bare(ticket, attributes) {
             self.recently_bare.insert(attributes.inode, now);
         } else {
@@ -302,7 +302,7 @@ impl CacheState {
         }
     }
 
-    fn record_long_lived(&mut self, ticket: Ticket, attributes: &Attributes, at: Instant) {
+    fn record_long_lived(&mut self, ticket: CacheTicket, attributes: &Attributes, at: Instant) {
         let is_bare = self.shows_bare(ticket, attributes);
         self.recently_bare.forget(attributes.inode);
         if let Some(node) = self.nodes.get_mut(&attributes.inode) {
@@ -347,13 +347,19 @@ impl CacheState {
     }
 
     /// Records the reply that a name does not exist. Returns whether the kernel may cache it until `until`.
-    pub(super) fn grant_absence(&mut self, ticket: Ticket, slot: &DentryKey, now: Instant, until: Instant) -> bool {
+    pub(super) fn grant_absence(
+        &mut self,
+        ticket: CacheTicket,
+        slot: &DentryKey,
+        now: Instant,
+        until: Instant,
+    ) -> bool {
         self.is_current(slot.directory, ticket) && self.absent.insert(slot, now, until)
     }
 
     /// Records a complete listing, requested at `ticket`, whose attributes the kernel has had from `since` on. It is
     /// ignored unless all `entries` are tracked.
-    pub(super) fn record_listing(&mut self, directory: InodeId, ticket: Ticket, since: Instant, entries: u64) {
+    pub(super) fn record_listing(&mut self, directory: InodeId, ticket: CacheTicket, since: Instant, entries: u64) {
         if let Some(tracked) = self.directories.get_mut(&directory)
             && tracked.names.len() as u64 >= entries
         {
@@ -442,7 +448,7 @@ impl CacheState {
     pub(super) fn complete_own_directory(
         &mut self,
         directory: InodeId,
-        ticket: Ticket,
+        ticket: CacheTicket,
         listed: Result<(Vec<Entry>, bool), client::Error>,
     ) {
         match listed {

@@ -38,7 +38,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::debug;
 use types::{InodeId, Name, SNAPSHOT_DIRECTORY};
-pub(crate) use write_back::Ticket;
+pub(crate) use write_back::CacheTicket;
 use write_back::{Actor, AttributeCache};
 
 use cache_state::{CacheState, KernelNotice};
@@ -61,7 +61,7 @@ const SHORT_LIFETIME: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct CompleteListing {
     /// The ticket of the request for the first page.
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: CacheTicket,
     /// The time since which the kernel has had the attributes of all entries.
     pub(crate) since: Instant,
     pub(crate) entries: u64,
@@ -224,7 +224,7 @@ impl Coherence {
     }
 
     /// Returns whether there was neither a notification nor a local change of the attributes since `ticket`.
-    pub(crate) fn is_unchanged(&self, inode: InodeId, ticket: Ticket) -> bool {
+    pub(crate) fn is_unchanged(&self, inode: InodeId, ticket: CacheTicket) -> bool {
         self.lock().is_unchanged(inode, ticket)
     }
 
@@ -362,11 +362,11 @@ impl Coherence {
 }
 
 impl AttributeCache for Coherence {
-    fn ticket(&self) -> Ticket {
-        Ticket(self.lock().clock)
+    fn ticket(&self) -> CacheTicket {
+        CacheTicket(self.lock().clock)
     }
 
-    fn is_fresh(&self, inode: InodeId, ticket: Ticket) -> bool {
+    fn is_fresh(&self, inode: InodeId, ticket: CacheTicket) -> bool {
         self.lock().is_fresh(inode, ticket)
     }
 

@@ -6,13 +6,13 @@ use client::{Attributes, Client};
 use types::InodeId;
 
 use super::prefetched::PageOutcome;
-use super::{Coherence, DentryKey, Ticket};
+use super::{CacheTicket, Coherence, DentryKey};
 
 /// A request for a page. If it is dropped early, the page counts as outdated.
 struct PageRequest<'a> {
     coherence: &'a Coherence,
     directory: InodeId,
-    ticket: Ticket,
+    ticket: CacheTicket,
     outcome: PageOutcome,
 }
 
@@ -48,7 +48,7 @@ impl Coherence {
         let now = Instant::now();
         let (after, ticket) = {
             let mut state = self.lock();
-            let ticket = Ticket(state.clock);
+            let ticket = CacheTicket(state.clock);
             if !state.is_current(directory, ticket) {
                 return;
             }

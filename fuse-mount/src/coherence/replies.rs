@@ -8,7 +8,7 @@ use nonpoison::MutexGuard;
 use types::InodeId;
 
 use super::cache_state::CacheState;
-use super::{Coherence, DentryKey, Ticket};
+use super::{CacheTicket, Coherence, DentryKey};
 
 /// The times for which the kernel may cache the parts of a reply.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,7 @@ impl Coherence {
     /// Calls `reply` with the lifetimes of an entry, under the lock (invariant 3).
     pub(crate) fn reply_entry(
         self: &Arc<Self>,
-        ticket: Ticket,
+        ticket: CacheTicket,
         slot: &DentryKey,
         attributes: &Attributes,
         reply: impl FnOnce(Lifetimes),
@@ -35,7 +35,7 @@ impl Coherence {
     }
 
     /// Calls `reply` with the lifetime of a negative dentry, or with `None` if the kernel must not cache it.
-    pub(crate) fn reply_absent(&self, ticket: Ticket, slot: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
+    pub(crate) fn reply_absent(&self, ticket: CacheTicket, slot: &DentryKey, reply: impl FnOnce(Option<Duration>)) {
         let mut state = self.lock();
         let now = Instant::now();
         let lifetime = self.absent;
@@ -44,7 +44,7 @@ impl Coherence {
     }
 
     /// Calls `reply` to send entries of one directory that were all requested at `ticket`.
-    pub(crate) fn reply_entries(&self, ticket: Ticket, directory: InodeId, reply: impl FnOnce(PendingReply<'_>)) {
+    pub(crate) fn reply_entries(&self, ticket: CacheTicket, directory: InodeId, reply: impl FnOnce(PendingReply<'_>)) {
         let mut state = self.lock();
         let now = Instant::now();
         self.evict_names(&mut state);
@@ -54,7 +54,7 @@ impl Coherence {
     /// Calls `reply` with the lifetime of attributes that were requested at `ticket`.
     pub(crate) fn reply_attributes(
         self: &Arc<Self>,
-        ticket: Ticket,
+        ticket: CacheTicket,
         attributes: &Attributes,
         reply: impl FnOnce(Duration),
     ) {
@@ -71,7 +71,7 @@ impl Coherence {
     }
 
     /// Calls `reply` with whether the kernel may keep its cached pages of a file that is being opened.
-    pub(crate) fn reply_opened(&self, inode: InodeId, ticket: Ticket, reply: impl FnOnce(bool)) {
+    pub(crate) fn reply_opened(&self, inode: InodeId, ticket: CacheTicket, reply: impl FnOnce(bool)) {
         let mut state = self.lock();
         if !state.lookups.contains_key(&inode) {
             // The kernel got this inode from a predecessor, and has missed all changes since.
@@ -103,7 +103,7 @@ impl Coherence {
 pub(crate) struct PendingReply<'a> {
     coherence: &'a Coherence,
     state: MutexGuard<'a, CacheState>,
-    ticket: Ticket,
+    ticket: CacheTicket,
     directory: InodeId,
     now: Instant,
 }

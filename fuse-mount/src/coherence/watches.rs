@@ -7,7 +7,7 @@ use client::Watcher;
 use types::InodeId;
 
 use super::cache_state::{CacheState, KernelNotice, WatchedDirectory};
-use super::{Coherence, SHORT_LIFETIME, Ticket};
+use super::{CacheTicket, Coherence, SHORT_LIFETIME};
 
 /// The maximum number of watched directories. It is below the namenode's limit for one client.
 const MAX_WATCHES: usize = 1 << 14;
@@ -20,16 +20,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 impl Coherence {
     /// Returns a ticket for a request about an entry of `directory`, and starts watching it.
-    pub(crate) fn watch_and_ticket(self: &Arc<Self>, directory: InodeId) -> Ticket {
+    pub(crate) fn watch_and_ticket(self: &Arc<Self>, directory: InodeId) -> CacheTicket {
         let mut state = self.lock();
-        let ticket = Ticket(state.clock);
+        let ticket = CacheTicket(state.clock);
         self.ensure_watch(&mut state, directory);
         ticket
     }
 
     /// Like [`Self::watch_and_ticket`], but waits for the result of the watch request, so that a whole listing can be
     /// cached.
-    pub(crate) async fn listing_ticket(self: &Arc<Self>, directory: InodeId) -> Ticket {
+    pub(crate) async fn listing_ticket(self: &Arc<Self>, directory: InodeId) -> CacheTicket {
         self.watch_and_ticket(directory);
         loop {
             // Subscribe before checking, so that no wakeup is missed.
@@ -37,7 +37,7 @@ impl Coherence {
             {
                 let state = self.lock();
                 if state.directories.get(&directory).is_none_or(WatchedDirectory::is_decided) {
-                    return Ticket(state.clock);
+                    return CacheTicket(state.clock);
                 }
             }
             watch_decided.await;
@@ -78,7 +78,7 @@ impl Coherence {
                 let mut state = coherence.lock();
                 state.record_watch(directory, watched);
                 coherence.watch_decided.notify_waiters();
-                (Ticket(state.clock), state.own.needs_listing(directory))
+                (CacheTicket(state.clock), state.own.needs_listing(directory))
             };
             if is_own {
                 let listed = coherence.client_for(directory).list_page(directory, &[]).await;

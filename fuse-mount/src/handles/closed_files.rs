@@ -9,21 +9,21 @@ use client::Attributes;
 use nonpoison::{Mutex, MutexGuard};
 use types::InodeId;
 
-use crate::coherence::Ticket;
+use crate::coherence::CacheTicket;
 
 /// The maximum number of files. The cache is cleared when it is full.
 const MAX_FILES: usize = 1 << 15;
 
 /// The attributes of closed files, each with the ticket of its request.
 #[derive(Debug, Default)]
-pub(crate) struct ClosedFiles(Mutex<HashMap<InodeId, (Attributes, Ticket)>>);
+pub(crate) struct ClosedFiles(Mutex<HashMap<InodeId, (Attributes, CacheTicket)>>);
 
 impl ClosedFiles {
-    fn files(&self) -> MutexGuard<'_, HashMap<InodeId, (Attributes, Ticket)>> {
+    fn files(&self) -> MutexGuard<'_, HashMap<InodeId, (Attributes, CacheTicket)>> {
         self.0.lock()
     }
 
-    pub(crate) fn insert(&self, attributes: Attributes, ticket: Ticket) {
+    pub(crate) fn insert(&self, attributes: Attributes, ticket: CacheTicket) {
         let mut files = self.files();
         if files.len() >= MAX_FILES {
             files.clear();
@@ -31,7 +31,7 @@ impl ClosedFiles {
         files.insert(attributes.inode, (attributes, ticket));
     }
 
-    pub(crate) fn get(&self, inode: InodeId) -> Option<(Attributes, Ticket)> {
+    pub(crate) fn get(&self, inode: InodeId) -> Option<(Attributes, CacheTicket)> {
         self.files().get(&inode).cloned()
     }
 

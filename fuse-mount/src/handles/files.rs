@@ -12,7 +12,7 @@ use rustix::time::{ClockId, clock_gettime};
 use types::{InodeId, WATCHED_NAMES};
 use write_back::{Actor, BufferedFile, FOREVER, Outage, WriteBack};
 
-use crate::coherence::{Coherence, Ticket};
+use crate::coherence::{CacheTicket, Coherence};
 use crate::handles::accesses::AccessTimeBuffer;
 use crate::handles::admission::WriteAdmission;
 use crate::handles::closed_files::ClosedFiles;
@@ -21,7 +21,7 @@ use crate::handles::locks::LockManager;
 use crate::handles::writers::{LedgerEntry, WriterLedger};
 use crate::model::errno::FuseError;
 use crate::model::flags::HandleFlags;
-use crate::model::options::{AccessTimes, Options};
+use crate::model::options::{AccessTimes, FuseOptions};
 
 /// Returns the nanoseconds since the start of the machine. A predecessor has opened less than one handle in each, so its numbers are lower.
 pub(crate) fn first_handle() -> u64 {
@@ -115,7 +115,7 @@ impl FileTable {
     pub(crate) fn new(
         client: Client,
         coherence: Arc<Coherence>,
-        options: &Options,
+        options: &FuseOptions,
         writers: Option<Arc<WriterLedger>>,
     ) -> Self {
         let outage = Outage::new(&client);
@@ -177,7 +177,7 @@ impl FileTable {
 
     /// Returns the attributes of an open or recently closed file with their ticket, if they are unchanged. For a file
     /// with several names, the link count and `ctime` may be stale.
-    pub(crate) fn cached_attributes(&self, inode: InodeId) -> Option<(Attributes, Ticket)> {
+    pub(crate) fn cached_attributes(&self, inode: InodeId) -> Option<(Attributes, CacheTicket)> {
         let known = match self.of_inode(inode) {
             Some(file) => file.stored_attributes()?,
             None => self.closed.get(inode)?,
@@ -199,7 +199,7 @@ impl FileTable {
     pub(crate) fn open(
         &self,
         attributes: Attributes,
-        (reader, ticket): (Option<FileReader>, Option<Ticket>),
+        (reader, ticket): (Option<FileReader>, Option<CacheTicket>),
         flags: HandleFlags,
         place: InodeId,
         (actor, hold): (Actor, FileHold),

@@ -23,7 +23,7 @@ use tracing::debug;
 use types::{Code, InodeId, SessionId};
 use write_back::{Actor, AttributeCache as _};
 
-use crate::coherence::{Coherence, Ticket};
+use crate::coherence::{CacheTicket, Coherence};
 use crate::handles::registration::{HeldFile, HoldAccess, Registration, Releases};
 use crate::handles::scan::ScanDetector;
 
@@ -270,7 +270,7 @@ impl HoldRegistry {
     }
 
     /// Returns the current time and ticket if a file that is closed now may stay registered.
-    fn may_linger(&self, state: &HoldTable, inode: InodeId) -> Option<(Instant, Ticket)> {
+    fn may_linger(&self, state: &HoldTable, inode: InodeId) -> Option<(Instant, CacheTicket)> {
         let ticket = self.coherence.ticket();
         // Without reports of its changes, a removed file would keep its bytes for too long.
         let is_allowed = state.lingering < MAX_LINGERING && self.coherence.is_fresh(inode, ticket);

@@ -9,7 +9,7 @@ use futures::future::join;
 use types::{Code, InodeId, MAX_FILE, Name};
 use write_back::{Actor, AttributeCache as _, WriteOrigin};
 
-use crate::coherence::Ticket;
+use crate::coherence::CacheTicket;
 use crate::handles::files::FileTable;
 use crate::handles::locks::LockCall;
 use crate::handles::registration::{HoldAccess, Registration};
@@ -56,7 +56,7 @@ impl FileTable {
         actor: Actor,
         inode: InodeId,
         (flags, clear_suid): (HandleFlags, bool),
-        ticket: Ticket,
+        ticket: CacheTicket,
     ) -> Result<FileHandle, FuseError> {
         if flags.writes() {
             if client::is_in_snapshot(inode) {
@@ -128,7 +128,7 @@ impl FileTable {
         place: (InodeId, Name),
         new: NewHandleFile,
         (flags, clear_suid): (HandleFlags, bool),
-        ticket: Ticket,
+        ticket: CacheTicket,
     ) -> Result<(Attributes, FileHandle), FuseError> {
         let directory = place.0;
         let create = Some(NewHandleFile { exclusive: flags.exclusive(), ..new });

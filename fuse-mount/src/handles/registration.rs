@@ -7,7 +7,7 @@ use client::ReleasedHandles;
 use types::{InodeId, SessionId};
 use write_back::Actor;
 
-use crate::coherence::Ticket;
+use crate::coherence::CacheTicket;
 
 /// The purpose for which a file is held.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +32,7 @@ pub(super) struct HeldFile {
     pub(super) actor: Actor,
     pub(super) registration: Option<Registration>,
     /// When the last hold ended, if all have.
-    pub(super) closed: Option<(Instant, Ticket)>,
+    pub(super) closed: Option<(Instant, CacheTicket)>,
 }
 
 impl HeldFile {

@@ -17,7 +17,7 @@ use tracing::debug;
 use types::Code;
 use write_back::{AttributeCache as _, Outage};
 
-use crate::coherence::{Coherence, DentryKey, Ticket};
+use crate::coherence::{CacheTicket, Coherence, DentryKey};
 use crate::kernel::mounted::MountedFilesystem;
 use crate::model::attributes::{self, KernelIds};
 use crate::model::errno::FuseError;
@@ -67,7 +67,7 @@ refuse!(ReplyLseek, ReplyOpen, ReplyStatfs, ReplyWrite, ReplyXattr);
 fn reply_entry(
     coherence: &Arc<Coherence>,
     numbers: KernelIds,
-    ticket: Ticket,
+    ticket: CacheTicket,
     slot: &DentryKey,
     attributes: &Attributes,
     reply: ReplyEntry,
@@ -78,7 +78,7 @@ fn reply_entry(
     });
 }
 
-fn reply_absent(coherence: &Coherence, ticket: Ticket, slot: &DentryKey, reply: ReplyEntry) {
+fn reply_absent(coherence: &Coherence, ticket: CacheTicket, slot: &DentryKey, reply: ReplyEntry) {
     coherence.reply_absent(ticket, slot, |ttl| match ttl {
         Some(lifetime) => reply.entry_with_ttls(&Duration::ZERO, &lifetime, &attributes::negative_entry(), GENERATION),
         None => reply.error(Errno::ENOENT),

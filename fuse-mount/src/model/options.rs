@@ -7,7 +7,7 @@ use types::{ByteSize, Path};
 
 /// A feature that a mount can disable, as in mount(8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Refused {
+pub enum DisabledFeature {
     /// `nosuid`: setuid and setgid have no effect.
     Privileges,
     /// `nodev`: device files cannot be opened.
@@ -29,7 +29,7 @@ pub enum AccessTimes {
 
 /// The latest point at which a change becomes durable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Durability {
+pub enum DurabilityMode {
     /// Written data when close(2) returns, and any other change when its call does.
     Close,
     /// When fsync(2) returns, as on a local disk.
@@ -38,7 +38,7 @@ pub enum Durability {
 
 /// The configuration of a mount.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Options {
+pub struct FuseOptions {
     /// The name of the cluster in mount(8) and df(1), which show `SOURCE:DIRECTORY`.
     pub source: String,
     /// The name to show instead. `mount -a` recognizes a line of fstab as mounted only by its exact device.
@@ -49,9 +49,9 @@ pub struct Options {
     pub access_times: AccessTimes,
     /// Whether a write returns only when it is durable.
     pub synchronous: bool,
-    pub durability: Durability,
+    pub durability: DurabilityMode,
     /// The features that the kernel disables, regardless of file modes.
-    pub refused: Vec<Refused>,
+    pub refused: Vec<DisabledFeature>,
     /// Whether users other than the mounting one have access.
     pub allow_other: bool,
     /// Whether uid 0 of this machine acts as `nobody` in the cluster.
@@ -81,7 +81,7 @@ pub enum PathChecks {
     Kernel,
 }
 
-impl Default for Options {
+impl Default for FuseOptions {
     fn default() -> Self {
         Self {
             source: "ashlar".to_owned(),
@@ -90,7 +90,7 @@ impl Default for Options {
             read_only: false,
             access_times: AccessTimes::Relative,
             synchronous: false,
-            durability: Durability::Close,
+            durability: DurabilityMode::Close,
             refused: Vec::new(),
             allow_other: false,
             root_squash: false,

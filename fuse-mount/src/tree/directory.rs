@@ -12,7 +12,7 @@ use tokio::sync::Mutex;
 use types::{Code, InodeId};
 use write_back::AttributeCache as _;
 
-use crate::coherence::{Coherence, CompleteListing, Ticket};
+use crate::coherence::{CacheTicket, Coherence, CompleteListing};
 use crate::model::errno::FuseError;
 
 /// The number of entries that precede the real ones: `.` and `..`.
@@ -33,13 +33,13 @@ struct ListingCursor {
     page: Option<Arc<ListedPage>>,
     /// The ticket of the first page, and the time since which the kernel has had the attributes of all entries so far;
     /// `None` if it lacks any.
-    since: Option<(Ticket, Instant)>,
+    since: Option<(CacheTicket, Instant)>,
 }
 
 #[derive(Debug)]
 struct ListedPage {
     /// The ticket of the request for this page.
-    ticket: Ticket,
+    ticket: CacheTicket,
     first: u64,
     entries: Vec<Entry>,
     more: bool,
@@ -90,7 +90,7 @@ impl DirectoryReader {
 pub(crate) struct ListingSlice {
     pub(crate) directory: InodeId,
     /// The ticket of the request for these entries.
-    pub(crate) ticket: Ticket,
+    pub(crate) ticket: CacheTicket,
     from: u64,
     page: Option<Arc<ListedPage>>,
     /// Set at the end of the directory, if the kernel has the attributes of all entries.

@@ -18,7 +18,7 @@ use crate::identity::{Authenticator, Endpoints};
 use crate::metrics::HdfsMetrics;
 use crate::operations::GatewayState;
 use crate::peers::{GatewayDescription, PeerGateways};
-use crate::settings::Settings;
+use crate::settings::HdfsSettings;
 use crate::{data, rpc, web};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -40,17 +40,17 @@ pub enum HdfsStartError {
 
 /// A running gateway.
 #[derive(Debug)]
-pub struct Gateway {
+pub struct HdfsGateway {
     address: SocketAddr,
     stop: CancellationToken,
     accepting: JoinHandle<()>,
     client: Client,
 }
 
-impl Gateway {
+impl HdfsGateway {
     /// Connects to the cluster and begins to serve. The user of `config` must be allowed to act for the gateway's clients.
     #[boxed]
-    pub async fn start(settings: Settings, config: client::Config) -> Result<Self, HdfsStartError> {
+    pub async fn start(settings: HdfsSettings, config: client::Config) -> Result<Self, HdfsStartError> {
         settings.check().map_err(HdfsStartError::InvalidSettings)?;
         let key = SigningKey::load(&settings.key_file)?;
         let kerberos = settings.kerberos.as_ref().map(Kerberos::load).transpose().map_err(HdfsStartError::Kerberos)?;

@@ -12,7 +12,7 @@ use std::net::{IpAddr, SocketAddr};
 use client::Relay;
 
 use crate::protocol::exception::{ExceptionClass, Result};
-use crate::settings::Settings;
+use crate::settings::HdfsSettings;
 use accounts::{AccountLookup, Accounts};
 use kerberos::Kerberos;
 use key::SigningKey;
@@ -56,7 +56,7 @@ pub(crate) struct Login {
 /// Authenticates clients by their names, tickets or tokens.
 #[derive(Debug)]
 pub(crate) struct Authenticator {
-    pub(crate) settings: Settings,
+    pub(crate) settings: HdfsSettings,
     pub(crate) relay: Relay,
     pub(crate) accounts: Accounts,
     pub(crate) key: SigningKey,
@@ -76,7 +76,7 @@ impl Authenticator {
 
 /// Decides which names a client may use.
 pub(crate) struct NamePolicy<'a, A> {
-    settings: &'a Settings,
+    settings: &'a HdfsSettings,
     accounts: &'a A,
     gateway_uid: u32,
 }
@@ -162,7 +162,7 @@ mod tests {
         }
     }
 
-    fn settings() -> Settings {
+    fn settings() -> HdfsSettings {
         let settings = serde_json::json!({
             "simple": [{"from": ["192.0.2.0/25"], "users": ["*"]}, {"from": ["192.0.2.9"], "users": ["hdfs"]}],
             "proxy_users": {"yarn": ["*"], "bob": ["hdfs"]},

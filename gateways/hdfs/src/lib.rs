@@ -19,6 +19,6 @@ mod rpc;
 mod settings;
 mod web;
 
-pub use gateway::{Gateway, HdfsStartError};
+pub use gateway::{HdfsGateway, HdfsStartError};
 pub use identity::key::{KeyError, SigningKey};
-pub use settings::{KerberosSettings, Settings, SimpleRule};
+pub use settings::{HdfsSettings, KerberosSettings, SimpleRule};

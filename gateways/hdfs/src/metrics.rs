@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use http_listener::Connections;
+use http_listener::HttpConnectionMetrics;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -16,7 +16,7 @@ pub(crate) struct HdfsMetrics {
     registry: Registry,
     calls: Family<Labels<2>, Counter>,
     latencies: Family<Labels<1>, Histogram, fn() -> Histogram>,
-    pub(crate) connections: Connections,
+    pub(crate) connections: HttpConnectionMetrics,
     pub(crate) read_bytes: Counter,
     pub(crate) written_bytes: Counter,
     pub(crate) streams: Gauge,
@@ -31,7 +31,7 @@ impl HdfsMetrics {
             registry: Registry::with_prefix("ashlar_hdfs"),
             calls: Family::default(),
             latencies: Family::new_with_constructor(telemetry::latencies),
-            connections: Connections::default(),
+            connections: HttpConnectionMetrics::default(),
             read_bytes: Counter::default(),
             written_bytes: Counter::default(),
             streams: Gauge::default(),

@@ -25,7 +25,7 @@ use crate::metrics::HdfsMetrics;
 use crate::peers::PeerGateways;
 use crate::protocol::exception::{ExceptionClass, Result};
 use crate::protocol::messages::{Empty, NumberResponse, TextMessage, TokenMessage};
-use crate::settings::Settings;
+use crate::settings::HdfsSettings;
 pub(crate) use listing::{ACL_FLAG, SNAPSHOT_FLAG};
 pub(crate) use names::creation_error;
 pub(crate) use paths::place;
@@ -43,7 +43,7 @@ pub(crate) struct GatewayState {
 }
 
 impl GatewayState {
-    pub(crate) fn settings(&self) -> &Settings {
+    pub(crate) fn settings(&self) -> &HdfsSettings {
         &self.identity.settings
     }
 }

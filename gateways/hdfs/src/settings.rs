@@ -5,13 +5,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http_listener::{Limits, Networks};
+use http_listener::{HttpLimits, Networks};
 use serde::{Deserialize, Serialize};
 
 /// The settings of a gateway. Every field has a default; unknown keys are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Settings {
+pub struct HdfsSettings {
     /// Any other address than loopback needs `kerberos` or `simple`.
     pub listen: SocketAddr,
     /// The file with the key that signs tokens. All gateways of a cluster need the same key.
@@ -72,10 +72,10 @@ impl KerberosSettings {
     }
 }
 
-impl Settings {
-    pub(crate) fn limits(&self) -> Limits {
+impl HdfsSettings {
+    pub(crate) fn limits(&self) -> HttpLimits {
         let &Self { connections, connections_per_address, header_timeout, idle_timeout, .. } = self;
-        Limits { connections, connections_per_address, header_timeout, idle_timeout }
+        HttpLimits { connections, connections_per_address, header_timeout, idle_timeout }
     }
 
     /// Refuses settings with which the gateway could not serve its clients.
@@ -103,7 +103,7 @@ impl Settings {
     }
 }
 
-impl Default for Settings {
+impl Default for HdfsSettings {
     fn default() -> Self {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 9820)),
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     fn check(settings: Value) -> Result<(), String> {
-        serde_json::from_value::<Settings>(settings).expect("well-formed").check()
+        serde_json::from_value::<HdfsSettings>(settings).expect("well-formed").check()
     }
 
     #[test]

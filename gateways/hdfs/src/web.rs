@@ -15,7 +15,7 @@ use http::header::{AUTHORIZATION, CONTENT_TYPE, ORIGIN, WWW_AUTHENTICATE, X_CONT
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
-use http_listener::Peer;
+use http_listener::HttpPeer;
 use hyper::body::Incoming;
 use serde_json::{Value, json};
 use tokio::net::TcpStream;
@@ -36,14 +36,14 @@ type Body = UnsyncBoxBody<Bytes, Exception>;
 pub(crate) async fn serve(state: Arc<GatewayState>, stream: TcpStream, endpoints: Endpoints) {
     let limits = state.settings().limits();
     let stop = state.stop.clone();
-    http_listener::converse(stream, endpoints.client, limits, stop, move |request| {
+    http_listener::serve_connection(stream, endpoints.client, limits, stop, move |request| {
         handle_request(state.clone(), endpoints, request)
     })
     .await;
 }
 
 async fn handle_request(state: Arc<GatewayState>, endpoints: Endpoints, request: Request<Incoming>) -> Response<Body> {
-    let peer = Peer { address: endpoints.client, tls: None };
+    let peer = HttpPeer { address: endpoints.client, tls: None };
     match request.uri().path() {
         "/-/health" => respond(StatusCode::OK, PLAIN, "ok\n"),
         "/-/metrics" if peer.is_trusted(&request, &state.settings().metrics_from) => {
@@ -125,8 +125,8 @@ async fn authenticate(
         return Ok((login, HeaderValue::from_str(&format!("Negotiate {}", STANDARD.encode(reply))).ok()));
     }
     // A proxy's socket is not that of its clients, and a site can make its own name resolve to this machine.
-    let is_direct =
-        !http_listener::is_forwarded(headers) && Peer { address: endpoints.client, tls: None }.is_meant(request);
+    let is_direct = !http_listener::is_forwarded(headers)
+        && HttpPeer { address: endpoints.client, tls: None }.is_addressed_to_server(request);
     endpoints.owner = endpoints.owner.filter(|_| is_direct);
     let name = match (query.get("user.name"), endpoints.owner.filter(|_| identity.kerberos.is_none())) {
         (Some(name), _) => name.to_owned(),

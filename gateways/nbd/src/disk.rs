@@ -10,7 +10,7 @@ use nonpoison::Mutex;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 use types::{ByteSize, InodeId, Path};
-use write_back::{AttributeCache, BufferedFile, Outage, SessionRenewal as _, Ticket, WriteBack, WriteOrigin};
+use write_back::{AttributeCache, BufferedFile, CacheTicket, Outage, SessionRenewal as _, WriteBack, WriteOrigin};
 
 use crate::error::ExportError;
 use crate::lease::{DiskLease, DiskLock};
@@ -238,11 +238,11 @@ fn reporter(path: &Path) -> String {
 struct TicketCounter(AtomicU64);
 
 impl AttributeCache for TicketCounter {
-    fn ticket(&self) -> Ticket {
-        Ticket(self.0.fetch_add(1, Ordering::Relaxed))
+    fn ticket(&self) -> CacheTicket {
+        CacheTicket(self.0.fetch_add(1, Ordering::Relaxed))
     }
 
-    fn is_fresh(&self, _: InodeId, _: Ticket) -> bool {
+    fn is_fresh(&self, _: InodeId, _: CacheTicket) -> bool {
         false
     }
 

@@ -1,6 +1,6 @@
 //! Serves files as block devices over the NBD protocol.
 //!
-//! A [`Server`] accepts connections, negotiates an export with each client, and applies its requests to the file through the write-back
+//! A [`NbdServer`] accepts connections, negotiates an export with each client, and applies its requests to the file through the write-back
 //! engine. A lock in the cluster admits one writing server for each file.
 
 mod crash_record;
@@ -22,4 +22,4 @@ mod transmission;
 pub use error::{ExportError, ServerError};
 pub use http_listener::TlsSettings;
 pub use listener::{ListenAddress, ParseAddressError};
-pub use server::{Server, ServerSettings};
+pub use server::{NbdServer, ServerSettings};

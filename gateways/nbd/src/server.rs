@@ -32,7 +32,7 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// The longest wait to send the end of a TLS stream.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The settings of a [`Server`].
+/// The settings of a [`NbdServer`].
 #[derive(Debug)]
 pub struct ServerSettings {
     /// The file to serve, or the directory whose files are served.
@@ -51,7 +51,7 @@ pub struct ServerSettings {
 
 /// An NBD server that is listening.
 #[derive(Debug)]
-pub struct Server {
+pub struct NbdServer {
     listener: NbdListener,
     address: ListenAddress,
     exports: Arc<Exports>,
@@ -60,7 +60,7 @@ pub struct Server {
     fenced: CancellationToken,
 }
 
-impl Server {
+impl NbdServer {
     /// Opens the exports and listens. Closing `client` releases whatever a failed start has locked.
     #[boxed]
     pub async fn start(client: &Client, settings: ServerSettings) -> Result<Self, ServerError> {

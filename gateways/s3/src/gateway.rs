@@ -30,7 +30,7 @@ use crate::http::server::S3Server;
 use crate::protocol::document;
 use crate::self_check;
 use crate::service::OperationContext;
-use crate::settings::Settings;
+use crate::settings::S3Settings;
 
 /// The mode of the bucket directory. Any user can create a bucket, and the sticky bit lets only its owner remove it.
 const ROOT_MODE: u32 = 0o1777;
@@ -65,7 +65,7 @@ pub enum Error {
 
 /// A running gateway.
 #[derive(Debug)]
-pub struct Gateway {
+pub struct S3Gateway {
     address: SocketAddr,
     certificate: Option<ServerCertificate>,
     stop: CancellationToken,
@@ -73,11 +73,11 @@ pub struct Gateway {
     client: Client,
 }
 
-impl Gateway {
+impl S3Gateway {
     /// Connects to the cluster and starts serving. The user in `config` is ignored: the gateway connects as the
     /// superuser, so that it can act for the user of each access key.
     #[boxed]
-    pub async fn start(settings: Settings, config: client::Config) -> Result<Self, Error> {
+    pub async fn start(settings: S3Settings, config: client::Config) -> Result<Self, Error> {
         settings.check()?;
         let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;
         let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: access_log(&settings)? });
@@ -156,7 +156,7 @@ async fn ensure_root(client: &Client, root: &str) -> Result<Path, Error> {
     Ok(path)
 }
 
-fn service(context: OperationContext, access: S3Authorizer, settings: &Settings) -> Result<S3ServiceBuilder, Error> {
+fn service(context: OperationContext, access: S3Authorizer, settings: &S3Settings) -> Result<S3ServiceBuilder, Error> {
     let mut config = S3Config::default();
     config.xml_max_body_size = document::MAX_LENGTH;
     config.aws_chunked_stream_max_chunk_size = MAX_CHUNK_SIZE;
@@ -178,7 +178,7 @@ fn service(context: OperationContext, access: S3Authorizer, settings: &Settings)
     Ok(builder)
 }
 
-fn domains(settings: &Settings) -> Result<Option<MultiDomain>, Error> {
+fn domains(settings: &S3Settings) -> Result<Option<MultiDomain>, Error> {
     if settings.domains.is_empty() {
         return Ok(None);
     }
@@ -186,7 +186,7 @@ fn domains(settings: &Settings) -> Result<Option<MultiDomain>, Error> {
     domains.map(Some).map_err(|error| Error::Domain(settings.domains.clone(), error.to_string()))
 }
 
-fn access_log(settings: &Settings) -> Result<Option<AccessLog>, Error> {
+fn access_log(settings: &S3Settings) -> Result<Option<AccessLog>, Error> {
     let Some(path) = &settings.access_log else { return Ok(None) };
     let opened = AccessLog::open(path.clone());
     opened.map(Some).map_err(|error| Error::AccessLog { path: path.display().to_string(), error })

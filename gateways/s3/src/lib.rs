@@ -24,9 +24,9 @@ mod service;
 mod settings;
 
 pub use auth::presign::{MAX_LIFETIME, Presign, PresignError};
-pub use gateway::{Error, Gateway};
+pub use gateway::{Error, S3Gateway};
 pub use http_listener::TlsSettings;
-pub use settings::Settings;
+pub use settings::S3Settings;
 
 /// The default directory of new buckets.
 pub const DEFAULT_ROOT: &str = "/s3";

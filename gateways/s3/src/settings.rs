@@ -4,14 +4,14 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http_listener::{Limits, Networks, TlsSettings};
+use http_listener::{HttpLimits, Networks, TlsSettings};
 use serde::{Deserialize, Serialize};
 use types::ByteSize;
 
 /// The settings of a gateway. Every field has a default; unknown keys are refused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Settings {
+pub struct S3Settings {
     /// The address to listen on. An address other than loopback requires `tls` or `plain_from`.
     pub listen: SocketAddr,
     pub tls: Option<TlsSettings>,
@@ -51,10 +51,10 @@ pub struct Settings {
     pub public_metrics: bool,
 }
 
-impl Settings {
-    pub(crate) fn limits(&self) -> Limits {
+impl S3Settings {
+    pub(crate) fn limits(&self) -> HttpLimits {
         let &Self { connections, connections_per_address, header_timeout, idle_timeout, .. } = self;
-        Limits { connections, connections_per_address, header_timeout, idle_timeout }
+        HttpLimits { connections, connections_per_address, header_timeout, idle_timeout }
     }
 
     /// Rejects limits of zero, and a non-loopback address without `tls` or `plain_from`.
@@ -75,7 +75,7 @@ impl Settings {
     }
 }
 
-impl Default for Settings {
+impl Default for S3Settings {
     fn default() -> Self {
         Self {
             listen: SocketAddr::from(([127, 0, 0, 1], 9000)),

@@ -9,7 +9,7 @@ use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 
-use crate::verdict::{Judge, Verdict};
+use crate::verdict::{HealthProbe, HealthVerdict};
 
 /// The time for which an assessment is reused.
 const CACHE_TTL: Duration = Duration::from_secs(1);
@@ -22,11 +22,11 @@ type AssessmentSender = oneshot::Sender<Arc<Assessment>>;
 
 /// A handle to the task that assesses the cluster. Clones share the task and its cache.
 #[derive(Debug, Clone)]
-pub struct Cluster {
+pub struct ClusterMonitor {
     requests: mpsc::Sender<AssessmentSender>,
 }
 
-impl Cluster {
+impl ClusterMonitor {
     /// Starts the task, which runs until `stop` is cancelled.
     pub fn watch(config: Config, stop: CancellationToken) -> Self {
         let (requests, receiver) = mpsc::channel(QUEUE_CAPACITY);
@@ -43,7 +43,7 @@ impl Cluster {
     }
 
     /// Returns a callback that reports the health of the cluster.
-    pub fn judge(&self) -> Judge {
+    pub fn judge(&self) -> HealthProbe {
         let cluster = self.clone();
         Arc::new(move || {
             let cluster = cluster.clone();
@@ -51,9 +51,9 @@ impl Cluster {
                 match cluster.assess().await {
                     Some(assessment) => {
                         let (health, reasons) = assessment.health();
-                        Verdict { health, reasons }
+                        HealthVerdict { health, reasons }
                     }
-                    None => Verdict::of(false, vec!["this process is stopping".to_owned()]),
+                    None => HealthVerdict::of(false, vec!["this process is stopping".to_owned()]),
                 }
             }
             .boxed()

@@ -23,9 +23,9 @@ mod site;
 mod tests;
 mod verdict;
 
-pub use cluster::Cluster;
+pub use cluster::ClusterMonitor;
 pub use http_listener::ServerCertificate;
-pub use probes::Observe;
-pub use server::{Error, HttpServer, Pages, Role};
-pub use settings::Settings;
-pub use verdict::{Judge, Verdict};
+pub use probes::MetricsRefresher;
+pub use server::{Error, HttpServer, NodeEndpoints, SiteBackend};
+pub use settings::HttpSettings;
+pub use verdict::{HealthProbe, HealthVerdict};

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use axum::body::Body;
 use axum::http::header::{CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_listener::{Networks, Peer};
+use http_listener::{HttpPeer, Networks};
 
 /// The paths that monitors and load balancers probe. They are served without TLS and under any host name.
 const PROBE_PATHS: [&str; 2] = ["/healthz", "/livez"];
@@ -21,7 +21,7 @@ pub(crate) struct RequestOrigin {
 }
 
 impl RequestOrigin {
-    pub(crate) fn of<B>(request: &Request<B>, peer: Peer, metrics_from: &Networks) -> Self {
+    pub(crate) fn of<B>(request: &Request<B>, peer: HttpPeer, metrics_from: &Networks) -> Self {
         let scheme = request.headers().get("x-forwarded-proto");
         // A client that forges the header only gets a cookie that it cannot use.
         let encrypted = peer.tls.is_some() || scheme.is_some_and(|scheme| scheme == "https");
@@ -31,7 +31,7 @@ impl RequestOrigin {
 
 /// Returns the rejection of a request that must not reach a handler, or `None` if it may proceed. `has_tls` is whether
 /// this server has a certificate.
-pub(crate) fn refuse<B>(request: &Request<B>, peer: Peer, has_tls: bool) -> Option<Response<Body>> {
+pub(crate) fn refuse<B>(request: &Request<B>, peer: HttpPeer, has_tls: bool) -> Option<Response<Body>> {
     let is_read = matches!(*request.method(), Method::GET | Method::HEAD);
     if http_listener::size_of_headers(request.headers()) > http_listener::MAX_HEADERS as usize {
         return Some(refusal(StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE, "the headers are too long"));
@@ -43,7 +43,7 @@ pub(crate) fn refuse<B>(request: &Request<B>, peer: Peer, has_tls: bool) -> Opti
         return Some(require_tls(request, is_read));
     }
     // Forwarded requests may have any host name, because their address grants them no privileges.
-    if !peer.is_meant(request) && !http_listener::is_forwarded(request.headers()) {
+    if !peer.is_addressed_to_server(request) && !http_listener::is_forwarded(request.headers()) {
         let text = "without TLS, this server accepts only its IP address as the host, such as http://127.0.0.1:8030/: \
             a host name could belong to another site, which could then read this one";
         return Some(refusal(StatusCode::MISDIRECTED_REQUEST, text));
@@ -93,7 +93,7 @@ mod tests {
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let peer = Peer { address: from.parse().expect("an address"), tls };
+        let peer = HttpPeer { address: from.parse().expect("an address"), tls };
         let response = refuse(&request.body(()).expect("legal"), peer, true)?;
         let location = response.headers().get(LOCATION).map(|location| location.to_str().expect("text").to_owned());
         Some((response.status().as_u16(), location))

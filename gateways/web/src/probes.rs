@@ -15,10 +15,10 @@ use prometheus_client::registry::Registry;
 
 use crate::origin::{self, RequestOrigin};
 use crate::site::{ApiCaller, Site};
-use crate::verdict::Judge;
+use crate::verdict::HealthProbe;
 
 /// A callback that refreshes sampled metrics before each scrape.
-pub type Observe = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
+pub type MetricsRefresher = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct HealthLabel {
@@ -28,8 +28,8 @@ struct HealthLabel {
 /// The state shared by the handlers of `/metrics` and `/healthz`.
 pub(crate) struct Probes {
     pub(crate) registry: Registry,
-    pub(crate) observe: Observe,
-    pub(crate) judge: Judge,
+    pub(crate) observe: MetricsRefresher,
+    pub(crate) judge: HealthProbe,
     verdicts: Family<HealthLabel, Gauge>,
     reasons: Gauge,
     /// The web page, which authenticates access keys; `None` if the node has none.
@@ -41,8 +41,8 @@ impl Probes {
     pub(crate) fn new(
         mut registry: Registry,
         subject: &str,
-        observe: Observe,
-        judge: Judge,
+        observe: MetricsRefresher,
+        judge: HealthProbe,
         site: Option<Arc<Site>>,
     ) -> Self {
         let verdicts = Family::default();

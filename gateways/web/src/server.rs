@@ -10,7 +10,9 @@ use axum::Router;
 use axum::body::Body;
 use axum::http::{Request, Response};
 use axum::routing::get;
-use http_listener::{Connections, Networks, Pace, Paced, Peer, Server, ServerCertificate, TlsError};
+use http_listener::{
+    HttpConnectionMetrics, HttpListener, HttpPeer, MinBodyRate, Networks, PacedBody, ServerCertificate, TlsError,
+};
 use hyper::body::Incoming;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -20,14 +22,14 @@ use tokio_util::sync::CancellationToken;
 use tower::ServiceExt as _;
 use tracing::info;
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterMonitor;
 use crate::origin::{self, RequestOrigin};
-use crate::probes::{self, Observe, Probes};
-use crate::settings::Settings;
+use crate::probes::{self, MetricsRefresher, Probes};
+use crate::settings::HttpSettings;
 use crate::site::{self, Site};
-use crate::verdict::Judge;
+use crate::verdict::HealthProbe;
 
-const BODY_PACE: Pace = Pace { rate: 1 << 10, patience: Duration::from_secs(30) };
+const BODY_PACE: MinBodyRate = MinBodyRate { rate: 1 << 10, grace: Duration::from_secs(30) };
 
 /// An error that prevents the server from starting.
 #[derive(Debug, thiserror::Error)]
@@ -43,26 +45,26 @@ pub enum Error {
 }
 
 /// The sources of the metrics, health and pages that a node serves.
-pub struct Role {
+pub struct NodeEndpoints {
     /// The subject of the health state: `cluster` or `datanode`.
     pub verdict_of: &'static str,
     /// The metrics of the node.
     pub registry: Registry,
-    pub observe: Observe,
-    pub judge: Judge,
+    pub observe: MetricsRefresher,
+    pub judge: HealthProbe,
     /// The backend of the web page, on namenodes only. The page also requires `secrets_key` in the settings.
-    pub pages: Option<Pages>,
+    pub pages: Option<SiteBackend>,
 }
 
 /// The web page's access to the cluster.
 #[derive(Debug)]
-pub struct Pages {
-    pub cluster: Cluster,
+pub struct SiteBackend {
+    pub cluster: ClusterMonitor,
     /// The configuration of the page's client.
     pub config: client::Config,
 }
 
-impl std::fmt::Debug for Role {
+impl std::fmt::Debug for NodeEndpoints {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Role").field("verdict_of", &self.verdict_of).finish_non_exhaustive()
     }
@@ -82,21 +84,25 @@ impl HttpServer {
     /// Starts the server, or returns `None` if the settings have no address. Cancelling `stop` shuts it down. Closing
     /// it cancels `stop`, and thus the tasks that the node runs for it.
     #[boxed]
-    pub async fn open(settings: &Settings, role: Role, stop: CancellationToken) -> Result<Option<Self>, Error> {
+    pub async fn open(
+        settings: &HttpSettings,
+        role: NodeEndpoints,
+        stop: CancellationToken,
+    ) -> Result<Option<Self>, Error> {
         settings.check().map_err(Error::Config)?;
         let Some(address) = settings.listen else { return Ok(None) };
         let certificate = settings.tls.as_ref().map(ServerCertificate::open).transpose()?;
         let listen_error = |source| Error::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
-        let Role { verdict_of, mut registry, observe, judge, pages } = role;
+        let NodeEndpoints { verdict_of, mut registry, observe, judge, pages } = role;
         let site = match (pages, &settings.secrets_key) {
-            (Some(Pages { cluster, config }), Some(path)) => {
+            (Some(SiteBackend { cluster, config }), Some(path)) => {
                 Some(Site::new(config, cluster, SealingKey::load(path)?, settings.session_timeout))
             }
             (_, _) => None,
         };
-        let counted = Connections::default();
+        let counted = HttpConnectionMetrics::default();
         counted.register(registry.sub_registry_with_prefix("ashlar_http"));
         let mut router = router(Arc::new(Probes::new(registry, verdict_of, observe, judge, site.clone())));
         if let Some(site) = &site {
@@ -105,7 +111,8 @@ impl HttpServer {
         let filter =
             RequestFilter { has_tls: certificate.is_some(), metrics_from: Arc::new(settings.metrics_from.clone()) };
         let handler = move |request, peer| filter.clone().handle(router.clone(), request, peer);
-        let server = Server { listener, certificate: certificate.clone(), limits: settings.limits(), counted };
+        let server =
+            HttpListener { listener, certificate: certificate.clone(), limits: settings.limits(), metrics: counted };
         let accept_task = tokio::spawn(server.run(stop.clone(), handler));
         info!(%address, tls = certificate.is_some(), web_page = site.is_some(), "serving metrics and health");
         Ok(Some(Self { address, certificate, stop, accept_task, site }))
@@ -153,13 +160,13 @@ struct RequestFilter {
 }
 
 impl RequestFilter {
-    async fn handle(self, router: Router, mut request: Request<Incoming>, peer: Peer) -> Response<Body> {
+    async fn handle(self, router: Router, mut request: Request<Incoming>, peer: HttpPeer) -> Response<Body> {
         if let Some(refusal) = origin::refuse(&request, peer, self.has_tls) {
             return refusal;
         }
         let origin = RequestOrigin::of(&request, peer, &self.metrics_from);
         request.extensions_mut().insert(origin);
-        match router.oneshot(request.map(|body| Paced::new(body, BODY_PACE, Counter::default()))).await {
+        match router.oneshot(request.map(|body| PacedBody::new(body, BODY_PACE, Counter::default()))).await {
             Ok(response) => response,
             Err(never) => match never {},
         }

@@ -4,13 +4,13 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use http_listener::{Limits, Networks, TlsSettings};
+use http_listener::{HttpLimits, Networks, TlsSettings};
 use serde::{Deserialize, Serialize};
 
 /// The settings of the HTTP server. Every field has a default, and unknown keys are rejected.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Settings {
+pub struct HttpSettings {
     /// The address to bind; `None` disables the server. An address other than loopback requires TLS.
     pub listen: Option<SocketAddr>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -36,7 +36,7 @@ pub struct Settings {
     pub idle_timeout: Duration,
 }
 
-impl Default for Settings {
+impl Default for HttpSettings {
     fn default() -> Self {
         Self {
             listen: None,
@@ -52,7 +52,7 @@ impl Default for Settings {
     }
 }
 
-impl Settings {
+impl HttpSettings {
     /// Validates the settings. The error names the invalid key.
     pub fn check(&self) -> Result<(), String> {
         if let Some(address) = self.listen.filter(|address| self.tls.is_none() && !address.ip().is_loopback()) {
@@ -75,9 +75,9 @@ impl Settings {
         Ok(())
     }
 
-    pub(crate) fn limits(&self) -> Limits {
+    pub(crate) fn limits(&self) -> HttpLimits {
         let &Self { connections, connections_per_address, header_timeout, idle_timeout, .. } = self;
-        Limits { connections, connections_per_address, header_timeout, idle_timeout }
+        HttpLimits { connections, connections_per_address, header_timeout, idle_timeout }
     }
 }
 
@@ -87,8 +87,8 @@ mod tests {
 
     #[test]
     fn invalid_settings_are_rejected() {
-        let settings = |text: &str| toml::from_str::<Settings>(text);
-        assert_eq!(settings("").expect("legal"), Settings::default());
+        let settings = |text: &str| toml::from_str::<HttpSettings>(text);
+        assert_eq!(settings("").expect("legal"), HttpSettings::default());
         assert_eq!(settings("listen = \"127.0.0.1:8030\"").expect("legal").check(), Ok(()));
         let refused = settings("listen = \"0.0.0.0:8030\"").expect("readable").check().expect_err("invariant 1");
         assert!(refused.contains("configure a certificate with `tls`"), "{refused}");

@@ -61,7 +61,7 @@ use axum::routing::{MethodRouter, get, post};
 use client::{Client, Config, User};
 use tokio::sync::OnceCell;
 
-use crate::cluster::Cluster;
+use crate::cluster::ClusterMonitor;
 pub(crate) use api::ApiCaller;
 use attempts::SignInLimiter;
 use session::SessionStore;
@@ -78,7 +78,7 @@ const SECURITY_POLICY: &str = "default-src 'none'; style-src 'self'; script-src 
 pub(crate) struct Site {
     config: Config,
     client: OnceCell<Client>,
-    cluster: Cluster,
+    cluster: ClusterMonitor,
     sealing: SealingKey,
     sessions: SessionStore,
     attempts: SignInLimiter,
@@ -93,7 +93,12 @@ impl std::fmt::Debug for Site {
 impl Site {
     /// Creates the site. Its client is the superuser, whatever `config` specifies, because it acts on behalf of all
     /// users.
-    pub(crate) fn new(config: Config, cluster: Cluster, sealing: SealingKey, session_timeout: Duration) -> Arc<Self> {
+    pub(crate) fn new(
+        config: Config,
+        cluster: ClusterMonitor,
+        sealing: SealingKey,
+        session_timeout: Duration,
+    ) -> Arc<Self> {
         let user = User { uid: 0, gid: 0, groups: Vec::new() };
         let config = Config { user, op_timeout: LEADER_TIMEOUT.min(config.op_timeout), ..config };
         let sessions = SessionStore::new(session_timeout);

@@ -11,19 +11,19 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Error, HttpServer, Role, Settings, Verdict};
+use crate::{Error, HealthVerdict, HttpServer, HttpSettings, NodeEndpoints};
 
-fn settings() -> Settings {
-    Settings { listen: Some(([127, 0, 0, 1], 0).into()), ..Settings::default() }
+fn settings() -> HttpSettings {
+    HttpSettings { listen: Some(([127, 0, 0, 1], 0).into()), ..HttpSettings::default() }
 }
 
 /// Returns endpoints with one sampled metric and a health state that worsens with each query.
-fn role() -> Role {
+fn role() -> NodeEndpoints {
     let mut registry = Registry::default();
     let level = Gauge::<i64>::default();
     registry.register("ashlar_datanode_level", "A number", level.clone());
     let queries = Arc::new(AtomicUsize::new(0));
-    Role {
+    NodeEndpoints {
         verdict_of: "datanode",
         registry,
         observe: Arc::new(move || {
@@ -33,7 +33,7 @@ fn role() -> Role {
         judge: Arc::new(move || {
             let queries = queries.fetch_add(1, Ordering::Relaxed);
             let reasons = (0..queries).map(|at| format!("trouble {at}")).collect();
-            async move { Verdict::of(queries < 2, reasons) }.boxed()
+            async move { HealthVerdict::of(queries < 2, reasons) }.boxed()
         }),
         pages: None,
     }
@@ -87,7 +87,7 @@ async fn metrics_include_samples_and_health() {
 
 #[tokio::test]
 async fn documented_metrics_exist() {
-    let role = Role { verdict_of: "cluster", ..role() };
+    let role = NodeEndpoints { verdict_of: "cluster", ..role() };
     let server =
         HttpServer::open(&settings(), role, CancellationToken::new()).await.expect("opens").expect("an address is set");
     let metrics = get(&server, "/metrics").await;
@@ -132,18 +132,19 @@ async fn server_survives_malformed_requests() {
 
 #[tokio::test]
 async fn listening_is_optional_and_needs_loopback_or_tls() {
-    let outside = Settings { listen: Some(([0, 0, 0, 0], 0).into()), ..Settings::default() };
+    let outside = HttpSettings { listen: Some(([0, 0, 0, 0], 0).into()), ..HttpSettings::default() };
     let refused = HttpServer::open(&outside, role(), CancellationToken::new()).await.expect_err("invariant 1");
     assert!(matches!(refused, Error::Config(_)), "{refused}");
-    let none = HttpServer::open(&Settings::default(), role(), CancellationToken::new()).await.expect("valid settings");
+    let none =
+        HttpServer::open(&HttpSettings::default(), role(), CancellationToken::new()).await.expect("valid settings");
     assert!(none.is_none());
 }
 
 #[test]
 fn health_state_follows_from_reasons() {
-    assert_eq!(Verdict::of(true, vec![]).health, Health::Healthy);
-    assert_eq!(Verdict::of(true, vec!["x".to_owned()]).health, Health::Degraded);
-    assert_eq!(Verdict::of(false, vec![]).health, Health::Unavailable);
+    assert_eq!(HealthVerdict::of(true, vec![]).health, Health::Healthy);
+    assert_eq!(HealthVerdict::of(true, vec!["x".to_owned()]).health, Health::Degraded);
+    assert_eq!(HealthVerdict::of(false, vec![]).health, Health::Unavailable);
 }
 
 #[tokio::test]

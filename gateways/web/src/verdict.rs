@@ -8,13 +8,13 @@ use serde::Serialize;
 
 /// A health state, with its reasons.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Verdict {
+pub struct HealthVerdict {
     pub health: Health,
     /// The problems, most severe first.
     pub reasons: Vec<String>,
 }
 
-impl Verdict {
+impl HealthVerdict {
     /// Derives the state: unavailable unless `is_serving`, degraded if there are reasons, and otherwise healthy.
     pub fn of(is_serving: bool, reasons: Vec<String>) -> Self {
         let health = match (is_serving, reasons.is_empty()) {
@@ -27,4 +27,4 @@ impl Verdict {
 }
 
 /// A callback that returns the current health.
-pub type Judge = Arc<dyn Fn() -> BoxFuture<'static, Verdict> + Send + Sync>;
+pub type HealthProbe = Arc<dyn Fn() -> BoxFuture<'static, HealthVerdict> + Send + Sync>;

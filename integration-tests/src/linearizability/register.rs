@@ -1,25 +1,31 @@
 //! The sequential specification of a register.
 
-use super::{Action, Outcome, Value};
+use super::{RegisterAction, RegisterOutcome, RegisterValue};
 
 /// The value of a key, or `None` if it does not exist.
-pub(super) type RegisterState = Option<Value>;
+pub(super) type RegisterState = Option<RegisterValue>;
 
 /// Returns the outcome of an action and the state after it.
-pub(super) fn apply(before: RegisterState, action: Action) -> (Outcome, RegisterState) {
+pub(super) fn apply(before: RegisterState, action: RegisterAction) -> (RegisterOutcome, RegisterState) {
     match (action, before) {
-        (Action::Read, _) => (Outcome::Found(before), before),
-        (Action::Put(value), _) | (Action::Create(value), None) => (Outcome::Done, Some(value)),
-        (Action::Replace { expected, with }, Some(current)) if current == expected => (Outcome::Done, Some(with)),
-        (Action::Delete, Some(_)) | (Action::Remove, _) => (Outcome::Done, None),
-        (Action::Create(_), Some(_)) | (Action::Replace { .. }, _) | (Action::Delete, None) => {
-            (Outcome::Refused, before)
+        (RegisterAction::Read, _) => (RegisterOutcome::Found(before), before),
+        (RegisterAction::Put(value), _) | (RegisterAction::Create(value), None) => (RegisterOutcome::Done, Some(value)),
+        (RegisterAction::Replace { expected, with }, Some(current)) if current == expected => {
+            (RegisterOutcome::Done, Some(with))
+        }
+        (RegisterAction::Delete, Some(_)) | (RegisterAction::Remove, _) => (RegisterOutcome::Done, None),
+        (RegisterAction::Create(_), Some(_)) | (RegisterAction::Replace { .. }, _) | (RegisterAction::Delete, None) => {
+            (RegisterOutcome::Refused, before)
         }
     }
 }
 
 /// Returns the state after an action, or `None` if the action cannot have `outcome` in the state `before`.
-pub(super) fn apply_if_consistent(before: RegisterState, action: Action, outcome: Outcome) -> Option<RegisterState> {
+pub(super) fn apply_if_consistent(
+    before: RegisterState,
+    action: RegisterAction,
+    outcome: RegisterOutcome,
+) -> Option<RegisterState> {
     let (actual, after) = apply(before, action);
-    (outcome == Outcome::Unknown || outcome == actual).then_some(after)
+    (outcome == RegisterOutcome::Unknown || outcome == actual).then_some(after)
 }

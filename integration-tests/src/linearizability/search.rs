@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use super::register::{RegisterState, apply_if_consistent};
-use super::{Operation, Outcome};
+use super::{RegisterOperation, RegisterOutcome};
 
 /// The maximum number of candidate orders (invariant 3).
 pub(super) const MAX_ORDERS: usize = 1 << 16;
@@ -31,9 +31,10 @@ impl CandidateOrder {
         self.ahead.contains(&index) || self.unknown.contains(&index)
     }
 
-    fn extended(&self, index: usize, operation: &Operation, state: RegisterState) -> Self {
+    fn extended(&self, index: usize, operation: &RegisterOperation, state: RegisterState) -> Self {
         let mut extended = Self { state, ..self.clone() };
-        let part = if operation.outcome == Outcome::Unknown { &mut extended.unknown } else { &mut extended.ahead };
+        let part =
+            if operation.outcome == RegisterOutcome::Unknown { &mut extended.unknown } else { &mut extended.ahead };
         part.insert(index);
         extended
     }
@@ -70,7 +71,7 @@ impl CandidateOrders {
 
     /// Returns all extensions that include the returned operation `index`, which then needs no more tracking. Returns
     /// `None` if the search exceeds [`MAX_ORDERS`].
-    fn on_return(self, index: usize, pending: &BTreeSet<usize>, operations: &[Operation]) -> Option<Self> {
+    fn on_return(self, index: usize, pending: &BTreeSet<usize>, operations: &[RegisterOperation]) -> Option<Self> {
         let mut complete = Self::default();
         let mut seen = Self::default();
         let mut queue = VecDeque::new();
@@ -106,7 +107,7 @@ impl CandidateOrders {
 
 /// Searches for a linearization of the operations on one key, starting from any of `starts`.
 pub(super) fn run(
-    operations: &[Operation],
+    operations: &[RegisterOperation],
     starts: impl IntoIterator<Item = RegisterState>,
 ) -> Result<(), SearchFailure> {
     let mut orders = CandidateOrders::default();
@@ -117,7 +118,7 @@ pub(super) fn run(
     for (index, operation) in operations.iter().enumerate() {
         // At equal times calls come first, and the operations overlap (invariant 1).
         events.push((operation.called, false, index));
-        if operation.outcome != Outcome::Unknown {
+        if operation.outcome != RegisterOutcome::Unknown {
             events.push((operation.answered, true, index));
         }
     }
@@ -139,7 +140,7 @@ pub(super) fn run(
 
 /// Returns the shortest sequence that ends with the first impossible result and is not linearizable from any earlier
 /// value (invariant 4). `operations` must be sorted by call time.
-pub(super) fn window(mut operations: Vec<Operation>, index: usize) -> Vec<Operation> {
+pub(super) fn window(mut operations: Vec<RegisterOperation>, index: usize) -> Vec<RegisterOperation> {
     let end = operations[index].answered;
     operations.retain(|operation| operation.called <= end);
     // Binary search works because every longer sequence contains the violation too.
@@ -149,21 +150,22 @@ pub(super) fn window(mut operations: Vec<Operation>, index: usize) -> Vec<Operat
 }
 
 /// Returns whether the operations from index `first` up to time `end` are not linearizable.
-fn has_no_order(operations: &[Operation], first: usize, end: Duration) -> bool {
+fn has_no_order(operations: &[RegisterOperation], first: usize, end: Duration) -> bool {
     let (before, window) = operations.split_at(first);
     let from = window[0].called;
     // An operation that crosses a boundary of the window may take effect on either side of it.
-    let crosses_start = |operation: &&Operation| operation.outcome == Outcome::Unknown || operation.answered >= from;
+    let crosses_start =
+        |operation: &&RegisterOperation| operation.outcome == RegisterOutcome::Unknown || operation.answered >= from;
     let crossing = before
         .iter()
         .filter(crosses_start)
         .cloned()
-        .map(|operation| Operation { outcome: Outcome::Unknown, ..operation });
+        .map(|operation| RegisterOperation { outcome: RegisterOutcome::Unknown, ..operation });
     let inside = window.iter().cloned().map(|operation| {
-        let outcome = if operation.answered > end { Outcome::Unknown } else { operation.outcome };
-        Operation { outcome, ..operation }
+        let outcome = if operation.answered > end { RegisterOutcome::Unknown } else { operation.outcome };
+        RegisterOperation { outcome, ..operation }
     });
-    let considered: Vec<Operation> = crossing.chain(inside).collect();
+    let considered: Vec<RegisterOperation> = crossing.chain(inside).collect();
     let starts = before.iter().filter_map(|operation| operation.action.written()).map(Some);
     matches!(run(&considered, starts.chain([None])), Err(SearchFailure::NoOrder { .. }))
 }

@@ -3,48 +3,48 @@ use std::time::Duration;
 use proptest::prelude::*;
 
 use super::register::{RegisterState, apply, apply_if_consistent};
-use super::{Action, Operation, Outcome, Refusal, Value, check};
+use super::{LinearizabilityError, RegisterAction, RegisterOperation, RegisterOutcome, RegisterValue, check};
 
-const ONE: Value = Value(1);
-const TWO: Value = Value(2);
+const ONE: RegisterValue = RegisterValue(1);
+const TWO: RegisterValue = RegisterValue(2);
 
-fn done(action: Action, called: u64, answered: u64) -> Operation {
-    operation(action, Outcome::Done, called, answered)
+fn done(action: RegisterAction, called: u64, answered: u64) -> RegisterOperation {
+    operation(action, RegisterOutcome::Done, called, answered)
 }
 
-fn read(found: RegisterState, called: u64, answered: u64) -> Operation {
-    operation(Action::Read, Outcome::Found(found), called, answered)
+fn read(found: RegisterState, called: u64, answered: u64) -> RegisterOperation {
+    operation(RegisterAction::Read, RegisterOutcome::Found(found), called, answered)
 }
 
-fn operation(action: Action, outcome: Outcome, called: u64, answered: u64) -> Operation {
+fn operation(action: RegisterAction, outcome: RegisterOutcome, called: u64, answered: u64) -> RegisterOperation {
     let called = Duration::from_micros(called);
     let answered = Duration::from_micros(answered);
-    Operation { key: "/key".to_owned(), client: 0, action, outcome, called, answered }
+    RegisterOperation { key: "/key".to_owned(), client: 0, action, outcome, called, answered }
 }
 
 /// Returns the operations of the reported violation. Panics if there is none.
-fn violation(history: &[Operation]) -> Vec<Operation> {
+fn violation(history: &[RegisterOperation]) -> Vec<RegisterOperation> {
     match check(history.to_vec()) {
-        Err(Refusal::NoOrder { window, .. }) => window,
+        Err(LinearizabilityError::NoOrder { window, .. }) => window,
         other => panic!("{other:?}"),
     }
 }
 
 #[test]
 fn sequential_history_is_accepted() {
-    let replace = Action::Replace { expected: ONE, with: TWO };
+    let replace = RegisterAction::Replace { expected: ONE, with: TWO };
     let history = vec![
         read(None, 0, 1),
-        operation(Action::Delete, Outcome::Refused, 2, 3),
-        operation(replace, Outcome::Refused, 4, 5),
-        done(Action::Create(ONE), 6, 7),
-        operation(Action::Create(TWO), Outcome::Refused, 8, 9),
+        operation(RegisterAction::Delete, RegisterOutcome::Refused, 2, 3),
+        operation(replace, RegisterOutcome::Refused, 4, 5),
+        done(RegisterAction::Create(ONE), 6, 7),
+        operation(RegisterAction::Create(TWO), RegisterOutcome::Refused, 8, 9),
         done(replace, 10, 11),
         read(Some(TWO), 12, 13),
-        operation(replace, Outcome::Refused, 14, 15),
-        done(Action::Put(Value(3)), 16, 17),
-        done(Action::Delete, 18, 19),
-        done(Action::Remove, 20, 21),
+        operation(replace, RegisterOutcome::Refused, 14, 15),
+        done(RegisterAction::Put(RegisterValue(3)), 16, 17),
+        done(RegisterAction::Delete, 18, 19),
+        done(RegisterAction::Remove, 20, 21),
         read(None, 22, 23),
     ];
     assert_eq!(check(history), Ok(()));
@@ -52,8 +52,8 @@ fn sequential_history_is_accepted() {
 
 #[test]
 fn overlapping_reads_cannot_go_back_in_time() {
-    let write = done(Action::Put(TWO), 2, 9);
-    let before = done(Action::Put(ONE), 0, 1);
+    let write = done(RegisterAction::Put(TWO), 2, 9);
+    let before = done(RegisterAction::Put(ONE), 0, 1);
     let history =
         |first, second| vec![before.clone(), write.clone(), read(Some(first), 3, 4), read(Some(second), 5, 6)];
     for (first, second) in [(ONE, ONE), (ONE, TWO), (TWO, TWO)] {
@@ -65,72 +65,77 @@ fn overlapping_reads_cannot_go_back_in_time() {
 #[test]
 fn stale_read_is_reported_with_minimal_window() {
     let history = [
-        done(Action::Put(ONE), 0, 1),
+        done(RegisterAction::Put(ONE), 0, 1),
         read(Some(ONE), 2, 3),
-        done(Action::Put(TWO), 4, 5),
+        done(RegisterAction::Put(TWO), 4, 5),
         read(Some(ONE), 6, 7),
-        done(Action::Delete, 8, 9),
+        done(RegisterAction::Delete, 8, 9),
     ];
     assert_eq!(violation(&history), history[2..4]);
 }
 
 #[test]
 fn lost_update_is_rejected() {
-    let with = |value| Action::Replace { expected: ONE, with: Value(value) };
-    let history = [done(Action::Put(ONE), 0, 1), done(with(2), 2, 6), done(with(3), 3, 7)];
+    let with = |value| RegisterAction::Replace { expected: ONE, with: RegisterValue(value) };
+    let history = [done(RegisterAction::Put(ONE), 0, 1), done(with(2), 2, 6), done(with(3), 3, 7)];
     assert_eq!(violation(&history), history[1..]);
 }
 
 #[test]
 fn two_successful_exclusive_creates_are_rejected() {
-    let history = [done(Action::Create(ONE), 0, 5), done(Action::Create(TWO), 1, 4), read(Some(TWO), 6, 7)];
+    let history =
+        [done(RegisterAction::Create(ONE), 0, 5), done(RegisterAction::Create(TWO), 1, 4), read(Some(TWO), 6, 7)];
     assert_eq!(violation(&history), history[..2]);
 }
 
 #[test]
 fn read_of_unwritten_value_is_rejected() {
-    let history = [done(Action::Put(ONE), 0, 1), read(Some(Value(99)), 2, 3), done(Action::Put(TWO), 4, 5)];
+    let history = [
+        done(RegisterAction::Put(ONE), 0, 1),
+        read(Some(RegisterValue(99)), 2, 3),
+        done(RegisterAction::Put(TWO), 4, 5),
+    ];
     assert_eq!(violation(&history), history[1..2]);
 }
 
 #[test]
 fn lost_acknowledged_write_is_rejected() {
-    let history = [done(Action::Put(ONE), 0, 1), done(Action::Create(TWO), 3, 4)];
+    let history = [done(RegisterAction::Put(ONE), 0, 1), done(RegisterAction::Create(TWO), 3, 4)];
     assert_eq!(violation(&history), history);
-    let history = [done(Action::Put(ONE), 0, 1), done(Action::Put(TWO), 2, 3), read(None, 4, 5)];
+    let history = [done(RegisterAction::Put(ONE), 0, 1), done(RegisterAction::Put(TWO), 2, 3), read(None, 4, 5)];
     assert_eq!(violation(&history), history[1..]);
 }
 
 #[test]
 fn unknown_write_applies_at_most_once_after_its_call() {
-    let unknown = |action| operation(action, Outcome::Unknown, 2, 2);
-    let first = done(Action::Put(ONE), 0, 1);
+    let unknown = |action| operation(action, RegisterOutcome::Unknown, 2, 2);
+    let first = done(RegisterAction::Put(ONE), 0, 1);
     let history = |action, reads: &[RegisterState]| {
         let reads = reads.iter().zip(1_u64..).map(|(found, index)| read(*found, index * 10, index * 10 + 5));
         [first.clone(), unknown(action)].into_iter().chain(reads).collect::<Vec<_>>()
     };
-    assert_eq!(check(history(Action::Put(TWO), &[Some(ONE), Some(ONE)])), Ok(()));
-    assert_eq!(check(history(Action::Put(TWO), &[Some(ONE), Some(TWO)])), Ok(()));
-    assert_eq!(check(history(Action::Delete, &[Some(ONE), None])), Ok(()));
+    assert_eq!(check(history(RegisterAction::Put(TWO), &[Some(ONE), Some(ONE)])), Ok(()));
+    assert_eq!(check(history(RegisterAction::Put(TWO), &[Some(ONE), Some(TWO)])), Ok(()));
+    assert_eq!(check(history(RegisterAction::Delete, &[Some(ONE), None])), Ok(()));
     // Reading the old value after the new one would require undoing the write.
-    violation(&history(Action::Put(TWO), &[Some(TWO), Some(ONE)]));
-    let mut early = history(Action::Put(TWO), &[Some(ONE)]);
+    violation(&history(RegisterAction::Put(TWO), &[Some(TWO), Some(ONE)]));
+    let mut early = history(RegisterAction::Put(TWO), &[Some(ONE)]);
     early.push(read(Some(TWO), 1, 1));
     violation(&early);
-    let mut failed = history(Action::Put(TWO), &[Some(TWO)]);
-    failed[1].outcome = Outcome::Failed;
+    let mut failed = history(RegisterAction::Put(TWO), &[Some(TWO)]);
+    failed[1].outcome = RegisterOutcome::Failed;
     violation(&failed);
 }
 
 #[test]
 fn keys_are_independent() {
-    let elsewhere = Operation { key: "/other".to_owned(), ..read(None, 2, 3) };
-    assert_eq!(check(vec![done(Action::Put(ONE), 0, 1), elsewhere]), Ok(()));
+    let elsewhere = RegisterOperation { key: "/other".to_owned(), ..read(None, 2, 3) };
+    assert_eq!(check(vec![done(RegisterAction::Put(ONE), 0, 1), elsewhere]), Ok(()));
 }
 
 #[test]
 fn violation_message_lists_operations() {
-    let mut history = vec![done(Action::Put(ONE), 0, 1000), read(None, 2000, 3500)];
+    let mut history = vec![done(RegisterAction::Put(ONE), 0, 1000), read(None, 2000, 3500)];
     history[1].client = 4;
     let message = check(history).expect_err("it is stale").to_string();
     let expected = "no order of these operations on /key explains their outcomes:\n  0ns..1ms client 0: put 1: done\n  \
@@ -141,40 +146,44 @@ fn violation_message_lists_operations() {
 /// Writes with an unknown outcome do not multiply the candidate orders (invariant 3).
 #[test]
 fn many_unknown_writes_do_not_exhaust_the_search() {
-    let mut history: Vec<_> =
-        (0..40).map(|index| operation(Action::Put(Value(1000 + index)), Outcome::Unknown, index, index)).collect();
+    let mut history: Vec<_> = (0..40)
+        .map(|index| {
+            operation(RegisterAction::Put(RegisterValue(1000 + index)), RegisterOutcome::Unknown, index, index)
+        })
+        .collect();
     for index in 0..100 {
-        history.push(done(Action::Put(Value(index)), 1000 + index * 10, 1005 + index * 10));
-        history.push(read(Some(Value(index)), 1006 + index * 10, 1007 + index * 10));
+        history.push(done(RegisterAction::Put(RegisterValue(index)), 1000 + index * 10, 1005 + index * 10));
+        history.push(read(Some(RegisterValue(index)), 1006 + index * 10, 1007 + index * 10));
     }
     assert_eq!(check(history.clone()), Ok(()));
-    history.push(read(Some(Value(98)), 9000, 9001));
+    history.push(read(Some(RegisterValue(98)), 9000, 9001));
     violation(&history);
 }
 
 /// A history that exceeds the limit is neither accepted nor reported as a violation (invariant 3).
 #[test]
 fn too_many_orders_are_inconclusive() {
-    let history: Vec<_> = (0..40).map(|index| done(Action::Put(Value(index)), index, 100 + index)).collect();
+    let history: Vec<_> =
+        (0..40).map(|index| done(RegisterAction::Put(RegisterValue(index)), index, 100 + index)).collect();
     let result = check(history);
-    assert!(matches!(result, Err(Refusal::TooManyOrders { .. })), "{result:?}");
+    assert!(matches!(result, Err(LinearizabilityError::TooManyOrders { .. })), "{result:?}");
 }
 
-fn action() -> impl Strategy<Value = Action> {
-    let value = || (1_u64..4).prop_map(Value);
+fn action() -> impl Strategy<Value = RegisterAction> {
+    let value = || (1_u64..4).prop_map(RegisterValue);
     prop_oneof![
-        value().prop_map(Action::Create),
-        value().prop_map(Action::Put),
-        (value(), value()).prop_map(|(expected, with)| Action::Replace { expected, with }),
-        Just(Action::Read),
-        Just(Action::Read),
-        Just(Action::Delete),
-        Just(Action::Remove),
+        value().prop_map(RegisterAction::Create),
+        value().prop_map(RegisterAction::Put),
+        (value(), value()).prop_map(|(expected, with)| RegisterAction::Replace { expected, with }),
+        Just(RegisterAction::Read),
+        Just(RegisterAction::Read),
+        Just(RegisterAction::Delete),
+        Just(RegisterAction::Remove),
     ]
 }
 
 /// Generates linearizable histories by running operations on a register and widening their intervals.
-fn valid_history() -> impl Strategy<Value = Vec<Operation>> {
+fn valid_history() -> impl Strategy<Value = Vec<RegisterOperation>> {
     let step = (action(), 0_u64..35, 0_u64..35, 0_u8..16);
     prop::collection::vec(step, 1..40).prop_map(|steps| {
         let mut state = None;
@@ -184,7 +193,7 @@ fn valid_history() -> impl Strategy<Value = Vec<Operation>> {
             now += 10;
             let (actual, after) = apply(state, action);
             // Simulate a lost request (0) or a lost response (1).
-            let outcome = if fate < 2 { Outcome::Unknown } else { actual };
+            let outcome = if fate < 2 { RegisterOutcome::Unknown } else { actual };
             if fate > 0 {
                 state = after;
             }
@@ -195,23 +204,23 @@ fn valid_history() -> impl Strategy<Value = Vec<Operation>> {
 }
 
 /// Generates short histories with arbitrary outcomes, which may not be linearizable.
-fn arbitrary_history() -> impl Strategy<Value = Vec<Operation>> {
-    let found = prop::option::of((1_u64..4).prop_map(Value)).prop_map(Outcome::Found);
-    let outcome = prop_oneof![4 => Just(Outcome::Done), 2 => Just(Outcome::Refused), 1 => Just(Outcome::Unknown)];
+fn arbitrary_history() -> impl Strategy<Value = Vec<RegisterOperation>> {
+    let found = prop::option::of((1_u64..4).prop_map(RegisterValue)).prop_map(RegisterOutcome::Found);
+    let outcome = prop_oneof![4 => Just(RegisterOutcome::Done), 2 => Just(RegisterOutcome::Refused), 1 => Just(RegisterOutcome::Unknown)];
     let one = (action(), outcome, found, 0_u64..20, 0_u64..8).prop_map(|(action, outcome, found, called, duration)| {
-        let outcome = if action == Action::Read { found } else { outcome };
+        let outcome = if action == RegisterAction::Read { found } else { outcome };
         operation(action, outcome, called, called + duration)
     });
     prop::collection::vec(one, 1..7)
 }
 
 /// Returns whether a history is linearizable, by trying every order that the timestamps allow.
-fn has_order(remaining: &[Operation], state: RegisterState) -> bool {
-    let known = |operation: &&Operation| operation.outcome != Outcome::Unknown;
+fn has_order(remaining: &[RegisterOperation], state: RegisterState) -> bool {
+    let known = |operation: &&RegisterOperation| operation.outcome != RegisterOutcome::Unknown;
     let Some(bound) = remaining.iter().filter(known).map(|operation| operation.answered).min() else { return true };
     (0..remaining.len()).any(|index| {
         let mut rest = remaining.to_vec();
-        let Operation { action, outcome, called, .. } = rest.remove(index);
+        let RegisterOperation { action, outcome, called, .. } = rest.remove(index);
         called <= bound && apply_if_consistent(state, action, outcome).is_some_and(|after| has_order(&rest, after))
     })
 }
@@ -225,11 +234,11 @@ proptest! {
     #[test]
     fn corrupted_read_starts_the_reported_window(history in valid_history(), index: prop::sample::Index) {
         let reads: Vec<usize> =
-            (0..history.len()).filter(|index| matches!(history[*index].outcome, Outcome::Found(_))).collect();
+            (0..history.len()).filter(|index| matches!(history[*index].outcome, RegisterOutcome::Found(_))).collect();
         prop_assume!(!reads.is_empty());
         let flipped = reads[index.index(reads.len())];
         let mut corrupted = history;
-        corrupted[flipped].outcome = Outcome::Found(Some(Value(99)));
+        corrupted[flipped].outcome = RegisterOutcome::Found(Some(RegisterValue(99)));
         prop_assert_eq!(&violation(&corrupted)[0], &corrupted[flipped]);
     }
 
@@ -246,11 +255,11 @@ proptest! {
             operation.called = Duration::from_secs(index);
             operation.answered = Duration::from_millis(index * 1000 + 1);
         }
-        let reads: Vec<usize> = (0..history.len()).filter(|index| history[*index].action == Action::Read).collect();
+        let reads: Vec<usize> = (0..history.len()).filter(|index| history[*index].action == RegisterAction::Read).collect();
         prop_assume!(!reads.is_empty());
         let index = reads[index.index(reads.len())];
-        let values = [None, Some(Value(1)), Some(Value(2)), Some(Value(3))].map(Outcome::Found);
-        let others: Vec<Outcome> = values.into_iter().filter(|value| *value != history[index].outcome).collect();
+        let values = [None, Some(RegisterValue(1)), Some(RegisterValue(2)), Some(RegisterValue(3))].map(RegisterOutcome::Found);
+        let others: Vec<RegisterOutcome> = values.into_iter().filter(|value| *value != history[index].outcome).collect();
         history[index].outcome = others[to.index(others.len())];
         prop_assert!(violation(&history).contains(&history[index]));
     }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context, Result};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, Options};
+use crate::cluster::{ClusterOptions, TestCluster};
 
 /// The stripes that files refer to, by id.
 pub type Stripes = BTreeMap<u64, ListedStripe>;
@@ -20,7 +20,7 @@ pub struct ListedStripe {
 }
 
 /// Adds the settings with which stripes are created, rebuilt and retired, and blocks are compacted, within seconds.
-pub fn fast_coding(options: Options) -> Options {
+pub fn fast_coding(options: ClusterOptions) -> ClusterOptions {
     options
         .with("ASHLAR_NAMENODE__CODING_INTERVAL", "1s")
         .with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "3s")
@@ -31,7 +31,7 @@ pub fn fast_coding(options: Options) -> Options {
 /// Makes a class with one stage the default of the cluster. `ASHLAR_THRASHER_STAGE` overrides the stage.
 ///
 /// Returns whether the class requests a code.
-pub fn set_default_stage(cluster: &Cluster, stage: &str) -> Result<bool> {
+pub fn set_default_stage(cluster: &TestCluster, stage: &str) -> Result<bool> {
     let stage = std::env::var("ASHLAR_THRASHER_STAGE").unwrap_or_else(|_| stage.to_owned());
     cluster.ashlar(&["admin", "class", "set", "THRASHED", &stage])?;
     cluster.ashlar(&["admin", "policy", "set", "class", "THRASHED"])?;

@@ -5,7 +5,7 @@ use crate::Pattern;
 
 /// The expected content of a file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Content(Vec<Span>);
+pub struct ExpectedContent(Vec<Span>);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Span {
@@ -14,7 +14,7 @@ struct Span {
     length: u64,
 }
 
-impl Content {
+impl ExpectedContent {
     pub fn length(&self) -> u64 {
         self.0.iter().map(|span| span.length).sum()
     }
@@ -115,7 +115,7 @@ mod tests {
     proptest! {
         #[test]
         fn model_matches_byte_vector(changes in changes(), offset in 0..900_u64, length in 0..900_usize) {
-            let mut content = Content::default();
+            let mut content = ExpectedContent::default();
             let mut bytes = Vec::new();
             for (seed, change) in changes.into_iter().enumerate() {
                 let seed = seed as u64;
@@ -147,7 +147,7 @@ mod tests {
 
     #[test]
     fn bytes_of_other_write_or_offset_do_not_match() {
-        let mut content = Content::default();
+        let mut content = ExpectedContent::default();
         content.append(1, 4096);
         content.append(2, 100);
         assert!(content.holds(4096, &Pattern(2).bytes(0, 100)));

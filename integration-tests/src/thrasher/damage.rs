@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::SeededRng;
+use super::ThrasherRng;
 use super::coding::{Stripes, parity_names};
 
 /// The number of complete replicas that a block needs before one is damaged.
@@ -10,16 +10,16 @@ const MIN_REPLICAS: usize = 3;
 
 /// A finalized replica, identified by its file name and datanode.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Replica {
+pub struct DiskReplica {
     /// The block's inode and number, as in the file name.
     pub block: String,
     pub generation: u64,
     pub datanode: usize,
 }
 
-impl Replica {
+impl DiskReplica {
     /// Parses the file name of a replica. Returns `None` for other files.
-    pub fn named(name: &str, datanode: usize) -> Option<Self> {
+    pub fn from_file_name(name: &str, datanode: usize) -> Option<Self> {
         let (block, generation) = name.rsplit_once('-')?;
         let generation = u64::from_str_radix(generation, 16).ok()?;
         Some(Self { block: block.to_owned(), generation, datanode })
@@ -27,23 +27,23 @@ impl Replica {
 }
 
 /// The replicas on the disks, with their paths.
-pub type Replicas = BTreeMap<Replica, std::path::PathBuf>;
+pub type Replicas = BTreeMap<DiskReplica, std::path::PathBuf>;
 
 /// The blocks and stripes that have already been damaged.
 #[derive(Debug, Default)]
-pub struct Damage {
+pub struct DamageTracker {
     damaged_blocks: BTreeSet<String>,
     /// The stripes with a damaged block. That block is not listed any more once its file is removed.
     stripes: BTreeSet<u64>,
 }
 
-impl Damage {
+impl DamageTracker {
     /// Chooses a replica of a block that was never damaged and has three replicas of its newest generation. Returns
     /// `None` if there is none. Pending deletions are not visible on disk, but at least one of three replicas is not
     /// about to be deleted.
     ///
     /// A block of a stripe needs only one replica, and no block of that stripe may have been damaged.
-    pub fn choose(&mut self, replicas: &Replicas, stripes: &Stripes, rng: &mut SeededRng) -> Option<Replica> {
+    pub fn choose(&mut self, replicas: &Replicas, stripes: &Stripes, rng: &mut ThrasherRng) -> Option<DiskReplica> {
         let mut may_damage_coded: BTreeMap<String, bool> = BTreeMap::new();
         for (id, stripe) in stripes {
             let blocks: Vec<String> = stripe.members.keys().cloned().chain(parity_names(*id, stripe)).collect();
@@ -52,7 +52,7 @@ impl Damage {
             }
             may_damage_coded.extend(blocks.into_iter().map(|block| (block, !self.stripes.contains(id))));
         }
-        let mut blocks: BTreeMap<&str, (u64, Vec<&Replica>)> = BTreeMap::new();
+        let mut blocks: BTreeMap<&str, (u64, Vec<&DiskReplica>)> = BTreeMap::new();
         for replica in replicas.keys() {
             let (newest, current) = blocks.entry(&replica.block).or_default();
             if replica.generation > *newest {
@@ -67,7 +67,7 @@ impl Damage {
             may_damage_coded.get(*block).copied().unwrap_or(current.len() >= MIN_REPLICAS)
                 && !self.damaged_blocks.contains(*block)
         });
-        let candidates: Vec<&Replica> = blocks.into_values().flat_map(|(_, current)| current).collect();
+        let candidates: Vec<&DiskReplica> = blocks.into_values().flat_map(|(_, current)| current).collect();
         let chosen = (*rng.pick(&candidates)?).clone();
         self.damaged_blocks.insert(chosen.block.clone());
         let owner = stripes.iter().find(|(_, stripe)| stripe.members.contains_key(&chosen.block));
@@ -82,7 +82,8 @@ mod tests {
     use super::*;
 
     fn on_disk(names: &[(&str, usize)]) -> Replicas {
-        let named = |(name, node): &(&str, usize)| (Replica::named(name, *node).expect("a replica"), "x".into());
+        let named =
+            |(name, node): &(&str, usize)| (DiskReplica::from_file_name(name, *node).expect("a replica"), "x".into());
         names.iter().map(named).collect()
     }
 
@@ -90,8 +91,8 @@ mod tests {
     #[test]
     fn only_one_of_three_replicas_is_damaged() {
         let disks = on_disk(&[("01-02-03", 0), ("01-02-03", 1), ("01-02-03", 4), ("01-03-01", 0), ("01-03-01", 1)]);
-        let mut damage = Damage::default();
-        let mut rng = SeededRng::new(1);
+        let mut damage = DamageTracker::default();
+        let mut rng = ThrasherRng::new(1);
         let chosen = damage.choose(&disks, &Stripes::new(), &mut rng).expect("one has three");
         assert_eq!((chosen.block.as_str(), chosen.generation), ("01-02", 3));
         assert_eq!(damage.choose(&disks, &Stripes::new(), &mut rng), None);
@@ -105,8 +106,8 @@ mod tests {
         let stripes = Stripes::from([(9, ListedStripe { data: 2, parity: 1, members })]);
         let mut datanodes = BTreeSet::new();
         for seed in 0..30 {
-            let mut damage = Damage::default();
-            let mut rng = SeededRng::new(seed);
+            let mut damage = DamageTracker::default();
+            let mut rng = ThrasherRng::new(seed);
             datanodes.insert(damage.choose(&disks, &stripes, &mut rng).expect("the stripe is intact").datanode);
             assert_eq!(damage.choose(&disks, &stripes, &mut rng), None);
         }
@@ -116,7 +117,7 @@ mod tests {
     #[test]
     fn replicas_of_an_older_generation_do_not_count() {
         let disks = on_disk(&[("01-02-01", 0), ("01-02-02", 1), ("01-02-02", 2)]);
-        assert_eq!(Damage::default().choose(&disks, &Stripes::new(), &mut SeededRng::new(1)), None);
-        assert_eq!(Replica::named("volume.toml", 0), None);
+        assert_eq!(DamageTracker::default().choose(&disks, &Stripes::new(), &mut ThrasherRng::new(1)), None);
+        assert_eq!(DiskReplica::from_file_name("volume.toml", 0), None);
     }
 }

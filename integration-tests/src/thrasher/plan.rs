@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::SeededRng;
+use super::ThrasherRng;
 
 /// The number of datanodes. With two of them down, every write can still place three replicas.
 pub const DATANODES: usize = 5;
@@ -21,7 +21,7 @@ const LEADER_DOWNTIME_MS: (u64, u64) = (300, 6_000);
 
 /// A fault or its reversal. Datanodes are numbered from 0, and the leader is determined when the step runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Step {
+pub enum FaultStep {
     /// Kills a datanode with SIGKILL.
     Kill(usize),
     Start(usize),
@@ -35,14 +35,14 @@ pub enum Step {
     RestartLeader,
     /// Restarts the killed leader, or resumes the suspended one.
     LeaderBack,
-    HandOver,
+    TransferLeadership,
     /// Flips a bit in the replica that this seed selects.
     Flip(u64),
     /// Deletes the replica that this seed selects.
     Lose(u64),
 }
 
-impl Step {
+impl FaultStep {
     /// Returns the number that selects a replica, if the step damages one.
     pub const fn damage_seed(self) -> Option<u64> {
         match self {
@@ -62,7 +62,7 @@ impl Step {
             Self::PauseLeader => "pause leader",
             Self::RestartLeader => "restart leader",
             Self::LeaderBack => "leader back",
-            Self::HandOver => "hand over",
+            Self::TransferLeadership => "hand over",
             Self::Flip(_) => "flip",
             Self::Lose(_) => "lose",
         }
@@ -72,9 +72,9 @@ impl Step {
 /// Returns the steps of a run with their start times, sorted by time. Every outage ends within `duration`.
 ///
 /// A slow step must delay the following ones, because invariant 5 depends on their order.
-pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, Step)> {
-    let mut rng = SeededRng::new(seed);
-    let mut steps: Vec<(Duration, Step)> = Vec::new();
+pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, FaultStep)> {
+    let mut rng = ThrasherRng::new(seed);
+    let mut steps: Vec<(Duration, FaultStep)> = Vec::new();
     let mut down: BTreeMap<usize, Duration> = BTreeMap::new();
     let mut leader_back = Duration::ZERO;
     let mut now = Duration::ZERO;
@@ -91,27 +91,27 @@ pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, Step)> {
             (choice @ 0..=5, Some(node)) => {
                 let end = (now + millis(&mut rng, DATANODE_DOWNTIME_MS)).min(duration);
                 let faults = match choice {
-                    0..=1 => [(now, Step::Kill(node)), (end, Step::Start(node))].to_vec(),
-                    2..=4 => [(now, Step::Pause(node)), (end, Step::Resume(node))].to_vec(),
-                    _ => [(now, Step::Restart(node))].to_vec(),
+                    0..=1 => [(now, FaultStep::Kill(node)), (end, FaultStep::Start(node))].to_vec(),
+                    2..=4 => [(now, FaultStep::Pause(node)), (end, FaultStep::Resume(node))].to_vec(),
+                    _ => [(now, FaultStep::Restart(node))].to_vec(),
                 };
                 let last = faults.last().expect("there is one").0;
                 steps.extend(faults);
                 down.insert(node, last + REJOIN_TIME);
             }
-            (6, _) if is_leader_up => steps.push((now, Step::HandOver)),
+            (6, _) if is_leader_up => steps.push((now, FaultStep::TransferLeadership)),
             (choice @ 7..=8, _) if is_leader_up => {
                 let end = (now + millis(&mut rng, LEADER_DOWNTIME_MS)).min(duration);
-                let fault = if choice == 7 { Step::KillLeader } else { Step::PauseLeader };
-                steps.extend([(now, fault), (end, Step::LeaderBack)]);
+                let fault = if choice == 7 { FaultStep::KillLeader } else { FaultStep::PauseLeader };
+                steps.extend([(now, fault), (end, FaultStep::LeaderBack)]);
                 leader_back = end + REJOIN_TIME;
             }
             (9, _) if is_leader_up => {
-                steps.push((now, Step::RestartLeader));
+                steps.push((now, FaultStep::RestartLeader));
                 leader_back = now + REJOIN_TIME;
             }
-            (10, _) => steps.push((now, Step::Flip(rng.next()))),
-            (11, _) => steps.push((now, Step::Lose(rng.next()))),
+            (10, _) => steps.push((now, FaultStep::Flip(rng.next()))),
+            (11, _) => steps.push((now, FaultStep::Lose(rng.next()))),
             _ => {}
         }
     }
@@ -119,7 +119,7 @@ pub fn plan(seed: u64, duration: Duration) -> Vec<(Duration, Step)> {
     steps
 }
 
-fn millis(rng: &mut SeededRng, (min, max): (u64, u64)) -> Duration {
+fn millis(rng: &mut ThrasherRng, (min, max): (u64, u64)) -> Duration {
     Duration::from_millis(rng.between(min, max))
 }
 
@@ -150,15 +150,19 @@ mod tests {
                 assert!(last <= time && time <= RUN_TIME, "seed {seed}");
                 last = time;
                 match step {
-                    Step::Kill(node) => assert!(down.insert(node), "seed {seed}: {node} runs"),
-                    Step::Pause(node) => assert!(down.insert(node) && paused.insert(node), "seed {seed}: {node} runs"),
-                    Step::Start(node) => assert!(down.remove(&node) && !paused.contains(&node), "seed {seed}"),
-                    Step::Resume(node) => assert!(down.remove(&node) && paused.remove(&node), "seed {seed}"),
-                    Step::Restart(node) => assert!(!down.contains(&node) && down.len() < MAX_DOWN, "seed {seed}"),
-                    Step::KillLeader | Step::PauseLeader => assert!(!std::mem::replace(&mut is_leader_down, true)),
-                    Step::LeaderBack => assert!(std::mem::replace(&mut is_leader_down, false)),
-                    Step::RestartLeader | Step::HandOver => assert!(!is_leader_down, "seed {seed}"),
-                    Step::Flip(_) | Step::Lose(_) => {}
+                    FaultStep::Kill(node) => assert!(down.insert(node), "seed {seed}: {node} runs"),
+                    FaultStep::Pause(node) => {
+                        assert!(down.insert(node) && paused.insert(node), "seed {seed}: {node} runs")
+                    }
+                    FaultStep::Start(node) => assert!(down.remove(&node) && !paused.contains(&node), "seed {seed}"),
+                    FaultStep::Resume(node) => assert!(down.remove(&node) && paused.remove(&node), "seed {seed}"),
+                    FaultStep::Restart(node) => assert!(!down.contains(&node) && down.len() < MAX_DOWN, "seed {seed}"),
+                    FaultStep::KillLeader | FaultStep::PauseLeader => {
+                        assert!(!std::mem::replace(&mut is_leader_down, true))
+                    }
+                    FaultStep::LeaderBack => assert!(std::mem::replace(&mut is_leader_down, false)),
+                    FaultStep::RestartLeader | FaultStep::TransferLeadership => assert!(!is_leader_down, "seed {seed}"),
+                    FaultStep::Flip(_) | FaultStep::Lose(_) => {}
                 }
                 assert!(down.len() <= MAX_DOWN, "seed {seed}: {down:?}");
             }

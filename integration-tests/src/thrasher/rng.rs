@@ -2,9 +2,9 @@
 
 /// The SplitMix64 generator.
 #[derive(Debug, Clone)]
-pub struct SeededRng(u64);
+pub struct ThrasherRng(u64);
 
-impl SeededRng {
+impl ThrasherRng {
     pub const fn new(seed: u64) -> Self {
         Self(seed)
     }

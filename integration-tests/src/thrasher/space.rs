@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
-use crate::cluster::Cluster;
+use crate::cluster::TestCluster;
 use crate::containers;
 
 /// The header and the checksums of a replica, and the rounding of its length to pages.
@@ -15,7 +15,7 @@ const OVERHEAD: u64 = 12 << 10;
 
 /// Checks a cluster at rest. Apart from what `status` attributes to a holder, its disks hold at most twice the space that the files need with
 /// `replication` replicas, and `status` reports that space.
-pub fn check_space(cluster: &Cluster, replication: u64) -> Result<()> {
+pub fn check_space(cluster: &TestCluster, replication: u64) -> Result<()> {
     let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
     let number = |pointer: &str| {
         status.pointer(pointer).and_then(Value::as_u64).with_context(|| format!("no {pointer} in {status}"))
@@ -33,7 +33,7 @@ pub fn check_space(cluster: &Cluster, replication: u64) -> Result<()> {
 }
 
 /// Returns the allocated bytes of all replicas, and their number.
-fn measure(cluster: &Cluster) -> Result<(u64, u64)> {
+fn measure(cluster: &TestCluster) -> Result<(u64, u64)> {
     let mut files = Vec::new();
     for datanode in cluster.names().iter().filter(|name| name.starts_with("dn")) {
         files.extend(cluster.replicas(datanode)?.iter().map(|replica| containers::locate(replica).0.to_owned()));

@@ -1,6 +1,6 @@
 //! The random workload of a worker.
 
-use super::SeededRng;
+use super::ThrasherRng;
 
 /// The maximum number of files of one worker.
 const MAX_FILES: usize = 10;
@@ -9,7 +9,7 @@ const MAX_WRITABLE_LENGTH: u64 = 6 << 20;
 
 /// An operation of a worker. Files are identified by their index in the worker's list.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Task {
+pub enum WorkerTask {
     /// Creates a file atomically, inline or with blocks.
     Put {
         length: u64,
@@ -57,7 +57,7 @@ pub enum Task {
     },
 }
 
-impl Task {
+impl WorkerTask {
     pub const NAMES: [&str; 10] =
         ["put", "replace", "stream", "append", "vanish", "write at", "truncate", "rename", "delete", "read"];
 
@@ -79,46 +79,48 @@ impl Task {
 }
 
 /// Chooses a random operation, given the lengths of the worker's files.
-pub fn choose(rng: &mut SeededRng, files: &[u64]) -> Task {
-    let any_file = |rng: &mut SeededRng| (!files.is_empty()).then(|| rng.roll(files.len() as u64) as usize);
-    let writable_file = |rng: &mut SeededRng| any_file(rng).filter(|file| files[*file] <= MAX_WRITABLE_LENGTH);
+pub fn choose(rng: &mut ThrasherRng, files: &[u64]) -> WorkerTask {
+    let any_file = |rng: &mut ThrasherRng| (!files.is_empty()).then(|| rng.roll(files.len() as u64) as usize);
+    let writable_file = |rng: &mut ThrasherRng| any_file(rng).filter(|file| files[*file] <= MAX_WRITABLE_LENGTH);
     let roll = rng.roll(30);
     let chosen = match roll {
         0..=3 => writable_file(rng).map(|file| {
             let (pieces, piece) = pieces(rng);
-            Task::Append { file, pieces, piece }
+            WorkerTask::Append { file, pieces, piece }
         }),
         4 => writable_file(rng).map(|file| {
             let (pieces, piece) = pieces(rng);
-            Task::Vanish { file, pieces, piece }
+            WorkerTask::Vanish { file, pieces, piece }
         }),
-        5..=7 => any_file(rng).map(|file| Task::Replace { file, length: length(rng) }),
+        5..=7 => any_file(rng).map(|file| WorkerTask::Replace { file, length: length(rng) }),
         8..=9 => writable_file(rng).map(|file| {
             let offset = rng.between(0, files[file]);
-            Task::WriteAt { file, offset, length: rng.between(1, 300_000) }
+            WorkerTask::WriteAt { file, offset, length: rng.between(1, 300_000) }
         }),
-        10..=11 => any_file(rng).map(|file| Task::Truncate { file, length: rng.between(0, files[file] + 200_000) }),
+        10..=11 => {
+            any_file(rng).map(|file| WorkerTask::Truncate { file, length: rng.between(0, files[file] + 200_000) })
+        }
         12..=14 => any_file(rng).map(|file| {
             let over = any_file(rng).filter(|over| *over != file && rng.roll(2) == 0);
-            Task::Rename { file, over }
+            WorkerTask::Rename { file, over }
         }),
-        15..=20 => any_file(rng).map(|file| Task::Read { file }),
-        21..=23 if files.len() >= MAX_FILES / 2 => any_file(rng).map(|file| Task::Delete { file }),
+        15..=20 => any_file(rng).map(|file| WorkerTask::Read { file }),
+        21..=23 if files.len() >= MAX_FILES / 2 => any_file(rng).map(|file| WorkerTask::Delete { file }),
         _ => None,
     };
     match chosen {
         Some(task) => task,
-        None if files.len() >= MAX_FILES => Task::Delete { file: rng.roll(files.len() as u64) as usize },
-        None if roll.is_multiple_of(2) => Task::Put { length: length(rng) },
+        None if files.len() >= MAX_FILES => WorkerTask::Delete { file: rng.roll(files.len() as u64) as usize },
+        None if roll.is_multiple_of(2) => WorkerTask::Put { length: length(rng) },
         None => {
             let (pieces, piece) = pieces(rng);
-            Task::Stream { pieces, piece }
+            WorkerTask::Stream { pieces, piece }
         }
     }
 }
 
 /// Returns a random length for an inline file, a file of one block, or a file of several.
-fn length(rng: &mut SeededRng) -> u64 {
+fn length(rng: &mut ThrasherRng) -> u64 {
     match rng.roll(4) {
         0 => rng.between(0, 16 << 10),
         1..=2 => rng.between(16 << 10, 512 << 10),
@@ -126,7 +128,7 @@ fn length(rng: &mut SeededRng) -> u64 {
     }
 }
 
-fn pieces(rng: &mut SeededRng) -> (u64, u64) {
+fn pieces(rng: &mut ThrasherRng) -> (u64, u64) {
     (rng.between(1, 6), rng.between(1, 300_000))
 }
 
@@ -138,25 +140,27 @@ mod tests {
 
     #[test]
     fn all_tasks_are_chosen_with_valid_files() {
-        let mut rng = SeededRng::new(1);
+        let mut rng = ThrasherRng::new(1);
         let mut kinds = BTreeSet::new();
         for round in 0..4000 {
             let files: Vec<u64> = (0..round % 12).map(|index| index * 1_000_000).collect();
             let task = choose(&mut rng, &files);
             kinds.insert(task.name());
             match task {
-                Task::Put { .. } | Task::Stream { .. } => assert!(files.len() < MAX_FILES),
-                Task::Append { file, .. } | Task::Vanish { file, .. } => assert!(files[file] <= MAX_WRITABLE_LENGTH),
-                Task::WriteAt { file, offset, .. } => assert!(offset <= files[file]),
-                Task::Rename { file, over } => assert!(file < files.len() && over != Some(file)),
-                Task::Replace { file, .. }
-                | Task::Truncate { file, .. }
-                | Task::Delete { file }
-                | Task::Read { file } => {
+                WorkerTask::Put { .. } | WorkerTask::Stream { .. } => assert!(files.len() < MAX_FILES),
+                WorkerTask::Append { file, .. } | WorkerTask::Vanish { file, .. } => {
+                    assert!(files[file] <= MAX_WRITABLE_LENGTH)
+                }
+                WorkerTask::WriteAt { file, offset, .. } => assert!(offset <= files[file]),
+                WorkerTask::Rename { file, over } => assert!(file < files.len() && over != Some(file)),
+                WorkerTask::Replace { file, .. }
+                | WorkerTask::Truncate { file, .. }
+                | WorkerTask::Delete { file }
+                | WorkerTask::Read { file } => {
                     assert!(file < files.len());
                 }
             }
         }
-        assert_eq!(kinds, Task::NAMES.into_iter().collect());
+        assert_eq!(kinds, WorkerTask::NAMES.into_iter().collect());
     }
 }

@@ -1,10 +1,10 @@
 //! Operators pause background tasks of the leader.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, until};
 use serde_json::Value;
 
-fn repair_task(cluster: &Cluster) -> Result<Value> {
+fn repair_task(cluster: &TestCluster) -> Result<Value> {
     let tasks: Value = serde_json::from_str(&cluster.ashlar(&["admin", "job", "tasks", "--json"])?)?;
     let tasks = tasks.as_array().context("an array")?;
     tasks.iter().find(|task| task["name"] == "repair").cloned().context("it is always listed")
@@ -12,9 +12,10 @@ fn repair_task(cluster: &Cluster) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_repair_survives_leader_restart() -> Result<()> {
-    let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 4, superuser: true, ..Options::default() }.fast_repair())
-            .await?;
+    let mut cluster = TestCluster::start(
+        ClusterOptions { namenodes: 1, datanodes: 4, superuser: true, ..ClusterOptions::default() }.fast_repair(),
+    )
+    .await?;
     let local = tempfile::tempdir()?;
     let file = local.path().join("file");
     std::fs::write(&file, Pattern(1).bytes(0, 1 << 20))?;
@@ -25,8 +26,8 @@ async fn paused_repair_survives_leader_restart() -> Result<()> {
     let lost = ["dn1", "dn2", "dn3", "dn4"].into_iter().find(has_replica).context("a datanode has the block")?;
     cluster.kill(lost)?;
     // The scan that finds the block under-replicated would also order the copy.
-    let check_no_copy_ordered = async |cluster: &Cluster| {
-        until("the block is under-replicated", async || cluster.is_short()).await?;
+    let check_no_copy_ordered = async |cluster: &TestCluster| {
+        until("the block is under-replicated", async || cluster.is_under_replicated()).await?;
         let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
         ensure!(status["redundancy"]["pending_copies"] == 0, "{status}");
         Ok(())

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, check_content, manual, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, manual, until};
 use types::{ByteSize, Path};
 
 const LENGTH: usize = 700_000;
@@ -13,14 +13,14 @@ fn path(name: &str) -> Path {
     Path::parse(format!("/{name}").as_bytes()).expect("a plain name")
 }
 
-async fn put(cluster: &Cluster, name: &str, pattern: u64) -> Result<()> {
+async fn put(cluster: &TestCluster, name: &str, pattern: u64) -> Result<()> {
     let client = cluster.client().await?;
     let options = CreateOptions { block_size: Some(ByteSize::kib(256)), overwrite: true, ..CreateOptions::default() };
     client.put(&path(name), Pattern(pattern).bytes(0, LENGTH), options).await?;
     Ok(client.close().await?)
 }
 
-async fn check(cluster: &Cluster, name: &str, pattern: u64) -> Result<()> {
+async fn check(cluster: &TestCluster, name: &str, pattern: u64) -> Result<()> {
     let client = cluster.client().await?;
     check_content(&mut client.open(&path(name)).await?, Pattern(pattern), LENGTH as u64).await?;
     Ok(client.close().await?)
@@ -28,7 +28,8 @@ async fn check(cluster: &Cluster, name: &str, pattern: u64) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
-    let mut cluster = Cluster::start(Options { datanodes: 2, ..Options::default() }.fast_repair()).await?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { datanodes: 2, ..ClusterOptions::default() }.fast_repair()).await?;
     put(&cluster, "old", 1).await?;
     // Follow the manual, which writes the backup to a file and then uploads it.
     let backups = format!("{}/backup-", cluster.root().display());
@@ -64,7 +65,7 @@ async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
     cluster.spawn("nn1")?;
     // A former member that returns is excluded from the restored cluster.
     cluster.spawn("nn2")?;
-    cluster.gone("nn2").await?;
+    cluster.wait_for_crash("nn2").await?;
     until("the datanodes are back", async || {
         Ok(cluster.ashlar(&["admin", "status"]).is_ok()
             || cluster.ashlar(&["admin", "report"])?.matches("alive").count() == 2)
@@ -88,7 +89,8 @@ async fn documented_restore_recovers_lost_namenodes() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_backup_is_rejected_without_side_effects() -> Result<()> {
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let backup = cluster.root().join("metadata.backup");
     let name = backup.to_str().context("a plain name")?;
     cluster.ashlar(&["admin", "backup", name])?;

@@ -4,7 +4,8 @@
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions};
 use integration_tests::{
-    Cluster, Options, Pattern, Tampering, check_content, no_disks_here, no_strace_here, skipped, until, until_some,
+    ClusterOptions, Pattern, SyscallFault, TestCluster, check_content, no_disks_here, no_strace_here, skipped, until,
+    until_some,
 };
 use serde_json::Value;
 use types::{ByteSize, Path};
@@ -15,12 +16,14 @@ const FAULTY_NODE: &str = "dn2";
 /// The errors that a datanode logs when it loses its last volume and exits.
 const EXPECTED_ERRORS: [&str; 2] = ["the volume has failed", "the datanode failed"];
 
-fn options() -> Options {
-    Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair().with("ASHLAR_DATANODE__RESERVE", "4MiB")
+fn options() -> ClusterOptions {
+    ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }
+        .fast_repair()
+        .with("ASHLAR_DATANODE__RESERVE", "4MiB")
 }
 
 /// Puts all datanodes on disks of equal size, so that they get equal shares of the blocks.
-fn on_small_disks(options: Options) -> Options {
+fn on_small_disks(options: ClusterOptions) -> ClusterOptions {
     let options = options.with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
     ["dn1", "dn2", "dn3", "dn4"][..options.datanodes].iter().fold(options, |options, name| options.on_disk(name, 64))
 }
@@ -48,8 +51,8 @@ async fn check(client: &Client, files: std::ops::Range<u64>) -> Result<()> {
 /// Stores files, injects a disk fault into one of four datanodes, and checks that IO continues and all blocks are
 /// repaired.
 async fn check_survives(
-    mut cluster: Cluster,
-    inject_fault: impl AsyncFnOnce(&mut Cluster) -> Result<()>,
+    mut cluster: TestCluster,
+    inject_fault: impl AsyncFnOnce(&mut TestCluster) -> Result<()>,
 ) -> Result<()> {
     let client = cluster.client().await?;
     put(&client, 0..FILES).await?;
@@ -58,9 +61,9 @@ async fn check_survives(
     // Reads and writes succeed both before and after the fault is detected.
     check(&client, 0..FILES).await?;
     put(&client, FILES..2 * FILES).await?;
-    cluster.gone(FAULTY_NODE).await.context("a datanode without a volume ends")?;
+    cluster.wait_for_crash(FAULTY_NODE).await.context("a datanode without a volume ends")?;
     until("the bad disk is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
-    until("every block is fully replicated elsewhere", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated elsewhere", async || Ok(cluster.passes_fsck())).await?;
     check(&client, 0..2 * FILES).await?;
     client.close().await?;
     cluster.finish(&EXPECTED_ERRORS).await
@@ -72,7 +75,7 @@ async fn blocks_of_failed_disk_are_repaired() -> Result<()> {
         return Ok(());
     }
     // All writes, syncs and renames on the disk suddenly fail.
-    let cluster = Cluster::start(on_small_disks(options())).await?;
+    let cluster = TestCluster::start(on_small_disks(options())).await?;
     check_survives(cluster, async |cluster| cluster.disk(FAULTY_NODE)?.cut_power()).await
 }
 
@@ -81,7 +84,7 @@ async fn blocks_of_read_only_disk_are_repaired() -> Result<()> {
     if skipped("blocks_of_read_only_disk_are_repaired", &[no_disks_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(on_small_disks(options())).await?;
+    let cluster = TestCluster::start(on_small_disks(options())).await?;
     check_survives(cluster, async |cluster| {
         // The remount fails while the last replica is still being finalized.
         until("no file is open for writing", async || Ok(cluster.disk(FAULTY_NODE)?.make_read_only().is_ok())).await
@@ -94,11 +97,11 @@ async fn mount_point_of_detached_disk_is_not_written() -> Result<()> {
     if skipped("mount_point_of_detached_disk_is_not_written", &[no_disks_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(on_small_disks(options())).await?;
+    let cluster = TestCluster::start(on_small_disks(options())).await?;
     let point = cluster.root().join(FAULTY_NODE);
     check_survives(cluster, async |cluster| {
-        cluster.disk(FAULTY_NODE)?.take_away()?;
-        cluster.gone(FAULTY_NODE).await?;
+        cluster.disk(FAULTY_NODE)?.detach()?;
+        cluster.wait_for_crash(FAULTY_NODE).await?;
         let entries: Vec<_> = std::fs::read_dir(&point)?.collect();
         ensure!(entries.is_empty(), "{entries:?}");
         // The datanode must also refuse to start on the empty mount point.
@@ -113,10 +116,10 @@ async fn failed_sync_fails_volume_without_retry() -> Result<()> {
     if skipped("failed_sync_fails_volume_without_retry", &[no_strace_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     check_survives(cluster, async |cluster| {
         let pid = cluster.pid(FAULTY_NODE)?;
-        let tampering = Tampering::with(pid, "fdatasync,fsync", "error=EIO:when=1", None).await?;
+        let tampering = SyscallFault::with(pid, "fdatasync,fsync", "error=EIO:when=1", None).await?;
         let client = cluster.client().await?;
         // Write until the datanode gets a replica. One failed sync must fail the volume, although a retry would
         // succeed.
@@ -138,13 +141,13 @@ async fn unreadable_replica_fails_over() -> Result<()> {
     if skipped("unreadable_replica_fails_over", &[no_strace_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
     put(&client, 0..FILES).await?;
     let mut tampering = Vec::new();
     for name in ["dn1", "dn2"] {
         // Sockets are read by other calls.
-        tampering.push(Tampering::with(cluster.pid(name)?, "pread64,preadv,sendfile", "error=EIO", None).await?);
+        tampering.push(SyscallFault::with(cluster.pid(name)?, "pread64,preadv,sendfile", "error=EIO", None).await?);
     }
     check(&client, 0..FILES).await?;
     drop(tampering);
@@ -158,8 +161,8 @@ async fn full_disk_is_skipped_until_space_is_freed() -> Result<()> {
         return Ok(());
     }
     // With three datanodes, no other can replace the full one.
-    let options = on_small_disks(Options { datanodes: 3, ..options() });
-    let cluster = Cluster::start(options).await?;
+    let options = on_small_disks(ClusterOptions { datanodes: 3, ..options() });
+    let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     put(&client, 0..2).await?;
     cluster.disk(FAULTY_NODE)?.fill(1 << 20)?;
@@ -168,14 +171,14 @@ async fn full_disk_is_skipped_until_space_is_freed() -> Result<()> {
     put(&client, 2..FILES).await?;
     check(&client, 0..FILES).await?;
     cluster.disk(FAULTY_NODE)?.empty()?;
-    until("every block has its third copy", async || Ok(cluster.is_whole())).await?;
+    until("every block has its third copy", async || Ok(cluster.passes_fsck())).await?;
     check(&client, 0..FILES).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
 
 /// Returns the arguments of the `ashlar` command that the doctor suggests for a dead disk, if it reports one.
-fn suggested_command(cluster: &Cluster) -> Result<Option<Vec<String>>> {
+fn suggested_command(cluster: &TestCluster) -> Result<Option<Vec<String>>> {
     let output = cluster.ashlar_raw(&["admin", "doctor", "--json"]);
     let findings: Value = serde_json::from_slice(&output.stdout)?;
     let finding = findings.as_array().context("an array")?.iter().find(|finding| finding["cause"] == "dead-disk");
@@ -186,7 +189,8 @@ fn suggested_command(cluster: &Cluster) -> Result<Option<Vec<String>>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn unformatted_disk_is_skipped_until_formatted() -> Result<()> {
     let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 2, ..Options::default() }.fast_repair()).await?;
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 2, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     cluster.stop("dn2").await?;
     let config = cluster.root().join("node-dn2.toml");
     let disk = cluster.root().join("disk2");

@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, SmallDisks, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, SmallDisks, TestCluster, check_content, until};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -14,7 +14,7 @@ fn json(text: &str) -> Result<Value> {
 }
 
 /// Returns the host and the used fraction of each datanode.
-fn utilization(cluster: &Cluster) -> Result<Vec<(String, f64)>> {
+fn utilization(cluster: &TestCluster) -> Result<Vec<(String, f64)>> {
     let report = json(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("an array")?;
     let host_usage = |datanode: &Value| {
@@ -25,7 +25,7 @@ fn utilization(cluster: &Cluster) -> Result<Vec<(String, f64)>> {
     datanodes.iter().map(host_usage).collect()
 }
 
-fn job(cluster: &Cluster, id: u64) -> Result<Value> {
+fn job(cluster: &TestCluster, id: u64) -> Result<Value> {
     json(&cluster.ashlar(&["admin", "job", "show", &id.to_string(), "--json"])?)
 }
 
@@ -36,11 +36,11 @@ async fn balance_fills_empty_datanode() -> Result<()> {
         println!("SKIPPED: balancing a full cluster: only root can mount small file systems");
         return Ok(());
     }
-    let options = Options { namenodes: 3, datanodes: 4, ..Options::default() }
+    let options = ClusterOptions { namenodes: 3, datanodes: 4, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
         .with("ASHLAR_DATANODE__RESERVE", "4MiB");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "96m").await?;
     // Write the file to only three datanodes.
     cluster.stop("dn4").await?;
@@ -111,7 +111,9 @@ async fn balance_fills_empty_datanode() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn balance_validates_options_and_can_be_cancelled() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     for invalid in [["--threshold", "0%"], ["--threshold", "101%"], ["--bandwidth", "fast"]] {
         let output = cluster.ashlar_raw(&[&["admin", "balance"][..], &invalid[..]].concat());
         ensure!(output.status.code() == Some(2), "{output:?}");

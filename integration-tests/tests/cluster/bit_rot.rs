@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions};
-use integration_tests::{Cluster, Options, Pattern, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -14,7 +14,8 @@ const BLOCKS: u64 = 48;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_replicas_are_read_around_reported_and_replaced() -> Result<()> {
-    let cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { datanodes: 4, ..ClusterOptions::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/rotten")?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
@@ -54,14 +55,14 @@ fn flip(replica: &std::path::Path, offset: i64) -> Result<()> {
 }
 
 /// Returns the replicas of the datanode that has the most. Others may have few, because writers skip slow datanodes.
-fn most_replicas(cluster: &Cluster) -> Result<Vec<PathBuf>> {
+fn most_replicas(cluster: &TestCluster) -> Result<Vec<PathBuf>> {
     let per_node =
         ["dn1", "dn2", "dn3", "dn4"].map(|name| cluster.replicas(name)).into_iter().collect::<Result<Vec<_>>>()?;
     per_node.into_iter().max_by_key(Vec::len).context("there are datanodes")
 }
 
 /// Writes a file of 1 MiB blocks, and returns the replicas of one datanode.
-async fn write_test_file(cluster: &Cluster, client: &Client) -> Result<Vec<PathBuf>> {
+async fn write_test_file(cluster: &TestCluster, client: &Client) -> Result<Vec<PathBuf>> {
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
     client.put(&Path::parse(b"/rotten")?, Pattern(7).bytes(0, (BLOCKS << 20) as usize), options).await?;
     most_replicas(cluster)
@@ -70,10 +71,10 @@ async fn write_test_file(cluster: &Cluster, client: &Client) -> Result<Vec<PathB
 /// The periodic scrub finds the damage without any read or explicit request.
 #[tokio::test(flavor = "multi_thread")]
 async fn scrubber_repairs_header_table_and_data_damage() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_DATANODE__SCRUB_INTERVAL", "4s");
-    let cluster = Cluster::start(options).await?;
+    let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     let replicas = write_test_file(&cluster, &client).await?;
     // Corrupt the header, the start of the checksum table, and the data.
@@ -91,7 +92,8 @@ async fn scrubber_repairs_header_table_and_data_damage() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn manual_scrub_reports_damage() -> Result<()> {
-    let cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { datanodes: 4, ..ClusterOptions::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let replicas = write_test_file(&cluster, &client).await?;
     for replica in &replicas[..3] {
@@ -116,7 +118,8 @@ async fn manual_scrub_reports_damage() -> Result<()> {
 /// The replica files are deleted without the datanode's knowledge.
 #[tokio::test(flavor = "multi_thread")]
 async fn scrub_finds_missing_replicas() -> Result<()> {
-    let cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { datanodes: 4, ..ClusterOptions::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let replicas = write_test_file(&cluster, &client).await?;
     let count_replicas =

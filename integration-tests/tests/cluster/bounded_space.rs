@@ -3,14 +3,14 @@
 use anyhow::{Context, Result, ensure};
 use client::ContentOptions;
 use integration_tests::thrasher::check_space;
-use integration_tests::{Cluster, Pattern, SmallDisks, no_disks_here, skipped, until, until_ok};
+use integration_tests::{Pattern, SmallDisks, TestCluster, no_disks_here, skipped, until, until_ok};
 
 use crate::erasure_coding::{BLOCK, NumberedFiles, options, path, until_metrics, write_coded};
 use crate::operator::{admin, follow};
 
 const PAGE: usize = 4096;
 
-fn used(cluster: &Cluster) -> Result<u64> {
+fn used(cluster: &TestCluster) -> Result<u64> {
     admin(cluster, &["status"])?["space"]["used"].as_u64().context("a number")
 }
 
@@ -18,7 +18,7 @@ fn used(cluster: &Cluster) -> Result<u64> {
 async fn one_page_does_not_keep_its_block() -> Result<()> {
     let options =
         options(1).with("ASHLAR_NAMENODE__REPLICATION", "1").with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "300ms");
-    let cluster = Cluster::start(options).await?;
+    let cluster = TestCluster::start(options).await?;
     let mut content = Pattern(0).bytes(0, 2 * BLOCK).to_vec();
     NumberedFiles::write(&cluster, 1, content.len()).await?;
     let client = cluster.client().await?;
@@ -36,7 +36,7 @@ async fn one_page_does_not_keep_its_block() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reclaim_frees_truncated_bytes_of_stripes_and_prints_what_it_has_freed() -> Result<()> {
-    let cluster = Cluster::start(options(3).with("ASHLAR_NAMENODE__REPLICATION", "2")).await?;
+    let cluster = TestCluster::start(options(3).with("ASHLAR_NAMENODE__REPLICATION", "2")).await?;
     let files = write_coded(&cluster, 8, "any:2+1").await?;
     cluster.ashlar(&["fs", "truncate", "-s", "256KiB", "/f*"])?;
     until_metrics(&cluster, "the rest is not live", |metrics| metrics.bytes("unused") > 2 * metrics.bytes("live"))
@@ -54,7 +54,7 @@ async fn reclaim_frees_truncated_bytes_of_stripes_and_prints_what_it_has_freed()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reclaim_names_a_snapshot_that_holds_the_space() -> Result<()> {
-    let cluster = Cluster::start(options(3)).await?;
+    let cluster = TestCluster::start(options(3)).await?;
     NumberedFiles::write(&cluster, 1, BLOCK).await?;
     cluster.shell("ashlar fs mkdir /d && ashlar fs mv /f0 /d && ashlar fs snapshot allow /d && ashlar fs snapshot create /d monday")?;
     let output = cluster.shell("ashlar fs rm /d/f0 && ashlar admin reclaim --yes")?;
@@ -67,7 +67,7 @@ async fn full_cluster_frees_the_dead_blocks_of_stripes() -> Result<()> {
     if skipped("full_cluster_frees_the_dead_blocks_of_stripes", &[no_disks_here()]) {
         return Ok(());
     }
-    let mut cluster = Cluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "1MiB")).await?;
+    let mut cluster = TestCluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "1MiB")).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4"], "32m").await?;
     let files = write_coded(&cluster, 16, "any:2+2").await?;
     cluster.ashlar(&["admin", "class", "set", "PLAIN", "any"])?;
@@ -95,7 +95,7 @@ async fn overwrites_fill_no_disk_and_end_no_undelete() -> Result<()> {
         .with("ASHLAR_NAMENODE__DELETE_GRACE", "1h")
         .with("ASHLAR_DATANODE__HEARTBEAT", "200ms")
         .with("ASHLAR_DATANODE__RESERVE", "1MiB");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1"], "24m").await?;
     let files = NumberedFiles::write(&cluster, 2, BLOCK).await?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/f1"])?;

@@ -5,16 +5,16 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::{Client, Code, ContentOptions, CreateOptions, Edit, FileReader};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 use types::Path;
 
 /// More than one ordinary step of a clone takes, and than one reply of a block map has.
 const EXTENTS: u64 = 5000;
 const LAST: u64 = 2 * (EXTENTS - 1);
 
-async fn start() -> Result<(Cluster, Client)> {
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
-    let cluster = Cluster::start(options).await?;
+async fn start() -> Result<(TestCluster, Client)> {
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     Ok((cluster, client))
 }

@@ -3,14 +3,14 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, until, until_ok};
+use integration_tests::{TestCluster, until, until_ok};
 
 use crate::erasure_coding::{BLOCK, NumberedFiles, options, until_metrics, write_coded};
 use crate::operator::{StripeReplica, admin, first_stripe, follow, until_finding, until_margin, until_no_finding};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_columns_with_different_losses_are_read_and_rebuilt() -> Result<()> {
-    let mut cluster = Cluster::start(options(7)).await?;
+    let mut cluster = TestCluster::start(options(7)).await?;
     let files = write_coded(&cluster, 8, "any:4+2").await?;
     let (columns, _) = first_stripe(&cluster)?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
@@ -29,7 +29,7 @@ async fn three_columns_with_different_losses_are_read_and_rebuilt() -> Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_with_different_damage_make_a_whole_one() -> Result<()> {
-    let cluster = Cluster::start(options(4)).await?;
+    let cluster = TestCluster::start(options(4)).await?;
     let files = NumberedFiles::write(&cluster, 1, BLOCK).await?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     for (host, chunk) in ["dn1", "dn2", "dn3", "dn4"].into_iter().zip([10, 70, 130, 190]) {
@@ -52,7 +52,7 @@ async fn replicas_with_different_damage_make_a_whole_one() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_that_return_intact_count_again() -> Result<()> {
-    let mut cluster = Cluster::start(options(3).with("ASHLAR_NAMENODE__REPLICATION", "2")).await?;
+    let mut cluster = TestCluster::start(options(3).with("ASHLAR_NAMENODE__REPLICATION", "2")).await?;
     let files = write_coded(&cluster, 4, "any:2+1").await?;
     let (columns, _) = first_stripe(&cluster)?;
     let pieces = columns.concat();
@@ -72,7 +72,7 @@ async fn replicas_that_return_intact_count_again() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_data_is_not_blamed_on_space_and_can_be_removed() -> Result<()> {
-    let cluster = Cluster::start(options(4).with("ASHLAR_NAMENODE__REPLICATION", "2")).await?;
+    let cluster = TestCluster::start(options(4).with("ASHLAR_NAMENODE__REPLICATION", "2")).await?;
     write_coded(&cluster, 4, "any:2+1").await?;
     let pieces = first_stripe(&cluster)?.0.concat();
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
@@ -93,7 +93,7 @@ async fn lost_data_is_not_blamed_on_space_and_can_be_removed() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fsck_verifies_parity() -> Result<()> {
-    let cluster = Cluster::start(options(4)).await?;
+    let cluster = TestCluster::start(options(4)).await?;
     write_coded(&cluster, 4, "any:2+2").await?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     first_stripe(&cluster)?.1[0].damage(10)?;
@@ -105,7 +105,7 @@ async fn fsck_verifies_parity() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fsck_names_the_snapshot_that_has_lost_a_block() -> Result<()> {
-    let mut cluster = Cluster::start(options(1).with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let mut cluster = TestCluster::start(options(1).with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     NumberedFiles::write(&cluster, 1, BLOCK).await?;
     cluster.shell("ashlar fs mkdir /d && ashlar fs mv /f0 /d && ashlar fs snapshot allow /d && ashlar fs snapshot create /d monday")?;
     cluster.shell("ashlar fs rm --skip-trash /d/f0 && ashlar admin reclaim --yes")?;
@@ -115,6 +115,6 @@ async fn fsck_names_the_snapshot_that_has_lost_a_block() -> Result<()> {
     })
     .await?;
     follow(&cluster, "Lost data in a snapshot", &[("DIR", "/d"), ("NAME", "monday")])?;
-    until("no block is missing", async || Ok(cluster.is_whole())).await?;
+    until("no block is missing", async || Ok(cluster.passes_fsck())).await?;
     cluster.finish(&[]).await
 }

@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::Result;
-use integration_tests::{Cluster, Options, binary};
+use integration_tests::{ClusterOptions, TestCluster, binary};
 
 struct UsageErrorCase {
     arguments: &'static [&'static str],
@@ -13,7 +13,8 @@ struct UsageErrorCase {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn command_errors_name_their_cause() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/dir/sub"])?;
     let cases = [
         UsageErrorCase { arguments: &["fs", "cat", "/nope"], code: 1, expected: &["/nope", "no such file"] },

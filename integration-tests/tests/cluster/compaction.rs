@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::{Client, ContentOptions, CreateOptions};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use types::Path;
 
 const DEFAULT_OPTIONS: ContentOptions = ContentOptions { mtime: None, clear_suid: false, durability: None };
@@ -21,8 +21,8 @@ fn test_data(seed: usize, length: usize) -> Bytes {
     (0..length).map(|offset| (seed * 31 + offset * 7 + offset / 251) as u8 | 1).collect()
 }
 
-fn fast_compaction() -> Options {
-    Options::default()
+fn fast_compaction() -> ClusterOptions {
+    ClusterOptions::default()
         .fast_repair()
         .with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "200ms")
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "5s")
@@ -56,7 +56,7 @@ async fn extents(client: &Client) -> Result<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fragmented_file_is_compacted_transparently() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..fast_compaction() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..fast_compaction() }).await?;
     let client = cluster.client().await?;
     let mut expected = test_data(0, LENGTH).to_vec();
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
@@ -85,7 +85,7 @@ async fn fragmented_file_is_compacted_transparently() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_survives_node_crashes_without_leaks() -> Result<()> {
-    let mut cluster = Cluster::start(Options { datanodes: 4, ..fast_compaction() }).await?;
+    let mut cluster = TestCluster::start(ClusterOptions { datanodes: 4, ..fast_compaction() }).await?;
     let client = cluster.client().await?;
     let mut expected = test_data(0, LENGTH).to_vec();
     client.put(&file(), expected.clone().into(), CreateOptions::default()).await?;
@@ -111,14 +111,14 @@ async fn compaction_survives_node_crashes_without_leaks() -> Result<()> {
         Ok(blocks.is_some_and(|blocks| blocks <= extent_count))
     })
     .await?;
-    until("the blocks written without dn2 are repaired", async || Ok(cluster.is_whole())).await?;
+    until("the blocks written without dn2 are repaired", async || Ok(cluster.passes_fsck())).await?;
     cluster.ashlar(&["admin", "fsck", "--blocks", "--verify"])?;
     cluster.finish(&[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..fast_compaction() }).await?;
+    let mut cluster = TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..fast_compaction() }).await?;
     let backup = cluster.root().join("backup");
     let config = cluster.config("nn1");
     let client = cluster.client().await?;
@@ -129,7 +129,7 @@ async fn replaced_blocks_stay_until_a_newer_backup_exists() -> Result<()> {
         overwrite(&client, &mut expected, number).await?;
     }
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
-    let compact = async |cluster: &Cluster, client: &Client| {
+    let compact = async |cluster: &TestCluster, client: &Client| {
         cluster.ashlar(&["admin", "job", "resume", "compaction"])?;
         until("the file is compacted", async || Ok(extents(client).await? < COMPACTED_EXTENTS)).await
     };

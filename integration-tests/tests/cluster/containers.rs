@@ -6,7 +6,8 @@ use anyhow::{Context as _, Result, ensure};
 use client::{Client, CreateOptions, ErrorKind, Path};
 use integration_tests::http::get;
 use integration_tests::{
-    Cluster, Options, Pattern, Tampering, check_content, containers, no_disks_here, no_strace_here, skipped, until,
+    ClusterOptions, Pattern, SyscallFault, TestCluster, check_content, containers, no_disks_here, no_strace_here,
+    skipped, until,
 };
 
 const LENGTH: usize = 40_000;
@@ -19,13 +20,13 @@ struct AcknowledgedFiles {
 }
 
 impl AcknowledgedFiles {
-    async fn start() -> Result<(Cluster, Self)> {
-        let options = Options { namenodes: 1, datanodes: 1, ..Options::default() }
+    async fn start() -> Result<(TestCluster, Self)> {
+        let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }
             .with("ASHLAR_DATANODE__RESERVE", "0")
             .with("ASHLAR_NAMENODE__BLOCK_SIZE", "64KiB")
             .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
             .with("ASHLAR_NAMENODE__DELETE_GRACE", "0s");
-        let cluster = Cluster::start(options.on_disk("dn1", 96)).await?;
+        let cluster = TestCluster::start(options.on_disk("dn1", 96)).await?;
         until_containers_are_used(&cluster).await?;
         let files = Self { client: cluster.client().await?, stored: BTreeSet::new(), next: 0 };
         Ok((cluster, files))
@@ -58,7 +59,7 @@ impl AcknowledgedFiles {
     }
 
     /// Cuts the power of a datanode that has died, starts it, and reads every file.
-    async fn check_after_power_cut(&mut self, cluster: &mut Cluster) -> Result<()> {
+    async fn check_after_power_cut(&mut self, cluster: &mut TestCluster) -> Result<()> {
         cluster.disk("dn1")?.cut_power()?;
         cluster.disk("dn1")?.remount()?;
         cluster.spawn("dn1")?;
@@ -73,7 +74,7 @@ impl AcknowledgedFiles {
 }
 
 /// Waits until the datanode has received a cluster level that enables containers.
-async fn until_containers_are_used(cluster: &Cluster) -> Result<()> {
+async fn until_containers_are_used(cluster: &TestCluster) -> Result<()> {
     until("the datanode knows the level of the cluster", async || {
         let metrics = get(cluster.web_address("dn1")?, "/metrics", &[]).await?.text();
         let level = metrics.lines().find_map(|line| line.strip_prefix("ashlar_datanode_cluster_level "));
@@ -82,7 +83,7 @@ async fn until_containers_are_used(cluster: &Cluster) -> Result<()> {
     .await
 }
 
-fn check_all_are_records(cluster: &Cluster) -> Result<()> {
+fn check_all_are_records(cluster: &TestCluster) -> Result<()> {
     let replicas = cluster.replicas("dn1")?;
     ensure!(
         !replicas.is_empty() && replicas.iter().all(|replica| containers::locate(replica).1.is_some()),
@@ -120,7 +121,7 @@ async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
             files.check_after_power_cut(&mut cluster).await?;
         }
         let newest = files.next.saturating_sub(40);
-        let tampering = Tampering::with(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
+        let tampering = SyscallFault::with(cluster.pid("dn1")?, call, &format!("signal=KILL:when={nth}"), None).await?;
         let work = async {
             if removes {
                 files.remove(|number| number > newest && (call != "fallocate" || number % 2 == 0)).await?;
@@ -131,7 +132,7 @@ async fn power_cut_loses_no_acknowledged_record() -> Result<()> {
         };
         tokio::select! {
             failed = work => failed,
-            gone = cluster.gone("dn1") => gone,
+            gone = cluster.wait_for_crash("dn1") => gone,
         }
         .context(step)?;
         drop(tampering);

@@ -1,7 +1,7 @@
 //! Names that users choose cannot control the terminal of an operator.
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 
 /// Sets the title of a terminal, begins a control sequence, and reverses the line.
 const NAME: &str = "/home/d\x1b]0;title\x07\u{9b}\u{202e}";
@@ -9,7 +9,8 @@ const UNSAFE: [char; 4] = ['\x1b', '\x07', '\u{9b}', '\u{202e}'];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn names_are_escaped_on_terminals_and_in_logs() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", NAME])?;
     for command in ["ls /home", "ls --json /home", "du /home", "quota '/home/*'", "stat '/home/*'", "cat '/home/*'"] {
         let output = cluster.shell(&format!("script -qc \"ashlar fs {command}\" /dev/null </dev/null"))?;

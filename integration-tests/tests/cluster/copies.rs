@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Output, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-async fn small_cluster() -> Result<Cluster> {
-    Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await
+async fn small_cluster() -> Result<TestCluster> {
+    TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await
 }
 
 fn path_str(path: &Path) -> &str {
@@ -23,7 +23,7 @@ fn path_str(path: &Path) -> &str {
 }
 
 /// Runs `ashlar` with the given umask.
-fn run_with_umask(cluster: &Cluster, umask: &str, arguments: &[&str]) -> Result<()> {
+fn run_with_umask(cluster: &TestCluster, umask: &str, arguments: &[&str]) -> Result<()> {
     let program = cluster.command();
     let mut shell = std::process::Command::new("sh");
     shell.args(["-c", &format!("umask {umask}; exec \"$0\" \"$@\"")]).arg(program.get_program()).args(arguments);
@@ -33,7 +33,7 @@ fn run_with_umask(cluster: &Cluster, umask: &str, arguments: &[&str]) -> Result<
     Ok(())
 }
 
-fn mode(cluster: &Cluster, path: &str) -> Result<String> {
+fn mode(cluster: &TestCluster, path: &str) -> Result<String> {
     let stat: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", path])?)?;
     Ok(stat[0]["mode"].as_str().context("stat has a mode")?.to_owned())
 }
@@ -227,7 +227,7 @@ async fn update_copies_only_missing_and_outdated_files() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn sessions(cluster: &Cluster) -> Result<u64> {
+fn sessions(cluster: &TestCluster) -> Result<u64> {
     let status: Value = serde_json::from_str(&cluster.ashlar(&["admin", "status", "--json"])?)?;
     status["sessions"].as_u64().context("status counts sessions")
 }

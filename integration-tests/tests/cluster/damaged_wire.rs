@@ -6,7 +6,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config, CreateOptions};
-use integration_tests::{Cluster, Direction, Options, Pattern, ReservedPort, Wire, check_content, until};
+use integration_tests::{
+    ClusterOptions, CorruptingProxy, Direction, Pattern, ReservedPort, TestCluster, check_content, until,
+};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -20,14 +22,14 @@ const NAMES: [&str; 3] = ["dn1", "dn2", "dn3"];
 
 /// A cluster with three datanodes, each behind a corrupting proxy that clients and other datanodes use.
 struct ProxiedCluster {
-    cluster: Cluster,
-    proxies: Vec<Wire>,
+    cluster: TestCluster,
+    proxies: Vec<CorruptingProxy>,
     intervals: Vec<Arc<AtomicU64>>,
 }
 
 impl ProxiedCluster {
     async fn start(direction: Direction) -> Result<Self> {
-        let mut options = Options { namenodes: 1, ..Options::default() }.fast_repair();
+        let mut options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.fast_repair();
         let mut proxies = Vec::new();
         let intervals: Vec<_> = NO_FLIPS.into_iter().map(|interval| Arc::new(AtomicU64::new(interval))).collect();
         let mut reservations = Vec::new();
@@ -35,12 +37,12 @@ impl ProxiedCluster {
             let reservation = ReservedPort::new()?;
             let target = reservation.address;
             reservations.push(reservation);
-            let proxy = Wire::to(target, direction, Arc::clone(interval)).await?;
+            let proxy = CorruptingProxy::to(target, direction, Arc::clone(interval)).await?;
             options = options.set(name, format!("datanode.listen={target}"));
             options = options.set(name, format!("datanode.advertise={}", proxy.address));
             proxies.push(proxy);
         }
-        Ok(Self { cluster: Cluster::start(options).await?, proxies, intervals })
+        Ok(Self { cluster: TestCluster::start(options).await?, proxies, intervals })
     }
 
     fn set_intervals(&self, intervals: [u64; 3]) {
@@ -48,7 +50,7 @@ impl ProxiedCluster {
     }
 
     fn flipped(&self) -> u64 {
-        self.proxies.iter().map(Wire::flipped).sum()
+        self.proxies.iter().map(CorruptingProxy::flipped).sum()
     }
 }
 
@@ -56,7 +58,7 @@ fn path(file: u64) -> Path {
     Path::parse(format!("/f{file}").as_bytes()).expect("a plain name")
 }
 
-async fn put(cluster: &Cluster, files: std::ops::Range<u64>) -> Result<()> {
+async fn put(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
     let client = cluster.client().await?;
     for file in files {
         let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
@@ -66,7 +68,7 @@ async fn put(cluster: &Cluster, files: std::ops::Range<u64>) -> Result<()> {
 }
 
 /// Verifies the files through the proxies, with local reads disabled.
-async fn check(cluster: &Cluster, files: std::ops::Range<u64>) -> Result<()> {
+async fn check(cluster: &TestCluster, files: std::ops::Range<u64>) -> Result<()> {
     let client = Client::connect(Config { local_reads: false, ..cluster.client_config()? }).await?;
     for file in files {
         let checked = check_content(&mut client.open(&path(file)).await?, Pattern(file), LENGTH as u64).await;
@@ -84,7 +86,7 @@ async fn data_corrupted_in_transit_is_never_stored() -> Result<()> {
     put(cluster, 0..FILES).await?;
     ensure!(proxied.flipped() >= FILES, "{} bits changed", proxied.flipped());
     proxied.set_intervals(NO_FLIPS);
-    until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
     let scrubbed: Value = serde_json::from_str(&cluster.ashlar(&["admin", "scrub", "--json"])?)?;
     ensure!(scrubbed["bad"] == 0, "{scrubbed}");
     check(cluster, 0..FILES).await?;
@@ -114,6 +116,6 @@ async fn corrupted_reads_are_retried_and_drop_no_replica() -> Result<()> {
     proxied.cluster.finish(&[]).await
 }
 
-fn all_replicas(cluster: &Cluster) -> Result<Vec<PathBuf>> {
+fn all_replicas(cluster: &TestCluster) -> Result<Vec<PathBuf>> {
     Ok(NAMES.iter().map(|name| cluster.replicas(name)).collect::<Result<Vec<_>>>()?.concat())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config, CreateOptions};
-use integration_tests::{Cluster, Options, Pattern, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{ByteSize, Path};
 
 const PIECE: usize = 1 << 20;
@@ -12,7 +12,7 @@ const PIECES: u64 = 64;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default().fast_repair()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/written")?;
     let pattern = Pattern(2);
@@ -40,7 +40,7 @@ async fn write_survives_datanode_crash_and_is_repaired() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn read_survives_datanode_crash() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/read")?;
     let pattern = Pattern(3);
@@ -64,7 +64,8 @@ async fn read_survives_datanode_crash() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
-    let mut cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { datanodes: 4, ..ClusterOptions::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let options = || CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
     let paths: Vec<_> = (0..8).map(|index| Path::parse(format!("/f{index}").as_bytes())).collect::<Result<_, _>>()?;
@@ -72,7 +73,7 @@ async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
         client.put(path, Pattern(index as u64).bytes(0, 4 * PIECE), options()).await?;
     }
     cluster.kill("dn1")?;
-    until("the loss of dn1 is detected", async || cluster.is_short()).await?;
+    until("the loss of dn1 is detected", async || cluster.is_under_replicated()).await?;
     until("all blocks are fully replicated", async || cluster.is_redundant()).await?;
 
     // Each of the other three datanodes now has every block, so one of them suffices.
@@ -87,13 +88,13 @@ async fn blocks_of_dead_datanode_are_repaired() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_writes_survive_rack_loss() -> Result<()> {
     const RACKS: [(&str, [&str; 2]); 2] = [("/a", ["dn1", "dn2"]), ("/b", ["dn3", "dn4"])];
-    let mut options = Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair();
+    let mut options = ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair();
     for (rack, names) in RACKS {
         for name in names {
             options = options.set(name, format!("datanode.rack={rack}"));
         }
     }
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     let options = || CreateOptions { block_size: Some(ByteSize::kib(256)), ..CreateOptions::default() };
     let path = |index: u64| Path::parse(format!("/f{index}").as_bytes());
@@ -116,7 +117,7 @@ async fn reads_and_writes_survive_rack_loss() -> Result<()> {
         for name in names {
             cluster.spawn(name)?;
         }
-        until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
+        until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
     }
     client.close().await?;
     cluster.finish(&[]).await
@@ -124,8 +125,8 @@ async fn reads_and_writes_survive_rack_loss() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
-    let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+    let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/written")?;
     let pattern = Pattern(4);
@@ -155,8 +156,8 @@ async fn write_waits_for_the_last_datanode_of_its_pipeline() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn write_fails_if_the_last_datanode_of_its_pipeline_does_not_return() -> Result<()> {
     const OP_TIMEOUT: Duration = Duration::from_secs(3);
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
-    let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+    let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let client = Client::connect(Config { op_timeout: OP_TIMEOUT, ..cluster.client_config()? }).await?;
     let mut writer = client.create(&Path::parse(b"/written")?, CreateOptions::default()).await?;
     writer.write(Pattern(5).bytes(0, PIECE + 8)).await?;

@@ -10,7 +10,7 @@ use client::{
     NewHandleFile, Place, Timestamp, User, XattrMode,
 };
 use futures::future::{join_all, try_join_all};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 use proptest::prelude::*;
 use proptest::strategy::ValueTree as _;
 use proptest::test_runner::TestRunner;
@@ -153,7 +153,7 @@ fn comparable(reply: Result<Option<Attributes>, client::Error>) -> Result<Option
 
 /// Runs the first half of the steps beside a client that defers nothing, and the second half in four tasks at once. Returns how many
 /// changes were deferred. In half of the histories, another client has done a third of the steps before.
-async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -> Result<usize> {
+async fn run(cluster: &TestCluster, plain: &Client, number: usize, steps: &[Step]) -> Result<usize> {
     let holder = cluster.client().await?;
     let uid = [0, 1000][number % 2];
     holder.defer_changes();
@@ -197,7 +197,8 @@ async fn run(cluster: &Cluster, plain: &Client, number: usize, steps: &[Step]) -
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }).await?;
     let plain = cluster.client().await?;
     let count = std::env::var("ASHLAR_DEFERRED_HISTORIES").map_or(Ok(HISTORIES), |text| text.parse())?;
     let steps = prop::collection::vec((0..39_u8, prop::array::uniform4(0..840_usize)), 10..240);
@@ -219,7 +220,8 @@ async fn deferred_changes_have_the_results_of_committed_ones() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_of_one_kind_spares_the_other() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     for defers in [false, true] {
         let client = cluster.client().await?;
         if defers {

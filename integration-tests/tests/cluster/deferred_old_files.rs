@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use client::{AttrChange, Client, Code, CreateOptions, InodeId, MkdirOptions, Name, Place, User};
 use futures::future::try_join_all;
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 
 /// Creates a directory with files, and returns it with their places.
 async fn old_directory(client: &Client, files: usize) -> Result<(InodeId, Vec<(InodeId, Place)>)> {
@@ -15,7 +15,7 @@ async fn old_directory(client: &Client, files: usize) -> Result<(InodeId, Vec<(I
     Ok((directory, try_join_all((0..files).map(create)).await?))
 }
 
-async fn holder(cluster: &Cluster, places: Vec<(InodeId, Place)>) -> Result<Client> {
+async fn holder(cluster: &TestCluster, places: Vec<(InodeId, Place)>) -> Result<Client> {
     let holder = cluster.client().await?;
     holder.defer_changes();
     holder.set_inode_locator(move |inode| Some(places.iter().find(|(known, _)| *known == inode)?.1.clone()));
@@ -26,8 +26,9 @@ fn chmod(mode: u32) -> AttrChange {
     AttrChange { mode: Some(mode), ..AttrChange::default() }
 }
 
-async fn small_cluster() -> Result<Cluster> {
-    Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await
+async fn small_cluster() -> Result<TestCluster> {
+    TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

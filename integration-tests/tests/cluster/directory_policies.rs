@@ -8,7 +8,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::objects::PutOptions;
 use client::{CreateOptions, DirectorySetting, Spread};
-use integration_tests::{Cluster, Options, Pattern, manual, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, manual, until};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -20,7 +20,7 @@ fn path(name: &str) -> Path {
 }
 
 /// Returns the number of replicas and of distinct racks for each block below a directory.
-fn replica_counts(cluster: &Cluster, subtree: &str) -> Result<Vec<(usize, usize)>> {
+fn replica_counts(cluster: &TestCluster, subtree: &str) -> Result<Vec<(usize, usize)>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("an array")?;
     let racks: BTreeMap<u64, &str> = datanodes
@@ -40,7 +40,7 @@ fn replica_counts(cluster: &Cluster, subtree: &str) -> Result<Vec<(usize, usize)
 }
 
 /// Returns whether a directory has blocks, and all have the expected numbers of replicas and racks.
-fn all_have(cluster: &Cluster, subtree: &str, expected: (usize, usize)) -> Result<bool> {
+fn all_have(cluster: &TestCluster, subtree: &str, expected: (usize, usize)) -> Result<bool> {
     let counts = replica_counts(cluster, subtree)?;
     Ok(!counts.is_empty() && counts.iter().all(|count| *count == expected))
 }
@@ -50,10 +50,10 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let rack_map = directory.path().join("racks");
     fs::write(&rack_map, RACKS)?;
-    let settings = Options { namenodes: 1, datanodes: 6, superuser: true, ..Options::default() }
+    let settings = ClusterOptions { namenodes: 1, datanodes: 6, superuser: true, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("a plain path")?);
-    let mut cluster = Cluster::start(settings).await?;
+    let mut cluster = TestCluster::start(settings).await?;
     let client = cluster.client().await?;
     client.objects().create_bucket("lake", &path("/lake"), 0o755).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/wide/in", "/archive", "/plain"])?;
@@ -114,11 +114,12 @@ async fn files_inherit_policy_of_nearest_directory() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn policy_show_reports_values_and_their_origin() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/d/in/deep", "/scratch", "/precious/2026"])?;
-    for step in manual::dialogue("placement.md", "Policies")? {
+    for step in manual::console_examples("placement.md", "Policies")? {
         let output = cluster.shell(&step.command)?;
-        ensure!(step.shown.is_empty() || output == step.shown, "{}: {output}", step.command);
+        ensure!(step.expected_output.is_empty() || output == step.expected_output, "{}: {output}", step.command);
     }
     let show = |directory: &str| -> Result<Value> {
         Ok(serde_json::from_str(&cluster.ashlar(&["admin", "policy", "show", "--path", directory, "--json"])?)?)

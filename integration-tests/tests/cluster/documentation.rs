@@ -1,14 +1,14 @@
 //! Runs the commands of the documentation verbatim, on an isolated machine with only `ashlar` installed.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::manual::{Block, blocks};
+use integration_tests::manual::{FencedBlock, blocks};
 use integration_tests::{Machine, Terminal, no_machine_here, no_mounts_here, skipped};
 use toml::{Table, Value};
 
 const READY: &str = "ashlar is ready";
 
 /// Returns the fenced blocks in `language` under a heading of a page. Fails if there are none.
-fn section(page: &str, heading: &str, language: &str) -> Result<Vec<Block>> {
+fn section(page: &str, heading: &str, language: &str) -> Result<Vec<FencedBlock>> {
     let mut matching = blocks(page)?;
     matching.retain(|block| block.heading == heading && block.language == language);
     ensure!(!matching.is_empty(), "{page} has no {language} under {heading}");
@@ -128,7 +128,7 @@ fn configuration_example_matches_generated_file() -> Result<()> {
     for block in section(page, "Configuration", "console")? {
         for step in block.exchanges()? {
             let (code, printed) = terminal.try_run(&step.command)?;
-            ensure!(code == 2 && printed == step.shown, "{}: {code}: {printed}", step.command);
+            ensure!(code == 2 && printed == step.expected_output, "{}: {code}: {printed}", step.command);
         }
     }
     Ok(())
@@ -162,7 +162,7 @@ fn security_examples_behave_as_documented() -> Result<()> {
                 for step in block.exchanges()? {
                     let user = if step.is_root { &mut root } else { &mut bob };
                     let printed = user.try_run(&step.command)?.1;
-                    ensure!(matches_example(&printed, &step.shown), "{}: {printed}", step.command);
+                    ensure!(matches_example(&printed, &step.expected_output), "{}: {printed}", step.command);
                 }
             }
             "sh" => {

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 
 use anyhow::{Context, Result, bail, ensure};
 use integration_tests::manual::{blocks, fill};
-use integration_tests::{Network, binary, no_network_here, skipped, until};
+use integration_tests::{VirtualNetwork, binary, no_network_here, skipped, until};
 use tempfile::TempDir;
 
 /// The node names and example addresses of the documentation.
@@ -32,7 +32,7 @@ openssl ca -batch -notext -config ca.cnf -cert ca.pem -keyfile ca.key -md sha256
 
 /// The hosts of a cluster and the operator's machine `client`, whose directory contains those of the hosts.
 struct DocumentedHosts {
-    network: Network,
+    network: VirtualNetwork,
     directory: TempDir,
     /// The `export` commands that the operator has run.
     exports: Vec<String>,
@@ -42,7 +42,7 @@ struct DocumentedHosts {
 impl DocumentedHosts {
     fn start() -> Result<Self> {
         let names = HOSTS.iter().map(|(name, _)| *name).chain(["client"]);
-        let network = Network::of(names.map(str::to_owned).collect())?;
+        let network = VirtualNetwork::of(names.map(str::to_owned).collect())?;
         let directory = tempfile::tempdir()?;
         std::fs::create_dir(directory.path().join("hosts"))?;
         std::fs::create_dir(directory.path().join("bin"))?;

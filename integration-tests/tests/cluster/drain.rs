@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions};
-use integration_tests::{Cluster, Options, Pattern, check_content, until, until_some};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until, until_some};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -20,18 +20,18 @@ fn path(name: &str) -> Path {
     Path::parse(name.as_bytes()).expect("a plain path")
 }
 
-fn status(cluster: &Cluster) -> Result<Value> {
+fn status(cluster: &TestCluster) -> Result<Value> {
     // Ignore the exit code, which is 3 for an unhealthy cluster.
     Ok(serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?)
 }
 
-fn datanode(cluster: &Cluster, host: &str) -> Result<Value> {
+fn datanode(cluster: &TestCluster, host: &str) -> Result<Value> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("an array")?;
     datanodes.iter().find(|datanode| datanode["host"] == host).cloned().with_context(|| format!("no {host}"))
 }
 
-async fn until_replicated(cluster: &Cluster) -> Result<()> {
+async fn until_replicated(cluster: &TestCluster) -> Result<()> {
     until("no block is short of replicas", async || {
         let status = status(cluster)?;
         let redundancy = &status["redundancy"];
@@ -56,21 +56,22 @@ async fn write(client: Client, writer: u64, stop: Arc<AtomicBool>) -> Result<u64
 }
 
 /// Returns the output of `admin job show` for the newest job.
-fn job(cluster: &Cluster) -> Result<Value> {
+fn job(cluster: &TestCluster) -> Result<Value> {
     let jobs: Value = serde_json::from_str(&cluster.ashlar(&["admin", "job", "ls", "--json"])?)?;
     let newest = jobs.as_array().and_then(|jobs| jobs.last()).context("a job")?["id"].to_string();
     Ok(serde_json::from_str(&cluster.ashlar(&["admin", "job", "show", "--json", &newest])?)?)
 }
 
 /// Returns the blocks that prevent the newest decommission job from finishing.
-fn blocking_blocks(cluster: &Cluster) -> Result<Vec<Value>> {
+fn blocking_blocks(cluster: &TestCluster) -> Result<Vec<Value>> {
     Ok(job(cluster)?["held"].as_array().context("an array")?.clone())
 }
 
 /// The job lists each blocking block with its file and reason, until the cause is resolved.
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_reports_blocking_files_and_reasons() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     put_all(&client, 3, 1).await?;
     let options = CreateOptions { block_size: Some(BLOCK), replication: Some(3), ..CreateOptions::default() };
@@ -101,7 +102,9 @@ async fn drain_reports_blocking_files_and_reasons() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_under_load_loses_no_data() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     let client = cluster.client().await?;
     let stop = Arc::new(AtomicBool::new(false));
     let writers: Vec<_> = (0..2).map(|writer| tokio::spawn(write(client.clone(), writer, stop.clone()))).collect();
@@ -150,7 +153,8 @@ async fn drain_under_load_loses_no_data() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
     let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     let client = cluster.client().await?;
     for file in 0..4 {
         client.put(&path(&format!("/{file}")), pattern(9, file).bytes(0, LENGTH), CreateOptions::default()).await?;
@@ -161,12 +165,12 @@ async fn maintenance_suppresses_repair_until_it_ends() -> Result<()> {
     until("the datanode is dead", async || Ok(status(&cluster)?["datanodes"]["dead"] == 1)).await?;
     // Wait beyond `repair_after`, as measured by the leader.
     let silence_ms =
-        |cluster: &Cluster| Ok::<_, anyhow::Error>(datanode(cluster, "dn1")?["last_heartbeat_ms"].as_u64());
+        |cluster: &TestCluster| Ok::<_, anyhow::Error>(datanode(cluster, "dn1")?["last_heartbeat_ms"].as_u64());
     until("it would be repaired", async || Ok(silence_ms(&cluster)?.is_some_and(|silent| silent > 6000))).await?;
     let current = status(&cluster)?;
     ensure!(current["health"] == "healthy" && current["redundancy"]["under_replicated"] == 0, "{current}");
     ensure!(current["redundancy"]["pending_copies"] == 0, "{current}");
-    let other_replicas = |cluster: &Cluster| -> Result<u64> {
+    let other_replicas = |cluster: &TestCluster| -> Result<u64> {
         ["dn2", "dn3", "dn4"].iter().map(|host| datanode(cluster, host)?["replicas"].as_u64().context("a number")).sum()
     };
     let before = other_replicas(&cluster)?;
@@ -195,7 +199,8 @@ async fn put_all(client: &Client, replication: u8, files: u64) -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_completes_when_other_sources_are_dead() -> Result<()> {
     let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 5, ..Options::default() }.fast_repair()).await?;
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 5, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     let client = cluster.client().await?;
     const FILES: u64 = 16;
     put_all(&client, 2, FILES).await?;
@@ -224,7 +229,8 @@ async fn drain_completes_when_other_sources_are_dead() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
     let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     let client = cluster.client().await?;
     put_all(&client, 1, 1).await?;
     let all = ["dn1", "dn2", "dn3", "dn4"];
@@ -256,9 +262,9 @@ async fn drain_waits_for_dead_datanode_with_only_replica() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn decommissioned_datanode_is_forgotten_once_stopped() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair();
-    let mut cluster = Cluster::start(options).await?;
-    let check_refused = |cluster: &Cluster, reason: &str| -> Result<()> {
+    let options = ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair();
+    let mut cluster = TestCluster::start(options).await?;
+    let check_refused = |cluster: &TestCluster, reason: &str| -> Result<()> {
         let output = cluster.ashlar_raw(&["admin", "forget", "dn4"]);
         let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{reason}: {stderr}");

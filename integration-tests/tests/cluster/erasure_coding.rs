@@ -2,14 +2,16 @@
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, SmallDisks, check_content, http, no_disks_here, skipped, until};
+use integration_tests::{
+    ClusterOptions, Pattern, SmallDisks, TestCluster, check_content, http, no_disks_here, skipped, until,
+};
 use types::{ByteSize, Path};
 
 pub(crate) const BLOCK: usize = 1 << 20;
 
 /// Returns the options of a cluster that codes and rebuilds within seconds.
-pub(crate) fn options(datanodes: usize) -> Options {
-    Options { namenodes: 1, datanodes, ..Options::default() }
+pub(crate) fn options(datanodes: usize) -> ClusterOptions {
+    ClusterOptions { namenodes: 1, datanodes, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__CODING_INTERVAL", "300ms")
         .with("ASHLAR_NAMENODE__REBUILD_DELAY", "0s")
@@ -28,7 +30,7 @@ pub(crate) struct NumberedFiles {
 }
 
 impl NumberedFiles {
-    pub(crate) async fn write(cluster: &Cluster, count: u64, length: usize) -> Result<Self> {
+    pub(crate) async fn write(cluster: &TestCluster, count: u64, length: usize) -> Result<Self> {
         let client = cluster.client().await?;
         for file in 0..count {
             let options = CreateOptions { block_size: Some(ByteSize::new(BLOCK as u64)), ..CreateOptions::default() };
@@ -38,7 +40,7 @@ impl NumberedFiles {
         Ok(Self { numbers: 0..count, length })
     }
 
-    pub(crate) async fn check(&self, cluster: &Cluster) -> Result<()> {
+    pub(crate) async fn check(&self, cluster: &TestCluster) -> Result<()> {
         let client = cluster.client().await?;
         for file in self.numbers.clone() {
             check_content(&mut client.open(&path(file)).await?, Pattern(file), self.length as u64).await?;
@@ -55,7 +57,7 @@ impl NumberedFiles {
 pub(crate) struct ScrapedMetrics(String);
 
 impl ScrapedMetrics {
-    pub(crate) async fn of(cluster: &Cluster) -> Result<Self> {
+    pub(crate) async fn of(cluster: &TestCluster) -> Result<Self> {
         let address = cluster.web_address(&cluster.leader().await?)?;
         Ok(Self(http::get(address, "/metrics", &[]).await?.text()))
     }
@@ -81,12 +83,12 @@ impl ScrapedMetrics {
 }
 
 /// Redefines the class of all files.
-pub(crate) fn define(cluster: &Cluster, stage: &str) -> Result<()> {
+pub(crate) fn define(cluster: &TestCluster, stage: &str) -> Result<()> {
     cluster.ashlar(&["admin", "class", "set", "STANDARD", stage]).map(drop)
 }
 
 pub(crate) async fn until_metrics(
-    cluster: &Cluster,
+    cluster: &TestCluster,
     what: &str,
     condition: impl Fn(&ScrapedMetrics) -> bool,
 ) -> Result<()> {
@@ -95,7 +97,7 @@ pub(crate) async fn until_metrics(
 }
 
 /// Waits until three quarters of the files are in settled stripes. The last blocks may not fill one.
-pub(crate) async fn until_coded(cluster: &Cluster, files: &NumberedFiles) -> Result<()> {
+pub(crate) async fn until_coded(cluster: &TestCluster, files: &NumberedFiles) -> Result<()> {
     let is_coded = |metrics: &ScrapedMetrics| {
         metrics.is_settled()
             && 4 * metrics.bytes("live") >= 3 * files.bytes()
@@ -105,7 +107,7 @@ pub(crate) async fn until_coded(cluster: &Cluster, files: &NumberedFiles) -> Res
 }
 
 /// Writes files of one block, codes them, and waits until the datanodes have deleted the other replicas.
-pub(crate) async fn write_coded(cluster: &Cluster, count: u64, stage: &str) -> Result<NumberedFiles> {
+pub(crate) async fn write_coded(cluster: &TestCluster, count: u64, stage: &str) -> Result<NumberedFiles> {
     let files = NumberedFiles::write(cluster, count, BLOCK).await?;
     define(cluster, stage)?;
     until_coded(cluster, &files).await?;
@@ -113,13 +115,13 @@ pub(crate) async fn write_coded(cluster: &Cluster, count: u64, stage: &str) -> R
     Ok(files)
 }
 
-fn replica_count(cluster: &Cluster, datanodes: usize) -> Result<usize> {
+fn replica_count(cluster: &TestCluster, datanodes: usize) -> Result<usize> {
     (1..=datanodes).map(|node| Ok(cluster.replicas(&format!("dn{node}"))?.len())).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> {
-    let mut cluster = Cluster::start(options(6).with("ASHLAR_NAMENODE__REPAIR_AFTER", "1h")).await?;
+    let mut cluster = TestCluster::start(options(6).with("ASHLAR_NAMENODE__REPAIR_AFTER", "1h")).await?;
     let files = NumberedFiles::write(&cluster, 8, 3 * BLOCK + 70_001).await?;
     let mut cached = cluster.client().await?.open(&path(0)).await?;
     define(&cluster, "any:4+2")?;
@@ -150,14 +152,14 @@ async fn coded_files_take_less_space_and_survive_two_dead_hosts() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_columns_are_rebuilt_on_spare_hosts() -> Result<()> {
-    let mut cluster = Cluster::start(options(6)).await?;
+    let mut cluster = TestCluster::start(options(6)).await?;
     let files = NumberedFiles::write(&cluster, 60, 64 << 10).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
     cluster.kill("dn1")?;
     cluster.kill("dn2")?;
     until_metrics(&cluster, "both hosts are dead", |metrics| metrics.get("datanodes{state=\"dead\"}") == 2).await?;
-    until("everything is rebuilt", async || Ok(cluster.is_whole())).await?;
+    until("everything is rebuilt", async || Ok(cluster.passes_fsck())).await?;
     until_coded(&cluster, &files).await?;
 
     // The files are now only readable through rebuilt data and rebuilt parity.
@@ -169,7 +171,7 @@ async fn lost_columns_are_rebuilt_on_spare_hosts() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_moves_columns_and_then_narrows_stripes() -> Result<()> {
-    let mut cluster = Cluster::start(options(6)).await?;
+    let mut cluster = TestCluster::start(options(6)).await?;
     let files = NumberedFiles::write(&cluster, 6, 3 * BLOCK).await?;
     define(&cluster, "any:3+2")?;
     until_coded(&cluster, &files).await?;
@@ -190,7 +192,7 @@ async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() ->
     // Any dead member retires its stripe: the deleted files may be a small part of one.
     let options =
         options(4).with("ASHLAR_NAMENODE__TRASH_EXPIRY", "0s").with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "1");
-    let cluster = Cluster::start(options).await?;
+    let cluster = TestCluster::start(options).await?;
     let files = NumberedFiles::write(&cluster, 16, BLOCK).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
@@ -214,7 +216,7 @@ async fn deleted_data_is_freed_and_a_class_without_a_code_restores_replicas() ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
-    let mut cluster = Cluster::start(options(4).with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "100")).await?;
+    let mut cluster = TestCluster::start(options(4).with("ASHLAR_NAMENODE__STRIPE_DEAD_SHARE", "100")).await?;
     let files = NumberedFiles::write(&cluster, 16, BLOCK).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
@@ -233,7 +235,7 @@ async fn reclaim_replaces_a_stripe_directly() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replicas_and_stripes_move_to_the_medium_of_their_class() -> Result<()> {
-    let mut cluster = Cluster::start(options(4)).await?;
+    let mut cluster = TestCluster::start(options(4)).await?;
     let files = NumberedFiles::write(&cluster, 8, BLOCK).await?;
     define(&cluster, "archive:2+2")?;
     let waits =
@@ -270,7 +272,7 @@ async fn balance_moves_columns_to_an_empty_host() -> Result<()> {
     if skipped("balance_moves_columns_to_an_empty_host", &[no_disks_here()]) {
         return Ok(());
     }
-    let mut cluster = Cluster::start(options(5).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
+    let mut cluster = TestCluster::start(options(5).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3", "dn4", "dn5"], "64m").await?;
     cluster.stop("dn5").await?;
     define(&cluster, "any:2+2")?;

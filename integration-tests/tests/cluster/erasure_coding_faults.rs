@@ -4,11 +4,11 @@ use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, SmallDisks, no_disks_here, skipped, until};
+use integration_tests::{ClusterOptions, SmallDisks, TestCluster, no_disks_here, skipped, until};
 
 use crate::erasure_coding::{BLOCK, NumberedFiles, ScrapedMetrics, define, options, until_coded, until_metrics};
 
-async fn check_with_two_hosts_dead(mut cluster: Cluster, files: &NumberedFiles) -> Result<()> {
+async fn check_with_two_hosts_dead(mut cluster: TestCluster, files: &NumberedFiles) -> Result<()> {
     cluster.kill("dn3")?;
     cluster.kill("dn4")?;
     files.check(&cluster).await?;
@@ -17,8 +17,8 @@ async fn check_with_two_hosts_dead(mut cluster: Cluster, files: &NumberedFiles) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conversion_survives_crashes_of_the_leader_and_of_datanodes() -> Result<()> {
-    let slow = Options { namenodes: 3, ..options(4) }.with("ASHLAR_NAMENODE__CODING_RATE", "8MiB");
-    let mut cluster = Cluster::start(slow.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")).await?;
+    let slow = ClusterOptions { namenodes: 3, ..options(4) }.with("ASHLAR_NAMENODE__CODING_RATE", "8MiB");
+    let mut cluster = TestCluster::start(slow.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")).await?;
     let files = NumberedFiles::write(&cluster, 4, 4 * BLOCK).await?;
     define(&cluster, "any:2+2")?;
     for victim in [None, Some("dn1"), Some("dn2")] {
@@ -42,7 +42,7 @@ async fn conversion_survives_crashes_of_the_leader_and_of_datanodes() -> Result<
 
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_data_and_parity_are_read_around_and_rebuilt() -> Result<()> {
-    let cluster = Cluster::start(options(4)).await?;
+    let cluster = TestCluster::start(options(4)).await?;
     let files = NumberedFiles::write(&cluster, 4, 2 * BLOCK).await?;
     define(&cluster, "any:2+2")?;
     until_coded(&cluster, &files).await?;
@@ -68,7 +68,7 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
         return Ok(());
     }
     let names = ["dn1", "dn2", "dn3", "dn4"];
-    let mut cluster = Cluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
+    let mut cluster = TestCluster::start(options(4).with("ASHLAR_DATANODE__RESERVE", "4MiB")).await?;
     let disks = SmallDisks::of(&mut cluster, &names, "64m").await?;
     let files = NumberedFiles::write(&cluster, 4, 2 * BLOCK).await?;
     let ballast = names.map(|name| cluster.root().join(name).join("../ballast"));
@@ -88,7 +88,7 @@ async fn full_disks_postpone_the_conversion() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_from_before_a_move_and_a_retirement_restores_all_files() -> Result<()> {
-    let mut cluster = Cluster::start(options(5).with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "1s")).await?;
+    let mut cluster = TestCluster::start(options(5).with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "1s")).await?;
     let files = NumberedFiles::write(&cluster, 6, 2 * BLOCK).await?;
     // The backup then orders the deletion of replicas on volumes that become homes afterwards.
     cluster.ashlar(&["admin", "job", "pause", "deletion"])?;

@@ -3,7 +3,9 @@
 
 use anyhow::{Context, Result};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, Tampering, check_content, no_strace_here, skipped, until};
+use integration_tests::{
+    ClusterOptions, Pattern, SyscallFault, TestCluster, check_content, no_strace_here, skipped, until,
+};
 use types::Path;
 
 const LENGTH: usize = 300_000;
@@ -11,7 +13,7 @@ const LENGTH: usize = 300_000;
 const STEPS: [(&str, &str); 3] =
     [("fdatasync", "before the sync"), ("rename", "before the name"), ("fsync", "before the name is synced")];
 
-fn has_open_replica(cluster: &Cluster, name: &str) -> Result<bool> {
+fn has_open_replica(cluster: &TestCluster, name: &str) -> Result<bool> {
     Ok(std::fs::read_dir(cluster.root().join(name).join("writing"))?.next().is_some())
 }
 
@@ -20,11 +22,11 @@ async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
     if skipped("write_survives_datanode_crash_during_finalize", &[no_strace_here()]) {
         return Ok(());
     }
-    let options = Options { namenodes: 1, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "2s")
         .with("ASHLAR_DATANODE__INVENTORY_INTERVAL", "2s");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     // With three datanodes, each is at some position of every pipeline.
     for (index, victim) in ["dn1", "dn2", "dn3"].into_iter().enumerate() {
@@ -34,15 +36,15 @@ async fn write_survives_datanode_crash_during_finalize() -> Result<()> {
         let mut writer = client.create(&path, CreateOptions::default()).await?;
         writer.write(Pattern(index as u64).bytes(0, LENGTH)).await?;
         writer.flush().await?;
-        let tampering = Tampering::with(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
+        let tampering = SyscallFault::with(cluster.pid(victim)?, calls, "signal=KILL", None).await?;
         writer.close().await.with_context(|| format!("{victim} dies {when}"))?;
-        cluster.gone(victim).await?;
+        cluster.wait_for_crash(victim).await?;
         drop(tampering);
         check_content(&mut client.open(&path).await?, Pattern(index as u64), LENGTH as u64).await?;
         cluster.spawn(victim)?;
         until("every block is fully replicated, and nothing is left half-done", async || {
             let is_clean = cluster.replicas(victim)?.len() == index + 1 && !has_open_replica(&cluster, victim)?;
-            Ok(is_clean && cluster.is_whole())
+            Ok(is_clean && cluster.passes_fsck())
         })
         .await
         .with_context(|| format!("{victim} died {when}: {:?}", cluster.replicas(victim)))?;

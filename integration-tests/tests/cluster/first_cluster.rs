@@ -5,12 +5,12 @@ use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern, host_address, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, host_address, until};
 use serde_json::Value;
 
 use crate::web::{Browser, key};
 
-fn json(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
+fn json(cluster: &TestCluster, arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_str(&cluster.ashlar(arguments)?)?)
 }
 
@@ -19,7 +19,7 @@ fn path_str(path: &std::path::Path) -> Result<&str> {
 }
 
 /// Returns the kinds of the jobs that completed successfully.
-fn completed_jobs(cluster: &Cluster) -> Result<Vec<String>> {
+fn completed_jobs(cluster: &TestCluster) -> Result<Vec<String>> {
     let jobs = json(cluster, &["admin", "job", "ls", "--json"])?;
     let jobs = jobs.as_array().context("an array")?.iter().filter(|job| job["state"] == "done");
     Ok(jobs.filter_map(|job| job["kind"].as_str()).map(str::to_owned).collect())
@@ -27,8 +27,9 @@ fn completed_jobs(cluster: &Cluster) -> Result<Vec<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
-    let options = Options { namenodes: 3, datanodes: 4, hosts: true, superuser: true, ..Options::default() };
-    let mut cluster = Cluster::start(options.fast_repair()).await?;
+    let options =
+        ClusterOptions { namenodes: 3, datanodes: 4, hosts: true, superuser: true, ..ClusterOptions::default() };
+    let mut cluster = TestCluster::start(options.fast_repair()).await?;
     let root = cluster.root();
     ensure!(root.join("dn4/client.toml").exists(), "each host has what a client needs");
 
@@ -39,7 +40,7 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
     std::fs::write(&file, &content)?;
     cluster.ashlar(&["fs", "put", "--block-size", "1MiB", path_str(&file)?, "/file"])?;
     let is_intact =
-        |cluster: &Cluster| Ok::<_, anyhow::Error>(cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout == content);
+        |cluster: &TestCluster| Ok::<_, anyhow::Error>(cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout == content);
     ensure!(is_intact(&cluster)?);
 
     // Add a datanode.
@@ -119,7 +120,13 @@ async fn seven_host_cluster_grows_shrinks_and_heals() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn interrupted_join_with_the_cluster_key_is_resumed() -> Result<()> {
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, keys: true, ..Options::default() }).await?;
+    let mut cluster = TestCluster::start(ClusterOptions {
+        namenodes: 1,
+        datanodes: 1,
+        init: vec!["--keys"],
+        ..ClusterOptions::default()
+    })
+    .await?;
     let seed = cluster.address("nn1")?;
     let home = cluster.root().join("dn2");
     let listen = format!("{}:9866", host_address(26));

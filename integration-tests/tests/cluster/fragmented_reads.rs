@@ -4,7 +4,7 @@ use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
 use client::{Attributes, Client, ContentOptions, CreateOptions, Edit, FileReader, Path};
 use integration_tests::http::get;
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 
 const KIB: usize = 1 << 10;
 const MIB: usize = 1 << 20;
@@ -60,12 +60,12 @@ fn pattern(seed: usize, length: usize) -> Vec<u8> {
     (seed..seed + length).map(|index| (mix(mix(mix(index as u64))) >> 56) as u8).collect()
 }
 
-async fn start() -> Result<Cluster> {
-    Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await
+async fn start() -> Result<TestCluster> {
+    TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await
 }
 
 /// Returns the sum of the samples whose lines begin with `prefix`.
-async fn metric(cluster: &Cluster, process: &str, prefix: &str) -> Result<u64> {
+async fn metric(cluster: &TestCluster, process: &str, prefix: &str) -> Result<u64> {
     let metrics = get(cluster.web_address(process)?, "/metrics", &[]).await?.text();
     let value = |line: &str| Ok(line.rsplit_once(' ').context("a line ends with its value")?.1.parse::<u64>()?);
     metrics.lines().filter(|line| line.starts_with(prefix)).map(value).sum()

@@ -5,14 +5,14 @@ use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context, Result};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, until};
 use serde_json::{Value, json};
 use types::{ByteSize, Path};
 
 const BLOCKS: u64 = 4;
 
 /// Runs `admin fsck`, and returns its exit code, findings and summary.
-fn fsck(cluster: &Cluster, arguments: &[&str]) -> Result<(Option<i32>, Vec<Value>, Value)> {
+fn fsck(cluster: &TestCluster, arguments: &[&str]) -> Result<(Option<i32>, Vec<Value>, Value)> {
     let output = cluster.ashlar_raw(&[&["admin", "fsck", "--json"], arguments].concat());
     let mut findings: Vec<Value> =
         serde_json::from_slice(&output.stdout).with_context(|| String::from_utf8_lossy(&output.stderr).into_owned())?;
@@ -22,7 +22,7 @@ fn fsck(cluster: &Cluster, arguments: &[&str]) -> Result<(Option<i32>, Vec<Value
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fsck_reports_under_replicated_blocks() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default().fast_repair()).await?;
     let client = cluster.client().await?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
     client.put(&Path::parse(b"/a/b/large")?, Pattern(1).bytes(0, (BLOCKS << 20) as usize), options.clone()).await?;
@@ -64,7 +64,8 @@ async fn fsck_reports_under_replicated_blocks() -> Result<()> {
 /// Corruption on disk is not visible in the metadata, so only `--verify` detects it.
 #[tokio::test(flavor = "multi_thread")]
 async fn fsck_verify_finds_corruption_on_disk() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.fast_repair()).await?;
     let client = cluster.client().await?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
     client.put(&Path::parse(b"/a/large")?, Pattern(1).bytes(0, (BLOCKS << 20) as usize), options.clone()).await?;

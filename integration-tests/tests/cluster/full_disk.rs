@@ -1,7 +1,7 @@
 //! The datanodes run out of space.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern, SmallDisks, until, until_some};
+use integration_tests::{ClusterOptions, Pattern, SmallDisks, TestCluster, until, until_some};
 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::print_stdout, reason = "a skipped test is reported")]
@@ -11,11 +11,11 @@ async fn full_disk_fails_put_without_leftovers() -> Result<()> {
         return Ok(());
     }
     // The grace period keeps its long default: a file that never got a name must free its space regardless.
-    let options = Options::default()
+    let options = ClusterOptions::default()
         .with("ASHLAR_DATANODE__RESERVE", "4MiB")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "16MiB")
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
 
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3"], "96m").await?;
 
@@ -48,11 +48,11 @@ async fn doctor_command_reclaims_space_of_removed_files() -> Result<()> {
         println!("SKIPPED: clusters with full disks: only root can mount small file systems");
         return Ok(());
     }
-    let options = Options { namenodes: 1, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }
         .with("ASHLAR_DATANODE__RESERVE", "4MiB")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "16MiB")
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let disks = SmallDisks::of(&mut cluster, &["dn1", "dn2", "dn3"], "96m").await?;
     let local = tempfile::tempdir()?;
     let large = local.path().join("large");

@@ -5,7 +5,7 @@ use std::path::Path as FilePath;
 
 use anyhow::Result;
 use bytes::Bytes;
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use types::{Code, Path};
 
 const MIB: u64 = 1 << 20;
@@ -27,10 +27,10 @@ fn replica_bytes(directory: &FilePath) -> Result<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn abandoned_put_leaves_no_key_or_data() -> Result<()> {
-    let options = Options { namenodes: 1, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "8MiB");
-    let cluster = Cluster::start(options).await?;
+    let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     let objects = client.objects();
     objects.create_bucket("halves", &Path::parse(b"/halves")?, 0o700).await?;

@@ -1,13 +1,13 @@
 //! `inline_max` at both ends of its range.
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_of_every_length_are_stored_at_both_ends_of_the_range() -> Result<()> {
     for limit in ["0", "256KiB"] {
-        let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
-        let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__INLINE_MAX", limit)).await?;
+        let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+        let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__INLINE_MAX", limit)).await?;
         for length in [0, 1, 64 << 10, (64 << 10) + 1, 256 << 10] {
             cluster.shell(&format!("yes | head -c {length} | ashlar fs put - /{length}"))?;
             let read = cluster.ashlar(&["fs", "cat", &format!("/{length}")])?;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result};
 use client::{Client, CreateOptions};
-use integration_tests::{Cluster, Options, Pattern, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{ByteSize, Path};
 
 const BLOCKS: u64 = 24;
@@ -13,11 +13,11 @@ const COPIES: usize = 3 * BLOCKS as usize;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lost_replicas_are_repaired_and_orphans_removed() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "2s")
         .with("ASHLAR_DATANODE__INVENTORY_INTERVAL", "2s");
-    let cluster = Cluster::start(options).await?;
+    let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/kept")?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), ..CreateOptions::default() };
@@ -36,12 +36,12 @@ async fn lost_replicas_are_repaired_and_orphans_removed() -> Result<()> {
 }
 
 /// Returns the number of replicas on all disks.
-fn replicas(cluster: &Cluster) -> Result<usize> {
+fn replicas(cluster: &TestCluster) -> Result<usize> {
     ["dn1", "dn2", "dn3", "dn4"].iter().try_fold(0, |sum, name| Ok(sum + cluster.replicas(name)?.len()))
 }
 
 /// Creates an orphan replica on dn1, as on a disk that was offline while the file was deleted, and returns its path.
-async fn create_orphan(cluster: &Cluster, client: &Client) -> Result<PathBuf> {
+async fn create_orphan(cluster: &TestCluster, client: &Client) -> Result<PathBuf> {
     let before = cluster.replicas("dn1")?;
     let deleted = Path::parse(b"/gone")?;
     let mut found = None;

@@ -6,7 +6,7 @@ use std::os::unix::fs::FileExt as _;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use client::{Client, ContentOptions, CreateOptions, Edit, FileJournal};
-use integration_tests::{Cluster, Options, Pattern, journal_counts, no_disks_here, skipped, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, journal_counts, no_disks_here, skipped, until};
 use types::{Path, Timestamp};
 
 const LENGTH: usize = 64 << 10;
@@ -89,7 +89,7 @@ impl JournaledFile {
         Ok(())
     }
 
-    fn check(&self, cluster: &Cluster) -> Result<()> {
+    fn check(&self, cluster: &TestCluster) -> Result<()> {
         let output = cluster.ashlar_raw(&["fs", "cat", &self.path.to_string()]);
         ensure!(output.stdout == self.content, "{}: {}", self.path, String::from_utf8_lossy(&output.stderr));
         Ok(())
@@ -100,8 +100,8 @@ fn record(round: u64, number: u64) -> Bytes {
     Pattern(round << 32 | number).bytes(0, RECORD)
 }
 
-fn options() -> Options {
-    Options { namenodes: 1, superuser: true, ..Options::default() }
+fn options() -> ClusterOptions {
+    ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
 }
@@ -113,7 +113,7 @@ async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
     }
     let options = options().with("ASHLAR_DATANODE__RESERVE", "4MiB").with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
     let mut cluster =
-        Cluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
+        TestCluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
     let client = cluster.client().await?;
     let mut files = Vec::new();
     cluster.ashlar(&["admin", "job", "pause", "recovery"])?;
@@ -146,7 +146,7 @@ async fn power_cut_after_each_step_keeps_acknowledged_records() -> Result<()> {
 }
 
 /// Flips a bit of a record in the only unfinished replica of a datanode.
-fn damage_record(cluster: &Cluster, datanode: &str, record: &[u8]) -> Result<()> {
+fn damage_record(cluster: &TestCluster, datanode: &str, record: &[u8]) -> Result<()> {
     let path = fs::read_dir(cluster.root().join(datanode).join("writing"))?.next().context("a replica")??.path();
     let at = fs::read(&path)?.windows(record.len()).position(|bytes| bytes == record).context("the record")?;
     Ok(File::options().write(true).open(path)?.write_all_at(&[record[0] ^ 1], at as u64)?)
@@ -154,7 +154,7 @@ fn damage_record(cluster: &Cluster, datanode: &str, record: &[u8]) -> Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_waits_for_the_only_intact_replica() -> Result<()> {
-    let mut cluster = Cluster::start(options()).await?;
+    let mut cluster = TestCluster::start(options()).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
     file.advance_to(JournalStep::Synced).await?;
     cluster.kill("dn3")?;
@@ -170,7 +170,7 @@ async fn recovery_waits_for_the_only_intact_replica() -> Result<()> {
     .await?;
     cluster.spawn("dn3")?;
     file.check(&cluster)?;
-    until("the block is repaired", async || Ok(cluster.is_whole())).await?;
+    until("the block is repaired", async || Ok(cluster.passes_fsck())).await?;
     cluster.kill("dn3")?;
     file.check(&cluster)?;
     cluster.finish(&["damaged", "checksum"]).await
@@ -178,7 +178,7 @@ async fn recovery_waits_for_the_only_intact_replica() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn loss_can_be_accepted_in_safe_mode() -> Result<()> {
-    let mut cluster = Cluster::start(Options { datanodes: 1, ..options() }).await?;
+    let mut cluster = TestCluster::start(ClusterOptions { datanodes: 1, ..options() }).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
     file.advance_to(JournalStep::Synced).await?;
     cluster.kill("dn1")?;
@@ -191,7 +191,7 @@ async fn loss_can_be_accepted_in_safe_mode() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_waits_for_a_journal_and_keeps_its_records() -> Result<()> {
-    let mut cluster = Cluster::start(options().with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let mut cluster = TestCluster::start(options().with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
     file.advance_to(JournalStep::Synced).await?;
     let is_writing = |name: &&str| {
@@ -214,7 +214,7 @@ async fn drain_waits_for_a_journal_and_keeps_its_records() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_returns_a_journaled_file_to_its_checkpoint() -> Result<()> {
-    let mut cluster = Cluster::start(options()).await?;
+    let mut cluster = TestCluster::start(options()).await?;
     let mut file = JournaledFile::create(&cluster.client().await?, "file").await?;
     file.advance_to(JournalStep::Checkpointed).await?;
     let checkpointed = file.content.clone();

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{ByteSize, Path};
 
 const PIECE: usize = 1 << 20;
@@ -10,7 +10,7 @@ const PIECES: u64 = 48;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_and_writes_survive_leader_crashes() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/written")?;
     let pattern = Pattern(1);
@@ -50,7 +50,7 @@ async fn reads_and_writes_survive_leader_crashes() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_files_survive_leader_crash() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let client = cluster.client().await?;
     let leader = cluster.leader().await?;
 

@@ -3,7 +3,7 @@
 use anyhow::Result;
 use bytes::Bytes;
 use client::{Client, Config, CreateOptions};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 use types::Path;
 
 /// The number of reads that are in flight while the old leader is suspended.
@@ -16,7 +16,7 @@ async fn content(client: &Client, path: &Path) -> Result<Vec<u8>> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn resumed_leader_serves_no_stale_reads() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
+    let cluster = TestCluster::start(ClusterOptions::default()).await?;
     let path = Path::parse(b"/value")?;
     let overwrite = || CreateOptions { overwrite: true, ..CreateOptions::default() };
     let writer = cluster.client().await?;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use client::Client;
 use client::objects::lifecycle::{Expiration, LifecycleRule, NoncurrentExpiration};
 use client::objects::{ListKeys, ListUploads, PutOptions, UploadItem, Versioning};
-use integration_tests::{Cluster, Options, ShiftedClock, until};
+use integration_tests::{ClusterOptions, ShiftedClock, TestCluster, until};
 use types::Path;
 
 const BUCKET: &str = "history";
@@ -30,11 +30,11 @@ async fn keys(client: &Client) -> Result<[Vec<String>; 2]> {
 async fn noncurrent_versions_markers_and_uploads_expire() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let clock = ShiftedClock::build(directory.path())?;
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() }
         .with("ASHLAR_NAMENODE__REPLICATION", "1")
         .with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s")
         .with("LD_PRELOAD", &clock.library);
-    let cluster = Cluster::start(options).await?;
+    let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     let objects = client.objects();
     objects.create_bucket(BUCKET, &Path::parse(b"/history")?, 0o755).await?;

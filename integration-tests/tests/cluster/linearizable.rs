@@ -11,8 +11,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use client::objects::{Condition, PutOptions};
 use client::{Client, Config, CreateOptions, Error, ReadFrom};
-use integration_tests::linearizability::{Action, Operation, Outcome, Value, check};
-use integration_tests::{Cluster, Options, Pattern, until};
+use integration_tests::linearizability::{RegisterAction, RegisterOperation, RegisterOutcome, RegisterValue, check};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, until};
 use types::{Code, ErrorKind, Path};
 
 /// The number of clients with the default timeout, which must never see an error.
@@ -56,19 +56,19 @@ impl RegisterKey {
         Ok(Path::parse(format!("/{}", self.name).as_bytes())?)
     }
 
-    fn content(&self, value: Value, inline_max: u64) -> Bytes {
+    fn content(&self, value: RegisterValue, inline_max: u64) -> Bytes {
         let blank = if self.path == WritePath::Block { inline_max as usize + 1 } else { 0 };
         format!("{:020}{:blank$}", value.0, "").into()
     }
 
-    async fn execute(&self, client: &Client, action: Action) -> Result<Outcome, ActionError> {
+    async fn execute(&self, client: &Client, action: RegisterAction) -> Result<RegisterOutcome, ActionError> {
         match self.path {
             WritePath::Inline | WritePath::Block => self.execute_on_file(client, action).await,
             WritePath::Object => self.execute_on_object(client, action).await,
         }
     }
 
-    async fn execute_on_file(&self, client: &Client, action: Action) -> Result<Outcome, ActionError> {
+    async fn execute_on_file(&self, client: &Client, action: RegisterAction) -> Result<RegisterOutcome, ActionError> {
         let path = &self.path()?;
         let inline_max = client.defaults().inline_max.get();
         let put = async |value, overwrite| {
@@ -76,14 +76,16 @@ impl RegisterKey {
             client.put(path, self.content(value, inline_max), options).await.map(drop)
         };
         match action {
-            Action::Create(value) => outcome(put(value, false).await, &[Code::Exists]),
-            Action::Put(value) => outcome(put(value, true).await, &[]),
-            Action::Delete => outcome(client.delete(path, false).await, &[Code::NotFound]),
-            Action::Replace { .. } | Action::Remove => Err(anyhow::anyhow!("files do not support {action:?}").into()),
-            Action::Read => {
+            RegisterAction::Create(value) => outcome(put(value, false).await, &[Code::Exists]),
+            RegisterAction::Put(value) => outcome(put(value, true).await, &[]),
+            RegisterAction::Delete => outcome(client.delete(path, false).await, &[Code::NotFound]),
+            RegisterAction::Replace { .. } | RegisterAction::Remove => {
+                Err(anyhow::anyhow!("files do not support {action:?}").into())
+            }
+            RegisterAction::Read => {
                 let mut reader = match client.open(path).await {
                     Ok(reader) => reader,
-                    Err(error) if error.code() == Code::NotFound => return Ok(Outcome::Found(None)),
+                    Err(error) if error.code() == Code::NotFound => return Ok(RegisterOutcome::Found(None)),
                     Err(error) => return Err(error.into()),
                 };
                 let mut content = Vec::new();
@@ -95,27 +97,29 @@ impl RegisterKey {
         }
     }
 
-    async fn execute_on_object(&self, client: &Client, action: Action) -> Result<Outcome, ActionError> {
+    async fn execute_on_object(&self, client: &Client, action: RegisterAction) -> Result<RegisterOutcome, ActionError> {
         let objects = client.objects();
         let key = self.name.as_bytes();
-        let put = async |value: Value, condition| {
+        let put = async |value: RegisterValue, condition| {
             let options = PutOptions { etag: Some(value.0.to_string()), condition, ..PutOptions::default() };
             objects.put(BUCKET, key, self.content(value, 0), options).await.map(drop)
         };
         match action {
-            Action::Create(value) => outcome(put(value, Some(Condition::Absent)).await, &[Code::PreconditionFailed]),
-            Action::Put(value) => outcome(put(value, None).await, &[]),
-            Action::Replace { expected, with } => {
+            RegisterAction::Create(value) => {
+                outcome(put(value, Some(Condition::Absent)).await, &[Code::PreconditionFailed])
+            }
+            RegisterAction::Put(value) => outcome(put(value, None).await, &[]),
+            RegisterAction::Replace { expected, with } => {
                 let matches = Condition::Matches(vec![expected.0.to_string()]);
                 // `NotFound` means that there is no object to compare with.
                 outcome(put(with, Some(matches)).await, &[Code::PreconditionFailed, Code::NotFound])
             }
-            Action::Remove => outcome(objects.delete(BUCKET, key, None).await, &[]),
-            Action::Delete => Err(anyhow::anyhow!("objects do not support {action:?}").into()),
-            Action::Read => {
+            RegisterAction::Remove => outcome(objects.delete(BUCKET, key, None).await, &[]),
+            RegisterAction::Delete => Err(anyhow::anyhow!("objects do not support {action:?}").into()),
+            RegisterAction::Read => {
                 let mut reader = match objects.open(BUCKET, key).await {
                     Ok(reader) => reader,
-                    Err(error) if error.code() == Code::NotFound => return Ok(Outcome::Found(None)),
+                    Err(error) if error.code() == Code::NotFound => return Ok(RegisterOutcome::Found(None)),
                     Err(error) => return Err(error.into()),
                 };
                 let content = reader.next_chunk().await?.unwrap_or_default();
@@ -125,11 +129,11 @@ impl RegisterKey {
     }
 
     /// Decodes the content of a read. Fails if it is torn.
-    fn decode_read(&self, content: &[u8], inline_max: u64) -> Result<Outcome> {
+    fn decode_read(&self, content: &[u8], inline_max: u64) -> Result<RegisterOutcome> {
         let text = std::str::from_utf8(content)?;
-        let value = Value(text.trim_end().parse().with_context(|| format!("{} holds {text:?}", self.name))?);
+        let value = RegisterValue(text.trim_end().parse().with_context(|| format!("{} holds {text:?}", self.name))?);
         ensure!(content == self.content(value, inline_max), "{} is torn: {text:?}", self.name);
-        Ok(Outcome::Found(Some(value)))
+        Ok(RegisterOutcome::Found(Some(value)))
     }
 }
 
@@ -152,10 +156,10 @@ impl From<anyhow::Error> for ActionError {
     }
 }
 
-fn outcome(result: Result<(), Error>, refused: &[Code]) -> Result<Outcome, ActionError> {
+fn outcome(result: Result<(), Error>, refused: &[Code]) -> Result<RegisterOutcome, ActionError> {
     match result {
-        Ok(()) => Ok(Outcome::Done),
-        Err(error) if refused.contains(&error.code()) => Ok(Outcome::Refused),
+        Ok(()) => Ok(RegisterOutcome::Done),
+        Err(error) if refused.contains(&error.code()) => Ok(RegisterOutcome::Refused),
         Err(error) => Err(error.into()),
     }
 }
@@ -179,9 +183,9 @@ struct RegisterClient {
     client: Client,
     run: Arc<RunProgress>,
     /// The last value that this worker observed for each key.
-    seen: BTreeMap<String, Value>,
+    seen: BTreeMap<String, RegisterValue>,
     written: u64,
-    history: Vec<Operation>,
+    history: Vec<RegisterOperation>,
 }
 
 impl RegisterClient {
@@ -193,7 +197,7 @@ impl RegisterClient {
         self.number < NORMAL_CLIENTS
     }
 
-    async fn work(mut self) -> Result<Vec<Operation>> {
+    async fn work(mut self) -> Result<Vec<RegisterOperation>> {
         let keys = RegisterKey::all();
         let rng = Pattern(self.number as u64);
         let mut rolls = (0_u64..).map(|index| {
@@ -209,22 +213,22 @@ impl RegisterClient {
         Ok(self.history)
     }
 
-    fn choose(&mut self, key: &RegisterKey, roll: u64) -> Action {
+    fn choose(&mut self, key: &RegisterKey, roll: u64) -> RegisterAction {
         self.written += 1;
-        let value = Value(self.number as u64 * 1_000_000_000 + self.written);
+        let value = RegisterValue(self.number as u64 * 1_000_000_000 + self.written);
         match (roll, self.seen.get(&key.name)) {
-            (0, _) if key.path == WritePath::Object => Action::Remove,
-            (0, _) => Action::Delete,
-            (1..=2, _) => Action::Create(value),
-            (3, _) => Action::Put(value),
+            (0, _) if key.path == WritePath::Object => RegisterAction::Remove,
+            (0, _) => RegisterAction::Delete,
+            (1..=2, _) => RegisterAction::Create(value),
+            (3, _) => RegisterAction::Put(value),
             (4..=5, Some(expected)) if key.path == WritePath::Object => {
-                Action::Replace { expected: *expected, with: value }
+                RegisterAction::Replace { expected: *expected, with: value }
             }
-            _ => Action::Read,
+            _ => RegisterAction::Read,
         }
     }
 
-    async fn execute(&mut self, key: &RegisterKey, action: Action) -> Result<()> {
+    async fn execute(&mut self, key: &RegisterKey, action: RegisterAction) -> Result<()> {
         let called = self.run.start.elapsed();
         let result = key.execute(&self.client, action).await;
         let answered = self.run.start.elapsed();
@@ -237,20 +241,20 @@ impl RegisterClient {
             Err(ActionError::NoReply(error)) => {
                 let expected = !self.has_default_timeout() && matches!(error.kind(), ErrorKind::Retry);
                 ensure!(expected, "client {} at {called:?}..{answered:?}, {action:?}: {error:?}", self.number);
-                Outcome::Unknown
+                RegisterOutcome::Unknown
             }
         };
         let known = match outcome {
-            Outcome::Found(found) => found,
-            Outcome::Done => action.written(),
-            Outcome::Refused | Outcome::Failed | Outcome::Unknown => None,
+            RegisterOutcome::Found(found) => found,
+            RegisterOutcome::Done => action.written(),
+            RegisterOutcome::Refused | RegisterOutcome::Failed | RegisterOutcome::Unknown => None,
         };
         if let Some(value) = known {
             self.seen.insert(key.name.clone(), value);
         }
         let key = key.name.clone();
         let client = self.number;
-        self.history.push(Operation { key, client, action, outcome, called, answered });
+        self.history.push(RegisterOperation { key, client, action, outcome, called, answered });
         Ok(())
     }
 }
@@ -268,7 +272,7 @@ async fn progress(run: &RunProgress, when: &str) -> Result<()> {
 
 /// Suspends the leader, suspends a follower, kills the leader and transfers leadership in turn, at least once each,
 /// until `duration` has passed.
-pub(crate) async fn inject_faults(cluster: &mut Cluster, run: &RunProgress, duration: Duration) -> Result<()> {
+pub(crate) async fn inject_faults(cluster: &mut TestCluster, run: &RunProgress, duration: Duration) -> Result<()> {
     for round in 0.. {
         if round >= 4 && run.start.elapsed() >= duration {
             break;
@@ -319,7 +323,7 @@ pub(crate) fn duration() -> Result<Duration> {
 #[tokio::test(flavor = "multi_thread")]
 async fn history_is_linearizable_under_leader_faults() -> Result<()> {
     let duration = duration()?;
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let last = cluster.client().await?;
     last.objects().create_bucket(BUCKET, &Path::parse(b"/objects")?, 0o755).await?;
     let namenodes: Vec<String> = NAMENODES.into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
@@ -351,7 +355,7 @@ async fn history_is_linearizable_under_leader_faults() -> Result<()> {
     // Read every key once more, to detect lost writes.
     let mut reader = RegisterClient::new(0, last, run);
     for key in RegisterKey::all() {
-        reader.execute(&key, Action::Read).await?;
+        reader.execute(&key, RegisterAction::Read).await?;
     }
     history.extend(reader.history);
     ensure_variety(&history)?;
@@ -359,29 +363,32 @@ async fn history_is_linearizable_under_leader_faults() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn reply_count(history: &[Operation]) -> usize {
-    history.iter().filter(|operation| operation.outcome != Outcome::Unknown).count()
+fn reply_count(history: &[RegisterOperation]) -> usize {
+    history.iter().filter(|operation| operation.outcome != RegisterOutcome::Unknown).count()
 }
 
 /// Checks that the history covers each kind of operation, both successful and refused.
-fn ensure_variety(history: &[Operation]) -> Result<()> {
-    let count = |is: fn(Action) -> bool, outcome: fn(Outcome) -> bool| {
+fn ensure_variety(history: &[RegisterOperation]) -> Result<()> {
+    let count = |is: fn(RegisterAction) -> bool, outcome: fn(RegisterOutcome) -> bool| {
         history.iter().filter(|operation| is(operation.action) && outcome(operation.outcome)).count()
     };
-    let done = |outcome| outcome == Outcome::Done;
-    let refused = |outcome| outcome == Outcome::Refused;
-    let found = |outcome| matches!(outcome, Outcome::Found(Some(_)));
+    let done = |outcome| outcome == RegisterOutcome::Done;
+    let refused = |outcome| outcome == RegisterOutcome::Refused;
+    let found = |outcome| matches!(outcome, RegisterOutcome::Found(Some(_)));
     let counts = [
-        ("found", count(|action| action == Action::Read, found)),
-        ("not found", count(|action| action == Action::Read, |outcome| outcome == Outcome::Found(None))),
-        ("put", count(|action| matches!(action, Action::Put(_)), done)),
-        ("created", count(|action| matches!(action, Action::Create(_)), done)),
-        ("not created", count(|action| matches!(action, Action::Create(_)), refused)),
-        ("deleted", count(|action| action == Action::Delete, done)),
-        ("removed", count(|action| action == Action::Remove, done)),
-        ("not deleted", count(|action| action == Action::Delete, refused)),
-        ("replaced", count(|action| matches!(action, Action::Replace { .. }), done)),
-        ("not replaced", count(|action| matches!(action, Action::Replace { .. }), refused)),
+        ("found", count(|action| action == RegisterAction::Read, found)),
+        (
+            "not found",
+            count(|action| action == RegisterAction::Read, |outcome| outcome == RegisterOutcome::Found(None)),
+        ),
+        ("put", count(|action| matches!(action, RegisterAction::Put(_)), done)),
+        ("created", count(|action| matches!(action, RegisterAction::Create(_)), done)),
+        ("not created", count(|action| matches!(action, RegisterAction::Create(_)), refused)),
+        ("deleted", count(|action| action == RegisterAction::Delete, done)),
+        ("removed", count(|action| action == RegisterAction::Remove, done)),
+        ("not deleted", count(|action| action == RegisterAction::Delete, refused)),
+        ("replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), done)),
+        ("not replaced", count(|action| matches!(action, RegisterAction::Replace { .. }), refused)),
     ];
     ensure!(counts.iter().all(|(_, count)| *count > 0), "of {} operations: {counts:?}", history.len());
     Ok(())

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use anyhow::{Context as _, Result, bail, ensure};
 use client::{Client, Code, Config, Error, InodeId, MkdirOptions, Name, ReadFrom};
 use futures::future::{join_all, try_join_all};
-use integration_tests::linearizability::{Action, Operation, Outcome, Value, check};
-use integration_tests::{Cluster, Options, Pattern};
+use integration_tests::linearizability::{RegisterAction, RegisterOperation, RegisterOutcome, RegisterValue, check};
+use integration_tests::{ClusterOptions, Pattern, TestCluster};
 
 use crate::linearizable::{RunProgress, duration, inject_faults};
 
@@ -23,7 +23,7 @@ const NAMES: [&[u8]; 2] = [b"a", b"b"];
 /// The operations of one or more clients.
 #[derive(Default)]
 struct DelegationHistory {
-    operations: Vec<Operation>,
+    operations: Vec<RegisterOperation>,
     /// The number of changes that were acknowledged before their commit.
     deferred: usize,
 }
@@ -35,31 +35,32 @@ impl DelegationHistory {
     }
 }
 
-async fn act(client: &Client, place: (InodeId, Name), action: Action) -> Result<Outcome> {
+async fn act(client: &Client, place: (InodeId, Name), action: RegisterAction) -> Result<RegisterOutcome> {
     let refused_if = |answer: Result<(), Error>, code| match answer {
-        Ok(()) => Ok(Outcome::Done),
-        Err(error) if error.code() == code => Ok(Outcome::Refused),
+        Ok(()) => Ok(RegisterOutcome::Done),
+        Err(error) if error.code() == code => Ok(RegisterOutcome::Refused),
         Err(error) => Err(error.into()),
     };
-    let link = async |value: Value, place| client.symlink(value.0.to_string().as_bytes(), place).await.map(drop);
+    let link =
+        async |value: RegisterValue, place| client.symlink(value.0.to_string().as_bytes(), place).await.map(drop);
     match action {
-        Action::Create(value) => refused_if(link(value, place).await, Code::Exists),
-        Action::Put(value) => {
+        RegisterAction::Create(value) => refused_if(link(value, place).await, Code::Exists),
+        RegisterAction::Put(value) => {
             let temporary = (place.0, Name::new(value.0.to_string().as_bytes())?);
             link(value, temporary.clone()).await?;
             client.rename(temporary, place, true).await?;
-            Ok(Outcome::Done)
+            Ok(RegisterOutcome::Done)
         }
-        Action::Delete => refused_if(client.delete(place, false).await, Code::NotFound),
-        Action::Read => match client.lstat(place).await {
+        RegisterAction::Delete => refused_if(client.delete(place, false).await, Code::NotFound),
+        RegisterAction::Read => match client.lstat(place).await {
             Ok(found) => {
                 let target = String::from_utf8(found.target.context("it is a link")?)?;
-                Ok(Outcome::Found(Some(Value(target.parse()?))))
+                Ok(RegisterOutcome::Found(Some(RegisterValue(target.parse()?))))
             }
-            Err(error) if error.code() == Code::NotFound => Ok(Outcome::Found(None)),
+            Err(error) if error.code() == Code::NotFound => Ok(RegisterOutcome::Found(None)),
             Err(error) => Err(error.into()),
         },
-        Action::Replace { .. } | Action::Remove => bail!("links do not support {action:?}"),
+        RegisterAction::Replace { .. } | RegisterAction::Remove => bail!("links do not support {action:?}"),
     }
 }
 
@@ -70,8 +71,14 @@ async fn work(client: &Client, number: usize, directories: &[InodeId], run: &Run
         let is_private = step < usize::from(rng[0] % PRIVATE_STEPS);
         let directory = directories[if is_private { number } else { usize::from(roll[0]) % CLIENTS }];
         let name = Name::new(NAMES[usize::from(roll[1]) % NAMES.len()])?;
-        let value = Value((number * STEPS + step) as u64);
-        let actions = [Action::Create(value), Action::Put(value), Action::Delete, Action::Read, Action::Read];
+        let value = RegisterValue((number * STEPS + step) as u64);
+        let actions = [
+            RegisterAction::Create(value),
+            RegisterAction::Put(value),
+            RegisterAction::Delete,
+            RegisterAction::Read,
+            RegisterAction::Read,
+        ];
         let action = actions[usize::from(roll[2]) % actions.len()];
         let key = format!("{directory}/{name}");
         let called = run.start.elapsed();
@@ -79,7 +86,7 @@ async fn work(client: &Client, number: usize, directories: &[InodeId], run: &Run
         let outcome = act(client, (directory, name), action).await?;
         let answered = run.start.elapsed();
         history.deferred += usize::from(client.uncommitted_changes() > uncommitted);
-        history.operations.push(Operation { key, client: number, action, outcome, called, answered });
+        history.operations.push(RegisterOperation { key, client: number, action, outcome, called, answered });
         run.replies.fetch_add(1, Ordering::Relaxed);
         tokio::task::yield_now().await;
     }
@@ -116,7 +123,7 @@ async fn round(config: &Config, number: usize, run: &RunProgress) -> Result<Dele
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deferred_changes_have_an_order_while_leaders_fail() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let config = cluster.client_config()?;
     let run = RunProgress::new();
     let rounds = tokio::spawn({

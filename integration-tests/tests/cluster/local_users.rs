@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, binary, skipped, until};
+use integration_tests::{ClusterOptions, TestCluster, binary, skipped, until};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
@@ -70,7 +70,8 @@ async fn other_users_access_files_but_cannot_administer() -> Result<()> {
     if skipped("other_users_access_files_but_cannot_administer", &[no_other_users_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let public = SharedBinary::new()?;
     let namenode = cluster.address("nn1")?;
     cluster.ashlar(&["fs", "chmod", "1777", "/"])?;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use client::{AppendOptions, Client, CreateOptions};
-use integration_tests::{Cluster, Options, Pattern, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{Code, Path};
 
 const PATTERN: Pattern = Pattern(11);
@@ -14,8 +14,8 @@ const INITIAL_LENGTH: u64 = 100_000;
 /// The number of bytes sent to the lost writer, which reads them in pieces of 1 MiB.
 const APPENDED_LENGTH: u64 = 8 << 20;
 
-fn options() -> Options {
-    Options::default()
+fn options() -> ClusterOptions {
+    ClusterOptions::default()
         .fast_repair()
         .with("ASHLAR_NAMENODE__LEASE_SOFT_LIMIT", "1s")
         .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
@@ -26,7 +26,7 @@ fn path() -> Result<Path> {
 }
 
 /// Starts a process that appends to a file, and waits until it is in the middle of a block.
-async fn lost_writer(cluster: &Cluster, client: &Client) -> Result<(Child, ChildStdin)> {
+async fn lost_writer(cluster: &TestCluster, client: &Client) -> Result<(Child, ChildStdin)> {
     client.put(&path()?, PATTERN.bytes(0, INITIAL_LENGTH as usize), CreateOptions::default()).await?;
     let mut writer =
         cluster.command().args(["fs", "append", "-", "/log"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
@@ -77,7 +77,7 @@ async fn take_over(client: &Client, more: u64) -> Result<u64> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_writer_is_taken_over_mid_block() -> Result<()> {
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
     let (mut writer, stdin) = lost_writer(&cluster, &client).await?;
     writer.kill()?;
@@ -90,7 +90,7 @@ async fn killed_writer_is_taken_over_mid_block() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn suspended_writer_is_fenced_after_takeover() -> Result<()> {
-    let mut cluster = Cluster::start(options()).await?;
+    let mut cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
     let (zombie, mut stdin) = lost_writer(&cluster, &client).await?;
     let signal = |name: &str| -> Result<()> {
@@ -118,7 +118,7 @@ async fn suspended_writer_is_fenced_after_takeover() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_survives_two_datanode_crashes_in_one_block() -> Result<()> {
-    let mut cluster = Cluster::start(options()).await?;
+    let mut cluster = TestCluster::start(options()).await?;
     let client = cluster.client().await?;
     let mut writer = client.create(&path()?, CreateOptions::default()).await?;
     const PIECE: usize = 1 << 20;
@@ -143,7 +143,7 @@ async fn write_survives_two_datanode_crashes_in_one_block() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn file_is_released_when_its_last_block_cannot_be_finished() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..options() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..options() }).await?;
     let client = cluster.client().await?;
     let mut writer = client.create(&path()?, CreateOptions::default()).await?;
     writer.write(PATTERN.bytes(0, 3 << 20)).await?;

@@ -1,18 +1,18 @@
 //! The margin that `status` reports is true, background work keeps it, and the remedies of the runbook restore it.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, FrozenDisk, Options, no_disks_here, skipped, until, until_ok};
+use integration_tests::{ClusterOptions, FrozenDisk, TestCluster, no_disks_here, skipped, until, until_ok};
 
 use crate::erasure_coding::{NumberedFiles, options, until_metrics, write_coded};
 use crate::operator::{admin, first_stripe, follow, items, until_finding, until_margin, until_no_finding};
 
-async fn check_without(mut cluster: Cluster, files: &NumberedFiles, lost: &[&str]) -> Result<()> {
+async fn check_without(mut cluster: TestCluster, files: &NumberedFiles, lost: &[&str]) -> Result<()> {
     lost.iter().try_for_each(|datanode| cluster.kill(datanode))?;
     files.check(&cluster).await?;
     cluster.finish(&[]).await
 }
 
-fn with_two_replicas(datanodes: usize) -> Options {
+fn with_two_replicas(datanodes: usize) -> ClusterOptions {
     options(datanodes).with("ASHLAR_NAMENODE__REPLICATION", "2")
 }
 
@@ -22,13 +22,13 @@ async fn crowded_rack_is_reported_until_the_lost_host_is_decommissioned() -> Res
     let options = racks
         .into_iter()
         .fold(options(7), |options, (name, rack)| options.set(name, format!("datanode.rack=/r{rack}")));
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let files = write_coded(&cluster, 16, "any:4+2").await?;
     until_margin(&cluster, 2, 1).await?;
     cluster.kill("dn7")?;
     until_finding(&cluster, "too many columns in one rack").await?;
     until_margin(&cluster, 2, 0).await?;
-    ensure!(!cluster.is_whole(), "fsck lists the files");
+    ensure!(!cluster.passes_fsck(), "fsck lists the files");
     follow(&cluster, "Crowded stripes", &[("NODE", "dn7")])?;
     until_margin(&cluster, 2, 1).await?;
     until_no_finding(&cluster, "rack").await?;
@@ -37,7 +37,7 @@ async fn crowded_rack_is_reported_until_the_lost_host_is_decommissioned() -> Res
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retirement_keeps_the_margin_of_the_code() -> Result<()> {
-    let mut cluster = Cluster::start(with_two_replicas(6)).await?;
+    let mut cluster = TestCluster::start(with_two_replicas(6)).await?;
     let files = write_coded(&cluster, 12, "any:3+3").await?;
     let lines = admin(&cluster, &["fsck", "--blocks"])?;
     let uncoded = items(&lines).iter().filter(|line| line["block"].is_object() && line["block"]["stripe"].is_null());
@@ -51,7 +51,7 @@ async fn retirement_keeps_the_margin_of_the_code() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stripe_that_needs_more_hosts_is_retired_with_less_parity() -> Result<()> {
-    let mut cluster = Cluster::start(with_two_replicas(4)).await?;
+    let mut cluster = TestCluster::start(with_two_replicas(4)).await?;
     let files = write_coded(&cluster, 8, "any:2+2").await?;
     cluster.kill("dn1")?;
     cluster.kill("dn2")?;
@@ -64,7 +64,7 @@ async fn stripe_that_needs_more_hosts_is_retired_with_less_parity() -> Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn parity_is_rebuilt_during_a_maintenance_that_doctor_names() -> Result<()> {
-    let mut cluster = Cluster::start(options(6)).await?;
+    let mut cluster = TestCluster::start(options(6)).await?;
     let files = write_coded(&cluster, 8, "any:2+2").await?;
     let (columns, parity) = first_stripe(&cluster)?;
     let away = columns[0][0].host.as_str();
@@ -87,7 +87,8 @@ async fn ok_to_stop_does_not_rely_on_a_hung_disk() -> Result<()> {
         return Ok(());
     }
     // Two hosts remain for writes, so only the stripes can be the reason of a refusal.
-    let cluster = Cluster::start(options(5).with("ASHLAR_DATANODE__HEARTBEAT", "200ms").on_disk("dn1", 4096)).await?;
+    let cluster =
+        TestCluster::start(options(5).with("ASHLAR_DATANODE__HEARTBEAT", "200ms").on_disk("dn1", 4096)).await?;
     write_coded(&cluster, 12, "any:3+2").await?;
     cluster.ashlar(&["admin", "job", "pause", "repair"])?;
     let verdict = || cluster.ashlar_raw(&["admin", "ok-to-stop", "dn2", "dn3"]).status.code();
@@ -103,7 +104,7 @@ async fn ok_to_stop_does_not_rely_on_a_hung_disk() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_files_are_listed_under_each_lost_datanode() -> Result<()> {
-    let mut cluster = Cluster::start(with_two_replicas(3)).await?;
+    let mut cluster = TestCluster::start(with_two_replicas(3)).await?;
     write_coded(&cluster, 4, "any:2+1").await?;
     let (columns, _) = first_stripe(&cluster)?;
     columns.iter().try_for_each(|column| cluster.kill(&column[0].host))?;
@@ -122,7 +123,7 @@ async fn unreadable_files_are_listed_under_each_lost_datanode() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn volume_that_is_missing_from_the_configuration_is_named() -> Result<()> {
-    let mut cluster = Cluster::start(options(1).with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let mut cluster = TestCluster::start(options(1).with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let first = cluster.root().join("dn1");
     let second = cluster.root().join("disk2");
     cluster.add_volume("dn1", &second).await?;
@@ -132,13 +133,13 @@ async fn volume_that_is_missing_from_the_configuration_is_named() -> Result<()> 
     ensure!(finding["what"].to_string().contains(second.to_str().context("a plain name")?), "{finding}");
     cluster.set_volumes("dn1", &[&first, &second]).await?;
     until_no_finding(&cluster, "dead-disk").await?;
-    until("no block is missing", async || Ok(cluster.is_whole())).await?;
+    until("no block is missing", async || Ok(cluster.passes_fsck())).await?;
     check_without(cluster, &files, &[]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn setrep_waits_for_replicas_that_the_code_does_not_replace() -> Result<()> {
-    let cluster = Cluster::start(with_two_replicas(4)).await?;
+    let cluster = TestCluster::start(with_two_replicas(4)).await?;
     write_coded(&cluster, 4, "any:2+1").await?;
     let path = first_stripe(&cluster)?.0[0][0].path.clone().context("it is data")?;
     cluster.ashlar(&["fs", "setrep", "-w", "4", &path])?;
@@ -149,7 +150,7 @@ async fn setrep_waits_for_replicas_that_the_code_does_not_replace() -> Result<()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn setclass_succeeds_when_only_a_remainder_is_left() -> Result<()> {
-    let cluster = Cluster::start(options(4)).await?;
+    let cluster = TestCluster::start(options(4)).await?;
     NumberedFiles::write(&cluster, 1, 1 << 20).await?;
     cluster.ashlar(&["admin", "class", "set", "CODED", "any:2+2"])?;
     let output = cluster.shell("ashlar fs setclass -R -w CODED / 2>&1")?;

@@ -3,21 +3,21 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use serde_json::Value;
 
-fn members(cluster: &Cluster) -> Result<Vec<Value>> {
+fn members(cluster: &TestCluster) -> Result<Vec<Value>> {
     let status: Value = serde_json::from_str(&cluster.ashlar(&["admin", "raft", "status", "--json"])?)?;
     Ok(status["members"].as_array().context("a list of members")?.clone())
 }
 
-fn voters(cluster: &Cluster) -> Result<Vec<u64>> {
+fn voters(cluster: &TestCluster) -> Result<Vec<u64>> {
     let voting = members(cluster)?.into_iter().filter(|member| member["voter"] == true);
     Ok(voting.filter_map(|member| member["node"].as_u64()).collect())
 }
 
 /// Initializes and starts an additional namenode, and returns its name and address.
-fn join(cluster: &mut Cluster) -> Result<(String, String)> {
+fn join(cluster: &mut TestCluster) -> Result<(String, String)> {
     let root = cluster.root();
     let seed = members(cluster)?.into_iter().find(|member| member["error"].is_null()).context("a live member")?;
     let seed = seed["address"].as_str().context("an address")?.to_owned();
@@ -33,11 +33,11 @@ fn join(cluster: &mut Cluster) -> Result<(String, String)> {
 /// A namenode is lost with its disk and replaced, without errors for concurrent writers.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_namenode_is_replaced_under_load() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     cluster.ashlar(&["fs", "mkdir", "/load"])?;
     let content = cluster.root().join("content");
     std::fs::write(&content, "content")?;
-    let put = |cluster: &Cluster, name: &str| {
+    let put = |cluster: &TestCluster, name: &str| {
         let path = format!("/load/{name}");
         cluster.ashlar(&["fs", "put", content.to_str().context("a plain name")?, &path])
     };
@@ -80,7 +80,7 @@ async fn dead_namenode_is_replaced_under_load() -> Result<()> {
 /// The logs are compacted before the group grows, and the original leader is among the removed members.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn group_grows_to_five_and_shrinks_to_three() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     cluster.ashlar(&["fs", "mkdir", "/kept"])?;
     let compacted = cluster.ashlar(&["admin", "raft", "snapshot"])?;
     ensure!(compacted.lines().count() == 3, "{compacted}");
@@ -94,7 +94,7 @@ async fn group_grows_to_five_and_shrinks_to_three() -> Result<()> {
     let other = if leader == "3" { "2" } else { "3" };
     for removed in [leader.as_str(), other] {
         cluster.ashlar(&["admin", "raft", "remove", removed])?;
-        cluster.gone(&format!("nn{removed}")).await?;
+        cluster.wait_for_crash(&format!("nn{removed}")).await?;
     }
     let remaining: Vec<u64> =
         (1..=5).filter(|node| ![leader.as_str(), other].contains(&node.to_string().as_str())).collect();
@@ -115,7 +115,7 @@ async fn failed_sync_stops_namenode() -> Result<()> {
         }
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let victim = cluster.leader().await?;
     let pid = cluster.pid(&victim)?.to_string();
     let inject = "inject=fdatasync,fsync:error=EIO";
@@ -124,7 +124,7 @@ async fn failed_sync_stops_namenode() -> Result<()> {
     let mut strace = tracer.spawn()?;
     // Only a member with a working disk can acknowledge the change.
     until("a change is made", async || Ok(cluster.ashlar(&["fs", "mkdir", "-p", "/made"]).is_ok())).await?;
-    cluster.gone(&victim).await?;
+    cluster.wait_for_crash(&victim).await?;
     strace.wait()?;
     ensure!(cluster.leader().await? != victim);
     cluster.spawn(&victim)?;
@@ -132,7 +132,7 @@ async fn failed_sync_stops_namenode() -> Result<()> {
     cluster.finish(&["stable storage failed", "panicked at"]).await
 }
 
-fn state_of(cluster: &Cluster, namenode: &str, datanode: &str) -> Result<Option<String>> {
+fn state_of(cluster: &TestCluster, namenode: &str, datanode: &str) -> Result<Option<String>> {
     let output = cluster.ashlar_raw(&["admin", "report", "--json", "--cluster", namenode]);
     // The report may fail while there is no leader.
     let Ok(report) = serde_json::from_slice::<Value>(&output.stdout) else { return Ok(None) };
@@ -144,14 +144,14 @@ fn state_of(cluster: &Cluster, namenode: &str, datanode: &str) -> Result<Option<
 /// Datanodes are configured with one namenode. It stops leading, and then it dies.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn datanodes_discover_new_namenodes() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 2, ..Options::default() }.fast_repair();
-    let mut cluster = Cluster::start(options).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 2, ..ClusterOptions::default() }.fast_repair();
+    let mut cluster = TestCluster::start(options).await?;
     for _ in 0..2 {
         let (_, address) = join(&mut cluster)?;
         cluster.ashlar(&["admin", "raft", "add", &address])?;
     }
     let second = cluster.address("nn2")?;
-    let restart = async |cluster: &mut Cluster| -> Result<()> {
+    let restart = async |cluster: &mut TestCluster| -> Result<()> {
         cluster.kill("dn1")?;
         until("the outage is detected", async || {
             Ok(state_of(cluster, &second, "dn1")?.is_some_and(|state| state != "alive"))

@@ -4,7 +4,9 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, Tampering, check_content, no_strace_here, skipped, until};
+use integration_tests::{
+    ClusterOptions, Pattern, SyscallFault, TestCluster, check_content, no_strace_here, skipped, until,
+};
 use types::Path;
 
 /// The number of writers. Together they send more than the datanode may buffer.
@@ -31,11 +33,12 @@ async fn datanode_memory_is_bounded_with_many_writers() -> Result<()> {
     if skipped("datanode_memory_is_bounded_with_many_writers", &[no_strace_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let pid = cluster.pid("dn1")?;
     let client = cluster.client().await?;
     let path = |writer: u64| Path::parse(format!("/w{writer}").as_bytes());
-    let tampering = Tampering::with(pid, "pwrite64", "delay_enter=2s", None).await?;
+    let tampering = SyscallFault::with(pid, "pwrite64", "delay_enter=2s", None).await?;
     let mut writers = Vec::new();
     for writer in 0..WRITERS {
         // Each writer has its own client, because a client limits the data in flight of all its writers.
@@ -68,7 +71,8 @@ async fn datanode_memory_is_bounded_with_many_writers() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn namenode_has_no_glibc_arenas() -> Result<()> {
     const ARENA: u64 = 64 << 20;
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let maps = fs::read_to_string(format!("/proc/{}/maps", cluster.pid("nn1")?))?;
     // An arena reserves an aligned range, whose unused end is inaccessible.
     let is_arena = |line: &&str| {

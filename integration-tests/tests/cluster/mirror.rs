@@ -4,36 +4,41 @@ use std::process::Stdio;
 
 use anyhow::{Result, ensure};
 use integration_tests::http::get;
-use integration_tests::{Cluster, Options, Pattern, manual, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, manual, until};
 
 use crate::snapshots::{has, names, put, refused};
 
 pub(crate) const ROUND: &str = "ashlar mirror --config primary.toml /data --to standby.toml:/data --verify";
 
 pub(crate) struct Sites {
-    pub(crate) primary: Cluster,
-    pub(crate) standby: Cluster,
+    pub(crate) primary: TestCluster,
+    pub(crate) standby: TestCluster,
 }
 
 impl Sites {
     pub(crate) async fn start() -> Result<Self> {
-        let options =
-            Options { namenodes: 1, datanodes: 1, init: vec!["--keys"], superuser: true, ..Options::default() }
-                .with("ASHLAR_NAMENODE__REPLICATION", "1")
-                .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB")
-                .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
-                .with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s")
-                .with("ASHLAR_DATANODE__RESERVE", "4MiB")
-                .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s");
-        let primary = Cluster::start(options.clone()).await?;
-        let standby = Cluster::start(options).await?;
+        let options = ClusterOptions {
+            namenodes: 1,
+            datanodes: 1,
+            init: vec!["--keys"],
+            superuser: true,
+            ..ClusterOptions::default()
+        }
+        .with("ASHLAR_NAMENODE__REPLICATION", "1")
+        .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB")
+        .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
+        .with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s")
+        .with("ASHLAR_DATANODE__RESERVE", "4MiB")
+        .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s");
+        let primary = TestCluster::start(options.clone()).await?;
+        let standby = TestCluster::start(options).await?;
         primary.shell("ashlar fs mkdir -p /data/sub")?;
         Ok(Self { primary, standby })
     }
 
     /// Replaces the file names of the manual with those of the clusters.
     pub(crate) fn fill(&self, line: &str) -> String {
-        let config = |cluster: &Cluster| cluster.root().join("client.toml").display().to_string();
+        let config = |cluster: &TestCluster| cluster.root().join("client.toml").display().to_string();
         line.replace("primary.toml", &config(&self.primary)).replace("standby.toml", &config(&self.standby))
     }
 

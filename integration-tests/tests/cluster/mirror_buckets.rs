@@ -4,17 +4,17 @@ use anyhow::{Context, Result, ensure};
 use client::Path;
 use client::objects::lifecycle::{Expiration, LifecycleRule};
 use client::objects::{DefaultRetention, RetentionMode, RetentionPeriod, Versioning};
-use integration_tests::{Cluster, manual};
+use integration_tests::{TestCluster, manual};
 
 use crate::mirror::{ROUND, Sites};
 use crate::mirror_histories::versions;
 use crate::snapshots::{has, names, put, refused};
 
-fn store(cluster: &Cluster, object: &str, content: &str) -> Result<()> {
+fn store(cluster: &TestCluster, object: &str, content: &str) -> Result<()> {
     cluster.shell(&format!("printf {content} | ashlar object put - {object}")).map(drop)
 }
 
-fn read(cluster: &Cluster, object: &str) -> Result<String> {
+fn read(cluster: &TestCluster, object: &str) -> Result<String> {
     cluster.ashlar(&["object", "get", object, "-"])
 }
 

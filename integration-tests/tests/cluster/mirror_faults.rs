@@ -6,7 +6,7 @@ use std::process::Child;
 
 use anyhow::{Result, ensure};
 use client::{LockFamily, LockKind, LockRequest};
-use integration_tests::{Cluster, SmallDisks, until, until_some};
+use integration_tests::{SmallDisks, TestCluster, until, until_some};
 use types::Path;
 
 use crate::mirror::{ROUND, Sites};
@@ -20,7 +20,7 @@ struct MirrorProcess {
 }
 
 impl MirrorProcess {
-    fn spawn(cluster: &Cluster, line: &str, environment: &[(&str, &str)]) -> Result<Self> {
+    fn spawn(cluster: &TestCluster, line: &str, environment: &[(&str, &str)]) -> Result<Self> {
         let stderr = cluster.root().join("mirror.stderr");
         let mut command = cluster.command();
         command.args(line.split(' ').skip(1)).envs(environment.iter().copied());

@@ -6,7 +6,7 @@ use std::task::Poll;
 use anyhow::{Context, Result, ensure};
 use client::objects::{ListKeys, MAX_KEYS, ObjectLock, PutOptions, Retention, RetentionMode, Versioning};
 use client::{Client, Code, CreateOptions, Mirror, MirrorOptions, Path, TransferProgress};
-use integration_tests::{Cluster, Pattern};
+use integration_tests::{Pattern, TestCluster};
 use types::{Timestamp, VersionId};
 
 use crate::mirror::Sites;
@@ -136,7 +136,7 @@ impl MirrorHistory {
     }
 
     /// Abandons a round after some replies, without any cleanup, as a killed process does.
-    async fn interrupted_round(&mut self, source: &Client, target: &Cluster) -> Result<()> {
+    async fn interrupted_round(&mut self, source: &Client, target: &TestCluster) -> Result<()> {
         let target = target.client().await?;
         let mirror = Mirror::new((source, &self.path), (&target, &self.path)).await?;
         let mut polls = 20 + self.draws.below(100);
@@ -191,7 +191,7 @@ impl MirrorHistory {
     }
 
     /// Both sides change after a failover. The failback makes the standby's objects current, and destroys no version of the primary.
-    async fn diverge(&mut self, primary: &Client, (standby, cluster): (&Client, &Cluster)) -> Result<()> {
+    async fn diverge(&mut self, primary: &Client, (standby, cluster): (&Client, &TestCluster)) -> Result<()> {
         self.changes(primary).await?;
         self.interrupted_round(primary, cluster).await?;
         self.changes(primary).await?;

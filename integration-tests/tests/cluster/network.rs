@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use integration_tests::{Cluster, Network, Options, binary, no_network_here, skipped, until};
+use integration_tests::{ClusterOptions, TestCluster, VirtualNetwork, binary, no_network_here, skipped, until};
 use serde_json::Value;
 
 /// The content of each line of the test file, which occurs in no other traffic.
@@ -29,14 +29,14 @@ fn has_token(frames: &[u8]) -> Result<bool> {
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Runs a command on the host `client` with the configuration file of a user, if any.
-fn as_user(network: &Network, file: Option<&Path>, arguments: &[&str]) -> Result<Output> {
+fn as_user(network: &VirtualNetwork, file: Option<&Path>, arguments: &[&str]) -> Result<Output> {
     let mut command = network.command("client", binary());
     command.args(arguments).env_remove("ASHLAR_CONFIG").env_remove("ASHLAR_CLUSTER");
     Ok(command.envs(file.map(|file| ("ASHLAR_CONFIG", file))).output()?)
 }
 
 /// Checks that a command fails promptly and reports `reason`.
-fn check_refused(network: &Network, file: Option<&Path>, arguments: &[&str], reason: &str) -> Result<()> {
+fn check_refused(network: &VirtualNetwork, file: Option<&Path>, arguments: &[&str], reason: &str) -> Result<()> {
     let started = Instant::now();
     let output = as_user(network, file, arguments)?;
     let printed = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
@@ -49,7 +49,7 @@ fn check_refused(network: &Network, file: Option<&Path>, arguments: &[&str], rea
 }
 
 /// Joins a new datanode with an invitation, which is passed only to its own host.
-fn join(cluster: &mut Cluster, network: &Network, name: &str, invitation: &str) -> Result<()> {
+fn join(cluster: &mut TestCluster, network: &VirtualNetwork, name: &str, invitation: &str) -> Result<()> {
     let home = cluster.root().join(name);
     let seed = network.address("nn1");
     let listen = network.address(name);
@@ -63,7 +63,7 @@ fn join(cluster: &mut Cluster, network: &Network, name: &str, invitation: &str) 
     cluster.spawn(name)
 }
 
-fn state_of(cluster: &Cluster, host: &str) -> Result<Option<Value>> {
+fn state_of(cluster: &TestCluster, host: &str) -> Result<Option<Value>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanodes = report["datanodes"].as_array().context("a report lists the datanodes")?;
     Ok(datanodes.iter().find(|node| node["host"] == host).map(|node| node["state"].clone()))
@@ -75,9 +75,9 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
         return Ok(());
     }
     let names = ["nn1", "nn2", "nn3", "dn1", "dn2", "dn3", "client"];
-    let network = Arc::new(Network::of(names.map(str::to_owned).to_vec())?);
-    let options = Options { hosts: true, network: Some(Arc::clone(&network)), ..Options::default() };
-    let cluster = Cluster::start(options.fast_repair()).await?;
+    let network = Arc::new(VirtualNetwork::of(names.map(str::to_owned).to_vec())?);
+    let options = ClusterOptions { hosts: true, network: Some(Arc::clone(&network)), ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.fast_repair()).await?;
 
     let content = LINE.repeat((2 << 20) / LINE.len());
     let local = tempfile::tempdir()?;
@@ -139,7 +139,7 @@ async fn traffic_is_encrypted_and_partitions_are_tolerated() -> Result<()> {
         .await?;
         network.unblock(to)?;
     }
-    until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
     cluster.until_healthy().await?;
     cluster.finish(&[]).await
 }
@@ -150,10 +150,15 @@ async fn keys_of_users_and_datanodes_can_be_revoked() -> Result<()> {
         return Ok(());
     }
     let names = ["nn1", "dn1", "dn2", "client"];
-    let network = Arc::new(Network::of(names.map(str::to_owned).to_vec())?);
-    let options =
-        Options { namenodes: 1, datanodes: 1, hosts: true, network: Some(Arc::clone(&network)), ..Options::default() };
-    let mut cluster = Cluster::start(options.fast_repair()).await?;
+    let network = Arc::new(VirtualNetwork::of(names.map(str::to_owned).to_vec())?);
+    let options = ClusterOptions {
+        namenodes: 1,
+        datanodes: 1,
+        hosts: true,
+        network: Some(Arc::clone(&network)),
+        ..ClusterOptions::default()
+    };
+    let mut cluster = TestCluster::start(options.fast_repair()).await?;
 
     let invitation = cluster.ashlar(&["admin", "invite", "dn2"])?;
     join(&mut cluster, &network, "dn2", &invitation)?;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use client::objects::{Condition, PutOptions as NativePutOptions};
 use client::{Client, Config, ContentOptions};
 use futures::{StreamExt as _, TryStreamExt as _};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use object_store::path::Path;
 use object_store::{
     Attribute, Error, GetOptions, GetRange, MultipartUpload as _, ObjectStore, ObjectStoreExt as _, PutMode,
@@ -18,7 +18,7 @@ use types::{ByteSize, Code};
 
 const BUCKET: &str = "lake";
 
-async fn store(cluster: &Cluster) -> Result<AshlarStore> {
+async fn store(cluster: &TestCluster) -> Result<AshlarStore> {
     let client = cluster.client().await?;
     client.objects().create_bucket(BUCKET, &types::Path::parse(b"/lake")?, 0o700).await?;
     Ok(AshlarStore::new(&client, BUCKET))
@@ -26,7 +26,7 @@ async fn store(cluster: &Cluster) -> Result<AshlarStore> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn store_passes_conformance_tests() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
     let store = store(&cluster).await?;
     integration::put_get_delete_list(&store).await;
     integration::put_get_attributes(&store).await;
@@ -50,7 +50,8 @@ async fn store_passes_conformance_tests() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exactly_one_conditional_put_wins() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let store = Arc::new(store(&cluster).await?);
     let path = Path::from("table/_delta_log/00000000000000000000.json");
     let race = |mode: PutMode| {
@@ -92,7 +93,8 @@ async fn exactly_one_conditional_put_wins() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn attributes_are_shared_and_unsupported_options_fail() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let store = store(&cluster).await?;
     let path = Path::from("a/b/kept");
     let mut tags = TagSet::default();
@@ -141,7 +143,7 @@ async fn attributes_are_shared_and_unsupported_options_fail() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ranges_and_parts_of_large_objects_are_exact() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
     let store = store(&cluster).await?;
     let path = Path::from("large");
     let pieces: Vec<Bytes> = (0..5_u8).map(|index| Bytes::from(vec![index; 700_000 + usize::from(index)])).collect();
@@ -176,7 +178,8 @@ async fn ranges_and_parts_of_large_objects_are_exact() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn overwrite_in_place_never_yields_mixed_content() -> Result<()> {
     const LENGTH: usize = 3 << 20;
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.fast_repair()).await?;
     // Disable local reads and limit read-ahead, to behave like a remote reader of a large object.
     let config = Config { read_ahead: ByteSize::kib(256), local_reads: false, ..cluster.client_config()? };
     let client = Client::connect(config).await?;

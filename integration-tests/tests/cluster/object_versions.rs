@@ -3,14 +3,14 @@
 use anyhow::{Context, Result, ensure};
 use client::Path;
 use client::objects::Versioning;
-use integration_tests::Cluster;
+use integration_tests::TestCluster;
 use serde_json::Value;
 
 use crate::snapshots::{refused, start};
 use crate::web::Browser;
 
 /// Starts a cluster in which `data/dir/report` was written twice. Returns the ids, newest first. The older one is under legal hold.
-async fn with_versions() -> Result<(Cluster, Vec<String>)> {
+async fn with_versions() -> Result<(TestCluster, Vec<String>)> {
     let cluster = start().await?;
     let objects = cluster.client().await?.objects();
     objects.create_bucket("data", &Path::parse(b"/data")?, 0o755).await?;
@@ -24,11 +24,11 @@ async fn with_versions() -> Result<(Cluster, Vec<String>)> {
     Ok((cluster, ids))
 }
 
-fn listing(cluster: &Cluster) -> Result<Vec<Value>> {
+fn listing(cluster: &TestCluster) -> Result<Vec<Value>> {
     Ok(serde_json::from_str(&cluster.ashlar(&["object", "ls", "--versions", "--json", "data/dir/"])?)?)
 }
 
-fn current(cluster: &Cluster) -> Result<String> {
+fn current(cluster: &TestCluster) -> Result<String> {
     cluster.ashlar(&["object", "get", "data/dir/report", "-"])
 }
 

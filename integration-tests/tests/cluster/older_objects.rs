@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use client::Code;
 use client::objects::{PutOptions, Versioning};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use types::Path;
 
 /// More than one command seals.
@@ -11,7 +11,9 @@ const OBJECTS: usize = 1100;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_seals_the_rest_of_a_large_bucket() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+            .await?;
     let client = cluster.client().await?;
     let objects = &client.objects();
     objects.create_bucket("large", &Path::parse(b"/large")?, 0o755).await?;

@@ -7,11 +7,11 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::thrasher::name_on_disk;
-use integration_tests::{Cluster, manual, until_ok};
+use integration_tests::{TestCluster, manual, until_ok};
 use serde_json::Value;
 
 /// Returns the JSON output of an `admin` command, whatever its exit code.
-pub(crate) fn admin(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
+pub(crate) fn admin(cluster: &TestCluster, arguments: &[&str]) -> Result<Value> {
     let output = cluster.ashlar_raw(&[&["admin"], arguments, &["--json"]].concat());
     serde_json::from_slice(&output.stdout).with_context(|| format!("admin {arguments:?}: {output:?}"))
 }
@@ -21,7 +21,7 @@ pub(crate) fn items(array: &Value) -> &[Value] {
 }
 
 /// Waits for a finding that has a text in its description, or in one of its consequences.
-pub(crate) async fn until_finding(cluster: &Cluster, text: &str) -> Result<Value> {
+pub(crate) async fn until_finding(cluster: &TestCluster, text: &str) -> Result<Value> {
     until_ok(&format!("doctor reports {text:?}"), async || {
         let findings = admin(cluster, &["doctor"])?;
         items(&findings)
@@ -33,7 +33,7 @@ pub(crate) async fn until_finding(cluster: &Cluster, text: &str) -> Result<Value
     .await
 }
 
-pub(crate) async fn until_no_finding(cluster: &Cluster, text: &str) -> Result<()> {
+pub(crate) async fn until_no_finding(cluster: &TestCluster, text: &str) -> Result<()> {
     until_ok(&format!("doctor does not report {text:?}"), async || {
         let findings = admin(cluster, &["doctor"])?;
         ensure!(!findings.to_string().contains(text), "{findings}");
@@ -42,7 +42,7 @@ pub(crate) async fn until_no_finding(cluster: &Cluster, text: &str) -> Result<()
     .await
 }
 
-pub(crate) async fn until_margin(cluster: &Cluster, hosts: i64, racks: i64) -> Result<()> {
+pub(crate) async fn until_margin(cluster: &TestCluster, hosts: i64, racks: i64) -> Result<()> {
     until_ok(&format!("the margin is {hosts} hosts and {racks} racks"), async || {
         let status = admin(cluster, &["status"])?;
         ensure!(status["margin"]["hosts"] == hosts && status["margin"]["racks"] == racks, "{status}");
@@ -52,7 +52,7 @@ pub(crate) async fn until_margin(cluster: &Cluster, hosts: i64, racks: i64) -> R
 }
 
 /// Runs the commands of a section of the runbook.
-pub(crate) fn follow(cluster: &Cluster, heading: &str, values: &[(&str, &str)]) -> Result<()> {
+pub(crate) fn follow(cluster: &TestCluster, heading: &str, values: &[(&str, &str)]) -> Result<()> {
     manual::commands("runbook.md", heading, values)?.iter().try_for_each(|command| cluster.shell(command).map(drop))
 }
 
@@ -77,7 +77,7 @@ impl StripeReplica {
 }
 
 /// Returns the pieces of each data column of one stripe, and its parity blocks. The stripe must be settled.
-pub(crate) fn first_stripe(cluster: &Cluster) -> Result<(Vec<Vec<StripeReplica>>, Vec<StripeReplica>)> {
+pub(crate) fn first_stripe(cluster: &TestCluster) -> Result<(Vec<Vec<StripeReplica>>, Vec<StripeReplica>)> {
     let lines = admin(cluster, &["fsck", "--blocks"])?;
     let id =
         items(&lines).iter().find_map(|line| line["block"]["stripe"]["id"].as_u64()).context("there is no stripe")?;

@@ -4,22 +4,22 @@ use std::process::Output;
 
 use anyhow::{Result, ensure};
 use client::{AttrChange, Client, Config, CreateOptions, MkdirOptions, User};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 use types::{Code, Path};
 
-fn run(cluster: &Cluster, uid: u32, arguments: &[&str]) -> Output {
+fn run(cluster: &TestCluster, uid: u32, arguments: &[&str]) -> Output {
     let mut command = cluster.command();
     command.env("ASHLAR_CLIENT__USER__UID", uid.to_string()).env("ASHLAR_CLIENT__USER__GID", "100");
     command.args(arguments).output().expect("the binary can be started")
 }
 
-fn run_ok(cluster: &Cluster, uid: u32, arguments: &[&str]) -> Result<String> {
+fn run_ok(cluster: &TestCluster, uid: u32, arguments: &[&str]) -> Result<String> {
     let output = run(cluster, uid, arguments);
     ensure!(output.status.success(), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     Ok(String::from_utf8(output.stdout)?)
 }
 
-fn check_refused(cluster: &Cluster, uid: u32, arguments: &[&str], reason: &str) -> Result<()> {
+fn check_refused(cluster: &TestCluster, uid: u32, arguments: &[&str], reason: &str) -> Result<()> {
     let output = run(cluster, uid, arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} printed {stderr:?}");
@@ -28,7 +28,8 @@ fn check_refused(cluster: &Cluster, uid: u32, arguments: &[&str], reason: &str) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_are_isolated_with_clear_errors() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let root = 0;
     let alice = 1000;
     let bob = 1001;
@@ -110,14 +111,15 @@ async fn users_are_isolated_with_clear_errors() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn namenode_address(cluster: &Cluster) -> Result<String> {
+fn namenode_address(cluster: &TestCluster) -> Result<String> {
     let json: serde_json::Value = serde_json::from_str(&cluster.ashlar(&["admin", "status", "--json"])?)?;
     Ok(json["members"][0]["address"].as_str().expect("the member has an address").to_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acls_and_supergroup_grant_access() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let root = 0;
     let alice = 4000;
     let bob = 4001;

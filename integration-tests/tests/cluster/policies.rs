@@ -2,16 +2,16 @@
 
 use anyhow::{Context, Result, ensure};
 use integration_tests::http::get;
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use serde_json::Value;
 
-fn policy(cluster: &Cluster, name: &str) -> Result<Value> {
+fn policy(cluster: &TestCluster, name: &str) -> Result<Value> {
     let all: Value = serde_json::from_str(&cluster.ashlar(&["admin", "policy", "ls", "--json"])?)?;
     let found = all.as_array().context("an array")?.iter().find(|policy| policy["name"] == name);
     Ok(found.context("a policy")?.clone())
 }
 
-fn put(cluster: &Cluster, name: &str) -> Result<Value> {
+fn put(cluster: &TestCluster, name: &str) -> Result<Value> {
     let local = cluster.root().join("local");
     std::fs::write(&local, vec![7; 100_000])?;
     cluster.ashlar(&["fs", "put", local.to_str().context("a plain name")?, name])?;
@@ -21,7 +21,7 @@ fn put(cluster: &Cluster, name: &str) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn policy_applies_immediately_and_survives_failover() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default().fast_repair()).await?;
     ensure!(put(&cluster, "/before")?["replication"] == 3);
     cluster.ashlar(&["admin", "policy", "set", "replication", "2"])?;
     cluster.ashlar(&["admin", "policy", "set", "block_size", "1MiB"])?;
@@ -51,7 +51,8 @@ async fn policy_applies_immediately_and_survives_failover() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
-    let mut cluster = Cluster::start(Options { datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { datanodes: 4, ..ClusterOptions::default() }.fast_repair()).await?;
     put(&cluster, "/kept")?;
     put(&cluster, "/removed")?;
     cluster.ashlar(&["fs", "rm", "--skip-trash", "/removed"])?;
@@ -79,7 +80,7 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
     })
     .await?;
     ensure!(cluster.ashlar(&["admin", "safemode", "get"])?.contains("is on"));
-    let silence_ms = |cluster: &Cluster| -> Result<u64> {
+    let silence_ms = |cluster: &TestCluster| -> Result<u64> {
         let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
         let nodes = report["datanodes"].as_array().context("an array")?;
         let lost = nodes.iter().find(|node| node["host"] == holder).context("it is known")?;
@@ -97,7 +98,7 @@ async fn safe_mode_allows_reads_and_blocks_changes() -> Result<()> {
 }
 
 /// Checks that the status command, the health probe, the metrics and the doctor all report safe mode.
-async fn check_safe_mode_reported(cluster: &Cluster) -> Result<()> {
+async fn check_safe_mode_reported(cluster: &TestCluster) -> Result<()> {
     let status = cluster.ashlar_raw(&["admin", "status", "--json"]);
     let health: Value = serde_json::from_slice(&status.stdout)?;
     let reasons = |health: &Value| Ok::<_, anyhow::Error>(health["reasons"].as_array().context("reasons")?.clone());
@@ -125,6 +126,6 @@ async fn check_safe_mode_reported(cluster: &Cluster) -> Result<()> {
 }
 
 /// Returns the number of replicas on all disks.
-fn replicas(cluster: &Cluster) -> Result<usize> {
+fn replicas(cluster: &TestCluster) -> Result<usize> {
     ["dn1", "dn2", "dn3", "dn4"].iter().map(|node| Ok(cluster.replicas(node)?.len())).sum()
 }

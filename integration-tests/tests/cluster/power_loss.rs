@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions, Durability, FileWriter};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use integration_tests::{Cluster, Options, Pattern, check_content, containers, no_disks_here, skipped, until};
+use integration_tests::{
+    ClusterOptions, Pattern, TestCluster, check_content, containers, no_disks_here, skipped, until,
+};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -25,9 +27,9 @@ enum LastOperation {
     Flush,
 }
 
-fn options() -> Options {
-    let small = |options: Options, name| options.on_disk(name, if name == "nn1" { 192 } else { 96 });
-    let options = Options { namenodes: 1, ..Options::default() }
+fn options() -> ClusterOptions {
+    let small = |options: ClusterOptions, name| options.on_disk(name, if name == "nn1" { 192 } else { 96 });
+    let options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_DATANODE__RESERVE", "4MiB")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
@@ -48,7 +50,7 @@ async fn create_and_write(client: &Client, name: &str, pattern: Pattern, level: 
     Ok(writer)
 }
 
-async fn lose_power(cluster: &mut Cluster) -> Result<()> {
+async fn lose_power(cluster: &mut TestCluster) -> Result<()> {
     cluster.cut_power_and_restart(&NODES)?;
     // Do not wait for health, because blocks with the level `memory` may be lost permanently.
     until("all datanodes are alive", async || {
@@ -65,7 +67,7 @@ async fn acknowledged_data_survives_power_loss() -> Result<()> {
     if skipped("acknowledged_data_survives_power_loss", &[no_disks_here()]) {
         return Ok(());
     }
-    let mut cluster = Cluster::start(options()).await?;
+    let mut cluster = TestCluster::start(options()).await?;
     // The expected pattern and length of each durable file.
     let mut durable: BTreeMap<&str, (Pattern, u64)> = BTreeMap::new();
     let rounds = [
@@ -144,7 +146,7 @@ async fn small_files_survive_power_loss_and_full_disk() -> Result<()> {
     if skipped("small_files_survive_power_loss_and_full_disk", &[no_disks_here()]) {
         return Ok(());
     }
-    let mut cluster = Cluster::start(options().with("ASHLAR_DATANODE__RESERVE", "0B")).await?;
+    let mut cluster = TestCluster::start(options().with("ASHLAR_DATANODE__RESERVE", "0B")).await?;
     let mut durable = Vec::new();
     // Lose power after the first record of a container, after a later one, and with a full disk.
     for (first, count) in [(0, 1), (1000, 60), (2000, 150)] {
@@ -169,6 +171,6 @@ async fn small_files_survive_power_loss_and_full_disk() -> Result<()> {
     let records = cluster.replicas("dn2")?.into_iter().filter(|replica| containers::locate(replica).1.is_some());
     ensure!(records.count() >= 150, "the files are in containers");
     cluster.disk("dn1")?.empty()?;
-    until("the disk that was full gets its replicas", async || Ok(cluster.is_whole())).await?;
+    until("the disk that was full gets its replicas", async || Ok(cluster.passes_fsck())).await?;
     cluster.ashlar(&["admin", "fsck", "--verify"]).map(drop)
 }

@@ -2,11 +2,13 @@
 
 use anyhow::{Result, ensure};
 use client::{AppendOptions, Code, Path};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn exceeded_quota_rejects_writes_without_leftovers() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+            .await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 1 << 20])?;
     let local = file.to_str().expect("a plain name");
@@ -36,7 +38,9 @@ async fn exceeded_quota_rejects_writes_without_leftovers() -> Result<()> {
 /// The writer's task fails while the caller waits for `close`, on another thread.
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_close_always_names_the_quota() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+            .await?;
     cluster.ashlar(&["fs", "mkdir", "/full"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1KiB", "/full"])?;
     for _ in 0..30 {
@@ -49,7 +53,9 @@ async fn refused_close_always_names_the_quota() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_append_releases_the_file_while_its_session_lives() -> Result<()> {
     const FITS: usize = 100_000;
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+            .await?;
     let client = cluster.client().await?;
     cluster.shell("ashlar fs mkdir /small && ashlar fs quota --space 512KiB /small")?;
     for (name, flushed) in [("/small/unflushed", 0), ("/small/flushed", FITS)] {

@@ -5,7 +5,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use serde_json::Value;
 use types::{ByteSize, Path};
 
@@ -23,7 +23,7 @@ fn options() -> CreateOptions {
 }
 
 /// Returns the rack of each datanode from `admin report`.
-fn racks(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
+fn racks(cluster: &TestCluster) -> Result<BTreeMap<String, String>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let text = |datanode: &Value, key: &str| datanode[key].as_str().map(str::to_owned).context("a text");
     let datanodes = report["datanodes"].as_array().context("an array")?;
@@ -31,7 +31,7 @@ fn racks(cluster: &Cluster) -> Result<BTreeMap<String, String>> {
 }
 
 /// Returns the datanodes that store each block, by the block's file name.
-fn blocks(cluster: &Cluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
+fn blocks(cluster: &TestCluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
     let mut blocks: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for datanode in cluster.names().into_iter().filter(|name| name.starts_with("dn")) {
         for replica in cluster.replicas(&datanode)? {
@@ -44,7 +44,7 @@ fn blocks(cluster: &Cluster) -> Result<BTreeMap<String, BTreeSet<String>>> {
     Ok(blocks)
 }
 
-fn is_spread(cluster: &Cluster, map: &BTreeMap<&str, &str>) -> Result<bool> {
+fn is_spread(cluster: &TestCluster, map: &BTreeMap<&str, &str>) -> Result<bool> {
     let racks = |holders: &BTreeSet<String>| {
         holders.iter().map(|datanode| map[datanode.as_str()]).collect::<BTreeSet<_>>().len()
     };
@@ -65,11 +65,11 @@ async fn rack_loss_and_map_change_keep_replicas_spread() -> Result<()> {
     let rack_map = directory.path().join("racks");
     let mut map = BTreeMap::from([("dn1", "/a"), ("dn2", "/a"), ("dn3", "/b"), ("dn4", "/b"), ("dn5", "/c")]);
     write_map(&rack_map, &map)?;
-    let settings = Options { datanodes: 5, ..Options::default() }
+    let settings = ClusterOptions { datanodes: 5, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__RACK_MAP", rack_map.to_str().context("a plain path")?)
         .with("ASHLAR_NAMENODE__RACK_INTERVAL", "200ms");
-    let mut cluster = Cluster::start(settings).await?;
+    let mut cluster = TestCluster::start(settings).await?;
     let expected = || map.iter().map(|(host, rack)| ((*host).to_owned(), (*rack).to_owned())).collect();
     assert_eq!(racks(&cluster)?, expected());
 

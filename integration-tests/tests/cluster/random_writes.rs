@@ -3,7 +3,7 @@
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use client::{Client, ContentOptions, CreateOptions, Place};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 use types::Path;
 
 const DEFAULT_OPTIONS: ContentOptions = ContentOptions { mtime: None, clear_suid: false, durability: None };
@@ -71,7 +71,7 @@ impl ModeledFile {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_writes_match_model_across_restart() -> Result<()> {
-    let mut cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let mut cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
     let client = cluster.client().await?;
     client.put(&path(ModeledFile::PATH), Bytes::from_static(b"short"), CreateOptions::default()).await?;
     let mut modeled = ModeledFile { client: client.clone(), expected: b"short".to_vec() };
@@ -118,7 +118,8 @@ async fn random_writes_match_model_across_restart() -> Result<()> {
 async fn concurrent_appends_lose_no_line() -> Result<()> {
     const CLIENTS: usize = 3;
     const LINES: usize = 25;
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     // The lines are long enough for the file to exceed the inline limit during the test.
     let line = |client: usize, number: usize| format!("{client} {number} {}\n", "x".repeat(400));
     let first = cluster.client().await?;
@@ -156,7 +157,8 @@ async fn status(client: &Client) -> Result<client::MemberStatus> {
 /// Preallocated blocks are freed when the client closes, and a failed put leaves no file.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_file_takes_one_command_and_leaks_no_block() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let client = cluster.client().await?;
     let other = cluster.client().await?;
     let before = status(&other).await?.log.commands;

@@ -8,7 +8,7 @@ mod table;
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, Reason};
 use futures::future::LocalBoxFuture;
-use integration_tests::{Cluster, Options, Release, no_mounts_here, skipped};
+use integration_tests::{ClusterOptions, Release, TestCluster, no_mounts_here, skipped};
 
 use self::interfaces::{Interfaces, library};
 use self::table::TABLE;
@@ -59,7 +59,7 @@ struct Row {
 }
 
 impl Row {
-    async fn prepare(&self, cluster: &Cluster, client: &Client) -> Result<()> {
+    async fn prepare(&self, cluster: &TestCluster, client: &Client) -> Result<()> {
         for step in self.setup {
             match step {
                 RowStep::Command(line) => run(cluster, line).map(drop),
@@ -71,7 +71,7 @@ impl Row {
     }
 
     /// Runs the requests of the row. Safe mode refuses the setup of other rows, so it lasts only for these.
-    async fn in_effect<T>(&self, cluster: &Cluster, requests: impl Future<Output = Result<T>>) -> Result<T> {
+    async fn in_effect<T>(&self, cluster: &TestCluster, requests: impl Future<Output = Result<T>>) -> Result<T> {
         if self.reason != Reason::SafeMode {
             return requests.await;
         }
@@ -111,7 +111,7 @@ async fn released_namenodes_yield_the_same_reasons() -> Result<()> {
         return Ok(());
     }
     let release = Release::under_test()?;
-    let cluster = Cluster::start(Options { program: Some(release.binary()?), ..options() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { program: Some(release.binary()?), ..options() }).await?;
     let client = cluster.client().await?;
     for row in TABLE.iter().filter(|row| row.since <= release.level) {
         row.prepare(&cluster, &client).await?;

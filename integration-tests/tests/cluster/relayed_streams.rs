@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use client::{Client, CreateOptions, FileWriter, InodeId, Quota};
-use integration_tests::{Cluster, Options, Pattern, no_disks_here, skipped, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, no_disks_here, skipped, until};
 use types::Path;
 
 const PIECE: usize = 100_001;
@@ -17,7 +17,7 @@ struct RelayedFile {
 
 impl RelayedFile {
     /// Creates /file with one piece. That first flush is committed.
-    async fn create(cluster: &Cluster) -> Result<Self> {
+    async fn create(cluster: &TestCluster) -> Result<Self> {
         let client = cluster.client().await?;
         let writer = client.relay().await?.writer("job");
         let inode = writer.create(Path::parse(b"/file")?, &CreateOptions::default()).await?.inode;
@@ -37,19 +37,20 @@ fn content(pieces: usize) -> Bytes {
     Pattern(1).bytes(0, pieces * PIECE)
 }
 
-fn options() -> Options {
-    Options { namenodes: 1, superuser: true, ..Options::default() }.with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
+fn options() -> ClusterOptions {
+    ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }
+        .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
 }
 
 /// Takes the file from its writer, and returns its content.
-async fn recover(cluster: &Cluster) -> Result<Vec<u8>> {
+async fn recover(cluster: &TestCluster) -> Result<Vec<u8>> {
     until("the file is recovered", async || Ok(cluster.ashlar(&["fs", "recover", "-f", "/file"]).is_ok())).await?;
     Ok(cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn flush_is_readable_at_once_and_committed_later() -> Result<()> {
-    let mut cluster = Cluster::start(options()).await?;
+    let mut cluster = TestCluster::start(options()).await?;
     let mut file = RelayedFile::create(&cluster).await?;
     let gateway = cluster.client().await?.relay().await?;
     for pieces in 2..=4 {
@@ -72,7 +73,7 @@ async fn flush_is_readable_at_once_and_committed_later() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovery_keeps_flushes_beyond_a_quota() -> Result<()> {
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     let mut file = RelayedFile::create(&cluster).await?;
     file.client.set_quota(Path::parse(b"/")?, Quota { raw_bytes: Some(1), inodes: None }).await?;
     file.flush_piece(true).await?;
@@ -89,7 +90,7 @@ async fn power_cut_keeps_syncs_and_does_not_block_recovery() -> Result<()> {
     for syncs in [false, true] {
         let options = options().with("ASHLAR_DATANODE__RESERVE", "4MiB").with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
         let mut cluster =
-            Cluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
+            TestCluster::start(NODES.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
         let mut file = RelayedFile::create(&cluster).await?;
         file.flush_piece(syncs).await?;
         file.flush_piece(false).await?;

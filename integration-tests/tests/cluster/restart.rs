@@ -2,12 +2,12 @@
 
 use anyhow::Result;
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, check_content};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content};
 use types::Path;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_changes_survive_full_restart() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let client = cluster.client().await?;
     let lengths: Vec<usize> =
         (0..24).map(|index| [0, 10, 16 << 10, (16 << 10) + 1, 3 << 20][index % 5] + index).collect();

@@ -1,20 +1,20 @@
 //! Restores by the owner of a directory, and those that cannot finish.
 
 use anyhow::{Result, ensure};
-use integration_tests::Cluster;
+use integration_tests::TestCluster;
 
 use crate::snapshots::{names, refused, start};
 
 const OWNER: &str = "export ASHLAR_CLIENT__USER__UID=1000 ASHLAR_CLIENT__USER__GID=1000";
 const RESTORE: &str = "ashlar fs snapshot restore --yes /data kept 2>&1";
 
-async fn start_with_owner() -> Result<Cluster> {
+async fn start_with_owner() -> Result<TestCluster> {
     let cluster = start().await?;
     cluster.shell("ashlar fs chown -R 1000:1000 /data")?;
     Ok(cluster)
 }
 
-fn as_owner(cluster: &Cluster, line: &str) -> Result<String> {
+fn as_owner(cluster: &TestCluster, line: &str) -> Result<String> {
     cluster.shell(&format!("{OWNER} && {line}"))
 }
 

@@ -2,13 +2,14 @@
 
 use anyhow::{Context, Result, ensure};
 use client::{AppendOptions, Code};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 use serde_json::Value;
 use types::Path;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ending_a_session_releases_its_files() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     cluster.shell("echo first | ashlar fs put - /held")?;
     let holder = cluster.client().await?;
     let other = cluster.client().await?;

@@ -2,21 +2,23 @@
 
 use anyhow::{Result, ensure};
 use client::CreateOptions;
-use integration_tests::{Cluster, Options, Pattern, check_content, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, until};
 use types::{ByteSize, Path};
 
 const PIECE: usize = 1 << 20;
 const BLOCKS: usize = 3;
 
 /// Returns the number of replicas on all disks.
-fn replicas(cluster: &Cluster) -> Result<usize> {
+fn replicas(cluster: &TestCluster) -> Result<usize> {
     let datanodes = cluster.names().into_iter().filter(|name| name.starts_with("dn"));
     datanodes.map(|name| Ok(cluster.replicas(&name)?.len())).sum()
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn setrep_adds_and_removes_replicas() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/d/f")?;
     let options = CreateOptions { block_size: Some(ByteSize::mib(1)), parents: true, ..CreateOptions::default() };
@@ -35,8 +37,8 @@ async fn setrep_adds_and_removes_replicas() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_adds_the_replicas_that_exceed_a_pipeline() -> Result<()> {
     const REPLICATION: u8 = 17;
-    let options = Options { namenodes: 1, datanodes: REPLICATION.into(), ..Options::default() };
-    let cluster = Cluster::start(options.fast_repair()).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: REPLICATION.into(), ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.fast_repair()).await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/f")?;
     let options = CreateOptions { replication: Some(REPLICATION), ..CreateOptions::default() };

@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use client::{AppendOptions, Client, CreateOptions};
-use integration_tests::{Cluster, Options, Pattern, Tampering, check_content, no_strace_here, skipped, until};
+use integration_tests::{
+    ClusterOptions, Pattern, SyscallFault, TestCluster, check_content, no_strace_here, skipped, until,
+};
 use types::{ByteSize, Path};
 
 const PIECE: usize = 1 << 20;
@@ -19,14 +21,16 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
     if skipped("slow_disk_does_not_stall_clients", &[no_strace_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair()).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     let client = cluster.client().await?;
     let path = Path::parse(b"/slow")?;
     let options = || CreateOptions { block_size: Some(ByteSize::mib(2)), overwrite: true, ..CreateOptions::default() };
     client.put(&path, Pattern(1).bytes(0, 8 * PIECE), options()).await?;
 
     let calls = "pwrite64,pwritev,fdatasync,sendfile,pread64";
-    let tampering = Tampering::with(cluster.pid("dn2")?, calls, DELAY, None).await?;
+    let tampering = SyscallFault::with(cluster.pid("dn2")?, calls, DELAY, None).await?;
     let started = Instant::now();
     check_content(&mut client.open(&path).await?, Pattern(1), 8 * PIECE as u64).await?;
     ensure!(started.elapsed() < TIME_LIMIT, "reading took {:?}", started.elapsed());
@@ -40,7 +44,7 @@ async fn slow_disk_does_not_stall_clients() -> Result<()> {
     ensure!(started.elapsed() < TIME_LIMIT, "writing took {:?}", started.elapsed());
     drop(tampering);
     check_content(&mut client.open(&path).await?, Pattern(2), 8 * PIECE as u64).await?;
-    until("every block is fully replicated", async || Ok(cluster.is_whole())).await?;
+    until("every block is fully replicated", async || Ok(cluster.passes_fsck())).await?;
     client.close().await?;
     cluster.finish(&[]).await
 }
@@ -50,7 +54,7 @@ fn path(file: u64) -> Path {
 }
 
 /// Returns the number of replicas on the given datanodes, by file name.
-fn replicas(cluster: &Cluster, datanodes: &[&str]) -> Result<BTreeMap<String, usize>> {
+fn replicas(cluster: &TestCluster, datanodes: &[&str]) -> Result<BTreeMap<String, usize>> {
     let mut counts = BTreeMap::new();
     for name in datanodes {
         for replica in cluster.replicas(name)? {
@@ -80,11 +84,11 @@ async fn check(client: &Client) -> Result<()> {
 /// With the default settings, this corresponds to an outage of ten minutes.
 #[tokio::test(flavor = "multi_thread")]
 async fn resumed_datanode_drops_stale_and_surplus_replicas() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }
         .fast_repair()
         .with("ASHLAR_NAMENODE__DIGEST_INTERVAL", "2s")
         .with("ASHLAR_DATANODE__INVENTORY_INTERVAL", "2s");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     for file in 0..4 {
         let options = CreateOptions { block_size: Some(ByteSize::kib(256)), ..CreateOptions::default() };
@@ -99,14 +103,14 @@ async fn resumed_datanode_drops_stale_and_surplus_replicas() -> Result<()> {
     open.write(Pattern(4).bytes(PIECE as u64, PIECE)).await?;
     open.close().await?;
     until("its blocks are repaired", async || {
-        Ok(replicas(&cluster, &["dn1", "dn3", "dn4"])?.values().all(|copies| *copies == 3) && cluster.is_whole())
+        Ok(replicas(&cluster, &["dn1", "dn3", "dn4"])?.values().all(|copies| *copies == 3) && cluster.passes_fsck())
     })
     .await?;
     cluster.resume("dn2")?;
     check(&client).await?;
     until("every block has three copies on disks, and none is left over", async || {
         let counts = replicas(&cluster, &["dn1", "dn2", "dn3", "dn4"])?;
-        Ok(counts.values().all(|copies| *copies == 3) && cluster.is_whole())
+        Ok(counts.values().all(|copies| *copies == 3) && cluster.passes_fsck())
     })
     .await?;
     // The remaining replicas of the resumed datanode are current.

@@ -5,7 +5,7 @@ use std::task::Poll;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions, MkdirOptions, TransferProgress};
-use integration_tests::{Cluster, Options, SmallDisks, skipped, until};
+use integration_tests::{ClusterOptions, SmallDisks, TestCluster, skipped, until};
 use types::Path;
 
 use crate::snapshots::{has, names, put, refused, snapshot_bytes, start};
@@ -21,7 +21,7 @@ fn path(text: &str) -> Result<Path> {
 }
 
 /// Removes the only present name of a file that the snapshot `kept` contains, so that the snapshot alone holds its blocks.
-async fn leave_to_snapshot(cluster: &Cluster, length: usize) -> Result<()> {
+async fn leave_to_snapshot(cluster: &TestCluster, length: usize) -> Result<()> {
     put(cluster, "/data/file", 1, length)?;
     cluster.shell("ashlar fs snapshot create /data kept && ashlar fs rm --skip-trash /data/file")?;
     cluster.shell("ashlar admin reclaim --yes")?;
@@ -126,12 +126,12 @@ async fn doctor_names_snapshots_on_a_full_disk_and_a_restore_needs_no_space() ->
     if skipped_without_root("snapshots on a full disk") {
         return Ok(());
     }
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() }
         .with("ASHLAR_NAMENODE__REPLICATION", "1")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB")
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s")
         .with("ASHLAR_DATANODE__RESERVE", "4MiB");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let _disks = SmallDisks::of(&mut cluster, &["dn1"], "32m").await?;
     cluster.shell("ashlar fs mkdir /data && ashlar fs snapshot allow /data")?;
     leave_to_snapshot(&cluster, LARGE).await?;
@@ -171,12 +171,12 @@ async fn metadata_backup_restores_snapshots() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn decommission_moves_blocks_that_only_a_snapshot_holds() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 2, superuser: true, ..Options::default() };
+    let options = ClusterOptions { namenodes: 1, datanodes: 2, superuser: true, ..ClusterOptions::default() };
     let options = options
         .with("ASHLAR_NAMENODE__REPLICATION", "1")
         .with("ASHLAR_NAMENODE__SCAN_INTERVAL", "500ms")
         .with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "1s");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     cluster.shell("ashlar fs mkdir /data && ashlar fs snapshot allow /data")?;
     leave_to_snapshot(&cluster, LENGTH).await?;
     let has_replicas = |name: &&str| cluster.replicas(name).is_ok_and(|replicas| !replicas.is_empty());

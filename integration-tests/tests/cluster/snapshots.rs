@@ -1,44 +1,44 @@
 //! Snapshots through the command line: their content, their space, restores and schedules.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern, until, until_some};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, until, until_some};
 use serde_json::Value;
 
-pub(crate) async fn start() -> Result<Cluster> {
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
-    let cluster = Cluster::start(options.fast_repair().with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+pub(crate) async fn start() -> Result<TestCluster> {
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.fast_repair().with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     cluster.shell("ashlar fs mkdir -p /data/sub && ashlar fs snapshot allow /data --limit 4")?;
     Ok(cluster)
 }
 
 /// Stores a file with the bytes of a pattern.
-pub(crate) fn put(cluster: &Cluster, path: &str, pattern: u64, length: usize) -> Result<()> {
+pub(crate) fn put(cluster: &TestCluster, path: &str, pattern: u64, length: usize) -> Result<()> {
     let local = cluster.root().join("upload");
     std::fs::write(&local, Pattern(pattern).bytes(0, length))?;
     cluster.ashlar(&["fs", "put", "-f", local.to_str().context("a plain name")?, path]).map(drop)
 }
 
 /// Returns whether a file has the bytes of a pattern.
-pub(crate) fn has(cluster: &Cluster, path: &str, pattern: u64, length: usize) -> bool {
+pub(crate) fn has(cluster: &TestCluster, path: &str, pattern: u64, length: usize) -> bool {
     let output = cluster.ashlar_raw(&["fs", "cat", path]);
     output.status.success() && output.stdout == Pattern(pattern).bytes(0, length)
 }
 
 /// Checks that a command line fails with a message.
-pub(crate) fn refused(cluster: &Cluster, line: &str, message: &str) -> Result<()> {
+pub(crate) fn refused(cluster: &TestCluster, line: &str, message: &str) -> Result<()> {
     let result = cluster.shell(line);
     let stderr = result.as_ref().err().map(|error| error.to_string().replacen(line, "", 1));
     ensure!(stderr.is_some_and(|stderr| stderr.contains(message)), "{line}: expected {message:?}, got {result:?}");
     Ok(())
 }
 
-pub(crate) fn names(cluster: &Cluster, directory: &str) -> Result<Vec<String>> {
+pub(crate) fn names(cluster: &TestCluster, directory: &str) -> Result<Vec<String>> {
     let lines: Vec<Value> = serde_json::from_str(&cluster.ashlar(&["fs", "snapshot", "ls", "--json", directory])?)?;
     Ok(lines.iter().filter_map(|line| line["name"].as_str().map(str::to_owned)).collect())
 }
 
 /// Returns the space that only snapshots hold, if the leader reports it in time.
-pub(crate) fn snapshot_bytes(cluster: &Cluster) -> Result<Option<u64>> {
+pub(crate) fn snapshot_bytes(cluster: &TestCluster) -> Result<Option<u64>> {
     let status: Value = serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?;
     Ok(status["occupancy"]["snapshots"].as_u64())
 }

@@ -1,16 +1,16 @@
 //! `admin ok-to-stop` and `admin wait`.
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 
-fn verdict(cluster: &Cluster, arguments: &[&str]) -> (Option<i32>, String) {
+fn verdict(cluster: &TestCluster, arguments: &[&str]) -> (Option<i32>, String) {
     let output = cluster.ashlar_raw(&[&["admin"], arguments].concat());
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ok_to_stop_counts_nodes_that_are_out_already() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     cluster.shell("head -c 300000 /dev/zero | ashlar fs put - /file")?;
     ensure!(cluster.ashlar(&["admin", "ok-to-stop", "dn1", "nn1"])? == "ok to stop dn1, nn1\n");
     cluster.ashlar(&["admin", "maintenance", "dn1", "--for", "1h"])?;
@@ -33,8 +33,9 @@ async fn ok_to_stop_counts_nodes_that_are_out_already() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_needs_a_heartbeat_of_the_new_process() -> Result<()> {
-    let options = Options { namenodes: 1, ..Options::default() }.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "25s");
-    let mut cluster = Cluster::start(options).await?;
+    let options =
+        ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "25s");
+    let mut cluster = TestCluster::start(options).await?;
     cluster.kill("dn1")?;
     let found = verdict(&cluster, &["wait", "--restarted", "dn1", "--timeout", "2s"]);
     ensure!(found.0 == Some(3) && found.1.contains("(dn1) has sent no heartbeat since its restart"), "{found:?}");

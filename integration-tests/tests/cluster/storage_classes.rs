@@ -1,49 +1,49 @@
 //! Storage classes on the command line and in the client library.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern};
+use integration_tests::{ClusterOptions, Pattern, TestCluster};
 use serde_json::{Value, json};
 
 /// Longer than an inline file.
 pub(crate) const LENGTH: usize = 200_000;
 
 /// Returns the options of a cluster with one datanode, whose medium is `hdd`.
-pub(crate) fn options() -> Options {
-    Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }
+pub(crate) fn options() -> ClusterOptions {
+    ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() }
         .with("ASHLAR_NAMENODE__REPLICATION", "1")
 }
 
 /// Runs a command whose arguments contain no spaces.
-pub(crate) fn run(cluster: &Cluster, line: &str) -> Result<String> {
+pub(crate) fn run(cluster: &TestCluster, line: &str) -> Result<String> {
     cluster.ashlar(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// Returns the exit code and the standard error of a command.
-fn outcome(cluster: &Cluster, line: &str) -> (Option<i32>, String) {
+fn outcome(cluster: &TestCluster, line: &str) -> (Option<i32>, String) {
     let output = cluster.ashlar_raw(&line.split(' ').collect::<Vec<_>>());
     (output.status.code(), String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-pub(crate) fn put(cluster: &Cluster, arguments: &str) -> Result<()> {
+pub(crate) fn put(cluster: &TestCluster, arguments: &str) -> Result<()> {
     let local = cluster.root().join("local");
     std::fs::write(&local, Pattern(1).bytes(0, LENGTH))?;
     run(cluster, &format!("fs put {} {arguments}", local.display())).map(drop)
 }
 
 /// Returns the classes that the paths name, with `-` for none.
-pub(crate) fn classes(cluster: &Cluster, paths: &str) -> Result<String> {
+pub(crate) fn classes(cluster: &TestCluster, paths: &str) -> Result<String> {
     let found: Vec<Value> = serde_json::from_str(&run(cluster, &format!("fs stat --json {paths}"))?)?;
     Ok(found.iter().map(|found| found["class"].as_str().unwrap_or("-")).collect::<Vec<_>>().join(" "))
 }
 
-fn listed(cluster: &Cluster, name: &str) -> Result<Value> {
+fn listed(cluster: &TestCluster, name: &str) -> Result<Value> {
     let all: Vec<Value> = serde_json::from_str(&run(cluster, "admin class ls --json")?)?;
     all.into_iter().find(|class| class["name"] == name).context("the class is listed")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn files_get_their_class_from_creator_directory_or_cluster() -> Result<()> {
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     ensure!(run(&cluster, "admin class set warm hdd 90d=archive:10+4")? == "class WARM is hdd 90d=archive:10+4\n");
     run(&cluster, "fs mkdir -p /d/below")?;
     run(&cluster, "admin policy set class warm --path /d")?;
@@ -72,7 +72,7 @@ async fn files_get_their_class_from_creator_directory_or_cluster() -> Result<()>
 
 #[tokio::test(flavor = "multi_thread")]
 async fn restored_file_keeps_its_class() -> Result<()> {
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     run(&cluster, "fs mkdir /d")?;
     put(&cluster, "/d/f --class STANDARD_IA")?;
     for line in ["snapshot allow /d", "snapshot create /d s", "rm --skip-trash /d/f", "snapshot restore --yes /d s"] {
@@ -84,7 +84,7 @@ async fn restored_file_keeps_its_class() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn wait_for_an_impossible_class_ends_with_advice() -> Result<()> {
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     put(&cluster, "/f")?;
     run(&cluster, "admin class set CODED any:6+3")?;
     let (code, message) = outcome(&cluster, "fs setclass -w --timeout 1s CODED /f");
@@ -97,7 +97,7 @@ async fn wait_for_an_impossible_class_ends_with_advice() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_classes_are_refused_with_the_reason() -> Result<()> {
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     put(&cluster, "/f")?;
     for (line, expected, reason) in [
         ("admin class set A tape", 2, "not a medium"),

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, host_address, http};
+use integration_tests::{TestCluster, host_address, http};
 use serde_json::{Value, json};
 
 use crate::storage_classes::{classes, options, put, run};
@@ -32,7 +32,7 @@ impl WebHdfs {
 #[tokio::test(flavor = "multi_thread")]
 async fn storage_policies_are_classes_and_reach_inheriting_files() -> Result<()> {
     let web = WebHdfs(format!("{}:9820", host_address(131)).parse()?);
-    let mut cluster = Cluster::start(options().set("hdfs", format!("hdfs.listen={}", web.0))).await?;
+    let mut cluster = TestCluster::start(options().set("hdfs", format!("hdfs.listen={}", web.0))).await?;
     cluster.spawn("hdfs")?;
     run(&cluster, "fs mkdir -p /d/below /d/own")?;
     ["/d/f", "/d/below/f", "/d/own/f", "/d/named --class STANDARD_IA", "/moved"]

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::http::{self, Answer};
-use integration_tests::{Cluster, host_address, until};
+use integration_tests::http::{self, HttpTestResponse};
+use integration_tests::{TestCluster, host_address, until};
 use s3s_sigv4::{AmzDate, Payload, calculate_signature, create_canonical_request, create_string_to_sign};
 use serde_json::Value;
 
@@ -19,10 +19,10 @@ pub(crate) struct S3Session {
 
 impl S3Session {
     /// Starts a cluster with the class `WARM`, and a gateway with the bucket `lake`.
-    async fn start(host: usize) -> Result<(Cluster, Self)> {
+    async fn start(host: usize) -> Result<(TestCluster, Self)> {
         let gateway = format!("{}:9000", host_address(host));
         let options = options().with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s").set("s3", format!("s3.listen={gateway}"));
-        let mut cluster = Cluster::start(options).await?;
+        let mut cluster = TestCluster::start(options).await?;
         run(&cluster, "admin class set WARM hdd")?;
         let session = Self::of_user(&cluster, gateway.parse()?, 0)?;
         cluster.spawn("s3")?;
@@ -31,14 +31,14 @@ impl S3Session {
     }
 
     /// Creates an access key for a user.
-    pub(crate) fn of_user(cluster: &Cluster, gateway: SocketAddr, uid: u32) -> Result<Self> {
+    pub(crate) fn of_user(cluster: &TestCluster, gateway: SocketAddr, uid: u32) -> Result<Self> {
         let secrets = cluster.root().join("secrets.key");
         let create = format!("admin key create --user {uid} --json --secrets-key {}", secrets.display());
         Ok(Self { gateway, key: serde_json::from_str(&run(cluster, &create)?)? })
     }
 
     /// Sends a signed request such as `GET /lake?uploads=`, which needs no escapes.
-    pub(crate) async fn send(&self, request: &str, more: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+    pub(crate) async fn send(&self, request: &str, more: &[(&str, &str)], body: &[u8]) -> Result<HttpTestResponse> {
         let (method, target) = request.split_once(' ').context("a method")?;
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let query: Vec<_> = query.split('&').filter_map(|pair| pair.split_once('=')).collect();
@@ -62,7 +62,7 @@ impl S3Session {
         http::send(self.gateway, method, target, &headers, body).await
     }
 
-    async fn succeed(&self, request: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+    async fn succeed(&self, request: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<HttpTestResponse> {
         let response = self.send(request, headers, body).await?;
         ensure!(response.status == 200, "{request}: {} {}", response.status, response.text());
         Ok(response)

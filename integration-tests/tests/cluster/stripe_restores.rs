@@ -3,14 +3,14 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use integration_tests::Cluster;
+use integration_tests::TestCluster;
 
 use crate::erasure_coding::{BLOCK, NumberedFiles, define, options, path, until_coded};
 use crate::operator::{admin, first_stripe, follow, until_finding, until_margin, until_no_finding};
 
 /// Returns a cluster whose backup precedes the coding of its files.
-async fn coded_after_a_backup() -> Result<(Cluster, NumberedFiles)> {
-    let cluster = Cluster::start(options(6)).await?;
+async fn coded_after_a_backup() -> Result<(TestCluster, NumberedFiles)> {
+    let cluster = TestCluster::start(options(6)).await?;
     let files = NumberedFiles::write(&cluster, 12, BLOCK).await?;
     cluster.shell(&format!("ashlar admin backup {}/backup", cluster.root().display()))?;
     // The stripes also get members that the backup does not know.
@@ -21,7 +21,7 @@ async fn coded_after_a_backup() -> Result<(Cluster, NumberedFiles)> {
     Ok((cluster, files))
 }
 
-fn restore(cluster: &mut Cluster) -> Result<()> {
+fn restore(cluster: &mut TestCluster) -> Result<()> {
     cluster.kill("nn1")?;
     fs::remove_dir_all(cluster.root().join("nn1"))?;
     cluster.shell(&format!(

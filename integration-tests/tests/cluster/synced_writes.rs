@@ -3,14 +3,14 @@
 use anyhow::{Context as _, Result, ensure};
 use client::CreateOptions;
 use integration_tests::http::get;
-use integration_tests::{Cluster, Options, Pattern, check_content, no_disks_here, skipped, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, check_content, no_disks_here, skipped, until};
 use types::Path;
 
 /// Not a multiple of the chunk size.
 const RECORD: u64 = 4120;
 const LENGTH: u64 = 40 * RECORD;
 
-async fn until_zeros_are_allowed(cluster: &Cluster) -> Result<()> {
+async fn until_zeros_are_allowed(cluster: &TestCluster) -> Result<()> {
     until("the datanode knows the level of the cluster", async || {
         let metrics = get(cluster.web_address("dn1")?, "/metrics", &[]).await?.text();
         let level = metrics.lines().find_map(|line| line.strip_prefix("ashlar_datanode_cluster_level "));
@@ -24,10 +24,10 @@ async fn power_cut_keeps_synced_records_and_drops_the_zeros_ahead() -> Result<()
     if skipped("power_cut_keeps_synced_records_and_drops_the_zeros_ahead", &[no_disks_here()]) {
         return Ok(());
     }
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }
         .with("ASHLAR_DATANODE__RESERVE", "0")
         .with("ASHLAR_NAMENODE__BLOCK_SIZE", "4MiB");
-    let mut cluster = Cluster::start(options.on_disk("dn1", 64)).await?;
+    let mut cluster = TestCluster::start(options.on_disk("dn1", 64)).await?;
     until_zeros_are_allowed(&cluster).await?;
     let path = Path::parse(b"/log")?;
     let pattern = Pattern(1);

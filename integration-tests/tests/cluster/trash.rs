@@ -1,15 +1,15 @@
 //! The owner of a removed file can restore it until it expires.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, until};
 use serde_json::Value;
 
-fn trash(cluster: &Cluster) -> Result<Vec<Value>> {
+fn trash(cluster: &TestCluster) -> Result<Vec<Value>> {
     let listed: Value = serde_json::from_str(&cluster.ashlar(&["fs", "trash", "ls", "--json"])?)?;
     Ok(listed.as_array().context("an array")?.clone())
 }
 
-fn check_refused(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<()> {
+fn check_refused(cluster: &TestCluster, arguments: &[&str], reason: &str) -> Result<()> {
     let output = cluster.ashlar_raw(arguments);
     let stderr = String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.code() == Some(1) && stderr.contains(reason), "{arguments:?} printed {stderr:?}");
@@ -19,7 +19,8 @@ fn check_refused(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn restore_preserves_content_and_attributes() -> Result<()> {
     let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+            .await?;
     let file = cluster.root().join("local");
     let content: Vec<u8> = (0..3_u32 << 20).map(|index| (index % 251) as u8).collect();
     std::fs::write(&file, &content)?;
@@ -64,7 +65,7 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
     // The superuser can undo a soft delete for a limited time.
     cluster.ashlar(&["fs", "put", local, "/gone"])?;
     // Ignore the ctime, which a restore changes like a rename.
-    let stat = |cluster: &Cluster| -> Result<Value> {
+    let stat = |cluster: &TestCluster| -> Result<Value> {
         let mut attributes: Value = serde_json::from_str(&cluster.ashlar(&["fs", "stat", "--json", "/gone"])?)?;
         attributes[0]["ctime"].take();
         Ok(attributes)
@@ -88,8 +89,8 @@ async fn restore_preserves_content_and_attributes() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn expired_trash_frees_its_blocks() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() }.fast_repair();
-    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__TRASH_EXPIRY", "1s")).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }.fast_repair();
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__TRASH_EXPIRY", "1s")).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 1 << 20])?;
     cluster.ashlar(&["fs", "put", file.to_str().expect("a plain name"), "/f"])?;
@@ -105,8 +106,8 @@ async fn expired_trash_frees_its_blocks() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn reclaim_counts_recently_removed_files() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
-    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__DELETE_HOLDOFF", "0s")).await?;
     let file = cluster.root().join("local");
     std::fs::write(&file, vec![7; 3 << 20])?;
     let local = file.to_str().expect("a plain name");

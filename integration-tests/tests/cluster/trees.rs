@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
 use anyhow::Result;
-use integration_tests::{Cluster, Options, Tree, containers, snapshot};
+use integration_tests::{ClusterOptions, SampleTree, TestCluster, containers, snapshot};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tree_round_trips() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
+    let cluster = TestCluster::start(ClusterOptions::default()).await?;
     let local = tempfile::tempdir()?;
     let original = local.path().join("there");
     let downloaded = local.path().join("back");
     std::fs::create_dir(&original)?;
-    Tree::make(&original, 150)?;
+    SampleTree::make(&original, 150)?;
 
     cluster.ashlar(&["fs", "put", "-r", original.to_str().expect("plain"), "/tree"])?;
     cluster.ashlar(&["fs", "get", "-r", "/tree", downloaded.to_str().expect("plain")])?;
@@ -32,12 +32,13 @@ async fn tree_round_trips() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_copy_can_be_resumed() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let local = tempfile::tempdir()?;
     let original = local.path().join("there");
     let downloaded = local.path().join("back");
     std::fs::create_dir(&original)?;
-    Tree::make(&original, 20)?;
+    SampleTree::make(&original, 20)?;
     let source = original.to_str().expect("plain");
     let target = downloaded.to_str().expect("plain");
     // An interrupted copy leaves a partial destination.
@@ -54,7 +55,8 @@ async fn interrupted_copy_can_be_resumed() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sparse_object_stays_sparse() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let local = tempfile::tempdir()?;
     let sparse = local.path().join("sparse");
     let downloaded = local.path().join("back");

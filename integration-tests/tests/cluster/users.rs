@@ -8,7 +8,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::http::{Answer, get};
+use integration_tests::http::{HttpTestResponse, get};
 use integration_tests::{binary, until};
 use serde_json::Value;
 
@@ -47,7 +47,7 @@ fn ashlar(dir: &Path, arguments: &[&str]) -> Result<String> {
 }
 
 /// Gets an object from the gateway with a URL that is presigned with `key`.
-async fn presigned_get(dir: &Path, endpoint: &str, key: &Value, object: &str) -> Result<Answer> {
+async fn presigned_get(dir: &Path, endpoint: &str, key: &Value, object: &str) -> Result<HttpTestResponse> {
     let text = |name: &str| key[name].as_str().context("a text");
     let environment = [
         ("AWS_ENDPOINT_URL", endpoint),

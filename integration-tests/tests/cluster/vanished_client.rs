@@ -4,12 +4,12 @@ use std::io::Write;
 use std::process::Stdio;
 
 use anyhow::Result;
-use integration_tests::{Cluster, Options, Pattern, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_put_leaves_no_file_or_replicas() -> Result<()> {
-    let options = Options::default().fast_repair().with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "4s");
-    let cluster = Cluster::start(options).await?;
+    let options = ClusterOptions::default().fast_repair().with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "4s");
+    let cluster = TestCluster::start(options).await?;
     let mut put = cluster.command().args(["fs", "put", "-", "/half"]).stdin(Stdio::piped()).spawn()?;
     let mut stdin = put.stdin.take().expect("stdin is piped");
     // Send far more than the pipe and the buffers hold, so that data reaches the datanodes.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 use client::{Changed, CreateOptions, Event, MkdirOptions, Watcher};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 use types::Path;
 
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -18,7 +18,7 @@ async fn next(watcher: &Watcher) -> Result<Event> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_survives_leader_crash() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let reader = cluster.client().await?;
     let writer = cluster.client().await?;
     let directory = writer.mkdir(&Path::parse(b"/d")?, MkdirOptions::default()).await?.inode;

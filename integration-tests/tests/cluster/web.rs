@@ -3,11 +3,11 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::http::{Answer, get, post};
-use integration_tests::{Cluster, Options, manual, until};
+use integration_tests::http::{HttpTestResponse, get, post};
+use integration_tests::{ClusterOptions, TestCluster, manual, until};
 use serde_json::Value;
 
-fn status(cluster: &Cluster) -> Result<Value> {
+fn status(cluster: &TestCluster) -> Result<Value> {
     Ok(serde_json::from_slice(&cluster.ashlar_raw(&["admin", "status", "--json"]).stdout)?)
 }
 
@@ -17,7 +17,7 @@ fn has_line(text: &str, line: &str) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nodes_serve_metrics_and_consistent_health() -> Result<()> {
-    let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default().fast_repair()).await?;
     cluster.ashlar(&["fs", "mkdir", "/d"])?;
     let content = cluster.root().join("content");
     std::fs::write(&content, vec![7; 1 << 20])?;
@@ -73,11 +73,11 @@ impl Browser {
         Ok(Self { web, cookie: cookie.split(';').next().context("a pair")?.to_owned() })
     }
 
-    pub(crate) async fn get(&self, path: &str) -> Result<Answer> {
+    pub(crate) async fn get(&self, path: &str) -> Result<HttpTestResponse> {
         get(self.web, path, &[("cookie", &self.cookie)]).await
     }
 
-    pub(crate) async fn submit(&self, path: &str, form: &str) -> Result<Answer> {
+    pub(crate) async fn submit(&self, path: &str, form: &str) -> Result<HttpTestResponse> {
         let headers = [("cookie", self.cookie.as_str()), ("content-type", "application/x-www-form-urlencoded")];
         post(self.web, path, &headers, form.as_bytes()).await
     }
@@ -88,7 +88,7 @@ impl Browser {
         Ok(rest.split('"').next().context("a value")?.to_owned())
     }
 
-    async fn upload(&self, token: &str, directory: &str, name: &[u8], content: &[u8]) -> Result<Answer> {
+    async fn upload(&self, token: &str, directory: &str, name: &[u8], content: &[u8]) -> Result<HttpTestResponse> {
         let field = |name: &str, value: &str| {
             format!("--xyz\r\ncontent-disposition: form-data; name=\"{name}\"\r\n\r\n{value}\r\n")
         };
@@ -107,14 +107,14 @@ fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
     value[key].as_str().with_context(|| format!("{key} in {value}"))
 }
 
-async fn submit(web: SocketAddr, id: &str, secret: &str) -> Result<Answer> {
+async fn submit(web: SocketAddr, id: &str, secret: &str) -> Result<HttpTestResponse> {
     // These are the only characters of a key or secret that need escaping.
     let encoded = |text: &str| text.replace('+', "%2B").replace('/', "%2F");
     let form = format!("access_key={}&secret_key={}&next=/files/", encoded(id), encoded(secret));
     post(web, "/sign-in", &[("content-type", "application/x-www-form-urlencoded")], form.as_bytes()).await
 }
 
-pub(crate) fn key(cluster: &Cluster, user: &str) -> Result<Value> {
+pub(crate) fn key(cluster: &TestCluster, user: &str) -> Result<Value> {
     let secrets = cluster.root().join("secrets.key");
     let secrets = secrets.to_str().context("a plain name")?;
     let arguments = ["admin", "key", "create", "--user", user, "--secrets-key", secrets, "--json"];
@@ -123,7 +123,7 @@ pub(crate) fn key(cluster: &Cluster, user: &str) -> Result<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
-    let cluster = Cluster::start(Options { superuser: true, ..Options::default() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { superuser: true, ..ClusterOptions::default() }).await?;
     let root = key(&cluster, "0")?;
     let ann = key(&cluster, "1000")?;
     // Every namenode serves the page.
@@ -213,7 +213,9 @@ async fn web_page_acts_with_permissions_of_signed_in_user() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn web_session_ends_when_key_or_user_is_revoked() -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+            .await?;
     cluster.ashlar(&["admin", "user", "add", "alice", "--uid", "1001"])?;
     for revoke in ["ashlar admin key rm ID", "ashlar admin user disable alice"] {
         let key: Value = serde_json::from_str(&cluster.shell("ashlar admin key create --user alice --json")?)?;

@@ -6,14 +6,14 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, ShiftedClock, binary, until};
+use integration_tests::{ClusterOptions, ShiftedClock, TestCluster, binary, until};
 
 use crate::doctor::{until_finding, until_no_findings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn datanodes() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 5, ..Options::default() }.fast_repair();
-    let mut cluster = Cluster::start(options).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 5, ..ClusterOptions::default() }.fast_repair();
+    let mut cluster = TestCluster::start(options).await?;
     until_no_findings(&cluster).await?;
     killed(&mut cluster).await.context("killed")?;
     hanging(&cluster).await.context("hanging")?;
@@ -26,7 +26,7 @@ async fn datanodes() -> Result<()> {
     cluster.finish(&["is this a copy of its disk"]).await
 }
 
-async fn killed(cluster: &mut Cluster) -> Result<()> {
+async fn killed(cluster: &mut TestCluster) -> Result<()> {
     cluster.kill("dn1")?;
     let finding = until_finding(cluster, "lost-datanode").await?;
     ensure!(
@@ -39,7 +39,7 @@ async fn killed(cluster: &mut Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn hanging(cluster: &Cluster) -> Result<()> {
+async fn hanging(cluster: &TestCluster) -> Result<()> {
     cluster.pause("dn1")?;
     let finding = until_finding(cluster, "lost-datanode").await?;
     ensure!(
@@ -51,7 +51,7 @@ async fn hanging(cluster: &Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn permanently_lost(cluster: &mut Cluster) -> Result<()> {
+async fn permanently_lost(cluster: &mut TestCluster) -> Result<()> {
     cluster.kill("dn5")?;
     let finding = until_finding(cluster, "lost-datanode").await?;
     let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
@@ -62,7 +62,7 @@ async fn permanently_lost(cluster: &mut Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn clock_ahead(cluster: &mut Cluster) -> Result<()> {
+async fn clock_ahead(cluster: &mut TestCluster) -> Result<()> {
     cluster.stop("dn3").await?;
     let library = clock_library(&cluster.root())?;
     cluster.spawn_with("dn3", binary(), &[("LD_PRELOAD", library)])?;
@@ -84,7 +84,7 @@ pub(crate) fn clock_library(dir: &Path) -> Result<String> {
     Ok(clock.library)
 }
 
-async fn other_version(cluster: &mut Cluster) -> Result<()> {
+async fn other_version(cluster: &mut TestCluster) -> Result<()> {
     // Patch the version string in a copy of the binary.
     let mut program = fs::read(binary())?;
     let version = format!("ashlar-{}", env!("CARGO_PKG_VERSION"));
@@ -106,7 +106,7 @@ async fn other_version(cluster: &mut Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn copied(cluster: &mut Cluster) -> Result<()> {
+async fn copied(cluster: &mut TestCluster) -> Result<()> {
     let root = cluster.root();
     let copy = cluster.root().join("copy");
     ensure!(Command::new("cp").arg("-a").arg(root.join("dn2")).arg(&copy).status()?.success(), "cp failed");
@@ -129,7 +129,7 @@ async fn copied(cluster: &mut Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn flapping(cluster: &mut Cluster) -> Result<()> {
+async fn flapping(cluster: &mut TestCluster) -> Result<()> {
     for _ in 0..3 {
         cluster.kill("dn1")?;
         cluster.spawn("dn1")?;

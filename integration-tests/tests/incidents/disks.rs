@@ -5,17 +5,17 @@ use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::{Cluster, Options, Pattern, no_disks_here, skipped, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, no_disks_here, skipped, until};
 
 use crate::doctor::{until_finding, until_no_findings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disks() -> Result<()> {
     let has_disks = !skipped("a full and a read-only disk", &[no_disks_here()]);
-    let options = Options { namenodes: 1, datanodes: 4, ..Options::default() }.fast_repair();
+    let options = ClusterOptions { namenodes: 1, datanodes: 4, ..ClusterOptions::default() }.fast_repair();
     let options = options.with("ASHLAR_DATANODE__RESERVE", "1MiB");
     let options = if has_disks { options.on_disk("dn2", 64) } else { options };
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let local = cluster.root().join("local");
     fs::write(&local, Pattern(1).bytes(0, 6 << 20))?;
     let local = local.to_str().context("a plain name")?;
@@ -33,7 +33,7 @@ async fn disks() -> Result<()> {
 }
 
 /// Returns the name of a datanode that has a replica, and the path of that replica. Placement is random, so any one may have none.
-fn any_replica(cluster: &Cluster) -> Result<(String, PathBuf)> {
+fn any_replica(cluster: &TestCluster) -> Result<(String, PathBuf)> {
     for datanode in cluster.names().into_iter().filter(|name| name.starts_with("dn")) {
         // The test writes of `doctor` are records in containers, and belong to no file.
         if let Some(replica) = cluster.replicas(&datanode)?.into_iter().find(|replica| replica.is_file()) {
@@ -43,7 +43,7 @@ fn any_replica(cluster: &Cluster) -> Result<(String, PathBuf)> {
     bail!("no datanode has a replica")
 }
 
-async fn damaged_replica(cluster: &Cluster) -> Result<()> {
+async fn damaged_replica(cluster: &TestCluster) -> Result<()> {
     let (datanode, replica) = any_replica(cluster)?;
     let file = File::options().read(true).write(true).open(replica)?;
     let offset = file.metadata()?.len() - 100;
@@ -54,7 +54,7 @@ async fn damaged_replica(cluster: &Cluster) -> Result<()> {
     let finding = until_finding(cluster, "damaged-replicas").await?;
     ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
     let node = finding.commands[0].rsplit(' ').next().context("a number")?.to_owned();
-    until("a good replica is in its place", async || Ok(cluster.is_whole())).await?;
+    until("a good replica is in its place", async || Ok(cluster.passes_fsck())).await?;
     for command in finding.runbook_commands("Damaged replicas", &[("NODE", &node)])? {
         cluster.shell(&command)?;
     }
@@ -62,20 +62,20 @@ async fn damaged_replica(cluster: &Cluster) -> Result<()> {
 }
 
 /// A missing replica is replaced, and reported like a damaged one.
-async fn missing_replica(cluster: &Cluster) -> Result<()> {
+async fn missing_replica(cluster: &TestCluster) -> Result<()> {
     let (datanode, lost) = any_replica(cluster)?;
     fs::remove_file(&lost)?;
     cluster.ashlar(&["admin", "scrub"])?;
     let finding = until_finding(cluster, "damaged-replicas").await?;
     ensure!(finding.summary.contains(&format!("({datanode}) found 1 damaged replica")), "{}", finding.summary);
     until("it is recorded", async || Ok(!cluster.client().await?.admin().incidents().await?.is_empty())).await?;
-    until("the replica is repaired", async || Ok(cluster.is_redundant()? && cluster.is_whole())).await?;
+    until("the replica is repaired", async || Ok(cluster.is_redundant()? && cluster.passes_fsck())).await?;
     cluster.shell("ashlar admin scrub && ashlar admin acknowledge")?;
     until_no_findings(cluster).await
 }
 
 /// The volume's directory is empty, as when its disk was replaced or is not mounted.
-async fn empty_directory(cluster: &mut Cluster) -> Result<()> {
+async fn empty_directory(cluster: &mut TestCluster) -> Result<()> {
     let disk = cluster.root().join("dn4");
     fs::rename(&disk, cluster.root().join("elsewhere"))?;
     fs::create_dir(&disk)?;
@@ -84,7 +84,7 @@ async fn empty_directory(cluster: &mut Cluster) -> Result<()> {
     ensure!(finding.summary.contains(&format!("volume {disk} of")), "{}", finding.summary);
     let config = cluster.root().join("node-dn4.toml");
     let values = [("FILE", config.to_str().context("a plain name")?), ("DIR", disk)];
-    cluster.gone("dn4").await.context("a datanode without a volume ends")?;
+    cluster.wait_for_crash("dn4").await.context("a datanode without a volume ends")?;
     for command in finding.runbook_commands("Dead disk", &values)? {
         cluster.shell(&command)?;
     }
@@ -100,7 +100,7 @@ async fn empty_directory(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Other programs have filled the disk.
-async fn full(cluster: &Cluster) -> Result<()> {
+async fn full(cluster: &TestCluster) -> Result<()> {
     cluster.disk("dn2")?.fill(1 << 20)?;
     let finding = until_finding(cluster, "full-volume").await?;
     ensure!(finding.summary.contains("(dn2) has") && finding.summary.contains("left"), "{}", finding.summary);
@@ -109,12 +109,12 @@ async fn full(cluster: &Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn read_only(cluster: &mut Cluster) -> Result<()> {
+async fn read_only(cluster: &mut TestCluster) -> Result<()> {
     until("no file is open for writing", async || Ok(cluster.disk("dn2")?.make_read_only().is_ok())).await?;
     let finding = until_finding(cluster, "dead-disk").await?;
     ensure!(finding.summary.to_lowercase().contains("read-only"), "{}", finding.summary);
     ensure!(finding.remedy.starts_with("if the disk is healthy, mount it writable and restart"), "{}", finding.remedy);
-    cluster.gone("dn2").await?;
+    cluster.wait_for_crash("dn2").await?;
     cluster.disk("dn2")?.remount()?;
     cluster.spawn("dn2")?;
     until_no_findings(cluster).await

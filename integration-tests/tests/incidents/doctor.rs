@@ -3,7 +3,7 @@
 use std::process::Output;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, manual, until, until_some};
+use integration_tests::{TestCluster, manual, until, until_some};
 use serde_json::Value;
 
 /// One finding of the doctor.
@@ -15,7 +15,7 @@ pub(crate) struct DoctorFinding {
 }
 
 /// Waits until the doctor's first finding has `cause`, and returns it.
-pub(crate) async fn until_finding(cluster: &Cluster, cause: &str) -> Result<DoctorFinding> {
+pub(crate) async fn until_finding(cluster: &TestCluster, cause: &str) -> Result<DoctorFinding> {
     let mut printed = String::new();
     let description = format!("the doctor names {cause} first");
     let finding = until_some(&description, async || {
@@ -41,7 +41,7 @@ pub(crate) fn first_finding(output: &Output, cause: &str) -> Result<Option<Docto
 }
 
 /// Waits until the doctor has no findings.
-pub(crate) async fn until_no_findings(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn until_no_findings(cluster: &TestCluster) -> Result<()> {
     let mut printed = String::new();
     let result = until("the doctor finds nothing", async || {
         let output = cluster.ashlar_raw(&["admin", "doctor"]);

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern, manual, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, manual, until};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -14,10 +14,10 @@ use crate::doctor::{until_finding, until_no_findings};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn files() -> Result<()> {
-    let options = Options { namenodes: 1, superuser: true, ..Options::default() }
+    let options = ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "30s")
         .with("ASHLAR_NAMENODE__SCAN_INTERVAL", "500ms");
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     let local = cluster.root().join("local");
     fs::write(&local, Pattern(1).bytes(0, 2 << 20))?;
     until_no_findings(&cluster).await?;
@@ -31,12 +31,12 @@ async fn files() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-fn put(cluster: &Cluster, path: &str) -> Result<String> {
+fn put(cluster: &TestCluster, path: &str) -> Result<String> {
     let local = cluster.root().join("local");
     cluster.ashlar(&["fs", "put", "--block-size", "1MiB", local.to_str().context("a plain name")?, path])
 }
 
-async fn lost_writer(cluster: &Cluster) -> Result<()> {
+async fn lost_writer(cluster: &TestCluster) -> Result<()> {
     put(cluster, "/held")?;
     let mut writer = cluster.command();
     writer.args(["fs", "append", "-", "/held"]).stdin(Stdio::piped()).stdout(Stdio::null());
@@ -62,7 +62,7 @@ async fn lost_writer(cluster: &Cluster) -> Result<()> {
 }
 
 /// A quota is exceeded, and the error names its directory.
-fn full_quota(cluster: &Cluster) -> Result<()> {
+fn full_quota(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/team"])?;
     cluster.ashlar(&["fs", "quota", "--space", "1MiB", "/team"])?;
     let refused = put(cluster, "/team/file").expect_err("it is too large").to_string();
@@ -74,7 +74,7 @@ fn full_quota(cluster: &Cluster) -> Result<()> {
 }
 
 /// One of three datanodes is decommissioned, although files need three replicas.
-async fn stuck_decommission(cluster: &Cluster) -> Result<()> {
+async fn stuck_decommission(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "decommission", "--yes", "--no-wait", "dn3"])?;
     let finding = until_finding(cluster, "stuck-decommission").await?;
     ensure!(finding.summary.contains("(dn3) cannot leave"), "{}", finding.summary);
@@ -85,7 +85,7 @@ async fn stuck_decommission(cluster: &Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-fn add_datanode(cluster: &mut Cluster, name: &str, rack: &str) -> Result<()> {
+fn add_datanode(cluster: &mut TestCluster, name: &str, rack: &str) -> Result<()> {
     let root = cluster.root();
     let seed = cluster.address("nn1")?;
     let root = root.to_str().context("a plain name")?;
@@ -94,7 +94,7 @@ fn add_datanode(cluster: &mut Cluster, name: &str, rack: &str) -> Result<()> {
 }
 
 /// A datanode has a rack, and the others have none.
-async fn wrong_rack(cluster: &mut Cluster) -> Result<()> {
+async fn wrong_rack(cluster: &mut TestCluster) -> Result<()> {
     let root = cluster.root();
     add_datanode(cluster, "dn4", "/r9")?;
     let finding = until_finding(cluster, "wrong-rack-map").await?;
@@ -111,7 +111,7 @@ async fn wrong_rack(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// A policy requires three racks, but only two exist.
-async fn too_few_racks(cluster: &mut Cluster) -> Result<()> {
+async fn too_few_racks(cluster: &mut TestCluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/precious"])?;
     let output = cluster.ashlar(&["admin", "policy", "set", "spread", "spread", "--path", "/precious"])?;
     ensure!(output.contains("note: only 2 racks have datanodes in service, and 3 are wanted"), "{output}");
@@ -125,7 +125,7 @@ async fn too_few_racks(cluster: &mut Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn slow_datanode(cluster: &Cluster) -> Result<()> {
+async fn slow_datanode(cluster: &TestCluster) -> Result<()> {
     let start = Instant::now();
     cluster.pause("dn1")?;
     // The pause is too short to make the datanode suspect, which simulates overload.

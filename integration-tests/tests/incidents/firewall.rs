@@ -3,7 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, skipped, until};
+use integration_tests::{ClusterOptions, TestCluster, skipped, until};
 
 use crate::doctor::until_no_findings;
 
@@ -19,7 +19,7 @@ async fn status_reports_blocked_port_of_idle_cluster() -> Result<()> {
     if skipped("status_reports_blocked_port_of_idle_cluster", &[shared_firewall]) {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
     let report: serde_json::Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let address = report["datanodes"][0]["address"].as_str().context("an address")?;
     let (_, port) = address.rsplit_once(':').context("a port")?;

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use client::AppendOptions;
-use integration_tests::{Cluster, Options, ReservedPort, binary, manual, no_disks_here, skipped, until};
+use integration_tests::{ClusterOptions, ReservedPort, TestCluster, binary, manual, no_disks_here, skipped, until};
 use serde_json::Value;
 use types::Path;
 
@@ -16,9 +16,9 @@ use crate::doctor::{first_finding, until_finding, until_no_findings};
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn namenodes() -> Result<()> {
     let has_disks = !skipped("a full disk of a namenode", &[no_disks_here()]);
-    let options = Options { datanodes: 1, ..Options::default() }.fast_repair();
+    let options = ClusterOptions { datanodes: 1, ..ClusterOptions::default() }.fast_repair();
     let options = if has_disks { options.on_disk("nn3", 400) } else { options };
-    let mut cluster = Cluster::start(options).await?;
+    let mut cluster = TestCluster::start(options).await?;
     until_no_findings(&cluster).await?;
     wrong_port(&cluster).await.context("wrong port")?;
     leader_killed(&mut cluster).await.context("leader killed")?;
@@ -42,7 +42,7 @@ async fn namenodes() -> Result<()> {
 }
 
 /// Every command reports a wrong port immediately.
-async fn wrong_port(cluster: &Cluster) -> Result<()> {
+async fn wrong_port(cluster: &TestCluster) -> Result<()> {
     let datanode: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let datanode = datanode["datanodes"][0]["address"].as_str().context("an address")?.to_owned();
     let web = cluster.web_address("nn1")?.to_string();
@@ -75,7 +75,7 @@ async fn wrong_port(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-async fn leader_killed(cluster: &mut Cluster) -> Result<()> {
+async fn leader_killed(cluster: &mut TestCluster) -> Result<()> {
     let leader = cluster.leader().await?;
     let address = cluster.address(&leader)?;
     cluster.kill(&leader)?;
@@ -86,7 +86,7 @@ async fn leader_killed(cluster: &mut Cluster) -> Result<()> {
     until_no_findings(cluster).await
 }
 
-async fn majority_killed(cluster: &mut Cluster) -> Result<()> {
+async fn majority_killed(cluster: &mut TestCluster) -> Result<()> {
     cluster.kill("nn1")?;
     cluster.kill("nn2")?;
     let finding = until_finding(cluster, "no-majority").await?;
@@ -100,7 +100,7 @@ async fn majority_killed(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// A namenode stops on a full disk, and the other members report the reason.
-async fn full_disk(cluster: &mut Cluster) -> Result<()> {
+async fn full_disk(cluster: &mut TestCluster) -> Result<()> {
     cluster.disk("nn3")?.fill(8 << 20)?;
     let finding = until_finding(cluster, "full-namenode").await?;
     ensure!(finding.remedy.starts_with("remove other files from it"), "{}", finding.remedy);
@@ -116,7 +116,7 @@ async fn full_disk(cluster: &mut Cluster) -> Result<()> {
         Ok(!written.status.success())
     })
     .await?;
-    cluster.gone("nn3").await?;
+    cluster.wait_for_crash("nn3").await?;
     let finding = until_finding(cluster, "lost-namenode").await?;
     ensure!(finding.summary.contains("it stopped") && finding.summary.contains("No space left"), "{}", finding.summary);
     let status = cluster.ashlar_raw(&["admin", "status"]);
@@ -129,7 +129,7 @@ async fn full_disk(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// The cluster's time never runs backwards after a leader's clock was ahead. Leases must remain valid regardless.
-async fn wrong_clock(cluster: &mut Cluster) -> Result<()> {
+async fn wrong_clock(cluster: &mut TestCluster) -> Result<()> {
     cluster.shell("echo first | ashlar fs put - /held")?;
     cluster.stop("nn2").await?;
     let library = clock_library(&cluster.root())?;
@@ -151,13 +151,13 @@ async fn wrong_clock(cluster: &mut Cluster) -> Result<()> {
 
 /// A namenode loses its directory. Its replacement has the same settings, web page and audit history as the original
 /// members.
-async fn lost_directory(cluster: &mut Cluster) -> Result<()> {
+async fn lost_directory(cluster: &mut TestCluster) -> Result<()> {
     cluster.shell("ashlar admin raft transfer 1")?;
     cluster.ashlar(&["fs", "mkdir", "/before"])?;
     // The process is still running, but must not acknowledge further writes.
     fs::rename(cluster.root().join("nn2"), cluster.root().join("lost"))?;
     cluster.ashlar(&["fs", "mkdir", "/meanwhile"])?;
-    cluster.gone("nn2").await?;
+    cluster.wait_for_crash("nn2").await?;
     let finding = until_finding(cluster, "lost-namenode").await?;
     ensure!(finding.summary.contains("was deleted, moved or unmounted while it was in use"), "{}", finding.summary);
     let home = cluster.root().join("nn4");
@@ -192,7 +192,7 @@ async fn lost_directory(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// `client.toml` still lists a removed namenode.
-async fn removed_address(cluster: &Cluster) -> Result<()> {
+async fn removed_address(cluster: &TestCluster) -> Result<()> {
     let finding = until_finding(cluster, "wrong-address").await?;
     let setting = finding.remedy.strip_prefix("replace it with: ").context(finding.remedy.clone())?;
     let file = cluster.root().join("client.toml");
@@ -203,7 +203,7 @@ async fn removed_address(cluster: &Cluster) -> Result<()> {
 }
 
 /// Two of three namenodes are lost permanently. The third has the metadata, but cannot lead alone.
-async fn majority_lost(cluster: &mut Cluster) -> Result<()> {
+async fn majority_lost(cluster: &mut TestCluster) -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/kept"])?;
     for name in ["nn1", "nn4"] {
         cluster.kill(name)?;
@@ -219,7 +219,7 @@ async fn majority_lost(cluster: &mut Cluster) -> Result<()> {
     }
     cluster.spawn("nn1")?;
     // nn3 exits because it belongs to the old cluster.
-    cluster.gone("nn3").await?;
+    cluster.wait_for_crash("nn3").await?;
     until("the datanode is back", async || Ok(cluster.shell("ashlar admin report")?.contains("alive"))).await?;
     for command in output.lines().filter(|line| line.starts_with("  ashlar admin")) {
         cluster.shell(command)?;
@@ -230,7 +230,7 @@ async fn majority_lost(cluster: &mut Cluster) -> Result<()> {
 }
 
 /// Adds and removes a namenode as `namenodes.md` describes.
-async fn grow(cluster: &mut Cluster) -> Result<()> {
+async fn grow(cluster: &mut TestCluster) -> Result<()> {
     let home = cluster.root().join("nn5");
     let key = cluster.root().join("secrets.key");
     let [home, key] = [&home, &key].map(|path| path.to_str().expect("a plain name"));
@@ -254,6 +254,6 @@ async fn grow(cluster: &mut Cluster) -> Result<()> {
     for command in manual::commands("namenodes.md", "Remove a namenode", &[("2", "5")])? {
         cluster.shell(&command)?;
     }
-    cluster.gone("nn5").await?;
+    cluster.wait_for_crash("nn5").await?;
     until_no_findings(cluster).await
 }

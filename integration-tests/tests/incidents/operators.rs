@@ -3,11 +3,11 @@
 use std::fs;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::{Cluster, Options, binary, host_address, manual, until};
+use integration_tests::{ClusterOptions, TestCluster, binary, host_address, manual, until};
 
 use crate::doctor::{DoctorFinding, until_finding, until_no_findings};
 
-async fn follow(cluster: &Cluster, finding: &DoctorFinding, heading: &str, values: &[(&str, &str)]) -> Result<()> {
+async fn follow(cluster: &TestCluster, finding: &DoctorFinding, heading: &str, values: &[(&str, &str)]) -> Result<()> {
     for command in finding.runbook_commands(heading, values)? {
         cluster.shell(&command)?;
     }
@@ -16,8 +16,8 @@ async fn follow(cluster: &Cluster, finding: &DoctorFinding, heading: &str, value
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn operators() -> Result<()> {
-    let options = Options { namenodes: 1, ..Options::default() }.fast_repair();
-    let mut cluster = Cluster::start(options.set("s3", format!("s3.listen={}:9000", host_address(120)))).await?;
+    let options = ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.fast_repair();
+    let mut cluster = TestCluster::start(options.set("s3", format!("s3.listen={}:9000", host_address(120)))).await?;
     cluster.shell("seq 100000 | ashlar fs put - /file")?;
     too_few_datanodes(&cluster).await.context("too few datanodes")?;
     lost_writes(&cluster).await.context("lost writes")?;
@@ -26,14 +26,14 @@ async fn operators() -> Result<()> {
     cluster.finish(&["the gateway does not work"]).await
 }
 
-async fn too_few_datanodes(cluster: &Cluster) -> Result<()> {
+async fn too_few_datanodes(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "maintenance", "dn2", "--for", "1h"])?;
     let finding = until_finding(cluster, "too-few-datanodes").await?;
     let node = finding.commands[0].rsplit(' ').next().context("a number")?;
     follow(cluster, &finding, "Too few datanodes", &[("NODE", node)]).await
 }
 
-async fn lost_writes(cluster: &Cluster) -> Result<()> {
+async fn lost_writes(cluster: &TestCluster) -> Result<()> {
     let client = cluster.client().await?;
     let file = client.stat(&types::Path::parse(b"/file")?).await?;
     client.admin().report_lost_writes("the mount on h:/mnt", 2, &[file.inode]).await?;
@@ -42,7 +42,7 @@ async fn lost_writes(cluster: &Cluster) -> Result<()> {
     follow(cluster, &finding, "Lost writes", &[]).await
 }
 
-async fn broken_gateway(cluster: &mut Cluster) -> Result<()> {
+async fn broken_gateway(cluster: &mut TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "key", "create", "--user", "0"])?;
     let wrong = cluster.root().join("wrong.key");
     cluster.shell(&format!("umask 77; printf %064d 7 >{}", wrong.display()))?;
@@ -55,7 +55,7 @@ async fn broken_gateway(cluster: &mut Cluster) -> Result<()> {
     cluster.stop("s3").await
 }
 
-async fn restored(cluster: &mut Cluster) -> Result<()> {
+async fn restored(cluster: &mut TestCluster) -> Result<()> {
     let backup = cluster.root().join("backup");
     let config = cluster.config("nn1");
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;
@@ -73,8 +73,10 @@ async fn restored(cluster: &mut Cluster) -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn expelled_datanode_is_admitted_again() -> Result<()> {
-    let mut cluster =
-        Cluster::start(Options { namenodes: 1, init: vec!["--keys"], ..Options::default() }.fast_repair()).await?;
+    let mut cluster = TestCluster::start(
+        ClusterOptions { namenodes: 1, init: vec!["--keys"], ..ClusterOptions::default() }.fast_repair(),
+    )
+    .await?;
     cluster.shell("seq 100000 | ashlar fs put - /file")?;
     let root = cluster.root().display().to_string();
     let seed = cluster.address("nn1")?;
@@ -95,7 +97,7 @@ async fn expelled_datanode_is_admitted_again() -> Result<()> {
     cluster.spawn("dn3")?;
     cluster.shell(recommission)?;
     cluster.until_healthy().await?;
-    until("its replica counts again", async || Ok(cluster.is_whole())).await?;
+    until("its replica counts again", async || Ok(cluster.passes_fsck())).await?;
     cluster.shell("[ $(ashlar fs cat /file | wc -l) = 100000 ]")?;
     cluster.finish(&[]).await
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use client::objects::lifecycle::{Expiration, LifecycleRule};
 use client::{Mirror, MirrorOptions, TransferProgress};
-use integration_tests::{Cluster, Options, ShiftedClock, manual};
+use integration_tests::{ClusterOptions, ShiftedClock, TestCluster, manual};
 use types::{Path, Timestamp};
 
 use crate::doctor::{until_finding, until_no_findings};
@@ -14,9 +14,9 @@ use crate::doctor::{until_finding, until_no_findings};
 async fn snapshots() -> Result<()> {
     let directory = tempfile::tempdir()?;
     let clock = ShiftedClock::build(directory.path())?;
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() };
     let options = options.with("ASHLAR_NAMENODE__REPLICATION", "1").with("LD_PRELOAD", &clock.library);
-    let cluster = Cluster::start(options).await?;
+    let cluster = TestCluster::start(options).await?;
     cluster.shell("ashlar fs mkdir /data /full && ashlar fs snapshot allow /full --limit 1")?;
     let client = cluster.client().await?;
     let mut every_minute = MirrorOptions::default();
@@ -42,10 +42,11 @@ async fn snapshots() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stuck_lifecycle() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
-    let cluster =
-        Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1").with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s"))
-            .await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(
+        options.with("ASHLAR_NAMENODE__REPLICATION", "1").with("ASHLAR_NAMENODE__TTL_INTERVAL", "1s"),
+    )
+    .await?;
     cluster.shell(
         "ashlar object mb logs && ashlar fs chown 1000:1000 /s3/logs && echo text | ashlar object put - logs/2020/a",
     )?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Pattern, manual, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, manual, until};
 
 use crate::doctor::{until_finding, until_no_findings};
 
@@ -15,7 +15,7 @@ fn text(path: &Path) -> Result<&str> {
 }
 
 /// Stores enough blocks that every volume gets some.
-fn put(cluster: &Cluster, replication: &str) -> Result<()> {
+fn put(cluster: &TestCluster, replication: &str) -> Result<()> {
     let local = cluster.root().join("local");
     fs::write(&local, Pattern(1).bytes(0, LENGTH))?;
     cluster
@@ -23,14 +23,15 @@ fn put(cluster: &Cluster, replication: &str) -> Result<()> {
         .map(drop)
 }
 
-fn is_readable(cluster: &Cluster) -> bool {
+fn is_readable(cluster: &TestCluster) -> bool {
     cluster.ashlar_raw(&["fs", "cat", "/file"]).stdout == Pattern(1).bytes(0, LENGTH)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
     let mut cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 3, ..Options::default() }.fast_repair()).await?;
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 3, ..ClusterOptions::default() }.fast_repair())
+            .await?;
     let first = cluster.root().join("dn1");
     let second = cluster.root().join("disk2");
     cluster.add_volume("dn1", &second).await?;
@@ -62,12 +63,12 @@ async fn drained_disk_is_removed_without_loss_of_redundancy() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disk_of_a_dead_host_brings_back_the_only_replicas() -> Result<()> {
-    let options = Options { namenodes: 1, datanodes: 2, ..Options::default() }.fast_repair();
-    let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 2, ..ClusterOptions::default() }.fast_repair();
+    let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     put(&cluster, "1")?;
     cluster.kill("dn2")?;
     until("it is dead", async || Ok(cluster.ashlar(&["admin", "report"])?.contains("dead"))).await?;
-    ensure!(!cluster.is_whole(), "blocks are missing");
+    ensure!(!cluster.passes_fsck(), "blocks are missing");
     let own = cluster.root().join("dn1");
     let moved = cluster.root().join("disk3");
     let config = cluster.config("dn1");
@@ -78,7 +79,7 @@ async fn disk_of_a_dead_host_brings_back_the_only_replicas() -> Result<()> {
         cluster.shell(&command)?;
     }
     cluster.set_volumes("dn1", &[&own, &moved]).await?;
-    until("no block is missing", async || Ok(cluster.is_whole())).await?;
+    until("no block is missing", async || Ok(cluster.passes_fsck())).await?;
     for command in manual::commands("runbook.md", "Lost datanode", &[("NODE", "dn2")])? {
         cluster.shell(&command)?;
     }

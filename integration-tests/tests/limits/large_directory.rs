@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 
 use anyhow::{Result, ensure};
 use client::Code;
-use integration_tests::{Mounted, no_mounts_here, skipped};
+use integration_tests::{TestMount, no_mounts_here, skipped};
 
 use crate::support::{create_directory, create_empty, path, read, refused, repeat};
 use crate::webhdfs::{get, start_with_gateway};
@@ -29,7 +29,7 @@ async fn hard_links_and_entries() -> Result<()> {
     ensure!(refusal.contains("more than 100000 entries; use LISTSTATUS_BATCH"), "{refusal}");
 
     if !skipped("hard_links_and_entries", &[no_mounts_here()]) {
-        let mount = Mounted::start(&cluster, &["-o", "durability=fsync"])?;
+        let mount = TestMount::start(&cluster, &["-o", "durability=fsync"])?;
         let directory = mount.path().join("large");
         fs::write(directory.join("new"), "content")?;
         let existing = File::create_new(directory.join("99999"));

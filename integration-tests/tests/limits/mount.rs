@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 
 use anyhow::{Result, ensure};
-use integration_tests::{Mounted, no_mounts_here, skipped};
+use integration_tests::{TestMount, no_mounts_here, skipped};
 
 use crate::listings::{COUNT, LONGEST_TARGET, create_long_links, entries, long_name};
 use crate::support::{create_directory, options, read, repeat, start};
@@ -21,7 +21,7 @@ async fn many_and_deep_directories() -> Result<()> {
     let mut directories: Vec<_> = (0..DIRECTORIES).map(|number| format!("/wide/{number}")).collect();
     directories.extend((60..70).map(|depth| "/deep".repeat(depth)));
     repeat(directories.len(), async |number| create_directory(&client, &directories[number]).await).await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     for directory in &directories {
         for name in ["a", "b"] {
             fs::write(mount.path().join(&directory[1..]).join(name), directory)?;
@@ -45,7 +45,7 @@ async fn directory_of_long_links() -> Result<()> {
     let (cluster, client) = start(options()).await?;
     create_directory(&client, "/links").await?;
     create_long_links(&client, "/links").await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     let directory = mount.path().join("links");
     ensure!(fs::read_dir(&directory)?.collect::<Result<Vec<_>, _>>()?.len() == COUNT);
     for number in 0..COUNT {

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Context, Result, ensure};
 use client::{ByteSize, Client, CreateOptions};
-use integration_tests::{Cluster, DEADLINE, Mounted, Options, Pattern, Release, no_mounts_here, skipped};
+use integration_tests::{ClusterOptions, DEADLINE, Pattern, Release, TestCluster, TestMount, no_mounts_here, skipped};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -65,7 +65,7 @@ impl CommitRelay {
 }
 
 /// Kills a mount behind the commit that contains `page`, and checks what remains.
-async fn kill_behind(cluster: &Cluster, client: &Client, page: usize) -> Result<()> {
+async fn kill_behind(cluster: &TestCluster, client: &Client, page: usize) -> Result<()> {
     let file = format!("/{page}");
     let old = Pattern(1).bytes(0, OLD_LENGTH);
     let new = [&old[..WRITE_OFFSET], &Pattern(2).bytes(0, NEW_LENGTH - WRITE_OFFSET)].concat();
@@ -79,7 +79,7 @@ async fn kill_behind(cluster: &Cluster, client: &Client, page: usize) -> Result<
     let content = new[page * PAGE..][..PAGE].to_vec();
     let relay = CommitRelay { namenode, client: client.clone(), file: file.clone(), page, content, stopped };
     let relay = tokio::spawn(relay.serve(listener));
-    let mut mount = Mounted::start(cluster, &["-o", &through_relay])?;
+    let mut mount = TestMount::start(cluster, &["-o", &through_relay])?;
     let target = File::options().write(true).open(mount.path().join(&file[1..]))?;
     let data = new[WRITE_OFFSET..].to_vec();
     let writer = tokio::task::spawn_blocking(move || {
@@ -120,9 +120,10 @@ async fn released_namenode_accepts_them() -> Result<()> {
     if skipped("released_namenode_accepts_them", &[no_mounts_here()]) {
         return Ok(());
     }
-    let (cluster, client) = start(Options { program: Some(Release::under_test()?.binary()?), ..options() }).await?;
+    let (cluster, client) =
+        start(ClusterOptions { program: Some(Release::under_test()?.binary()?), ..options() }).await?;
     let length = create_fragmented(&client, "/file", 10_100).await?.len();
-    let mount = Mounted::start(&cluster, &[])?;
+    let mount = TestMount::start(&cluster, &[])?;
     let file = File::options().write(true).open(mount.path().join("file"))?;
     // It replaces more extents than one commit may.
     let mut content = Pattern(1).bytes(0, length).to_vec();

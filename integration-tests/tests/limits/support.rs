@@ -5,19 +5,19 @@ use std::fmt::Debug;
 use anyhow::{Result, bail, ensure};
 use client::{Client, Code, ContentOptions, CreateOptions, Edit, InodeId, MkdirOptions, Path};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use integration_tests::{Cluster, Options};
+use integration_tests::{ClusterOptions, TestCluster};
 
 const CONCURRENT_REQUESTS: usize = 256;
 const EDITS_PER_COMMIT: usize = 1024;
 
 /// Returns the options of a cluster that does not join extents during a test.
-pub(crate) fn options() -> Options {
-    let options = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() };
+pub(crate) fn options() -> ClusterOptions {
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() };
     options.with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "1h")
 }
 
-pub(crate) async fn start(options: Options) -> Result<(Cluster, Client)> {
-    let cluster = Cluster::start(options).await?;
+pub(crate) async fn start(options: ClusterOptions) -> Result<(TestCluster, Client)> {
+    let cluster = TestCluster::start(options).await?;
     let client = cluster.client().await?;
     Ok((cluster, client))
 }

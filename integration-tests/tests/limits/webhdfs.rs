@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
 use client::{ByteSize, Client, ContentOptions, CreateOptions};
-use integration_tests::{Cluster, host_address, http};
+use integration_tests::{TestCluster, host_address, http};
 use serde_json::Value;
 
 use crate::listings::{COUNT, create_long_links};
@@ -13,7 +13,7 @@ use crate::support::{create_directory, options, path, start};
 const MAX_BLOCKS: u64 = 100_000;
 const BLOCK: u64 = 4096;
 
-pub(crate) async fn start_with_gateway(host: usize) -> Result<(Cluster, Client, SocketAddr)> {
+pub(crate) async fn start_with_gateway(host: usize) -> Result<(TestCluster, Client, SocketAddr)> {
     let gateway: SocketAddr = format!("{}:9820", host_address(host)).parse()?;
     let (mut cluster, client) = start(options().set("hdfs", format!("hdfs.listen={gateway}"))).await?;
     cluster.spawn("hdfs")?;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Result, ensure};
 use client::{ContentOptions, CreateOptions, Path};
-use integration_tests::{Cluster, Mounted, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 use rustix::fs::OFlags;
 
 use crate::requests::caused;
@@ -15,16 +15,17 @@ const MIB: u64 = 1 << 20;
 const PAGE: usize = 4096;
 
 /// Returns a cluster with `/file`, which has 8 MiB of ones.
-async fn start() -> Result<(Cluster, Mounted)> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+async fn start() -> Result<(TestCluster, TestMount)> {
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let content = vec![1; 8 * MIB as usize].into();
     cluster.client().await?.put(Path::parse(b"/file")?, content, CreateOptions::default()).await?;
-    let mount = Mounted::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
     Ok((cluster, mount))
 }
 
 /// Opens the file so that each read reaches the mount.
-fn open(mount: &Mounted) -> Result<File> {
+fn open(mount: &TestMount) -> Result<File> {
     let direct = OFlags::DIRECT.bits().cast_signed();
     Ok(OpenOptions::new().read(true).write(true).custom_flags(direct).open(mount.path().join("file"))?)
 }

@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 use rustix::fs::{XattrFlags, getxattr, setxattr};
 
 /// Slightly more than the time for which the kernel caches an inode that is not watched.
@@ -23,9 +23,9 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
     if crate::skipped("changes_invalidate_caches_of_other_mounts") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options::default()).await?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
     let hour = ["-o", "attr_timeout=1h"];
-    let mounts = [Mounted::start(&cluster, &hour)?, Mounted::start(&cluster, &hour)?];
+    let mounts = [TestMount::start(&cluster, &hour)?, TestMount::start(&cluster, &hour)?];
     let mounts = tokio::task::spawn_blocking(move || {
         let [first, second] = [mounts[0].path(), mounts[1].path()];
         fs::create_dir(first.join("d"))?;
@@ -64,7 +64,7 @@ async fn changes_invalidate_caches_of_other_mounts() -> Result<()> {
 
 /// Waits until the kernel caches a path, or its absence, for longer than it would without a watch. The test for this is
 /// a lookup that completes while the daemon is suspended.
-fn until_cached(mount: &Mounted, path: &Path) -> Result<()> {
+fn until_cached(mount: &TestMount, path: &Path) -> Result<()> {
     let start = Instant::now();
     while start.elapsed() < integration_tests::DEADLINE {
         let exists = fs::metadata(path).is_ok();
@@ -202,7 +202,7 @@ fn check_names(first: &Path, second: &Path) -> Result<()> {
 }
 
 /// Checks that a negative dentry is invalidated by every way of creating the name, through either mount.
-fn check_negative_dentries(mount: &Mounted, first: &Path) -> Result<()> {
+fn check_negative_dentries(mount: &TestMount, first: &Path) -> Result<()> {
     let in_first = first.join("absent");
     let in_second = mount.path().join("absent");
     fs::create_dir(&in_first)?;

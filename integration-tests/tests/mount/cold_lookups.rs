@@ -5,7 +5,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 
 use anyhow::{Result, ensure};
 use client::{CreateOptions, Path};
-use integration_tests::{Cluster, Mounted, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 
 use crate::requests::{caused, make_files};
 
@@ -14,9 +14,10 @@ async fn cold_lookups_make_few_requests() -> Result<()> {
     if crate::skipped("cold_lookups_make_few_requests") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     make_files(&cluster.client().await?, "/cold", 1000).await?;
-    let mount = Mounted::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
     let directory = mount.path().join("cold");
     // Until it is watched, the kernel also asks for the directory itself.
     let is_cached = async || {
@@ -41,10 +42,11 @@ async fn changes_after_the_listing_are_seen() -> Result<()> {
     if crate::skipped("changes_after_the_listing_are_seen") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let other = cluster.client().await?;
     make_files(&other, "/cold", 200).await?;
-    let mount = Mounted::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
     let file = |number: u64| mount.path().join(format!("cold/{number}"));
     let mut numbers = (0..100).cycle();
     until("the directory is listed", async || {

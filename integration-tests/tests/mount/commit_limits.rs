@@ -6,13 +6,13 @@ use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Result, ensure};
 use client::{Client, CreateOptions, Path};
-use integration_tests::{Cluster, Mounted, Options, Pattern};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, TestMount};
 use types::ByteSize;
 
-async fn start() -> Result<(Cluster, Mounted, Client)> {
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
-    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "1h")).await?;
-    let mount = Mounted::start(&cluster, &[])?;
+async fn start() -> Result<(TestCluster, TestMount, Client)> {
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__COMPACTION_INTERVAL", "1h")).await?;
+    let mount = TestMount::start(&cluster, &[])?;
     let client = cluster.client().await?;
     Ok((cluster, mount, client))
 }

@@ -9,7 +9,8 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, Config, InodeId, MkdirOptions, Name, ReadFrom};
 use integration_tests::{
-    Cluster, Mounted, Options, Pattern, Release, Snapshot, no_disks_here, no_mounts_here, skipped, snapshot, until,
+    ClusterOptions, Pattern, Release, Snapshot, TestCluster, TestMount, no_disks_here, no_mounts_here, skipped,
+    snapshot, until,
 };
 use rustix::fs::{Mode, OFlags};
 
@@ -48,12 +49,15 @@ fn expected(steps: usize) -> Result<Snapshot> {
     snapshot(&run_steps(tempfile::tempdir()?.path(), steps)?)
 }
 
-fn observed(mount: &Mounted, steps: usize) -> Result<Snapshot> {
+fn observed(mount: &TestMount, steps: usize) -> Result<Snapshot> {
     snapshot(&mount.path().join(steps.to_string()))
 }
 
-async fn small_cluster() -> Result<Cluster> {
-    Cluster::start(Options { namenodes: 1, ..Options::default() }.with("ASHLAR_NAMENODE__TTL_INTERVAL", "200ms")).await
+async fn small_cluster() -> Result<TestCluster> {
+    TestCluster::start(
+        ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.with("ASHLAR_NAMENODE__TTL_INTERVAL", "200ms"),
+    )
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -62,10 +66,10 @@ async fn second_mount_sees_every_deferred_change() -> Result<()> {
         return Ok(());
     }
     let cluster = small_cluster().await?;
-    let reader = Mounted::start(&cluster, &[])?;
+    let reader = TestMount::start(&cluster, &[])?;
     for point in 1..=STEPS.len() {
         // Use a new mount, because a session whose delegation was just recalled would not get another.
-        let writer = Mounted::start(&cluster, DEFERRING)?;
+        let writer = TestMount::start(&cluster, DEFERRING)?;
         let writer_root = writer.path().to_owned();
         let reader_dir = reader.path().join(point.to_string());
         let work = move || Ok((run_steps(&writer_root, point)?, snapshot(&reader_dir)?));
@@ -88,7 +92,7 @@ async fn killed_mount_leaves_prefix_with_all_synced_changes() -> Result<()> {
     }
     let cluster = small_cluster().await?;
     for synced in 0..=STEPS.len() {
-        let mut mount = Mounted::start(&cluster, DEFERRING)?;
+        let mut mount = TestMount::start(&cluster, DEFERRING)?;
         let root = run_steps(mount.path(), synced)?;
         File::open(&root)?.sync_all()?;
         STEPS[synced..].iter().take(3).try_for_each(|step| step(&root))?;
@@ -96,7 +100,7 @@ async fn killed_mount_leaves_prefix_with_all_synced_changes() -> Result<()> {
     }
     // This command blocks until all delegations are revoked.
     cluster.ashlar(&["fs", "ls", "/"])?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mount = TestMount::start(&cluster, &[])?;
     for synced in 0..=STEPS.len() {
         let prefixes = (synced..=STEPS.len()).take(4).map(expected).collect::<Result<Vec<_>>>()?;
         ensure!(prefixes.contains(&observed(&mount, synced)?), "with {synced} synced steps");
@@ -114,7 +118,7 @@ async fn synchronous_write_survives_mount_crash() -> Result<()> {
     let cluster = small_cluster().await?;
     // The last two bypass the page cache.
     for (steps, flags) in [OFlags::empty(), OFlags::APPEND, OFlags::DIRECT].into_iter().enumerate() {
-        let mut mount = Mounted::start(&cluster, DEFERRING)?;
+        let mut mount = TestMount::start(&cluster, DEFERRING)?;
         let flags = flags | OFlags::CREATE | OFlags::WRONLY | OFlags::DSYNC | OFlags::CLOEXEC;
         let mut file = File::from(rustix::fs::open(run_steps(mount.path(), steps)?.join("log"), flags, Mode::RWXU)?);
         file.write_all(b"record")?;
@@ -131,9 +135,9 @@ async fn idle_mount_yields_directory_and_drops_its_cache() -> Result<()> {
     }
     let cluster = small_cluster().await?;
     // The cache timeout of this mount exceeds the duration of the test.
-    let idle = Mounted::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    let idle = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
     ensure!(snapshot(&run_steps(idle.path(), 4)?)? == expected(4)?);
-    let busy = Mounted::start(&cluster, DEFERRING)?;
+    let busy = TestMount::start(&cluster, DEFERRING)?;
     let root = busy.path().join("4");
     until("changes are deferred", async || {
         let root = root.clone();
@@ -156,8 +160,8 @@ async fn leader_crash_loses_no_deferred_change() -> Result<()> {
     if crate::skipped("leader_crash_loses_no_deferred_change") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options::default()).await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let mut cluster = TestCluster::start(ClusterOptions::default()).await?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     for point in 1..=STEPS.len() {
         let leader = cluster.leader().await?;
         let root = run_steps(mount.path(), point)?;
@@ -166,7 +170,7 @@ async fn leader_crash_loses_no_deferred_change() -> Result<()> {
         STEPS[point..].iter().try_for_each(|step| step(&root))?;
         File::open(&root)?.sync_all()?;
     }
-    let other = Mounted::start(&cluster, &[])?;
+    let other = TestMount::start(&cluster, &[])?;
     for point in 1..=STEPS.len() {
         ensure!(observed(&other, point)? == expected(STEPS.len())?, "killed after {point} steps");
     }
@@ -179,8 +183,9 @@ async fn synced_changes_survive_power_cut() -> Result<()> {
     if skipped("synced_changes_survive_power_cut", &[no_mounts_here(), no_disks_here()]) {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }.on_disk("nn1", 192)).await?;
-    let mut mount = Mounted::start(&cluster, DEFERRING)?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }.on_disk("nn1", 192)).await?;
+    let mut mount = TestMount::start(&cluster, DEFERRING)?;
     File::open(run_steps(mount.path(), 9)?.join("file"))?.sync_data()?;
     mount.kill()?;
     cluster.pause("nn1")?;
@@ -200,7 +205,7 @@ async fn revoked_mount_overwrites_nothing_and_reports_loss() -> Result<()> {
         return Ok(());
     }
     let mut cluster = small_cluster().await?;
-    let mut mount = Mounted::start(&cluster, DEFERRING)?;
+    let mut mount = TestMount::start(&cluster, DEFERRING)?;
     let root = run_steps(mount.path(), 1)?.join("a");
     // Open the directory now, because resolving its path may need the namenode.
     let directory = File::open(&root)?;
@@ -223,7 +228,7 @@ async fn revoked_mount_overwrites_nothing_and_reports_loss() -> Result<()> {
 }
 
 /// Creates `/NAME/new` by a deferred change of a new client.
-async fn defer_in(cluster: &Cluster, name: &str) -> Result<Client> {
+async fn defer_in(cluster: &TestCluster, name: &str) -> Result<Client> {
     let holder = cluster.client().await?;
     holder.defer_changes();
     let options = MkdirOptions { parents: true, ..MkdirOptions::default() };
@@ -234,7 +239,7 @@ async fn defer_in(cluster: &Cluster, name: &str) -> Result<Client> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn deferred_changes_are_visible_to_all_readers() -> Result<()> {
-    let cluster = Cluster::start(Options::default()).await?;
+    let cluster = TestCluster::start(ClusterOptions::default()).await?;
     let mut holders = Vec::new();
     for member in ["nn1", "nn2", "nn3"] {
         let namenodes = vec![cluster.address(member)?];
@@ -263,7 +268,7 @@ async fn ttl_and_safe_mode_apply_to_busy_mount() -> Result<()> {
         return Ok(());
     }
     let cluster = small_cluster().await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     let churn = |root: &Path| fs::write(root.join("busy"), "x").and_then(|()| fs::remove_file(root.join("busy")));
     let root = run_steps(mount.path(), 0)?;
     cluster.client().await?.set_ttl(client::Path::parse(b"/0")?, Some(Duration::from_secs(2))).await?;
@@ -271,7 +276,7 @@ async fn ttl_and_safe_mode_apply_to_busy_mount() -> Result<()> {
     until("the file expires", async || Ok(churn(&root).is_ok() && !root.join("old").exists())).await?;
     mount.finish().await?;
 
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     let root = run_steps(mount.path(), 4)?;
     cluster.ashlar(&["admin", "safemode", "enter"])?;
     let flip = || fs::rename(root.join("a"), root.join("b")).and_then(|()| fs::rename(root.join("b"), root.join("a")));
@@ -287,7 +292,7 @@ async fn concurrent_exclusive_creates_have_one_winner() -> Result<()> {
         return Ok(());
     }
     let cluster = small_cluster().await?;
-    let mounts = [Mounted::start(&cluster, DEFERRING)?, Mounted::start(&cluster, DEFERRING)?];
+    let mounts = [TestMount::start(&cluster, DEFERRING)?, TestMount::start(&cluster, DEFERRING)?];
     // Each mount alternates between the two directories, so that they recall each other's delegations.
     let race = |index: usize| {
         let root = mounts[index].path().to_owned();
@@ -306,7 +311,7 @@ async fn concurrent_exclusive_creates_have_one_winner() -> Result<()> {
     cluster.ashlar(&["fs", "mkdir", "/0", "/1"])?;
     let (first, second) = tokio::try_join!(race(0), race(1))?;
     ensure!(first? + second? == 200);
-    futures::future::try_join_all(mounts.map(Mounted::finish)).await?;
+    futures::future::try_join_all(mounts.map(TestMount::finish)).await?;
     cluster.finish(&[]).await
 }
 
@@ -316,7 +321,7 @@ async fn tree_is_created_and_removed_in_few_commits() -> Result<()> {
         return Ok(());
     }
     let cluster = small_cluster().await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     let root = run_steps(mount.path(), 1)?;
     let write = move || {
         (0..1500).try_for_each(|number| fs::write(root.join(format!("a/{number}")), "content"))?;
@@ -328,7 +333,7 @@ async fn tree_is_created_and_removed_in_few_commits() -> Result<()> {
     mount.finish().await?;
 
     // A new session did not create the tree, so its directories are delegated one by one.
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     let root = mount.path().join("1");
     let (counts, ()) =
         caused(&cluster, &["Delete", "CommitDeferred", "Stat"], || Ok(fs::remove_dir_all(root)?)).await?;

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 use proptest::test_runner::{Config, TestCaseError, TestRunner};
 
 use crate::posix::{PosixSandbox, PosixStep, steps};
@@ -22,8 +22,8 @@ async fn mount_behaves_like_local_file_system() -> Result<()> {
 
 async fn try_sequences(option: &'static str) -> Result<()> {
     let seconds = std::env::var("ASHLAR_DIFFERENTIAL_SECONDS").ok().and_then(|text| text.parse().ok());
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &["-o", option])?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &["-o", option])?;
     // The default temporary directory may be a tmpfs, which behaves differently from a disk.
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let deadline = Instant::now() + Duration::from_secs(seconds.unwrap_or(SECONDS));

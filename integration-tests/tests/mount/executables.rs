@@ -4,7 +4,7 @@ use std::fs;
 use std::process::{Command, Stdio};
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 use rustix::fs::{Mode, OFlags};
 use rustix::io::Errno;
 
@@ -13,9 +13,10 @@ async fn refused_truncation_leaves_running_program_intact() -> Result<()> {
     if crate::skipped("refused_truncation_leaves_running_program_intact") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     for durability in ["close", "fsync"] {
-        let mount = Mounted::start(&cluster, &["-o", &format!("durability={durability}")])?;
+        let mount = TestMount::start(&cluster, &["-o", &format!("durability={durability}")])?;
         let directory = mount.path().join(durability);
         fs::create_dir(&directory)?;
         let program = directory.join("cat");

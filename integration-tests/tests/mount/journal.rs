@@ -6,8 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::{
-    Cluster, Mounted, Options, Release, SyncedFile, journal_counts, no_disks_here, no_mounts_here, skipped, until,
-    until_some,
+    ClusterOptions, Release, SyncedFile, TestCluster, TestMount, journal_counts, no_disks_here, no_mounts_here,
+    skipped, until, until_some,
 };
 
 use crate::requests::caused;
@@ -15,25 +15,26 @@ use crate::requests::caused;
 const DEFERRING: &[&str] = &["-o", "durability=fsync"];
 const DATANODES: [&str; 3] = ["dn1", "dn2", "dn3"];
 
-fn options() -> Options {
-    Options { namenodes: 1, superuser: true, ..Options::default() }.with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
+fn options() -> ClusterOptions {
+    ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }
+        .with("ASHLAR_NAMENODE__RECOVERY_PATIENCE", "3s")
 }
 
 /// Creates /d/NAME and writes into its journal.
-async fn journaled(cluster: &Cluster, mount: &Mounted, name: &str) -> Result<SyncedFile> {
+async fn journaled(cluster: &TestCluster, mount: &TestMount, name: &str) -> Result<SyncedFile> {
     fs::create_dir_all(mount.path().join("d"))?;
     let mut file = SyncedFile::create(&mount.path().join("d").join(name))?;
     file.write_into_journal(cluster).await?;
     Ok(file)
 }
 
-fn cat(cluster: &Cluster, path: &str) -> Result<Vec<u8>> {
+fn cat(cluster: &TestCluster, path: &str) -> Result<Vec<u8>> {
     let output = cluster.ashlar_raw(&["fs", "cat", path]);
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(output.stdout)
 }
 
-async fn no_journal_is_left(cluster: &Cluster) -> Result<()> {
+async fn no_journal_is_left(cluster: &TestCluster) -> Result<()> {
     until("no journal is left", async || Ok(journal_counts(cluster).await? == (0, 0))).await
 }
 
@@ -42,8 +43,8 @@ async fn synced_writes_need_few_commits() -> Result<()> {
     if crate::skipped("synced_writes_need_few_commits") {
         return Ok(());
     }
-    let cluster = Cluster::start(options()).await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let cluster = TestCluster::start(options()).await?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     let mut file = journaled(&cluster, &mount, "log").await?;
     let work = move || Ok(file.write_synced(2000).map(|()| file)?);
     let (commits, file) = caused(&cluster, &["WriteExtents", "CommitDeferred", "CheckpointJournal"], work).await?;
@@ -63,9 +64,9 @@ async fn every_client_sees_synced_writes() -> Result<()> {
     if crate::skipped("every_client_sees_synced_writes") {
         return Ok(());
     }
-    let cluster = Cluster::start(options()).await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
-    let other = Mounted::start(&cluster, &[])?;
+    let cluster = TestCluster::start(options()).await?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
+    let other = TestMount::start(&cluster, &[])?;
     let mut file = journaled(&cluster, &mount, "mount").await?;
     file.check(&fs::read(other.path().join("d/mount"))?)?;
     // Two mounts append in turn.
@@ -105,8 +106,8 @@ async fn synced_writes_survive_a_killed_mount_datanode_and_leader() -> Result<()
     if crate::skipped("synced_writes_survive_a_killed_mount_datanode_and_leader") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 3, ..options() }.fast_repair()).await?;
-    let mut mount = Mounted::start(&cluster, DEFERRING)?;
+    let mut cluster = TestCluster::start(ClusterOptions { namenodes: 3, ..options() }.fast_repair()).await?;
+    let mut mount = TestMount::start(&cluster, DEFERRING)?;
     let mut file = journaled(&cluster, &mount, "log").await?;
     for victim in ["dn1".to_owned(), cluster.leader().await?] {
         cluster.kill(&victim)?;
@@ -135,8 +136,8 @@ async fn synced_writes_survive_a_power_cut_of_all_machines() -> Result<()> {
     let nodes = ["nn1", "dn1", "dn2", "dn3"];
     let options = options().with("ASHLAR_DATANODE__RESERVE", "4MiB").with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB");
     let mut cluster =
-        Cluster::start(nodes.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
-    let mut mount = Mounted::start(&cluster, DEFERRING)?;
+        TestCluster::start(nodes.into_iter().fold(options, |options, name| options.on_disk(name, 192))).await?;
+    let mut mount = TestMount::start(&cluster, DEFERRING)?;
     // The last one fills a journal of 1 MiB.
     for more in [0, 520, 1100] {
         let mut file = journaled(&cluster, &mount, &more.to_string()).await?;
@@ -158,8 +159,8 @@ async fn writer_that_sleeps_through_a_recall_keeps_the_writes_of_others() -> Res
     if crate::skipped("writer_that_sleeps_through_a_recall_keeps_the_writes_of_others") {
         return Ok(());
     }
-    let cluster = Cluster::start(options()).await?;
-    let mount = Mounted::start(&cluster, DEFERRING)?;
+    let cluster = TestCluster::start(options()).await?;
+    let mount = TestMount::start(&cluster, DEFERRING)?;
     let client = cluster.client().await?;
     let mut file = journaled(&cluster, &mount, "log").await?;
     let synced = file.content.len();
@@ -184,13 +185,13 @@ async fn synced_writes_survive_a_full_quota_and_safe_mode() -> Result<()> {
     if crate::skipped("synced_writes_survive_a_full_quota_and_safe_mode") {
         return Ok(());
     }
-    let cluster = Cluster::start(options()).await?;
+    let cluster = TestCluster::start(options()).await?;
     let obstacles = [
         ("safe", "ashlar admin safemode enter", "ashlar admin safemode leave"),
         ("quota", "ashlar fs quota --space 1KiB /d", "ashlar fs quota --space 1TiB /d"),
     ];
     for (name, begin, end) in obstacles {
-        let mount = Mounted::start(&cluster, DEFERRING)?;
+        let mount = TestMount::start(&cluster, DEFERRING)?;
         let file = journaled(&cluster, &mount, name).await?;
         cluster.shell(begin)?;
         file.check(&cat(&cluster, &format!("/d/{name}"))?).context(name)?;
@@ -207,8 +208,8 @@ async fn lost_journal_blocks_its_file_until_the_loss_is_accepted() -> Result<()>
     if crate::skipped("lost_journal_blocks_its_file_until_the_loss_is_accepted") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(options().fast_repair()).await?;
-    let mut mount = Mounted::start(&cluster, &[])?;
+    let mut cluster = TestCluster::start(options().fast_repair()).await?;
+    let mut mount = TestMount::start(&cluster, &[])?;
     let file = journaled(&cluster, &mount, "log").await?;
     mount.kill()?;
     drop(file);

@@ -6,14 +6,14 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 
 use anyhow::{Context as _, Result, ensure};
 use client::{AppendOptions, Code, Path};
-use integration_tests::{Cluster, Mounted, Options, binary, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, binary, until};
 use libc::{EACCES, EBUSY, EDQUOT, ENOSPC};
 use types::InodeId;
 
 const MIB: usize = 1 << 20;
 
-async fn start() -> Result<Cluster> {
-    Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await
+async fn start() -> Result<TestCluster> {
+    TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await
 }
 
 fn errno<T>(result: io::Result<T>) -> Option<i32> {
@@ -21,7 +21,7 @@ fn errno<T>(result: io::Result<T>) -> Option<i32> {
 }
 
 /// Restarts the datanode with so much of its disk reserved.
-async fn reserve(cluster: &mut Cluster, size: &str) -> Result<()> {
+async fn reserve(cluster: &mut TestCluster, size: &str) -> Result<()> {
     cluster.stop("dn1").await?;
     cluster.spawn_with("dn1", binary(), &[("ASHLAR_DATANODE__RESERVE", size.to_owned())])
 }
@@ -33,7 +33,7 @@ async fn write_beyond_a_quota_fails_and_leaves_nothing() -> Result<()> {
     }
     let cluster = start().await?;
     cluster.shell("ashlar fs mkdir /small && ashlar fs quota --space 512KiB /small")?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mount = TestMount::start(&cluster, &[])?;
     let mut file = File::options().create(true).append(true).open(mount.path().join("small/file"))?;
     ensure!(errno(file.write_all(&vec![1; MIB])) == Some(EDQUOT));
     file.sync_all()?;
@@ -50,10 +50,10 @@ async fn accepted_writes_outlast_a_full_cluster() -> Result<()> {
     if crate::skipped("accepted_writes_outlast_a_full_cluster") {
         return Ok(());
     }
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
-    let mut cluster = Cluster::start(options.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "2s")).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+    let mut cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SUSPECT_AFTER", "2s")).await?;
     let client = cluster.client().await?;
-    let mount = Mounted::start(&cluster, &["-o", "write_memory=8MiB"])?;
+    let mount = TestMount::start(&cluster, &["-o", "write_memory=8MiB"])?;
     let path = |name| mount.path().join(name);
     let is_full = async || anyhow::Ok(client.admin().writable(None).await?.refusal.map(|refusal| refusal.is_full));
     reserve(&mut cluster, "1PiB").await?;
@@ -100,7 +100,7 @@ async fn lease_of_another_writer_costs_no_accepted_byte() -> Result<()> {
         return Ok(());
     }
     let cluster = start().await?;
-    let mount = Mounted::start(&cluster, &["-o", "write_memory=8MiB,timeout=10s"])?;
+    let mount = TestMount::start(&cluster, &["-o", "write_memory=8MiB,timeout=10s"])?;
     let client = cluster.client().await?;
     let [early, late, other] = ["early", "late", "other"].map(|name| mount.path().join(name));
     fs::write(&late, "")?;
@@ -143,7 +143,7 @@ async fn final_refusal_fails_the_file_and_the_mount() -> Result<()> {
     let config = cluster.root().join("stranger.toml");
     let common = fs::read_to_string(cluster.root().join("client.toml"))?;
     fs::write(&config, format!("{common}\n[client.user]\nuid = 4242\ngid = 4242\n"))?;
-    let mut mount = Mounted::start(&cluster, &[&format!("--config={}", config.display())])?;
+    let mut mount = TestMount::start(&cluster, &[&format!("--config={}", config.display())])?;
     let file = File::options().write(true).open(mount.path().join("file"))?;
     cluster.ashlar(&["fs", "chmod", "644", "/file"])?;
     file.write_all_at(b"lost", 0)?;

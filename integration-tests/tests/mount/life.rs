@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, DEADLINE, Mounted, Options, binary, until};
+use integration_tests::{ClusterOptions, DEADLINE, TestCluster, TestMount, binary, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The size of each file that the workload writes during faults.
@@ -59,7 +59,8 @@ async fn mount_point_path_is_normalized() -> Result<()> {
     if crate::skipped("mount_point_path_is_normalized") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let base = tempfile::tempdir()?;
     let point = base.path().join("point");
     fs::create_dir_all(point.join("below"))?;
@@ -91,7 +92,8 @@ async fn mount_and_umount_find_their_helper() -> Result<()> {
     if crate::skipped("mount_and_umount_find_their_helper") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let address = cluster.address("nn1")?;
     let base = tempfile::tempdir()?;
     let helper = base.path().join("mount.ashlar");
@@ -142,7 +144,8 @@ async fn background_mount_writes_to_the_system_log() -> Result<()> {
     if crate::skipped("background_mount_writes_to_the_system_log") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let point = tempfile::tempdir()?;
     let devices = tempfile::tempdir()?;
     let log = tokio::net::UnixDatagram::bind(devices.path().join("log"))?;
@@ -198,8 +201,9 @@ async fn unmount_flushes_open_files() -> Result<()> {
     if crate::skipped("unmount_flushes_open_files") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &[])?;
     let mut file = File::create(mount.path().join("open"))?;
     file.write_all(&[5; 300_000])?;
     let point = mount.path().to_owned();
@@ -248,8 +252,8 @@ async fn node_failures_are_transparent_to_programs() -> Result<()> {
     if crate::skipped("node_failures_are_transparent_to_programs") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options::default().fast_repair()).await?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mut cluster = TestCluster::start(ClusterOptions::default().fast_repair()).await?;
+    let mount = TestMount::start(&cluster, &[])?;
     let root = mount.path().to_owned();
     let stop = Arc::new(AtomicBool::new(false));
     let (sender, progress) = mpsc::channel();
@@ -287,8 +291,9 @@ async fn synced_data_survives_daemon_and_cluster_crash() -> Result<()> {
     if crate::skipped("synced_data_survives_daemon_and_cluster_crash") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 2, ..Options::default() }).await?;
-    let mut mount = Mounted::start(&cluster, &[])?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 2, ..ClusterOptions::default() }).await?;
+    let mut mount = TestMount::start(&cluster, &[])?;
     let path = mount.path().join("file");
     let file = File::create(&path)?;
     file.write_all_at(&[1; 100_000], 0)?;

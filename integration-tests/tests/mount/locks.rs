@@ -5,7 +5,7 @@ use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Mounted, Options, binary, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, binary, until};
 use rustix::fs::{FlockOperation, fcntl_lock, flock};
 
 const EIO: Option<i32> = Some(5);
@@ -19,9 +19,9 @@ async fn holder_of_expired_lock_is_fenced() -> Result<()> {
     if crate::skipped("holder_of_expired_lock_is_fenced") {
         return Ok(());
     }
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
-    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "3s")).await?;
-    let mounts = [Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &[])?];
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "3s")).await?;
+    let mounts = [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &[])?];
     let [one, other] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
     fs::write(one.join("file"), b"0000000000")?;
     let locked = open(&one.join("file"))?;
@@ -75,7 +75,8 @@ async fn locks_work_across_pid_namespaces() -> Result<()> {
     if crate::skipped("locks_work_across_pid_namespaces") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let directory = tempfile::tempdir()?;
     let contained = directory.path().join("contained");
     fs::write(
@@ -83,8 +84,8 @@ async fn locks_work_across_pid_namespaces() -> Result<()> {
         format!("#!/bin/sh\nexec unshare --pid --fork --kill-child '{}' \"$@\"\n", binary().display()),
     )?;
     fs::set_permissions(&contained, fs::Permissions::from_mode(0o700))?;
-    let isolated = Mounted::start_with(&cluster, &contained, &[])?;
-    let regular = Mounted::start(&cluster, &[])?;
+    let isolated = TestMount::start_with(&cluster, &contained, &[])?;
+    let regular = TestMount::start(&cluster, &[])?;
     fs::write(regular.path().join("file"), b"")?;
     type Lock = fn(&File, FlockOperation) -> rustix::io::Result<()>;
     let locks: [(&str, Lock); 2] =
@@ -119,10 +120,10 @@ async fn new_mount_releases_the_locks_of_its_dead_predecessor_only() -> Result<(
     if crate::skipped("new_mount_releases_the_locks_of_its_dead_predecessor_only") {
         return Ok(());
     }
-    let options = Options { namenodes: 1, datanodes: 1, ..Options::default() };
-    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10min")).await?;
-    let mut killed = Mounted::start(&cluster, &[])?;
-    let mut detached = Mounted::start(&cluster, &[])?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10min")).await?;
+    let mut killed = TestMount::start(&cluster, &[])?;
+    let mut detached = TestMount::start(&cluster, &[])?;
     let held = [open(&killed.path().join("of-killed"))?, open(&detached.path().join("of-detached"))?];
     held.iter().try_for_each(|file| flock(file, FlockOperation::LockExclusive))?;
     until("the mount has recorded its session", async || {

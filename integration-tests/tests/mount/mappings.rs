@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 
 const MODES: [&str; 2] = ["durability=close", "durability=fsync"];
 
@@ -26,7 +26,7 @@ unmap = lambda: libc.munmap(page, c_size_t(6))
 exec(sys.argv[2])";
 
 /// Returns the output of [`MAPPER`]. Its further arguments are the command `ashlar`.
-fn run_mapper(cluster: &Cluster, directory: &Path, then: &str) -> Result<String> {
+fn run_mapper(cluster: &TestCluster, directory: &Path, then: &str) -> Result<String> {
     fs::create_dir(directory)?;
     let ashlar = cluster.command();
     let mut python = Command::new("python3");
@@ -41,9 +41,10 @@ async fn data_is_stored_before_a_file_gets_another_name() -> Result<()> {
     if crate::skipped("data_is_stored_before_a_file_gets_another_name") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     for (number, mode) in MODES.into_iter().enumerate() {
-        let mount = Mounted::start(&cluster, &["-o", mode])?;
+        let mount = TestMount::start(&cluster, &["-o", mode])?;
         for call in ["rename", "link"] {
             let name = format!("{call}{number}");
             let directory = mount.path().join(&name);
@@ -82,9 +83,10 @@ async fn removing_a_mapped_file_is_not_reported_as_data_loss() -> Result<()> {
     if crate::skipped("removing_a_mapped_file_is_not_reported_as_data_loss") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     for (number, mode) in MODES.into_iter().enumerate() {
-        let mount = Mounted::start(&cluster, &["-o", mode])?;
+        let mount = TestMount::start(&cluster, &["-o", mode])?;
         run_mapper(&cluster, &mount.path().join(format!("before{number}")), "os.unlink('mapped'); unmap()")?;
         run_mapper(&cluster, &mount.path().join(format!("after{number}")), "unmap(); os.unlink('mapped')")?;
         // Fails unless the daemon ends with exit code 0.

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use integration_tests::http::get;
-use integration_tests::{Cluster, Mounted, Options, Pattern, snapshot, until};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, TestMount, snapshot, until};
 
 use crate::requests::caused;
 
@@ -26,18 +26,19 @@ struct Cost {
 
 /// A cluster with a directory that an earlier mount has filled, and a new mount.
 struct OldTree {
-    cluster: Cluster,
-    mount: Mounted,
+    cluster: TestCluster,
+    mount: TestMount,
 }
 
 impl OldTree {
     async fn new(fill: impl FnOnce(&Path) -> Result<()>) -> Result<Self> {
-        let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-        let earlier = Mounted::start(&cluster, DEFERRING)?;
+        let cluster =
+            TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+        let earlier = TestMount::start(&cluster, DEFERRING)?;
         fs::create_dir(earlier.path().join("tree"))?;
         fill(&earlier.path().join("tree"))?;
         earlier.finish().await?;
-        Ok(Self { mount: Mounted::start(&cluster, DEFERRING)?, cluster })
+        Ok(Self { mount: TestMount::start(&cluster, DEFERRING)?, cluster })
     }
 
     fn root(&self) -> PathBuf {
@@ -68,7 +69,7 @@ impl OldTree {
     /// Unmounts, and passes the tree to `check` as another mount sees it.
     async fn finish(self, check: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         self.mount.finish().await?;
-        let other = Mounted::start(&self.cluster, &[])?;
+        let other = TestMount::start(&self.cluster, &[])?;
         check(&other.path().join("tree"))?;
         other.finish().await?;
         self.cluster.ashlar(&["admin", "fsck", "/"])?;

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Mounted, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// The longest time for operations that do not wait for a namenode.
@@ -21,8 +21,9 @@ async fn writes_during_outage_are_stored_afterwards() -> Result<()> {
     if crate::skipped("writes_during_outage_are_stored_afterwards") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &["-o", "timeout=2s"])?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &["-o", "timeout=2s"])?;
     let root = mount.path().to_owned();
     fs::write(root.join("log"), b"first\n")?;
     let file = File::create(root.join("file"))?;
@@ -59,8 +60,9 @@ async fn no_write_fails_while_outage_is_detected() -> Result<()> {
     if crate::skipped("no_write_fails_while_outage_is_detected") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &["-o", "timeout=2s"])?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &["-o", "timeout=2s"])?;
     let mut log = File::options().append(true).create(true).open(mount.path().join("log"))?;
     let mut text = String::new();
     cluster.kill_all()?;
@@ -86,9 +88,10 @@ async fn outage_does_not_block_programs_indefinitely() -> Result<()> {
     if crate::skipped("outage_does_not_block_programs_indefinitely") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     // Without caches, so that each operation sends requests.
-    let mount = Mounted::start(&cluster, &["-o", "timeout=20s,attr_timeout=0s"])?;
+    let mount = TestMount::start(&cluster, &["-o", "timeout=20s,attr_timeout=0s"])?;
     let root = mount.path().to_owned();
     fs::write(root.join("file"), b"text")?;
     let total_blocks = rustix::fs::statvfs(&root)?.f_blocks;
@@ -133,8 +136,9 @@ async fn working_directory_survives_namenode_restart() -> Result<()> {
     if crate::skipped("working_directory_survives_namenode_restart") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &[])?;
     let inside = mount.path().join("a/b");
     fs::create_dir_all(&inside)?;
     // Waits for a line, then prints its working directory.
@@ -173,8 +177,9 @@ async fn handled_signal_interrupts_queries_but_not_changes() -> Result<()> {
     if crate::skipped("handled_signal_interrupts_queries_but_not_changes") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &["-o", "attr_timeout=0s"])?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &["-o", "attr_timeout=0s"])?;
     let path = mount.path().join("file");
     fs::write(&path, b"text")?;
     let start = |call: &str| -> Result<_> {

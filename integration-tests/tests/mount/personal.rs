@@ -4,14 +4,15 @@ use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mount_acts_as_owner_of_client_key() -> Result<()> {
     if crate::skipped("mount_acts_as_owner_of_client_key") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     for (directory, owner) in [("/home", "4242:4243"), ("/others", "5000:5000")] {
         cluster.ashlar(&["fs", "mkdir", directory])?;
         cluster.ashlar(&["fs", "chown", owner, directory])?;
@@ -19,7 +20,7 @@ async fn mount_acts_as_owner_of_client_key() -> Result<()> {
     let file = cluster.root().join("ann.toml");
     let base_config = fs::read_to_string(cluster.root().join("client.toml"))?;
     fs::write(&file, format!("{base_config}\n[client.user]\nuid = 4242\ngid = 4243\n"))?;
-    let mounted = Mounted::start(&cluster, &["--config", file.to_str().expect("a plain name")])?;
+    let mounted = TestMount::start(&cluster, &["--config", file.to_str().expect("a plain name")])?;
 
     let local = fs::metadata("/proc/self")?;
     let home = mounted.path().join("home");

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 use rustix::fs::{FallocateFlags, fallocate};
 
 const EDQUOT: Option<i32> = Some(122);
@@ -24,8 +24,9 @@ async fn full_quota_rejects_writes_and_moves() -> Result<()> {
 }
 
 async fn check_full_quota(option: &str) -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &["-o", option])?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &["-o", option])?;
     let root = mount.path().to_owned();
     let small = root.join("small");
     fs::create_dir_all(small.join("below"))?;
@@ -75,8 +76,9 @@ async fn statfs_keeps_last_values_during_outage() -> Result<()> {
     if crate::skipped("statfs_keeps_last_values_during_outage") {
         return Ok(());
     }
-    let mut cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mut cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &[])?;
     let root = mount.path().to_owned();
     let small = mount.path().join("small");
     fs::create_dir(&small)?;

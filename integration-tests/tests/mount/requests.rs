@@ -9,12 +9,12 @@ use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions, MkdirOptions, Path};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use integration_tests::http::get;
-use integration_tests::{Cluster, Mounted, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 
 /// The number of requests to a namenode by operation, regardless of their result.
 type Requests = BTreeMap<String, u64>;
 
-async fn requests(cluster: &Cluster) -> Result<Requests> {
+async fn requests(cluster: &TestCluster) -> Result<Requests> {
     let metrics = get(cluster.web_address("nn1")?, "/metrics", &[]).await?.text();
     let mut requests = Requests::new();
     for line in metrics.lines() {
@@ -28,7 +28,7 @@ async fn requests(cluster: &Cluster) -> Result<Requests> {
 
 /// Runs `work`, and returns the number of requests that it caused for each of `operations`, along with its result.
 pub(crate) async fn caused<T: Send + 'static>(
-    cluster: &Cluster,
+    cluster: &TestCluster,
     operations: &[&str],
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<(Vec<u64>, T)> {
@@ -67,9 +67,10 @@ async fn directory_scan_takes_one_request_per_thousand_files() -> Result<()> {
         return Ok(());
     }
     const FILES: u64 = 5500;
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     make_files(&cluster.client().await?, "/large", FILES).await?;
-    let mount = Mounted::start(&cluster, &["-o", "attr_timeout=1h"])?;
+    let mount = TestMount::start(&cluster, &["-o", "attr_timeout=1h"])?;
     let expected: BTreeMap<u64, u64> = (0..FILES).map(|number| (number, number % 7)).collect();
     let directory = mount.path().join("large");
     fs::metadata(&directory)?;
@@ -98,7 +99,7 @@ async fn directory_scan_takes_one_request_per_thousand_files() -> Result<()> {
 /// Runs `work`, and returns the requests that it caused, along with its result. Background requests are excluded, as
 /// are opens and closes, which the mount reports asynchronously and may delay.
 async fn requests_of<T: Send + 'static>(
-    cluster: &Cluster,
+    cluster: &TestCluster,
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<(Requests, T)> {
     let before = requests(cluster).await?;
@@ -118,10 +119,11 @@ async fn cached_file_is_reopened_without_requests() -> Result<()> {
     if crate::skipped("cached_file_is_reopened_without_requests") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let hour = ["-o", "attr_timeout=1h"];
-    let mount = Mounted::start(&cluster, &hour)?;
-    let other = Mounted::start(&cluster, &hour)?;
+    let mount = TestMount::start(&cluster, &hour)?;
+    let other = TestMount::start(&cluster, &hour)?;
     fs::create_dir(other.path().join("d"))?;
     let reader_path = mount.path().join("d/file");
     let writer_path = other.path().join("d/file");
@@ -161,9 +163,10 @@ async fn files_opened_in_a_scan_stay_readable_after_removal() -> Result<()> {
         return Ok(());
     }
     const FILES: u64 = 200;
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     let client = cluster.client().await?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mount = TestMount::start(&cluster, &[])?;
     for (name, is_local) in [("here", true), ("there", false)] {
         make_files(&client, &format!("/{name}"), FILES).await?;
         let directory = mount.path().join(name);

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 
 /// The name and source of each bash script, and a marker that it prints if its tools work. Each runs in an empty
 /// directory.
@@ -37,8 +37,8 @@ async fn script_output_matches_local_file_system() -> Result<()> {
 }
 
 async fn run_all(options: &str) -> Result<()> {
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
-    let mount = Mounted::start(&cluster, &["-o", options])?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
+    let mount = TestMount::start(&cluster, &["-o", options])?;
     let local = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR"))?;
     let mount_root = mount.path().to_owned();
     let local_root = local.path().to_owned();

@@ -4,7 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Mounted, Options, manual};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, manual};
 
 const ANN: u32 = 1001;
 const BOB: u32 = 1002;
@@ -12,13 +12,13 @@ const BOB: u32 = 1002;
 const DAEMON: u32 = 500;
 
 /// Runs a script in the mount, and returns all that it prints.
-fn run_as(uid: u32, mounted: &Mounted, script: &str) -> Result<String> {
+fn run_as(uid: u32, mounted: &TestMount, script: &str) -> Result<String> {
     let mut shell = Command::new("sh");
     shell.args(["-ec", &format!("exec 2>&1; {script}")]).current_dir(mounted.path()).env("LC_ALL", "C");
     Ok(String::from_utf8(shell.uid(uid).gid(uid).output()?.stdout)?)
 }
 
-fn assert_cannot_change(uid: u32, mounted: &Mounted, file: &str) -> Result<()> {
+fn assert_cannot_change(uid: u32, mounted: &TestMount, file: &str) -> Result<()> {
     for change in ["echo x >>F", "echo x 1<>F", "exec 3<F; true >F", "exec 3<F; perl -e 'truncate(q(F), 0) or die $!'"]
     {
         let printed = run_as(uid, mounted, &change.replace('F', file))?;
@@ -32,13 +32,18 @@ async fn shared_mount_keeps_user_ids_and_squashes_root() -> Result<()> {
     if crate::skipped("shared_mount_keeps_user_ids_and_squashes_root") {
         return Ok(());
     }
-    let cluster =
-        Cluster::start(Options { namenodes: 1, datanodes: 1, init: vec!["--keys"], ..Options::default() }).await?;
+    let cluster = TestCluster::start(ClusterOptions {
+        namenodes: 1,
+        datanodes: 1,
+        init: vec!["--keys"],
+        ..ClusterOptions::default()
+    })
+    .await?;
     cluster.shell("ashlar fs chmod 1777 /")?;
     let file = cluster.root().join("host.toml").display().to_string();
     let commands = manual::commands("security.md", "Hosts with many users", &[("host.toml", &file)])?;
     cluster.shell(&commands[0])?;
-    let mounted = Mounted::start(&cluster, &["--config", &file, "-o", "allow_other"])?;
+    let mounted = TestMount::start(&cluster, &["--config", &file, "-o", "allow_other"])?;
 
     let work = "echo open >public; umask 077; mkdir -p ann/deep; cd ann/deep
         seq 300000 >long; cp long copy; echo end >>copy; flock copy tail -n 2 copy
@@ -58,7 +63,7 @@ async fn shared_mount_keeps_user_ids_and_squashes_root() -> Result<()> {
     ensure!(audit.contains("\"key\":") && !audit.contains("\"Watch\""), "private directories are watched: {audit}");
 
     // `root_squash` has the same effect on a mount with a superuser's key.
-    let mounted = Mounted::start(&cluster, &["-o", "root_squash"])?;
+    let mounted = TestMount::start(&cluster, &["-o", "root_squash"])?;
     assert_cannot_change(0, &mounted, "public")?;
     mounted.finish().await?;
     cluster.finish(&[]).await

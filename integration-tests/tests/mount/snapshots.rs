@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Mounted, Options};
+use integration_tests::{ClusterOptions, TestCluster, TestMount};
 
 const EROFS: Option<i32> = Some(30);
 
@@ -40,15 +40,16 @@ for number, transactions in enumerate(least):
     assert total == 0 and rows >= 2 * transactions, (rows, total, transactions)
 "#;
 
-async fn start() -> Result<Cluster> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+async fn start() -> Result<TestCluster> {
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "/data"])?;
     cluster.shell("ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0 ashlar fs snapshot allow /data")?;
     Ok(cluster)
 }
 
 /// Fills `tree` in the directory of the cluster, and returns its path.
-fn local_tree(cluster: &Cluster) -> Result<String> {
+fn local_tree(cluster: &TestCluster) -> Result<String> {
     let tree = cluster.root().join("tree").display().to_string();
     cluster.shell(&format!(
         "mkdir -p {tree}/a/b && cd {tree} && head -c 5000000 /dev/urandom >a/large && echo text >a/b/small && ln a/b/small hard \
@@ -66,7 +67,7 @@ async fn tools_read_a_snapshot_and_cannot_change_it() -> Result<()> {
     }
     for option in ["durability=close", "durability=fsync"] {
         let cluster = start().await?;
-        let mount = Mounted::start(&cluster, &["-o", option])?;
+        let mount = TestMount::start(&cluster, &["-o", option])?;
         let data = mount.path().join("data");
         let tree = local_tree(&cluster)?;
         let run = |line: &str| cluster.shell(&format!("cd {} && {line}", data.display()));
@@ -103,7 +104,7 @@ async fn sqlite_starts_from_snapshots_taken_under_load() -> Result<()> {
         return Ok(());
     }
     let cluster = start().await?;
-    let mount = Mounted::start(&cluster, &["-o", "durability=fsync"])?;
+    let mount = TestMount::start(&cluster, &["-o", "durability=fsync"])?;
     let script = cluster.root().join("database.py");
     fs::write(&script, DATABASE)?;
     cluster.shell(&format!(

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Mounted, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 use rustix::fs::{FlockOperation, flock};
 
 /// The number of lines that each of the two writers appends.
@@ -17,10 +17,12 @@ async fn two_mounts_are_one_file_system() -> Result<()> {
     if crate::skipped("two_mounts_are_one_file_system") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
     // Disable caching, so that each mount sees the other's changes immediately.
-    let mounts =
-        [Mounted::start(&cluster, &["-o", "attr_timeout=0s"])?, Mounted::start(&cluster, &["-o", "attr_timeout=0s"])?];
+    let mounts = [
+        TestMount::start(&cluster, &["-o", "attr_timeout=0s"])?,
+        TestMount::start(&cluster, &["-o", "attr_timeout=0s"])?,
+    ];
     let [first, second] = [mounts[0].path().to_owned(), mounts[1].path().to_owned()];
     tokio::task::spawn_blocking(move || {
         appends_lose_no_line(&first, &second).context("appends")?;
@@ -141,8 +143,8 @@ async fn new_daemon_replaces_killed_one() -> Result<()> {
     if crate::skipped("new_daemon_replaces_killed_one") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, ..Options::default() }).await?;
-    let mut mount = Mounted::start(&cluster, &[])?;
+    let cluster = TestCluster::start(ClusterOptions { namenodes: 1, ..ClusterOptions::default() }).await?;
+    let mut mount = TestMount::start(&cluster, &[])?;
     let path = mount.path().join("file");
     let mut file = File::create(&path)?;
     file.write_all(&[7; 100_000])?;
@@ -163,9 +165,10 @@ async fn file_that_another_mount_replaces_is_always_readable() -> Result<()> {
     if crate::skipped("file_that_another_mount_replaces_is_always_readable") {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
-    let writer = Mounted::start(&cluster, &[])?;
-    let reader = Mounted::start(&cluster, &[])?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
+    let writer = TestMount::start(&cluster, &[])?;
+    let reader = TestMount::start(&cluster, &[])?;
     let new = writer.path().join("new");
     let state = writer.path().join("state");
     let replace = move || fs::write(&new, [b'x'; 100]).and_then(|()| fs::rename(&new, &state));

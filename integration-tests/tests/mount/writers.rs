@@ -6,15 +6,17 @@ use std::io::Write as _;
 use anyhow::{Result, ensure};
 use client::objects::{PutOptions, Versioning};
 use client::{Client, Code, Path};
-use integration_tests::{Cluster, Mounted, Options, until};
+use integration_tests::{ClusterOptions, TestCluster, TestMount, until};
 
 /// Starts a cluster with the versioned bucket `bucket`, and a mount.
-async fn start() -> Result<(Cluster, Mounted, Client)> {
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }).await?;
+async fn start() -> Result<(TestCluster, TestMount, Client)> {
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() })
+            .await?;
     let client = cluster.client().await?;
     client.objects().create_bucket("bucket", &Path::parse(b"/bucket")?, 0o755).await?;
     client.objects().set_versioning("bucket", Versioning::Enabled).await?;
-    let mount = Mounted::start(&cluster, &[])?;
+    let mount = TestMount::start(&cluster, &[])?;
     Ok((cluster, mount, client))
 }
 

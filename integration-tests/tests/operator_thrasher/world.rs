@@ -6,8 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::thrasher::{SeededRng, fast_coding, set_default_stage};
-use integration_tests::{Cluster, Mounted, Options, Pattern, host_address};
+use integration_tests::thrasher::{ThrasherRng, fast_coding, set_default_stage};
+use integration_tests::{ClusterOptions, Pattern, TestCluster, TestMount, host_address};
 use serde_json::Value;
 
 use crate::backups::{self, Backup};
@@ -24,9 +24,9 @@ const LENGTH: usize = 2_500_000;
 
 pub(crate) struct OperatorState {
     /// With `durability=close`, and with `durability=fsync`. Dropped before the cluster.
-    pub(crate) mounts: [Mounted; 2],
-    pub(crate) cluster: Cluster,
-    pub(crate) rng: SeededRng,
+    pub(crate) mounts: [TestMount; 2],
+    pub(crate) cluster: TestCluster,
+    pub(crate) rng: ThrasherRng,
     /// The name of each datanode, and the size of its disk in MiB.
     pub(crate) datanodes: Vec<(&'static str, u64)>,
     pub(crate) racks: BTreeMap<&'static str, u8>,
@@ -44,7 +44,7 @@ pub(crate) struct OperatorState {
 
 impl OperatorState {
     pub(crate) async fn start(seed: u64) -> Result<Self> {
-        let mut rng = SeededRng::new(seed);
+        let mut rng = ThrasherRng::new(seed);
         let count = rng.between(4, 5) as usize;
         let replication = rng.between(2, 3);
         let datanodes: Vec<_> = DATANODES[..count].iter().map(|name| (*name, DISK_MIB[rng.roll(4) as usize])).collect();
@@ -52,7 +52,7 @@ impl OperatorState {
         let racks: BTreeMap<_, _> = DATANODES.into_iter().zip(RACKS[(seed % 3) as usize]).take(count).collect();
         let has_keys = seed % 2 == 1;
         let init = if has_keys { vec!["--keys"] } else { Vec::new() };
-        let options = fast_coding(Options { datanodes: count, init, ..Options::default() })
+        let options = fast_coding(ClusterOptions { datanodes: count, init, ..ClusterOptions::default() })
             .fast_repair()
             .with("ASHLAR_NAMENODE__REPLICATION", replication.to_string())
             .with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")
@@ -63,11 +63,12 @@ impl OperatorState {
         let options =
             racks.iter().fold(options, |options, (name, rack)| options.set(name, format!("datanode.rack=/r{rack}")));
         let mut cluster =
-            Cluster::start(datanodes.iter().fold(options, |options, (name, mib)| options.on_disk(name, *mib))).await?;
+            TestCluster::start(datanodes.iter().fold(options, |options, (name, mib)| options.on_disk(name, *mib)))
+                .await?;
         cluster.add_volume("dn1", &cluster.root().join(SECOND_VOLUME)).await?;
         cluster.until_healthy().await?;
         cluster.ashlar(&["admin", "key", "create", "--user", "0"])?;
-        let mounts = [Mounted::start(&cluster, &[])?, Mounted::start(&cluster, &["-o", "durability=fsync"])?];
+        let mounts = [TestMount::start(&cluster, &[])?, TestMount::start(&cluster, &["-o", "durability=fsync"])?];
         let mut world = Self {
             mounts,
             cluster,

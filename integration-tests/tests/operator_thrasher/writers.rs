@@ -6,7 +6,7 @@ use std::io::Read as _;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{GatewayProcess, Mounted, Pattern, SyncedFile, http, manual};
+use integration_tests::{GatewayProcess, Pattern, SyncedFile, TestMount, http, manual};
 
 use crate::checks::{cure, first_finding, items, jobs_end_or_explain, recovered, settled, statements_hold};
 use crate::coding;
@@ -290,7 +290,7 @@ pub(crate) async fn resume_mount(world: &mut OperatorState) -> Result<()> {
     let options = ["-o", &format!("keeper={endpoint}.keeper,durability={durability}")];
     let node_service = ["csi", "--node-id=node", "--volumes=/unused", "--endpoint", &endpoint];
     let keeper = GatewayProcess::start(world.cluster.command().args(node_service))?;
-    let mut mount = Mounted::start(&world.cluster, &options)?;
+    let mut mount = TestMount::start(&world.cluster, &options)?;
     let local = mount.path().join(path.trim_start_matches('/'));
 
     // If this process had the file open, starting the successor would close a copy, and wait for that successor.

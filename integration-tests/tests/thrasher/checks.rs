@@ -5,8 +5,10 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, CreateOptions};
-use integration_tests::thrasher::{DATANODES, Replica, Stripes, check_space, name_on_disk, parity_names, stripes_in};
-use integration_tests::{Cluster, DEADLINE, Pattern, until_ok};
+use integration_tests::thrasher::{
+    DATANODES, DiskReplica, Stripes, check_space, name_on_disk, parity_names, stripes_in,
+};
+use integration_tests::{DEADLINE, Pattern, TestCluster, until_ok};
 use serde_json::Value;
 use types::Path;
 
@@ -15,7 +17,7 @@ use crate::worker::{path, read_whole};
 use crate::world::ThrasherState;
 
 /// Waits until the cluster has healed (I7), and compares everything with the ledger (I1).
-pub(crate) async fn check_healed(cluster: &Cluster, world: &ThrasherState, is_coded: bool) -> Result<()> {
+pub(crate) async fn check_healed(cluster: &TestCluster, world: &ThrasherState, is_coded: bool) -> Result<()> {
     cluster.until_healthy().await?;
     // The scrub finds damage that no read has hit. The next step waits for its repair.
     cluster.ashlar(&["admin", "scrub"])?;
@@ -53,7 +55,7 @@ async fn names(client: &Client) -> Result<Vec<String>> {
 }
 
 /// Waits until the disks hold exactly the replicas that the namespace lists, and no file is being written.
-async fn until_consistent(cluster: &Cluster, client: &Client) -> Result<()> {
+async fn until_consistent(cluster: &TestCluster, client: &Client) -> Result<()> {
     let started = Instant::now();
     loop {
         let problems = differences(cluster, client).await?;
@@ -70,7 +72,7 @@ async fn until_consistent(cluster: &Cluster, client: &Client) -> Result<()> {
     }
 }
 
-async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> {
+async fn differences(cluster: &TestCluster, client: &Client) -> Result<Vec<String>> {
     let DiskListing { complete, unfinished } = disks::scan(&cluster.root())?;
     let mut problems: Vec<String> = unfinished.iter().map(|path| format!("unfinished: {}", path.display())).collect();
     for name in names(client).await? {
@@ -87,10 +89,10 @@ async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> 
             return Ok(problems);
         }
     };
-    let present: BTreeSet<Replica> = complete.into_keys().collect();
+    let present: BTreeSet<DiskReplica> = complete.into_keys().collect();
     problems.extend(add_parity(&stripes, &present, &mut expected));
-    let name = |replica: &Replica| {
-        let Replica { block, generation, datanode } = replica;
+    let name = |replica: &DiskReplica| {
+        let DiskReplica { block, generation, datanode } = replica;
         format!("{block} of generation {generation} on {}", disks::name(*datanode))
     };
     problems.extend(expected.difference(&present).map(|replica| format!("not on the disk: {}", name(replica))));
@@ -99,11 +101,11 @@ async fn differences(cluster: &Cluster, client: &Client) -> Result<Vec<String>> 
 }
 
 /// Adds one replica of each parity block to `expected`, and describes the stripes that lack a host for each column.
-fn add_parity(stripes: &Stripes, present: &BTreeSet<Replica>, expected: &mut BTreeSet<Replica>) -> Vec<String> {
+fn add_parity(stripes: &Stripes, present: &BTreeSet<DiskReplica>, expected: &mut BTreeSet<DiskReplica>) -> Vec<String> {
     let mut incomplete = Vec::new();
     for (id, stripe) in stripes {
         let on_disk = |block: String| present.iter().find(|replica| replica.block == block).cloned();
-        let parity: Vec<Replica> = parity_names(*id, stripe).filter_map(on_disk).collect();
+        let parity: Vec<DiskReplica> = parity_names(*id, stripe).filter_map(on_disk).collect();
         let members = expected.iter().filter(|replica| stripe.members.contains_key(&replica.block));
         let hosts: BTreeSet<usize> = members.chain(&parity).map(|replica| replica.datanode).collect();
         if parity.len() != stripe.parity || hosts.len() != stripe.data + stripe.parity {
@@ -116,7 +118,7 @@ fn add_parity(stripes: &Stripes, present: &BTreeSet<Replica>, expected: &mut BTr
 }
 
 /// Returns the replicas and stripes that the namespace lists, or a problem if a block has too few or too many replicas.
-fn expected(cluster: &Cluster) -> Result<Result<(BTreeSet<Replica>, Stripes), String>> {
+fn expected(cluster: &TestCluster) -> Result<Result<(BTreeSet<DiskReplica>, Stripes), String>> {
     let report: Value = serde_json::from_str(&cluster.ashlar(&["admin", "report", "--json"])?)?;
     let mut datanodes = BTreeMap::new();
     for datanode in report["datanodes"].as_array().context("an array")? {
@@ -139,7 +141,7 @@ fn expected(cluster: &Cluster) -> Result<Result<(BTreeSet<Replica>, Stripes), St
         for node in replicas {
             let datanode = *node.as_u64().and_then(|node| datanodes.get(&node)).context("a known datanode")?;
             let generation = block["generation"].as_u64().context("a generation")?;
-            expected.insert(Replica { block: name_on_disk(block)?, generation, datanode });
+            expected.insert(DiskReplica { block: name_on_disk(block)?, generation, datanode });
         }
     }
     Ok(Ok((expected, stripes_in(&findings)?)))

@@ -9,8 +9,8 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
-use integration_tests::Cluster;
-use integration_tests::thrasher::{Damage, Replicas, SeededRng, Step, Stripes, stripes_in};
+use integration_tests::TestCluster;
+use integration_tests::thrasher::{DamageTracker, FaultStep, Replicas, Stripes, ThrasherRng, stripes_in};
 use serde_json::Value;
 
 use crate::disks;
@@ -22,21 +22,21 @@ const REST: u32 = 2;
 pub(crate) struct Corruption {
     root: PathBuf,
     fsck: Command,
-    damage: Damage,
+    damage: DamageTracker,
     /// The stripes as of the last complete check.
     stripes: Stripes,
-    random: SeededRng,
+    random: ThrasherRng,
 }
 
 impl Corruption {
-    pub(crate) fn new(cluster: &Cluster, random: SeededRng) -> Self {
+    pub(crate) fn new(cluster: &TestCluster, random: ThrasherRng) -> Self {
         let mut fsck = cluster.command();
         fsck.args(["admin", "fsck", "--blocks", "--json"]);
-        Self { root: cluster.root(), fsck, damage: Damage::default(), stripes: Stripes::new(), random }
+        Self { root: cluster.root(), fsck, damage: DamageTracker::default(), stripes: Stripes::new(), random }
     }
 
     /// Runs the steps. Those that become due during a check share it.
-    pub(crate) fn run(mut self, world: &ThrasherState, steps: Vec<(Duration, Step)>) -> Result<()> {
+    pub(crate) fn run(mut self, world: &ThrasherState, steps: Vec<(Duration, FaultStep)>) -> Result<()> {
         let mut steps = steps.into_iter().peekable();
         let mut rest = Duration::ZERO;
         while let Some((next, _)) = steps.peek().filter(|_| !world.is_over()) {
@@ -62,11 +62,11 @@ impl Corruption {
     }
 
     /// Returns whether a replica was damaged.
-    fn step(&mut self, step: Step, replicas: &mut Replicas) -> Result<bool> {
+    fn step(&mut self, step: FaultStep, replicas: &mut Replicas) -> Result<bool> {
         let seed = step.damage_seed().context("the step damages no replica")?;
         let chosen = self.damage.choose(replicas, &self.stripes, &mut self.random.child(seed));
         let Some(path) = chosen.and_then(|chosen| replicas.remove(&chosen)) else { return Ok(false) };
-        if matches!(step, Step::Flip(_)) {
+        if matches!(step, FaultStep::Flip(_)) {
             return disks::flip(&path, &mut self.random);
         }
         match integration_tests::containers::remove(&path) {

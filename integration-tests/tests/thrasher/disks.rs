@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use integration_tests::containers;
-use integration_tests::thrasher::{DATANODES, Replica, Replicas, SeededRng};
+use integration_tests::thrasher::{DATANODES, DiskReplica, Replicas, ThrasherRng};
 
 /// The offset of the length field in a replica header.
 const LENGTH_OFFSET: u64 = 72;
@@ -40,7 +40,7 @@ pub(crate) fn scan(cluster_root: &Path) -> Result<DiskListing> {
         for container in container_files {
             replicas.extend(containers::records(&container)?);
         }
-        let named = |path: PathBuf| Some((Replica::named(path.file_name()?.to_str()?, datanode)?, path));
+        let named = |path: PathBuf| Some((DiskReplica::from_file_name(path.file_name()?.to_str()?, datanode)?, path));
         listing.complete.extend(replicas.into_iter().filter_map(named));
         walk(&root.join("writing"), &mut |path| listing.unfinished.push(path))?;
     }
@@ -60,7 +60,7 @@ fn walk(directory: &Path, visit: &mut impl FnMut(PathBuf)) -> Result<()> {
 }
 
 /// Flips a random bit in the header, checksum table or data of a replica. Returns `false` if the file no longer exists.
-pub(crate) fn flip(path: &Path, rng: &mut SeededRng) -> Result<bool> {
+pub(crate) fn flip(path: &Path, rng: &mut ThrasherRng) -> Result<bool> {
     let (path, record) = containers::locate(path);
     let start = record.unwrap_or(0);
     let file = match File::options().read(true).write(true).open(path) {

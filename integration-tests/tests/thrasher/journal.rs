@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use client::{Client, CreateOptions, FileJournal};
 use integration_tests::Pattern;
-use integration_tests::thrasher::SeededRng;
+use integration_tests::thrasher::ThrasherRng;
 use types::Timestamp;
 
 use crate::worker::{path, read_whole};
@@ -21,12 +21,12 @@ const PACE: Duration = Duration::from_secs(2);
 pub(crate) struct JournalWorker {
     client: Client,
     world: Arc<ThrasherState>,
-    rng: SeededRng,
+    rng: ThrasherRng,
     content: Vec<u8>,
 }
 
 impl JournalWorker {
-    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: SeededRng) -> Result<Self> {
+    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
         let content = Pattern(0).bytes(0, LENGTH as usize);
         client.put(&path(NAME), content.clone(), CreateOptions::default()).await?;
         Ok(Self { client, world, rng, content: content.to_vec() })

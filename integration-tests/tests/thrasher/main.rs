@@ -21,8 +21,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context, Result, ensure};
 use client::{Client, Config, User};
-use integration_tests::thrasher::{DATANODES, SeededRng, fast_coding, plan, set_default_stage};
-use integration_tests::{Cluster, Options};
+use integration_tests::thrasher::{DATANODES, ThrasherRng, fast_coding, plan, set_default_stage};
+use integration_tests::{ClusterOptions, TestCluster};
 
 use history::SnapshotHistory;
 use journal::JournalWorker;
@@ -44,8 +44,8 @@ const STAGE: &str = "any:2+2";
 /// The time after which a task that has not stopped is considered hung.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(240);
 
-fn options() -> Options {
-    fast_coding(Options { datanodes: DATANODES, ..Options::default() })
+fn options() -> ClusterOptions {
+    fast_coding(ClusterOptions { datanodes: DATANODES, ..ClusterOptions::default() })
         .fast_repair()
         .with("ASHLAR_NAMENODE__SESSION_TIMEOUT", "10s")
         .with("ASHLAR_NAMENODE__LEASE_SOFT_LIMIT", "2s")
@@ -70,7 +70,7 @@ async fn acknowledged_data_survives_random_faults() -> Result<()> {
     // The error of a writer names only the last datanode that its pipeline has lost.
     tracing_subscriber::fmt().with_env_filter("client::files::writer=warn").with_ansi(false).with_test_writer().init();
 
-    let mut cluster = Cluster::start(options()).await?;
+    let mut cluster = TestCluster::start(options()).await?;
     let world = Arc::new(ThrasherState::default());
     let outcome = thrash(&mut cluster, &world, seed, duration).await;
     println!("{world}");
@@ -79,9 +79,9 @@ async fn acknowledged_data_survives_random_faults() -> Result<()> {
     cluster.finish(&[]).await
 }
 
-async fn thrash(cluster: &mut Cluster, world: &Arc<ThrasherState>, seed: u64, duration: Duration) -> Result<()> {
+async fn thrash(cluster: &mut TestCluster, world: &Arc<ThrasherState>, seed: u64, duration: Duration) -> Result<()> {
     let is_coded = set_default_stage(cluster, STAGE)?;
-    let rng = SeededRng::new(seed);
+    let rng = ThrasherRng::new(seed);
     let namenodes: Vec<String> =
         ["nn1", "nn2", "nn3"].into_iter().map(|name| cluster.address(name)).collect::<Result<_>>()?;
     let mut workers = Vec::new();
@@ -97,8 +97,9 @@ async fn thrash(cluster: &mut Cluster, world: &Arc<ThrasherState>, seed: u64, du
             tokio::spawn(worker.read())
         });
     }
-    let standby = Options { namenodes: 1, datanodes: 1, superuser: true, ..Options::default() }.fast_repair();
-    let standby = Cluster::start(standby.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let standby =
+        ClusterOptions { namenodes: 1, datanodes: 1, superuser: true, ..ClusterOptions::default() }.fast_repair();
+    let standby = TestCluster::start(standby.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let superuser = Config { namenodes, user: User { uid: 0, gid: 0, groups: Vec::new() }, ..Config::default() };
     let journal = Client::connect(superuser.clone()).await?;
     let journal = JournalWorker::new(journal, Arc::clone(world), rng.child(u64::MAX - 1)).await?;

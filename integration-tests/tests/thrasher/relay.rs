@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use client::{CallId, Client, Code, CreateOptions, Error, FileWriter, InodeId, Relay};
 use integration_tests::Pattern;
-use integration_tests::thrasher::SeededRng;
+use integration_tests::thrasher::ThrasherRng;
 
 use crate::worker::{path, read_whole};
 use crate::world::ThrasherState;
@@ -21,13 +21,13 @@ const PACE: Duration = Duration::from_secs(3);
 pub(crate) struct RelayedWriter {
     gateways: [Relay; 2],
     world: Arc<ThrasherState>,
-    rng: SeededRng,
+    rng: ThrasherRng,
     calls: u32,
     verified: u64,
 }
 
 impl RelayedWriter {
-    pub(crate) async fn new([one, other]: [Client; 2], world: Arc<ThrasherState>, rng: SeededRng) -> Result<Self> {
+    pub(crate) async fn new([one, other]: [Client; 2], world: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
         Ok(Self { gateways: [one.relay().await?, other.relay().await?], world, rng, calls: 0, verified: 0 })
     }
 

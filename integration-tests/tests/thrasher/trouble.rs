@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
-use integration_tests::Cluster;
-use integration_tests::thrasher::{SeededRng, Step};
+use integration_tests::TestCluster;
+use integration_tests::thrasher::{FaultStep, ThrasherRng};
 
 use crate::corruption::Corruption;
 use crate::disks;
@@ -18,16 +18,16 @@ enum LeaderOutage {
 }
 
 struct OutageInjector<'a> {
-    cluster: &'a mut Cluster,
+    cluster: &'a mut TestCluster,
     leader: Option<LeaderOutage>,
 }
 
 /// Executes the steps at their planned times. A step is delayed if earlier ones overrun.
 pub(crate) async fn inject_faults(
-    cluster: &mut Cluster,
+    cluster: &mut TestCluster,
     world: &Arc<ThrasherState>,
-    steps: Vec<(Duration, Step)>,
-    rng: SeededRng,
+    steps: Vec<(Duration, FaultStep)>,
+    rng: ThrasherRng,
 ) -> Result<()> {
     let (damages, outages): (Vec<_>, Vec<_>) = steps.into_iter().partition(|(_, step)| step.damage_seed().is_some());
     let corruption = Corruption::new(cluster, rng);
@@ -46,38 +46,40 @@ pub(crate) async fn inject_faults(
 
 impl OutageInjector<'_> {
     /// Executes one step. Returns `false` if it had no effect.
-    async fn step(&mut self, step: Step) -> Result<bool> {
+    async fn step(&mut self, step: FaultStep) -> Result<bool> {
         match step {
-            Step::Kill(node) => self.cluster.kill(&disks::name(node))?,
-            Step::Start(node) => self.cluster.spawn(&disks::name(node))?,
-            Step::Pause(node) => self.cluster.pause(&disks::name(node))?,
-            Step::Resume(node) => self.cluster.resume(&disks::name(node))?,
-            Step::Restart(node) => {
+            FaultStep::Kill(node) => self.cluster.kill(&disks::name(node))?,
+            FaultStep::Start(node) => self.cluster.spawn(&disks::name(node))?,
+            FaultStep::Pause(node) => self.cluster.pause(&disks::name(node))?,
+            FaultStep::Resume(node) => self.cluster.resume(&disks::name(node))?,
+            FaultStep::Restart(node) => {
                 self.cluster.stop(&disks::name(node)).await?;
                 self.cluster.spawn(&disks::name(node))?;
             }
-            Step::KillLeader => {
+            FaultStep::KillLeader => {
                 let leader = self.cluster.leader().await?;
                 self.cluster.kill(&leader)?;
                 self.leader = Some(LeaderOutage::Dead(leader));
             }
-            Step::PauseLeader => {
+            FaultStep::PauseLeader => {
                 let leader = self.cluster.leader().await?;
                 self.cluster.pause(&leader)?;
                 self.leader = Some(LeaderOutage::Stopped(leader));
             }
-            Step::RestartLeader => {
+            FaultStep::RestartLeader => {
                 let leader = self.cluster.leader().await?;
                 self.cluster.stop(&leader).await?;
                 self.cluster.spawn(&leader)?;
             }
-            Step::LeaderBack => match self.leader.take().context("a leader is down")? {
+            FaultStep::LeaderBack => match self.leader.take().context("a leader is down")? {
                 LeaderOutage::Dead(leader) => self.cluster.spawn(&leader)?,
                 LeaderOutage::Stopped(leader) => self.cluster.resume(&leader)?,
             },
             // The transfer fails harmlessly if its target has just returned and is not ready.
-            Step::HandOver => return Ok(self.cluster.ashlar_raw(&["admin", "raft", "transfer"]).status.success()),
-            Step::Flip(_) | Step::Lose(_) => bail!("the step is not an outage"),
+            FaultStep::TransferLeadership => {
+                return Ok(self.cluster.ashlar_raw(&["admin", "raft", "transfer"]).status.success());
+            }
+            FaultStep::Flip(_) | FaultStep::Lose(_) => bail!("the step is not an outage"),
         }
         Ok(true)
     }

@@ -8,7 +8,7 @@ use anyhow::Result;
 use client::objects::{ListKeys, ObjectLock, PutOptions, Versioning};
 use client::{Client, Error};
 use integration_tests::Pattern;
-use integration_tests::thrasher::SeededRng;
+use integration_tests::thrasher::ThrasherRng;
 use types::{Code, VersionId};
 
 use crate::worker::path;
@@ -26,13 +26,13 @@ const PACE: Duration = Duration::from_secs(3);
 pub(crate) struct VersionWriter {
     client: Client,
     world: Arc<ThrasherState>,
-    rng: SeededRng,
+    rng: ThrasherRng,
     /// The acknowledged versions that have a legal hold, oldest first.
     held: VecDeque<(VersionId, Vec<u8>)>,
 }
 
 impl VersionWriter {
-    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: SeededRng) -> Result<Self> {
+    pub(crate) async fn new(client: Client, world: Arc<ThrasherState>, rng: ThrasherRng) -> Result<Self> {
         client.objects().create_bucket(BUCKET, &path(DIRECTORY), 0o755).await?;
         client.objects().set_versioning(BUCKET, Versioning::Enabled).await?;
         client.objects().set_versioning(BUCKET, Versioning::Locking { default: None }).await?;

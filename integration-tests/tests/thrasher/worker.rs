@@ -6,7 +6,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use client::{Client, Config, ContentOptions, CreateOptions, Durability, Error};
-use integration_tests::thrasher::{Content, SeededRng, State, Task, Ticket, choose};
+use integration_tests::thrasher::{ExpectedContent, LedgerTicket, PathState, ThrasherRng, WorkerTask, choose};
 use types::{ByteSize, Code, Path};
 
 use crate::world::ThrasherState;
@@ -23,7 +23,7 @@ pub(crate) struct FileWorker {
     pub(crate) client: Client,
     pub(crate) config: Config,
     pub(crate) world: Arc<ThrasherState>,
-    pub(crate) rng: SeededRng,
+    pub(crate) rng: ThrasherRng,
     /// The worker's files whose state is known.
     files: Vec<String>,
     name_counter: u64,
@@ -54,7 +54,7 @@ impl FileWorker {
         client: Client,
         config: Config,
         world: Arc<ThrasherState>,
-        rng: SeededRng,
+        rng: ThrasherRng,
     ) -> Self {
         Self { number, must_succeed, client, config, world, rng, files: Vec::new(), name_counter: 0 }
     }
@@ -75,7 +75,7 @@ impl FileWorker {
     }
 
     /// Draws a task, and prefers the kinds that lag. By chance alone, a short run can have too few of a rare kind.
-    fn next_task(&mut self) -> Task {
+    fn next_task(&mut self) -> WorkerTask {
         let lengths: Vec<u64> = self.files.iter().map(|name| self.content(name).length()).collect();
         let lagging = self.world.lagging_tasks();
         let first = choose(&mut self.rng, &lengths);
@@ -103,72 +103,72 @@ impl FileWorker {
     }
 
     #[expect(clippy::print_stdout, reason = "the log of a run that fails")]
-    fn record_failure(&self, task: Task, error: &Error) {
+    fn record_failure(&self, task: WorkerTask, error: &Error) {
         println!("{:.1}s: worker {}: {task:?}: {error}", self.world.elapsed().as_secs_f64(), self.number);
         // A read may fail, because all replicas of a block can be temporarily unavailable.
-        if self.must_succeed && !matches!(task, Task::Read { .. }) {
+        if self.must_succeed && !matches!(task, WorkerTask::Read { .. }) {
             self.world.violation(format_args!("worker {} got an error: {task:?}: {error}", self.number));
         }
     }
 
     /// Executes a task. Its file leaves `files` first and returns only on success, so that a path in an unknown state
     /// is never modified again.
-    async fn execute(&mut self, task: Task) -> Result<(), Error> {
+    async fn execute(&mut self, task: WorkerTask) -> Result<(), Error> {
         match task {
-            Task::Put { length } => {
+            WorkerTask::Put { length } => {
                 let name = self.new_name();
                 self.put(name.clone(), length, false).await?;
                 self.files.push(name);
             }
-            Task::Replace { file, length } => {
+            WorkerTask::Replace { file, length } => {
                 let name = self.files.swap_remove(file);
                 self.put(name.clone(), length, true).await?;
                 self.files.push(name);
             }
-            Task::Stream { pieces, piece } => {
+            WorkerTask::Stream { pieces, piece } => {
                 let name = self.new_name();
                 self.stream(&name, pieces, piece).await?;
                 self.files.push(name);
             }
-            Task::Append { file, pieces, piece } => {
+            WorkerTask::Append { file, pieces, piece } => {
                 let name = self.files.swap_remove(file);
                 self.append(&name, pieces, piece).await?;
                 self.files.push(name);
             }
-            Task::Vanish { file, pieces, piece } => {
+            WorkerTask::Vanish { file, pieces, piece } => {
                 let name = self.files.swap_remove(file);
                 self.vanish(&name, pieces, piece).await?;
                 self.files.push(name);
             }
-            Task::WriteAt { file, offset, length } => {
+            WorkerTask::WriteAt { file, offset, length } => {
                 let name = self.files.swap_remove(file);
                 let mut content = self.content(&name);
                 let seed = self.world.ledger().seed();
                 content.write_at(offset, seed, length);
                 let data = Bytes::from(content.bytes(offset, length as usize));
-                let ticket = self.begin(vec![(name.clone(), State::whole(content))]);
+                let ticket = self.begin(vec![(name.clone(), PathState::complete(content))]);
                 let options = ContentOptions { durability: self.durability(), ..ContentOptions::default() };
                 let result = self.client.write_at(&path(&name), offset, data, options).await;
                 self.record_outcome(ticket, result)?;
                 self.files.push(name);
             }
-            Task::Truncate { file, length } => {
+            WorkerTask::Truncate { file, length } => {
                 let name = self.files.swap_remove(file);
                 let mut content = self.content(&name);
                 content.truncate(length);
-                let ticket = self.begin(vec![(name.clone(), State::whole(content))]);
+                let ticket = self.begin(vec![(name.clone(), PathState::complete(content))]);
                 let result = self.client.truncate(&path(&name), length, ContentOptions::default()).await;
                 self.record_outcome(ticket, result)?;
                 self.files.push(name);
             }
-            Task::Rename { file, over } => self.rename(file, over).await?,
-            Task::Delete { file } => {
+            WorkerTask::Rename { file, over } => self.rename(file, over).await?,
+            WorkerTask::Delete { file } => {
                 let name = self.files.swap_remove(file);
-                let ticket = self.begin(vec![(name.clone(), State::Absent)]);
+                let ticket = self.begin(vec![(name.clone(), PathState::Absent)]);
                 let result = self.client.delete(&path(&name), false).await;
                 self.record_outcome(ticket, result)?;
             }
-            Task::Read { file } => {
+            WorkerTask::Read { file } => {
                 let name = self.files[file].clone();
                 self.read_and_check(&name).await?;
             }
@@ -177,10 +177,10 @@ impl FileWorker {
     }
 
     async fn put(&mut self, name: String, length: u64, overwrite: bool) -> Result<(), Error> {
-        let mut content = Content::default();
+        let mut content = ExpectedContent::default();
         content.append(self.world.ledger().seed(), length);
         let data = Bytes::from(content.bytes(0, length as usize));
-        let ticket = self.begin(vec![(name.clone(), State::whole(content))]);
+        let ticket = self.begin(vec![(name.clone(), PathState::complete(content))]);
         let options = CreateOptions { overwrite, ..self.create_options() };
         let result = self.client.put(&path(&name), data, options).await;
         self.record_outcome(ticket, result)
@@ -191,8 +191,8 @@ impl FileWorker {
         let from = self.files.swap_remove(file);
         self.files.retain(|name| Some(name) != over.as_ref());
         let to = over.unwrap_or_else(|| self.new_name());
-        let moved = State::whole(self.content(&from));
-        let ticket = self.begin(vec![(from.clone(), State::Absent), (to.clone(), moved)]);
+        let moved = PathState::complete(self.content(&from));
+        let ticket = self.begin(vec![(from.clone(), PathState::Absent), (to.clone(), moved)]);
         let result = self.client.rename(&path(&from), &path(&to), true).await;
         self.record_outcome(ticket, result)?;
         self.files.push(to);
@@ -210,11 +210,11 @@ impl FileWorker {
         Ok(())
     }
 
-    fn begin(&self, after: Vec<(String, State)>) -> Ticket {
+    fn begin(&self, after: Vec<(String, PathState)>) -> LedgerTicket {
         self.world.ledger().begin(after)
     }
 
-    fn record_outcome<T>(&self, ticket: Ticket, result: Result<T, Error>) -> Result<(), Error> {
+    fn record_outcome<T>(&self, ticket: LedgerTicket, result: Result<T, Error>) -> Result<(), Error> {
         let mut ledger = self.world.ledger();
         match result {
             Ok(_) => ledger.done(ticket),
@@ -224,10 +224,10 @@ impl FileWorker {
     }
 
     /// Returns the expected content of one of the worker's closed files.
-    pub(crate) fn content(&self, name: &str) -> Content {
+    pub(crate) fn content(&self, name: &str) -> ExpectedContent {
         match self.world.ledger().state(name) {
-            State::File { content, .. } => content,
-            State::Absent => unreachable!("{name} is in the list of files"),
+            PathState::File { content, .. } => content,
+            PathState::Absent => unreachable!("{name} is in the list of files"),
         }
     }
 

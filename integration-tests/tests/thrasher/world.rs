@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use client::Error;
-use integration_tests::thrasher::{Ledger, Task};
+use integration_tests::thrasher::{Ledger, WorkerTask};
 use nonpoison::{Mutex, MutexGuard};
 
 /// The minimum number of successful tasks of each kind per minute. On a healthy cluster, one takes about ten
@@ -88,7 +88,7 @@ impl ThrasherState {
         let minimum = MIN_TASKS_PER_MINUTE * duration.as_secs() / 60;
         let stats = self.stats();
         let done = |name: &str| stats.done.get(name).map_or(0, |(done, _)| *done);
-        Task::NAMES.into_iter().filter(|name| done(name) < minimum).collect()
+        WorkerTask::NAMES.into_iter().filter(|name| done(name) < minimum).collect()
     }
 
     /// Returns the kinds of task that are less than half ahead of their minimum rate.

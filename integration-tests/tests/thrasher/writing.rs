@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{AppendOptions, Client, Error, FileWriter};
-use integration_tests::thrasher::{Content, SeededRng, State};
+use integration_tests::thrasher::{ExpectedContent, PathState, ThrasherRng};
 use types::{Code, Path};
 
 use crate::worker::{FileWorker, path};
@@ -19,14 +19,16 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 struct GrowingFile {
     world: Arc<ThrasherState>,
     name: String,
-    content: Content,
+    content: ExpectedContent,
     /// The length that is acknowledged as visible.
     acknowledged: u64,
 }
 
 impl GrowingFile {
     fn update_ledger(&self) {
-        self.world.ledger().set(&self.name, State::File { content: self.content.clone(), least: self.acknowledged });
+        self.world
+            .ledger()
+            .set(&self.name, PathState::File { content: self.content.clone(), min_length: self.acknowledged });
     }
 
     async fn write(&mut self, writer: &mut FileWriter, length: u64) -> Result<(), Error> {
@@ -44,7 +46,7 @@ impl GrowingFile {
         writer: &mut FileWriter,
         pieces: u64,
         piece: u64,
-        rng: &mut SeededRng,
+        rng: &mut ThrasherRng,
     ) -> Result<(), Error> {
         for _ in 0..pieces {
             self.write(writer, piece).await?;
@@ -68,7 +70,7 @@ impl GrowingFile {
 }
 
 impl FileWorker {
-    fn growing(&self, name: &str, content: Content) -> GrowingFile {
+    fn growing(&self, name: &str, content: ExpectedContent) -> GrowingFile {
         let world = Arc::clone(&self.world);
         let name = name.to_owned();
         let acknowledged = content.length();
@@ -77,9 +79,10 @@ impl FileWorker {
 
     /// Streams a new file. One in eight is aborted instead of closed.
     pub(crate) async fn stream(&mut self, name: &str, pieces: u64, piece: u64) -> Result<(), Error> {
-        let mut growing = self.growing(name, Content::default());
+        let mut growing = self.growing(name, ExpectedContent::default());
         let options = self.create_options();
-        let ticket = self.world.ledger().begin(vec![(name.to_owned(), State::whole(Content::default()))]);
+        let ticket =
+            self.world.ledger().begin(vec![(name.to_owned(), PathState::complete(ExpectedContent::default()))]);
         let mut writer = match self.client.create(&path(name), options).await {
             Ok(writer) => {
                 self.world.ledger().done(ticket);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Options, Release, binary, host_address, until};
+use integration_tests::{ClusterOptions, Release, TestCluster, binary, host_address, until};
 use serde_json::Value;
 use walkdir::WalkDir;
 
@@ -50,10 +50,13 @@ impl Archive {
     }
 
     /// Unpacks it. No node runs yet.
-    pub(crate) fn unpack(&self, program: &Path) -> Result<Cluster> {
-        let options =
-            Options { datanodes: self.datanodes.len(), program: Some(program.to_owned()), ..Options::default() };
-        Cluster::prepared(options, |root| self.extract(root))
+    pub(crate) fn unpack(&self, program: &Path) -> Result<TestCluster> {
+        let options = ClusterOptions {
+            datanodes: self.datanodes.len(),
+            program: Some(program.to_owned()),
+            ..ClusterOptions::default()
+        };
+        TestCluster::prepared(options, |root| self.extract(root))
     }
 
     fn extract(&self, root: &Path) -> Result<()> {
@@ -74,7 +77,7 @@ impl Archive {
     }
 
     /// Unpacks it, and starts its nodes and its gateway with two programs.
-    pub(crate) async fn open(&self, first: &Path, second: &Path) -> Result<Cluster> {
+    pub(crate) async fn open(&self, first: &Path, second: &Path) -> Result<TestCluster> {
         let mut cluster = self.unpack(first)?;
         for name in SECOND {
             cluster.install(name, second);
@@ -92,7 +95,7 @@ impl Archive {
     }
 
     /// Opens it with this version, and raises it to the highest level.
-    pub(crate) async fn open_finalized(&self) -> Result<Cluster> {
+    pub(crate) async fn open_finalized(&self) -> Result<TestCluster> {
         let cluster = self.open(binary(), binary()).await?;
         // The leader refuses until every node has reported to it.
         until("the upgrade is finalized", async || Ok(cluster.ashlar(&["admin", "upgrade", "finalize"]).is_ok()))
@@ -101,7 +104,7 @@ impl Archive {
     }
 
     /// Waits until all datanodes are alive and all blocks are scanned. An archive is never healthy: each has faults on purpose.
-    pub(crate) async fn until_settled(&self, cluster: &Cluster) -> Result<()> {
+    pub(crate) async fn until_settled(&self, cluster: &TestCluster) -> Result<()> {
         until("every datanode is alive and every block is scanned", async || {
             let output = cluster.ashlar_raw(&["admin", "status", "--json"]);
             let status: Value = serde_json::from_slice(&output.stdout)?;
@@ -130,7 +133,7 @@ impl Archive {
         Ok(S3Client { gateway: self.gateway()?, access_key: ACCESS_KEY, secret_key: SECRET_KEY })
     }
 
-    pub(crate) fn http_servers(&self, cluster: &Cluster) -> Result<Servers> {
+    pub(crate) fn http_servers(&self, cluster: &TestCluster) -> Result<Servers> {
         let namenode = cluster.web_address("nn1")?;
         let datanode = cluster.web_address("dn1")?;
         Ok(Servers { namenode, datanode, gateway: self.gateway()? })

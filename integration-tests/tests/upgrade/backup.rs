@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Release, binary};
+use integration_tests::{Release, TestCluster, binary};
 
 use crate::archive::{Archive, NAMENODES};
 use crate::inventory::ClusterObserver;
@@ -17,7 +17,7 @@ const RESTORED_OF_0_3: [&str; 3] = ["bucket", "object", "upload"];
 /// Directories of that archive with files that were not fully committed when the backup was taken.
 const UNCOMMITTED: [&str; 2] = ["/hdfs", "/journal"];
 
-async fn restore(archive: &Archive) -> Result<Cluster> {
+async fn restore(archive: &Archive) -> Result<TestCluster> {
     let mut cluster = archive.unpack(binary())?;
     let root = cluster.root();
     for name in NAMENODES {
@@ -40,7 +40,7 @@ fn inventory(observer: &ClusterObserver<'_>) -> Result<Manifest> {
     Ok(found)
 }
 
-async fn write_and_finish(cluster: Cluster) -> Result<()> {
+async fn write_and_finish(cluster: TestCluster) -> Result<()> {
     let observer = ClusterObserver::new(&cluster, binary());
     observer.run(&["admin", "safemode", "leave"])?;
     observer.store_and_read("/new")?;

@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use integration_tests::thrasher::{fast_coding, stripes_in};
 use integration_tests::{
-    Cluster, Mounted, Options, Pattern, Release, binary, http, no_mounts_here, skipped, until, until_some,
+    ClusterOptions, Pattern, Release, TestCluster, TestMount, binary, http, no_mounts_here, skipped, until, until_some,
 };
 use serde_json::Value;
 
@@ -19,17 +19,17 @@ fn files() -> impl Iterator<Item = (String, Vec<u8>)> {
     LENGTHS.into_iter().zip(0..).map(|(length, number)| (number.to_string(), Pattern(number).bytes(0, length).to_vec()))
 }
 
-fn admin(cluster: &Cluster, arguments: &[&str]) -> Result<Value> {
+fn admin(cluster: &TestCluster, arguments: &[&str]) -> Result<Value> {
     let output = cluster.ashlar_raw(&[&["admin"], arguments, &["--json"]].concat());
     serde_json::from_slice(&output.stdout).with_context(|| format!("admin {arguments:?}: {output:?}"))
 }
 
-fn blocks(cluster: &Cluster) -> Result<Vec<Value>> {
+fn blocks(cluster: &TestCluster) -> Result<Vec<Value>> {
     Ok(serde_json::from_value(admin(cluster, &["fsck", "--blocks"])?)?)
 }
 
 /// Returns the hosts of two data columns of a stripe whose other replicas have been removed.
-fn two_data_homes(cluster: &Cluster) -> Result<Option<Vec<String>>> {
+fn two_data_homes(cluster: &TestCluster) -> Result<Option<Vec<String>>> {
     let stripes = stripes_in(&blocks(cluster)?)?;
     let trimmed = stripes.values().find(|stripe| stripe.members.values().all(|nodes| nodes.len() == 1));
     let Some(stripe) = trimmed else { return Ok(None) };
@@ -40,7 +40,7 @@ fn two_data_homes(cluster: &Cluster) -> Result<Option<Vec<String>>> {
     Ok(Some(homes.filter_map(|datanode| Some(datanode["host"].as_str()?.to_owned())).take(2).collect()))
 }
 
-fn put_files(cluster: &Cluster) -> Result<()> {
+fn put_files(cluster: &TestCluster) -> Result<()> {
     let local = cluster.root().join("upload");
     for (name, content) in files() {
         fs::write(&local, content)?;
@@ -49,7 +49,7 @@ fn put_files(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn reads_all(cluster: &Cluster, program: &Path) -> Result<()> {
+fn reads_all(cluster: &TestCluster, program: &Path) -> Result<()> {
     for (name, content) in files() {
         let output = cluster.command_of(program).args(["fs", "cat", &format!("/{name}")]).output()?;
         let error = String::from_utf8_lossy(&output.stderr);
@@ -61,8 +61,8 @@ fn reads_all(cluster: &Cluster, program: &Path) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> {
     let program = Release::under_test()?.binary()?;
-    let options = Options { namenodes: 1, datanodes: 5, ..Options::default() }.fast_repair();
-    let mut cluster = Cluster::start(fast_coding(options).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
+    let options = ClusterOptions { namenodes: 1, datanodes: 5, ..ClusterOptions::default() }.fast_repair();
+    let mut cluster = TestCluster::start(fast_coding(options).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
     put_files(&cluster)?;
     cluster.shell("ashlar admin class set CODED any:3+2 && ashlar admin policy set class CODED")?;
     let victims = until_some("a stripe has one replica of each block", async || two_data_homes(&cluster)).await?;
@@ -78,7 +78,7 @@ async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> 
     reads_all(&cluster, &program).context("with two dead hosts")?;
 
     if !skipped("released mounts on coded files", &[no_mounts_here()]) {
-        let mount = Mounted::start_with(&cluster, &program, &[])?;
+        let mount = TestMount::start_with(&cluster, &program, &[])?;
         for (name, content) in files() {
             ensure!(fs::read(mount.path().join(&name))? == content, "the mount reading /{name}");
         }
@@ -89,10 +89,14 @@ async fn released_programs_read_coded_files_with_two_hosts_dead() -> Result<()> 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stripes_of_a_release_survive_the_restore_of_an_older_backup() -> Result<()> {
-    let options =
-        Options { namenodes: 1, datanodes: 5, program: Some(Release::NEWEST.binary()?), ..Options::default() };
+    let options = ClusterOptions {
+        namenodes: 1,
+        datanodes: 5,
+        program: Some(Release::NEWEST.binary()?),
+        ..ClusterOptions::default()
+    };
     let mut cluster =
-        Cluster::start(fast_coding(options.fast_repair()).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
+        TestCluster::start(fast_coding(options.fast_repair()).with("ASHLAR_NAMENODE__BLOCK_SIZE", "1MiB")).await?;
     let backup = cluster.root().join("backup");
     put_files(&cluster)?;
     cluster.shell(&format!("ashlar admin backup {}", backup.display()))?;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Mounted, Release, binary, no_mounts_here, skipped};
+use integration_tests::{Release, TestCluster, TestMount, binary, no_mounts_here, skipped};
 use serde_json::Value;
 
 use crate::archive::{Archive, NAMENODES};
@@ -14,7 +14,7 @@ use crate::manifest::{Manifest, compare, ensure_same, lines, released};
 use crate::web_routes::routes;
 use crate::{hdfs, level_2, level_3, rows};
 
-async fn full_inventory(archive: &Archive, cluster: &Cluster, program: &Path) -> Result<Manifest> {
+async fn full_inventory(archive: &Archive, cluster: &TestCluster, program: &Path) -> Result<Manifest> {
     let observer = ClusterObserver::new(cluster, program);
     let client = archive.s3_client()?;
     let mut found = observer.files("/")?;
@@ -91,7 +91,7 @@ async fn check_archive(archive: &Archive, first: &Path, second: &Path) -> Result
 /// Checks that the locks of former clients still hold, and that a file left open can be recovered.
 async fn resume_abandoned_files(observer: &ClusterObserver<'_>) -> Result<()> {
     if !skipped("mounting the released data", &[no_mounts_here()]) {
-        let mount = Mounted::start_with(observer.cluster, observer.program, &[])?;
+        let mount = TestMount::start_with(observer.cluster, observer.program, &[])?;
         let locked = mount.path().join("posix/locked");
         let lock =
             Command::new("flock").args(["--nonblock", "--conflict-exit-code", "9"]).arg(locked).arg("true").status()?;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Release};
+use integration_tests::{Release, TestCluster};
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -16,7 +16,7 @@ use crate::manifest::{Manifest, keys};
 /// Queries a cluster as the superuser, with a given binary.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct ClusterObserver<'a> {
-    pub(crate) cluster: &'a Cluster,
+    pub(crate) cluster: &'a TestCluster,
     pub(crate) program: &'a Path,
     /// The address of the only namenode to query, or `None` for the leader.
     pub(crate) member: Option<&'a str>,
@@ -70,7 +70,7 @@ const OUTPUTS_OF_0_3: [&[&str]; 13] = [
 ];
 
 impl<'a> ClusterObserver<'a> {
-    pub(crate) const fn new(cluster: &'a Cluster, program: &'a Path) -> Self {
+    pub(crate) const fn new(cluster: &'a TestCluster, program: &'a Path) -> Self {
         Self { cluster, program, member: None }
     }
 

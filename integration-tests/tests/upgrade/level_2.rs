@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, Mounted, Release, no_mounts_here, skipped, until};
+use integration_tests::{Release, TestCluster, TestMount, no_mounts_here, skipped, until};
 use serde_json::Map;
 
 use crate::archive::Archive;
@@ -47,7 +47,7 @@ pub(crate) async fn write_through_delegation(observer: &ClusterObserver<'_>) -> 
     }
     let key = observer.cluster.root().join("alice.toml");
     let arguments = ["--config", key.to_str().context("a plain name")?, "-o", "durability=fsync"];
-    let mount = Mounted::start_with(observer.cluster, observer.program, &arguments)?;
+    let mount = TestMount::start_with(observer.cluster, observer.program, &arguments)?;
     let directory = mount.path().join("delegated");
     fs::copy(directory.join("below/record"), directory.join("copy"))?;
     let read = |path| observer.run(&["fs", "cat", path]);
@@ -57,9 +57,9 @@ pub(crate) async fn write_through_delegation(observer: &ClusterObserver<'_>) -> 
 }
 
 /// Resumes the paused repair, which then copies a replica that the release stored.
-pub(crate) async fn resume_repair(cluster: &Cluster) -> Result<()> {
+pub(crate) async fn resume_repair(cluster: &TestCluster) -> Result<()> {
     cluster.ashlar(&["admin", "job", "resume", "repair"])?;
-    until("every block has all its replicas", async || Ok(cluster.is_whole())).await
+    until("every block has all its replicas", async || Ok(cluster.passes_fsck())).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use client::{AppendOptions, Client, CreateOptions};
-use integration_tests::{Cluster, Mounted, Pattern, no_mounts_here, until};
+use integration_tests::{Pattern, TestCluster, TestMount, no_mounts_here, until};
 use nonpoison::Mutex;
 use tokio::task::JoinSet;
 
@@ -28,7 +28,7 @@ const PROGRESS: u64 = 2;
 enum FileInterface {
     Library(Client),
     CommandLine { program: PathBuf, config: PathBuf },
-    Mount(Mounted),
+    Mount(TestMount),
 }
 
 impl FileInterface {
@@ -74,7 +74,7 @@ impl FileInterface {
     }
 }
 
-fn in_mount(mount: &Mounted, name: &str) -> PathBuf {
+fn in_mount(mount: &TestMount, name: &str) -> PathBuf {
     mount.path().join(name.trim_start_matches('/'))
 }
 
@@ -171,7 +171,7 @@ pub(crate) struct UpgradeLoad {
 
 impl UpgradeLoad {
     /// Starts the library of this version, and the command line and a mount of both.
-    pub(crate) async fn start(cluster: &Cluster, old: &Path, new: &Path) -> Result<Self> {
+    pub(crate) async fn start(cluster: &TestCluster, old: &Path, new: &Path) -> Result<Self> {
         cluster.ashlar(&["fs", "mkdir", DIRECTORY])?;
         let command_line = |program: &Path| {
             let config = cluster.root().join("client.toml");
@@ -183,8 +183,8 @@ impl UpgradeLoad {
             ("new-command-line", command_line(new)),
         ];
         if no_mounts_here().is_none() {
-            interfaces.push(("old-mount", FileInterface::Mount(Mounted::start_with(cluster, old, &[])?)));
-            interfaces.push(("new-mount", FileInterface::Mount(Mounted::start_with(cluster, new, &[])?)));
+            interfaces.push(("old-mount", FileInterface::Mount(TestMount::start_with(cluster, old, &[])?)));
+            interfaces.push(("new-mount", FileInterface::Mount(TestMount::start_with(cluster, new, &[])?)));
         }
         let mut load = Self { shared: Arc::default(), completed: Vec::new(), workers: JoinSet::new() };
         for (name, interface) in interfaces {
@@ -219,7 +219,7 @@ impl UpgradeLoad {
     }
 
     /// Stops the workers, and verifies all acknowledged files.
-    pub(crate) async fn finish(mut self, cluster: &Cluster) -> Result<()> {
+    pub(crate) async fn finish(mut self, cluster: &TestCluster) -> Result<()> {
         self.shared.stop.store(true, Ordering::Relaxed);
         while let Some(result) = self.workers.join_next().await {
             result??;

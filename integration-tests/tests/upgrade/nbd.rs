@@ -1,7 +1,7 @@
 //! A disk passes between the NBD servers of two versions with its flushed writes, and never has two writers.
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, DEADLINE, Options, Pattern, Release, binary, journal_counts, until};
+use integration_tests::{ClusterOptions, DEADLINE, Pattern, Release, TestCluster, binary, journal_counts, until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -67,7 +67,7 @@ impl NbdTestDisk {
     }
 
     /// Changes the disk and `model` alike, and flushes until the server uses a write journal.
-    async fn change(&mut self, cluster: &Cluster, model: &mut [u8], pattern: Pattern) -> Result<()> {
+    async fn change(&mut self, cluster: &TestCluster, model: &mut [u8], pattern: Pattern) -> Result<()> {
         let large = pattern.bytes(0, SIZE / 2);
         self.request(WRITE, SECTOR, large.len(), &large).await?;
         model[SECTOR..][..large.len()].copy_from_slice(&large);
@@ -98,7 +98,8 @@ fn end_locking_session(observer: &ClusterObserver<'_>) -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn disk_of_a_killed_server_passes_between_versions() -> Result<()> {
     let released = Release::under_test()?.at_least(Release::V0_3).binary()?;
-    let cluster = Cluster::start(Options { namenodes: 1, superuser: true, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, superuser: true, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "truncate", "--size", &SIZE.to_string(), PATH])?;
     let old = ClusterObserver::new(&cluster, &released);
     let new = ClusterObserver::new(&cluster, binary());

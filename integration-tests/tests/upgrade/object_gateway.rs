@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Context, Result, bail, ensure};
-use integration_tests::http::{Answer, delete, get, head, put};
+use integration_tests::http::{HttpTestResponse, delete, get, head, put};
 use quick_xml::Reader;
 use quick_xml::escape::resolve_predefined_entity;
 use quick_xml::events::Event;
@@ -150,12 +150,18 @@ impl S3Client {
         Ok(())
     }
 
-    pub(crate) async fn get(&self, path: &str, query: &[(&str, &str)]) -> Result<Answer> {
+    pub(crate) async fn get(&self, path: &str, query: &[(&str, &str)]) -> Result<HttpTestResponse> {
         self.send("GET", path, query, b"").await
     }
 
     /// Sends a signed request. Neither `path` nor `query` has characters that need an escape.
-    pub(crate) async fn send(&self, method: &str, path: &str, query: &[(&str, &str)], body: &[u8]) -> Result<Answer> {
+    pub(crate) async fn send(
+        &self,
+        method: &str,
+        path: &str,
+        query: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<HttpTestResponse> {
         let date = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         let Ok(parsed) = AmzDate::parse(&date) else { bail!("{date} is not a date") };
         let host = self.gateway.to_string();

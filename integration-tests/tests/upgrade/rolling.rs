@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use anyhow::{Context, Result, ensure};
 use client::CreateOptions;
 use integration_tests::http::get;
-use integration_tests::{Cluster, Options, Release, binary, host_address, manual, until};
+use integration_tests::{ClusterOptions, Release, TestCluster, binary, host_address, manual, until};
 use proto::v1::StatusRequest;
 use proto::v1::admin_client::AdminClient;
 use tonic::transport::Endpoint;
@@ -26,7 +26,7 @@ fn commands(section: &str) -> Result<Vec<String>> {
 
 /// One rolling change of a cluster to `program`, under load.
 struct Upgrade<'a> {
-    cluster: &'a mut Cluster,
+    cluster: &'a mut TestCluster,
     /// The RPC address of each namenode.
     addresses: &'a [(&'a str, String)],
     load: &'a mut UpgradeLoad,
@@ -156,7 +156,7 @@ async fn metric(web: SocketAddr, name: &str) -> Result<u64> {
 }
 
 /// Runs a documented command in a shell in which `ashlar` is `program`.
-fn shell(cluster: &Cluster, program: &Path, line: &str) -> Result<Output> {
+fn shell(cluster: &TestCluster, program: &Path, line: &str) -> Result<Output> {
     let directory = program.parent().context("the program is in a directory")?;
     let path = format!("{}:{}", directory.display(), std::env::var("PATH")?);
     let config = cluster.root().join("client.toml");
@@ -164,7 +164,7 @@ fn shell(cluster: &Cluster, program: &Path, line: &str) -> Result<Output> {
     Ok(command.args(["90", "sh", "-c", line]).env("PATH", path).env("ASHLAR_CONFIG", config).output()?)
 }
 
-fn run_ok(cluster: &Cluster, program: &Path, line: &str) -> Result<()> {
+fn run_ok(cluster: &TestCluster, program: &Path, line: &str) -> Result<()> {
     let output = shell(cluster, program, line)?;
     let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
     ensure!(output.status.success(), "{line}\n{}{}", text(&output.stdout), text(&output.stderr));
@@ -172,10 +172,10 @@ fn run_ok(cluster: &Cluster, program: &Path, line: &str) -> Result<()> {
 }
 
 /// Checks that a namenode of the release cannot start in a finalized cluster, and does not damage its directory.
-async fn check_old_program_refused(cluster: &mut Cluster, old: &Path) -> Result<()> {
+async fn check_old_program_refused(cluster: &mut TestCluster, old: &Path) -> Result<()> {
     cluster.stop("nn3").await?;
     ensure!(cluster.spawn_with("nn3", old, &[]).is_err(), "the old program reads the state of a finalized cluster");
-    cluster.gone("nn3").await?;
+    cluster.wait_for_crash("nn3").await?;
     cluster.spawn("nn3")?;
     cluster.until_healthy().await
 }
@@ -185,14 +185,14 @@ async fn upgrade_and_rollback_disturb_no_client() -> Result<()> {
     let release = Release::under_test()?;
     let old = &*release.binary()?;
     let new = binary();
-    let options = Options { program: Some(old.to_owned()), ..Options::default() };
+    let options = ClusterOptions { program: Some(old.to_owned()), ..ClusterOptions::default() };
     // Retain so little of the log that even a short absence requires a Raft snapshot.
     let options = options
         .fast_repair()
         .with("ASHLAR_NAMENODE__LOG_KEEP", "4KiB")
         .with("ASHLAR_NAMENODE__FLUSH_INTERVAL", "200ms");
     let gateway = format!("s3.listen={}:9000", host_address(110));
-    let mut cluster = Cluster::start(options.set("s3", gateway)).await?;
+    let mut cluster = TestCluster::start(options.set("s3", gateway)).await?;
     cluster.spawn("s3")?;
     for command in commands("Before")? {
         // `doctor` reports a blocked connection until the first heartbeat of each datanode has reached each namenode.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use integration_tests::{Cluster, until};
+use integration_tests::{TestCluster, until};
 use rocksdb::{DB, IteratorMode, Options};
 
 /// The column families of the state: the namespace rows and the applied position. They are equal on all members, whose
@@ -29,7 +29,7 @@ fn read(directory: &Path) -> Result<Rows> {
 }
 
 /// Kills the namenodes of an idle cluster when all have the same state on disk, and compares every byte of it.
-pub(crate) async fn are_equal_on_all_namenodes(cluster: &mut Cluster, namenodes: &[&str]) -> Result<()> {
+pub(crate) async fn are_equal_on_all_namenodes(cluster: &mut TestCluster, namenodes: &[&str]) -> Result<()> {
     until("all namenodes have the same state on disk", async || {
         let output = cluster.ashlar(&["admin", "raft", "snapshot"])?;
         let mut indexes = output.lines().filter_map(|line| line.rsplit(' ').next());

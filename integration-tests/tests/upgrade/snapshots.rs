@@ -4,7 +4,9 @@ use std::fs;
 use std::os::unix::fs::FileExt as _;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Mounted, Options, Pattern, Release, binary, no_mounts_here, skipped, until};
+use integration_tests::{
+    ClusterOptions, Pattern, Release, TestCluster, TestMount, binary, no_mounts_here, skipped, until,
+};
 
 use crate::archive::Archive;
 
@@ -15,10 +17,11 @@ async fn released_mounts_work_beside_snapshots() -> Result<()> {
     if skipped("released mounts beside snapshots", &[no_mounts_here()]) {
         return Ok(());
     }
-    let cluster = Cluster::start(Options { namenodes: 1, datanodes: 1, ..Options::default() }).await?;
+    let cluster =
+        TestCluster::start(ClusterOptions { namenodes: 1, datanodes: 1, ..ClusterOptions::default() }).await?;
     cluster.ashlar(&["fs", "mkdir", "-p", "/data/sub"])?;
     cluster.shell("ASHLAR_CLIENT__USER__UID=0 ASHLAR_CLIENT__USER__GID=0 ashlar fs snapshot allow /data")?;
-    let mount = Mounted::start_with(&cluster, &Release::under_test()?.binary()?, &[])?;
+    let mount = TestMount::start_with(&cluster, &Release::under_test()?.binary()?, &[])?;
     let data = mount.path().join("data");
     let content = Pattern(1).bytes(0, 3 << 20);
     fs::write(data.join("sub/large"), &content)?;
@@ -93,8 +96,9 @@ async fn versioning_and_snapshots_are_refused_below_level_3() -> Result<()> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn released_namenodes_count_as_having_no_snapshots() -> Result<()> {
     let release = Release::under_test()?;
-    let options = Options { namenodes: 1, datanodes: 1, program: Some(release.binary()?), ..Options::default() };
-    let cluster = Cluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
+    let options =
+        ClusterOptions { namenodes: 1, datanodes: 1, program: Some(release.binary()?), ..ClusterOptions::default() };
+    let cluster = TestCluster::start(options.with("ASHLAR_NAMENODE__REPLICATION", "1")).await?;
     let has_figure = |space: String| space.split_whitespace().nth(2) == Some("0");
     until("df shows no snapshots", async || Ok(cluster.ashlar(&["fs", "df", "--bytes"]).is_ok_and(has_figure))).await?;
     until("the doctor finds nothing", async || Ok(cluster.ashlar(&["admin", "doctor"]).is_ok())).await?;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use anyhow::{Context, Result};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use integration_tests::http::{Answer, get, post};
+use integration_tests::http::{HttpTestResponse, get, post};
 use serde_json::{Map, Value, json};
 
 use crate::inventory::insert;
@@ -105,7 +105,7 @@ pub(crate) async fn hdfs_routes(gateway: SocketAddr) -> Result<Manifest> {
     Ok(manifest)
 }
 
-fn add(manifest: &mut Manifest, route: &str, response: &Answer) -> Result<()> {
+fn add(manifest: &mut Manifest, route: &str, response: &HttpTestResponse) -> Result<()> {
     let content_type = response.header("content-type").unwrap_or_default();
     let mut entry =
         Map::from_iter([("status".to_owned(), response.status.into()), ("type".to_owned(), content_type.into())]);

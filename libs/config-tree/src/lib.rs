@@ -14,13 +14,13 @@ use toml::de::{DeTable, DeValue};
 
 /// A configuration error: the key, the origin of its value, and the cause.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Problem {
-    pub origin: Origin,
+pub struct ConfigProblem {
+    pub origin: ValueOrigin,
     pub key: Vec<String>,
     pub what: String,
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for ConfigProblem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: ", self.origin)?;
         if !self.key.is_empty() {
@@ -30,17 +30,17 @@ impl fmt::Display for Problem {
     }
 }
 
-impl std::error::Error for Problem {}
+impl std::error::Error for ConfigProblem {}
 
 /// The source of a value.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Origin {
+pub enum ValueOrigin {
     File { path: Arc<Path>, line: usize, column: usize },
     Environment(String),
     Flag(String),
 }
 
-impl fmt::Display for Origin {
+impl fmt::Display for ValueOrigin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File { path, line, column } => write!(f, "{}:{line}:{column}", path.display()),
@@ -51,27 +51,27 @@ impl fmt::Display for Origin {
 }
 
 #[derive(Debug, Clone, PartialEq)]
-pub enum Value {
+pub enum ConfigValue {
     Boolean(bool),
     Integer(i64),
     Float(f64),
     String(String),
     /// Untyped text from the environment or a flag. It is parsed as the type of the field that reads it.
     Text(String),
-    Array(Vec<Node>),
-    Table(BTreeMap<String, Node>),
+    Array(Vec<ConfigNode>),
+    Table(BTreeMap<String, ConfigNode>),
 }
 
 /// A value together with its origin.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Node {
-    pub value: Value,
-    pub origin: Origin,
+pub struct ConfigNode {
+    pub value: ConfigValue,
+    pub origin: ValueOrigin,
 }
 
-impl Node {
+impl ConfigNode {
     /// Parses TOML text. `path` is used only in error messages.
-    pub fn parse(text: &str, path: &Path) -> Result<Self, Problem> {
+    pub fn parse(text: &str, path: &Path) -> Result<Self, ConfigProblem> {
         let converter = TomlConverter { text, path: Arc::from(path) };
         match DeTable::parse(text) {
             Ok(table) => {
@@ -82,7 +82,7 @@ impl Node {
                 let offset = error.span().map_or(text.len(), |span| span.start);
                 let reason =
                     lookalike(text, offset).unwrap_or_else(|| error.message().lines().collect::<Vec<_>>().join("; "));
-                Err(Problem {
+                Err(ConfigProblem {
                     origin: converter.origin(offset),
                     key: Vec::new(),
                     what: format!("not valid TOML: {reason}"),
@@ -93,41 +93,41 @@ impl Node {
 
     /// Returns whether this node is a table that contains `key`.
     pub fn has(&self, key: &str) -> bool {
-        matches!(&self.value, Value::Table(table) if table.contains_key(key))
+        matches!(&self.value, ConfigValue::Table(table) if table.contains_key(key))
     }
 
     /// Returns the origin of the value at the path `keys`, or `None` if it is not set.
-    pub fn origin_of(&self, keys: &[String]) -> Option<&Origin> {
+    pub fn origin_of(&self, keys: &[String]) -> Option<&ValueOrigin> {
         let Some((first, rest)) = keys.split_first() else { return Some(&self.origin) };
         match &self.value {
-            Value::Table(table) => table.get(first)?.origin_of(rest),
-            Value::Boolean(_)
-            | Value::Integer(_)
-            | Value::Float(_)
-            | Value::String(_)
-            | Value::Text(_)
-            | Value::Array(_) => None,
+            ConfigValue::Table(table) => table.get(first)?.origin_of(rest),
+            ConfigValue::Boolean(_)
+            | ConfigValue::Integer(_)
+            | ConfigValue::Float(_)
+            | ConfigValue::String(_)
+            | ConfigValue::Text(_)
+            | ConfigValue::Array(_) => None,
         }
     }
 
     /// Sets the value at the path `keys`, creating intermediate tables and replacing any previous value.
-    pub fn set(&mut self, keys: &[String], text: String, origin: Origin) {
+    pub fn set(&mut self, keys: &[String], text: String, origin: ValueOrigin) {
         let Some((first, rest)) = keys.split_first() else {
-            *self = Self { value: Value::Text(text), origin };
+            *self = Self { value: ConfigValue::Text(text), origin };
             return;
         };
-        if !matches!(self.value, Value::Table(_)) {
-            *self = Self { value: Value::Table(BTreeMap::new()), origin: origin.clone() };
+        if !matches!(self.value, ConfigValue::Table(_)) {
+            *self = Self { value: ConfigValue::Table(BTreeMap::new()), origin: origin.clone() };
         }
-        let Value::Table(table) = &mut self.value else { unreachable!("made a table just above") };
+        let ConfigValue::Table(table) = &mut self.value else { unreachable!("made a table just above") };
         let child = table
             .entry(first.clone())
-            .or_insert_with(|| Self { value: Value::Table(BTreeMap::new()), origin: origin.clone() });
+            .or_insert_with(|| Self { value: ConfigValue::Table(BTreeMap::new()), origin: origin.clone() });
         child.set(rest, text, origin);
     }
 
     /// Deserializes the tree into `T`.
-    pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, Problem> {
+    pub fn read<T: serde::de::DeserializeOwned>(&self) -> Result<T, ConfigProblem> {
         T::deserialize(read::NodeDeserializer { node: self, section: None })
             .map_err(|error| error.into_problem(&self.origin))
     }
@@ -158,14 +158,14 @@ struct TomlConverter<'t> {
 }
 
 impl TomlConverter<'_> {
-    fn origin(&self, offset: usize) -> Origin {
+    fn origin(&self, offset: usize) -> ValueOrigin {
         let before = self.text.get(..offset).unwrap_or(self.text);
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().map_or(0, |last| last.chars().count()) + 1;
-        Origin::File { path: Arc::clone(&self.path), line, column }
+        ValueOrigin::File { path: Arc::clone(&self.path), line, column }
     }
 
-    fn table(&self, table: DeTable<'_>) -> Result<Value, Problem> {
+    fn table(&self, table: DeTable<'_>) -> Result<ConfigValue, ConfigProblem> {
         let mut out = BTreeMap::new();
         for (key, value) in table {
             // Errors point to the name of a section, but to the value of any other key.
@@ -176,28 +176,33 @@ impl TomlConverter<'_> {
             let origin = self.origin(span.start);
             let name = key.into_inner().into_owned();
             let value = self.value(value.into_inner(), &origin)?;
-            out.insert(name, Node { value, origin });
+            out.insert(name, ConfigNode { value, origin });
         }
-        Ok(Value::Table(out))
+        Ok(ConfigValue::Table(out))
     }
 
-    fn value(&self, value: DeValue<'_>, origin: &Origin) -> Result<Value, Problem> {
-        let out_of_range =
-            |text: &str| Problem { origin: origin.clone(), key: Vec::new(), what: format!("{text} is out of range") };
+    fn value(&self, value: DeValue<'_>, origin: &ValueOrigin) -> Result<ConfigValue, ConfigProblem> {
+        let out_of_range = |text: &str| ConfigProblem {
+            origin: origin.clone(),
+            key: Vec::new(),
+            what: format!("{text} is out of range"),
+        };
         Ok(match value {
-            DeValue::String(text) => Value::String(text.into_owned()),
-            DeValue::Integer(integer) => Value::Integer(
+            DeValue::String(text) => ConfigValue::String(text.into_owned()),
+            DeValue::Integer(integer) => ConfigValue::Integer(
                 i64::from_str_radix(integer.as_str(), integer.radix()).map_err(|_| out_of_range(integer.as_str()))?,
             ),
-            DeValue::Float(float) => Value::Float(float.as_str().parse().map_err(|_| out_of_range(float.as_str()))?),
-            DeValue::Boolean(boolean) => Value::Boolean(boolean),
-            DeValue::Datetime(datetime) => Value::String(datetime.to_string()),
+            DeValue::Float(float) => {
+                ConfigValue::Float(float.as_str().parse().map_err(|_| out_of_range(float.as_str()))?)
+            }
+            DeValue::Boolean(boolean) => ConfigValue::Boolean(boolean),
+            DeValue::Datetime(datetime) => ConfigValue::String(datetime.to_string()),
             DeValue::Array(array) => {
                 let nodes = array.into_iter().map(|element| {
                     let origin = self.origin(element.span().start);
-                    Ok(Node { value: self.value(element.into_inner(), &origin)?, origin })
+                    Ok(ConfigNode { value: self.value(element.into_inner(), &origin)?, origin })
                 });
-                Value::Array(nodes.collect::<Result<_, Problem>>()?)
+                ConfigValue::Array(nodes.collect::<Result<_, ConfigProblem>>()?)
             }
             DeValue::Table(table) => self.table(table)?,
         })

@@ -5,20 +5,20 @@ use std::fmt;
 
 use serde::de::{self, DeserializeSeed, IntoDeserializer, Visitor};
 
-use super::{Node, Origin, Problem, Value};
+use super::{ConfigNode, ConfigProblem, ConfigValue, ValueOrigin};
 
 /// An error that is propagating up the tree. It keeps the innermost origin and collects keys from the inside out.
 #[derive(Debug)]
 pub(super) struct TreeDeserializeError {
     what: String,
     keys: Vec<String>,
-    origin: Option<Origin>,
+    origin: Option<ValueOrigin>,
     /// Whether the message already contains the key, so that no keys are collected.
     names_key: bool,
 }
 
 impl TreeDeserializeError {
-    fn at(mut self, key: Option<String>, origin: &Origin) -> Self {
+    fn at(mut self, key: Option<String>, origin: &ValueOrigin) -> Self {
         if !self.names_key {
             self.keys.extend(key);
         }
@@ -26,9 +26,9 @@ impl TreeDeserializeError {
         self
     }
 
-    pub(super) fn into_problem(mut self, fallback: &Origin) -> Problem {
+    pub(super) fn into_problem(mut self, fallback: &ValueOrigin) -> ConfigProblem {
         self.keys.reverse();
-        Problem { origin: self.origin.unwrap_or_else(|| fallback.clone()), key: self.keys, what: self.what }
+        ConfigProblem { origin: self.origin.unwrap_or_else(|| fallback.clone()), key: self.keys, what: self.what }
     }
 }
 
@@ -52,7 +52,7 @@ impl de::Error for TreeDeserializeError {
 
 #[derive(Debug, Clone, Copy)]
 pub(super) struct NodeDeserializer<'n> {
-    pub(super) node: &'n Node,
+    pub(super) node: &'n ConfigNode,
     /// The name of the table that is read, for messages.
     pub(super) section: Option<&'n str>,
 }
@@ -60,19 +60,19 @@ pub(super) struct NodeDeserializer<'n> {
 impl<'n> NodeDeserializer<'n> {
     fn text(&self) -> Option<&'n str> {
         match &self.node.value {
-            Value::Text(text) => Some(text.trim()),
+            ConfigValue::Text(text) => Some(text.trim()),
             _ => None,
         }
     }
 
-    fn table(self, table: &'n BTreeMap<String, Node>) -> TableAccess<'n> {
+    fn table(self, table: &'n BTreeMap<String, ConfigNode>) -> TableAccess<'n> {
         TableAccess { rest: table.iter(), value: None }
     }
 
     /// Fails if the table has a key that is not in `known`.
     fn check_keys(
         &self,
-        table: &BTreeMap<String, Node>,
+        table: &BTreeMap<String, ConfigNode>,
         known: &'static [&'static str],
     ) -> Result<(), TreeDeserializeError> {
         let Some((key, node)) = table.iter().find(|(key, _)| !known.contains(&key.as_str())) else { return Ok(()) };
@@ -114,16 +114,16 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, TreeDeserializeError> {
         match &self.node.value {
-            Value::Boolean(boolean) => visitor.visit_bool(*boolean),
-            Value::Integer(integer) => match u64::try_from(*integer) {
+            ConfigValue::Boolean(boolean) => visitor.visit_bool(*boolean),
+            ConfigValue::Integer(integer) => match u64::try_from(*integer) {
                 Ok(positive) => visitor.visit_u64(positive),
                 Err(_) => visitor.visit_i64(*integer),
             },
-            Value::Float(float) => visitor.visit_f64(*float),
-            Value::String(text) => visitor.visit_str(text),
-            Value::Text(text) => visitor.visit_str(text.trim()),
-            Value::Array(nodes) => visitor.visit_seq(ArrayAccess { rest: nodes.iter() }),
-            Value::Table(table) => visitor.visit_map(self.table(table)),
+            ConfigValue::Float(float) => visitor.visit_f64(*float),
+            ConfigValue::String(text) => visitor.visit_str(text),
+            ConfigValue::Text(text) => visitor.visit_str(text.trim()),
+            ConfigValue::Array(nodes) => visitor.visit_seq(ArrayAccess { rest: nodes.iter() }),
+            ConfigValue::Table(table) => visitor.visit_map(self.table(table)),
         }
     }
 
@@ -159,7 +159,10 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
             Some(text) => {
                 let parts = text.split(',').map(str::trim).filter(|part| !part.is_empty());
                 let nodes: Vec<_> = parts
-                    .map(|part| Node { value: Value::Text(part.to_owned()), origin: self.node.origin.clone() })
+                    .map(|part| ConfigNode {
+                        value: ConfigValue::Text(part.to_owned()),
+                        origin: self.node.origin.clone(),
+                    })
                     .collect();
                 visitor.visit_seq(ArrayAccess { rest: nodes.iter() })
             }
@@ -174,7 +177,7 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
         visitor: V,
     ) -> Result<V::Value, TreeDeserializeError> {
         match &self.node.value {
-            Value::Table(table) => {
+            ConfigValue::Table(table) => {
                 self.check_keys(table, fields)?;
                 visitor.visit_map(self.table(table))
             }
@@ -189,8 +192,8 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
         visitor: V,
     ) -> Result<V::Value, TreeDeserializeError> {
         match &self.node.value {
-            Value::String(text) => visitor.visit_enum(text.as_str().into_deserializer()),
-            Value::Text(text) => visitor.visit_enum(text.trim().into_deserializer()),
+            ConfigValue::String(text) => visitor.visit_enum(text.as_str().into_deserializer()),
+            ConfigValue::Text(text) => visitor.visit_enum(text.trim().into_deserializer()),
             _ => Err(de::Error::custom("expected a quoted string")),
         }
     }
@@ -201,7 +204,7 @@ impl<'de> de::Deserializer<'de> for NodeDeserializer<'_> {
 }
 
 struct ArrayAccess<'n> {
-    rest: std::slice::Iter<'n, Node>,
+    rest: std::slice::Iter<'n, ConfigNode>,
 }
 
 impl<'de> de::SeqAccess<'de> for ArrayAccess<'_> {
@@ -219,8 +222,8 @@ impl<'de> de::SeqAccess<'de> for ArrayAccess<'_> {
 }
 
 struct TableAccess<'n> {
-    rest: std::collections::btree_map::Iter<'n, String, Node>,
-    value: Option<(&'n str, &'n Node)>,
+    rest: std::collections::btree_map::Iter<'n, String, ConfigNode>,
+    value: Option<(&'n str, &'n ConfigNode)>,
 }
 
 impl<'de> de::MapAccess<'de> for TableAccess<'_> {

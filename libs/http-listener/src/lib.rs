@@ -51,10 +51,10 @@ use crate::interim::{InterimRequest, InterimStream};
 pub use certificate::{TlsError, TlsSettings};
 pub use credentials::basic_credentials;
 pub use networks::Networks;
-pub use pace::{BodyError, Pace, Paced};
-pub use peer::{Peer, TlsSession, authority, is_forwarded};
+pub use pace::{BodyError, MinBodyRate, PacedBody};
+pub use peer::{HttpPeer, TlsSession, authority, is_forwarded};
 pub use reload::{CertificateStatus, ServerCertificate};
-pub use server::Server;
+pub use server::HttpListener;
 
 /// The maximum total size of a request's header names and values, in bytes. S3 allows 8 KiB, a quarter of it for user
 /// metadata.
@@ -71,7 +71,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// The connection limits and timeouts of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
+pub struct HttpLimits {
     /// The maximum number of concurrent connections. Further ones wait.
     pub connections: usize,
     /// The maximum number of connections from one IP address. Further ones are closed.
@@ -85,14 +85,14 @@ pub struct Limits {
 
 /// The metrics of a server's connections and certificate.
 #[derive(Debug, Clone, Default)]
-pub struct Connections {
+pub struct HttpConnectionMetrics {
     pub open: Gauge,
     pub refused: Counter,
     certificate_expiry: Gauge,
     certificate_problem: Gauge,
 }
 
-impl Connections {
+impl HttpConnectionMetrics {
     /// Registers the metrics as `connections`, `refused_connections_total` and `certificate_...`.
     pub fn register(&self, registry: &mut Registry) {
         registry.register(
@@ -118,8 +118,8 @@ impl Connections {
 /// finish.
 pub async fn accept<F>(
     listener: TcpListener,
-    limits: Limits,
-    metrics: Connections,
+    limits: HttpLimits,
+    metrics: HttpConnectionMetrics,
     stop: CancellationToken,
     serve: impl Fn(TcpStream, SocketAddr) -> F,
 ) where
@@ -171,10 +171,10 @@ pub async fn accept<F>(
 }
 
 /// Serves the requests of one connection until it closes. After `stop`, finishes the request in flight and returns.
-pub async fn converse<S, F, B>(
+pub async fn serve_connection<S, F, B>(
     stream: S,
     peer: SocketAddr,
-    limits: Limits,
+    limits: HttpLimits,
     stop: CancellationToken,
     handler: impl Fn(Request<Incoming>) -> F + Send + Sync + 'static,
 ) where
@@ -184,7 +184,7 @@ pub async fn converse<S, F, B>(
     B::Data: Send,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
 {
-    let Limits { header_timeout, idle_timeout, .. } = limits;
+    let HttpLimits { header_timeout, idle_timeout, .. } = limits;
     let reads = ReadCount::default();
     let mut builder = auto::Builder::new(TokioExecutor::new());
     builder

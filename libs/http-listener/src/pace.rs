@@ -15,18 +15,18 @@ use tokio::time::{Instant, Sleep};
 
 /// The minimum rate at which a client must send a body.
 #[derive(Debug, Clone, Copy)]
-pub struct Pace {
+pub struct MinBodyRate {
     /// The minimum average rate in bytes per second. Must not be zero.
     pub rate: u64,
     /// The additional waiting time that each body is allowed once.
-    pub patience: Duration,
+    pub grace: Duration,
 }
 
-/// A body that ends with [`BodyError::TooSlow`] if it falls behind its [`Pace`].
+/// A body that ends with [`BodyError::TooSlow`] if it falls behind its [`MinBodyRate`].
 #[derive(Debug)]
-pub struct Paced<B> {
+pub struct PacedBody<B> {
     body: B,
-    pace: Pace,
+    pace: MinBodyRate,
     received: u64,
     /// The metric that counts the bytes of all bodies.
     counter: Counter,
@@ -61,14 +61,14 @@ impl<E: Error + 'static> Error for BodyError<E> {
     }
 }
 
-impl<B> Paced<B> {
-    pub fn new(body: B, pace: Pace, counter: Counter) -> Self {
-        let deadline = Box::pin(tokio::time::sleep(pace.patience));
+impl<B> PacedBody<B> {
+    pub fn new(body: B, pace: MinBodyRate, counter: Counter) -> Self {
+        let deadline = Box::pin(tokio::time::sleep(pace.grace));
         Self { body, pace, received: 0, counter, waited: Duration::ZERO, since: None, deadline }
     }
 }
 
-impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
+impl<B: Body<Data = Bytes> + Unpin> Body for PacedBody<B> {
     type Data = Bytes;
     type Error = BodyError<B::Error>;
 
@@ -91,7 +91,7 @@ impl<B: Body<Data = Bytes> + Unpin> Body for Paced<B> {
             Poll::Pending => {
                 let since = *this.since.get_or_insert_with(Instant::now);
                 let earned = Duration::from_secs_f64(this.received as f64 / this.pace.rate as f64);
-                let left = (this.pace.patience + earned).saturating_sub(this.waited);
+                let left = (this.pace.grace + earned).saturating_sub(this.waited);
                 this.deadline.as_mut().reset(since + left);
                 match this.deadline.as_mut().poll(context) {
                     Poll::Ready(()) => Poll::Ready(Some(Err(BodyError::TooSlow))),
@@ -119,7 +119,7 @@ mod tests {
 
     use super::*;
 
-    const PACE: Pace = Pace { rate: 100, patience: Duration::from_secs(10) };
+    const PACE: MinBodyRate = MinBodyRate { rate: 100, grace: Duration::from_secs(10) };
 
     /// Sends `pieces` frames of ten bytes at the interval `every`, and returns the number of bytes received.
     async fn received(pieces: usize, every: Duration) -> Result<usize, BodyError<Infallible>> {
@@ -127,7 +127,7 @@ mod tests {
             tokio::time::sleep(every).await;
             Ok::<_, Infallible>(Frame::data(Bytes::from_static(&[0; 10])))
         });
-        let paced = Paced::new(StreamBody::new(Box::pin(pieces)), PACE, Counter::default());
+        let paced = PacedBody::new(StreamBody::new(Box::pin(pieces)), PACE, Counter::default());
         paced.collect().await.map(|whole| whole.to_bytes().len())
     }
 
@@ -149,7 +149,7 @@ mod tests {
     async fn slow_handler_does_not_count_against_the_client() {
         let pieces = stream::iter((0..10).map(|_| Ok::<_, Infallible>(Frame::data(Bytes::from_static(b"x")))));
         let counter = Counter::default();
-        let mut paced = Paced::new(StreamBody::new(pieces), PACE, counter.clone());
+        let mut paced = PacedBody::new(StreamBody::new(pieces), PACE, counter.clone());
         let mut count = 0;
         while let Some(frame) = paced.frame().await {
             frame.expect("the frame is ready");
@@ -162,6 +162,6 @@ mod tests {
     #[tokio::test]
     async fn size_hint_is_preserved() {
         let body = http_body_util::Full::new(Bytes::from_static(b"abc"));
-        assert_eq!(Paced::new(body, PACE, Counter::default()).size_hint().exact(), Some(3));
+        assert_eq!(PacedBody::new(body, PACE, Counter::default()).size_hint().exact(), Some(3));
     }
 }

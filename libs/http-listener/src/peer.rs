@@ -13,7 +13,7 @@ const PROXY_HEADERS: [&str; 4] = ["forwarded", "via", "x-forwarded-for", "x-real
 
 /// The other end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Peer {
+pub struct HttpPeer {
     pub address: SocketAddr,
     /// The negotiated TLS parameters, or `None` for plain HTTP.
     pub tls: Option<TlsSession>,
@@ -38,7 +38,7 @@ impl TlsSession {
     }
 }
 
-impl Peer {
+impl HttpPeer {
     pub fn is_on_this_machine(&self) -> bool {
         self.address.ip().to_canonical().is_loopback()
     }
@@ -48,14 +48,14 @@ impl Peer {
     pub fn is_trusted<B>(&self, request: &Request<B>, networks: &Networks) -> bool {
         (self.is_on_this_machine() || networks.contains(self.address.ip()))
             && !is_forwarded(request.headers())
-            && self.is_meant(request)
+            && self.is_addressed_to_server(request)
     }
 
     /// Returns whether the client intended to reach this server: it uses TLS, an IP address or `localhost`.
     ///
     /// Without TLS, another site can rebind its DNS name to this address and read the responses with its scripts. With
     /// TLS, the browser has verified the certificate.
-    pub fn is_meant<B>(&self, request: &Request<B>) -> bool {
+    pub fn is_addressed_to_server<B>(&self, request: &Request<B>) -> bool {
         self.tls.is_some() || host_is_literal(request)
     }
 }
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn proxied_or_rebound_requests_are_not_trusted() {
         let networks = Networks::try_from(vec!["10.1.0.0/16".to_owned()]).expect("a network");
-        let peer = |address: &str| Peer { address: address.parse().expect("an address"), tls: None };
+        let peer = |address: &str| HttpPeer { address: address.parse().expect("an address"), tls: None };
         let [local, listed, other] = ["127.0.0.1:9", "[::ffff:10.1.2.3]:9", "10.2.0.1:9"].map(peer);
         let tls = Some(TlsSession { version: "TLSv1.3", cipher: "-" });
         let by_address = request(&[("host", "10.1.0.1:8030")]);
@@ -101,7 +101,7 @@ mod tests {
         assert!(local.is_trusted(&by_address, &networks) && listed.is_trusted(&by_address, &networks));
         assert!(!other.is_trusted(&by_address, &networks));
         assert!(!local.is_trusted(&by_name, &networks), "the name may be that of another site");
-        assert!(Peer { tls, ..listed }.is_trusted(&by_name, &networks), "the certificate has this name");
+        assert!(HttpPeer { tls, ..listed }.is_trusted(&by_name, &networks), "the certificate has this name");
         for name in ["forwarded", "x-forwarded-for", "x-real-ip", "via"] {
             let forwarded = request(&[("host", "127.0.0.1"), (name, "127.0.0.1")]);
             assert!(!local.is_trusted(&forwarded, &networks), "{name}");

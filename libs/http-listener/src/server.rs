@@ -12,9 +12,9 @@ use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
-use crate::peer::{Peer, TlsSession};
+use crate::peer::{HttpPeer, TlsSession};
 use crate::reload::{CertificateStatus, ServerCertificate};
-use crate::{Connections, Limits, accept, converse};
+use crate::{HttpConnectionMetrics, HttpLimits, accept, serve_connection};
 
 /// The first byte of a TLS connection. No HTTP method starts with it.
 const HANDSHAKE: u8 = 22;
@@ -23,28 +23,28 @@ type Stream = Either<TcpStream, tokio_rustls::server::TlsStream<TcpStream>>;
 
 /// The listener and the settings of an HTTP server.
 #[derive(Debug)]
-pub struct Server {
+pub struct HttpListener {
     pub listener: TcpListener,
     /// The certificate that enables TLS. Plain connections are still accepted, and the handler decides whether to serve
     /// them.
     pub certificate: Option<ServerCertificate>,
-    pub limits: Limits,
-    pub counted: Connections,
+    pub limits: HttpLimits,
+    pub metrics: HttpConnectionMetrics,
 }
 
-impl Server {
+impl HttpListener {
     /// Serves requests until `stop` is cancelled, and then finishes those in flight.
     pub async fn run<F, B>(
         self,
         stop: CancellationToken,
-        handler: impl Fn(Request<Incoming>, Peer) -> F + Clone + Send + Sync + 'static,
+        handler: impl Fn(Request<Incoming>, HttpPeer) -> F + Clone + Send + Sync + 'static,
     ) where
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body + Send + 'static,
         B::Data: Send,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
-        let Self { listener, certificate, limits, counted } = self;
+        let Self { listener, certificate, limits, metrics: counted } = self;
         let acceptor = certificate.as_ref().map(ServerCertificate::acceptor);
         let stopped = stop.clone();
         let serve = |stream, address| {
@@ -55,8 +55,8 @@ impl Server {
                 let Some((stream, tls)) = negotiate(stream, address, acceptor, limits.header_timeout).await else {
                     return;
                 };
-                let peer = Peer { address, tls };
-                converse(stream, address, limits, stop, move |request| handler(request, peer)).await;
+                let peer = HttpPeer { address, tls };
+                serve_connection(stream, address, limits, stop, move |request| handler(request, peer)).await;
             }
         };
         let accepting = accept(listener, limits, counted.clone(), stop, serve);
@@ -98,7 +98,7 @@ async fn negotiate(
     }
 }
 
-impl Connections {
+impl HttpConnectionMetrics {
     fn observe(&self, status: &CertificateStatus) {
         let expiry = status.expires.duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
         self.certificate_expiry.set(i64::try_from(expiry.as_secs()).unwrap_or(i64::MAX));

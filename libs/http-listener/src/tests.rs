@@ -6,7 +6,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 
-const LIMITS: Limits = Limits {
+const LIMITS: HttpLimits = HttpLimits {
     connections: 8,
     connections_per_address: 2,
     header_timeout: Duration::from_secs(60),
@@ -15,7 +15,7 @@ const LIMITS: Limits = Limits {
 
 struct HelloServer {
     address: SocketAddr,
-    metrics: Connections,
+    metrics: HttpConnectionMetrics,
     /// Notified when the handler receives a request.
     request_received: Arc<Notify>,
     stop: CancellationToken,
@@ -23,18 +23,18 @@ struct HelloServer {
 }
 
 /// Starts a server that responds with "hello" once `gate` has a permit.
-async fn serve(limits: Limits, gate: Arc<Semaphore>) -> HelloServer {
+async fn serve(limits: HttpLimits, gate: Arc<Semaphore>) -> HelloServer {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let stop = CancellationToken::new();
-    let metrics = Connections::default();
+    let metrics = HttpConnectionMetrics::default();
     let stopped = stop.clone();
     let request_received = Arc::new(Notify::new());
     let notify = request_received.clone();
     let serve = move |stream, peer| {
         let gate = gate.clone();
         let notify = notify.clone();
-        converse(stream, peer, limits, stopped.clone(), move |_: Request<Incoming>| {
+        serve_connection(stream, peer, limits, stopped.clone(), move |_: Request<Incoming>| {
             let gate = gate.clone();
             let notify = notify.clone();
             async move {
@@ -75,11 +75,11 @@ async fn connection_over_address_limit_is_closed_and_counted() {
 #[tokio::test(start_paused = true)]
 async fn header_timeout_does_not_apply_between_requests() {
     const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
-    let limits = Limits { header_timeout: HEADER_TIMEOUT, idle_timeout: Duration::from_secs(120), ..LIMITS };
+    let limits = HttpLimits { header_timeout: HEADER_TIMEOUT, idle_timeout: Duration::from_secs(120), ..LIMITS };
     let (mut client, server) = tokio::io::duplex(1 << 16);
     let peer = ([192, 0, 2, 1], 1).into();
     let handler = |_: Request<Incoming>| async { Response::new(Full::new(Bytes::from_static(b"hello"))) };
-    let serving = tokio::spawn(converse(server, peer, limits, CancellationToken::new(), handler));
+    let serving = tokio::spawn(serve_connection(server, peer, limits, CancellationToken::new(), handler));
     for _ in 0..3 {
         client.write_all(b"GET / HTTP/1.1\r\nhost: x\r\n\r\n").await.expect("it is still open");
         let mut response = Vec::new();
@@ -102,7 +102,7 @@ async fn header_timeout_does_not_apply_between_requests() {
 
 #[tokio::test]
 async fn incomplete_headers_time_out() {
-    let limits = Limits { header_timeout: Duration::from_millis(50), ..LIMITS };
+    let limits = HttpLimits { header_timeout: Duration::from_millis(50), ..LIMITS };
     let running = serve(limits, Arc::new(Semaphore::new(9))).await;
     let mut slow = TcpStream::connect(running.address).await.expect("connects");
     slow.write_all(b"GET / HTTP/1.1\r\nhost: ").await.expect("sent");
@@ -116,10 +116,10 @@ async fn incomplete_headers_time_out() {
 #[tokio::test(start_paused = true)]
 async fn silent_connection_is_closed_after_the_header_timeout() {
     let (_client, server) = tokio::io::duplex(64);
-    let limits = Limits { header_timeout: Duration::from_secs(10), ..LIMITS };
+    let limits = HttpLimits { header_timeout: Duration::from_secs(10), ..LIMITS };
     let started = tokio::time::Instant::now();
     let handler = |_| async { Response::new(Full::new(Bytes::new())) };
-    converse(server, ([192, 0, 2, 1], 1).into(), limits, CancellationToken::new(), handler).await;
+    serve_connection(server, ([192, 0, 2, 1], 1).into(), limits, CancellationToken::new(), handler).await;
     assert_eq!(started.elapsed(), limits.header_timeout);
 }
 
@@ -141,7 +141,7 @@ async fn shutdown_waits_for_request_in_flight() {
 #[test]
 fn metrics_are_registered_under_their_names() {
     let mut registry = Registry::with_prefix("ashlar_x");
-    let connections = Connections::default();
+    let connections = HttpConnectionMetrics::default();
     connections.register(&mut registry);
     connections.refused.inc();
     let text = telemetry::text(&registry);

@@ -11,7 +11,7 @@ use prometheus_client::metrics::histogram::Histogram;
 use prometheus_client::registry::Registry;
 
 pub use label::LabelText;
-pub use queue::{Queue, Queues, Waiting};
+pub use queue::{QueueGauge, QueueGauges, QueuedGuard};
 
 /// The upper bounds of the latency buckets, in seconds.
 const LATENCY_BUCKETS: [f64; 14] =

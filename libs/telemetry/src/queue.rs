@@ -14,7 +14,7 @@ use crate::LabelText;
 
 /// Tracks the depth and age of a queue. It is cheap enough to update for every message.
 #[derive(Debug, Default)]
-pub struct Queue {
+pub struct QueueGauge {
     waiting: AtomicU64,
     /// The time from which the age is measured: when the queue last became non-empty, or when the latest item that has
     /// left had entered.
@@ -22,14 +22,14 @@ pub struct Queue {
 }
 
 /// A guard that counts as one queued item until it is dropped.
-pub struct Waiting {
-    queue: Arc<Queue>,
+pub struct QueuedGuard {
+    queue: Arc<QueueGauge>,
     entered: u64,
 }
 
-impl fmt::Debug for Waiting {
+impl fmt::Debug for QueuedGuard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Waiting").field("entered", &self.entered).finish_non_exhaustive()
+        f.debug_struct("QueuedGuard").field("entered", &self.entered).finish_non_exhaustive()
     }
 }
 
@@ -39,14 +39,14 @@ fn now() -> u64 {
     u64::try_from(START.get_or_init(Instant::now).elapsed().as_nanos()).unwrap_or(u64::MAX)
 }
 
-impl Queue {
+impl QueueGauge {
     /// Records that an item has entered the queue.
-    pub fn enter(self: &Arc<Self>) -> Waiting {
+    pub fn enter(self: &Arc<Self>) -> QueuedGuard {
         let entered = now();
         if self.waiting.fetch_add(1, Ordering::AcqRel) == 0 {
             self.since.fetch_max(entered, Ordering::AcqRel);
         }
-        Waiting { queue: Arc::clone(self), entered }
+        QueuedGuard { queue: Arc::clone(self), entered }
     }
 
     pub fn depth(&self) -> u64 {
@@ -63,7 +63,7 @@ impl Queue {
     }
 }
 
-impl Drop for Waiting {
+impl Drop for QueuedGuard {
     fn drop(&mut self) {
         self.queue.since.fetch_max(self.entered, Ordering::AcqRel);
         self.queue.waiting.fetch_sub(1, Ordering::AcqRel);
@@ -72,15 +72,15 @@ impl Drop for Waiting {
 
 /// A collector that exports named queues as `queue_depth` and `queue_oldest_seconds`.
 #[derive(Debug, Default)]
-pub struct Queues(Vec<(LabelText, Arc<Queue>)>);
+pub struct QueueGauges(Vec<(LabelText, Arc<QueueGauge>)>);
 
-impl Queues {
-    pub fn add(&mut self, name: impl Into<String>, queue: &Arc<Queue>) {
+impl QueueGauges {
+    pub fn add(&mut self, name: impl Into<String>, queue: &Arc<QueueGauge>) {
         self.0.push((LabelText(name.into()), Arc::clone(queue)));
     }
 }
 
-impl Collector for Queues {
+impl Collector for QueueGauges {
     fn encode(&self, mut encoder: DescriptorEncoder) -> Result<(), fmt::Error> {
         let help = "Messages that wait.";
         let mut depth = encoder.encode_descriptor("queue_depth", help, None, MetricType::Gauge)?;
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn age_tracks_oldest_item_and_is_zero_when_empty() {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(QueueGauge::default());
         tick();
         assert_eq!((queue.depth(), queue.age()), (0, Duration::ZERO));
         let first = queue.enter();
@@ -135,8 +135,8 @@ mod tests {
 
     #[test]
     fn queues_are_exported_by_name() {
-        let queue = Arc::new(Queue::default());
-        let mut queues = Queues::default();
+        let queue = Arc::new(QueueGauge::default());
+        let mut queues = QueueGauges::default();
         queues.add("log", &queue);
         let mut registry = Registry::with_prefix("ashlar_x");
         registry.register_collector(Box::new(queues));

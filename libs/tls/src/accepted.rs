@@ -13,14 +13,14 @@ use crate::public_key::PublicKey;
 
 /// An accepted connection, plain or encrypted. It can be passed to a tonic server.
 #[derive(Debug)]
-pub enum Accepted {
+pub enum AcceptedStream {
     /// The client does not use TLS.
     Plain(TcpStream),
     /// The client uses TLS. `key` is its authenticated key, if the server requires one.
     Tls { stream: Box<TlsStream<TcpStream>>, key: Option<PublicKey> },
 }
 
-impl Accepted {
+impl AcceptedStream {
     /// Returns the server key that the client requested through SNI, or `None` without TLS.
     pub fn server_key(&self) -> Option<PublicKey> {
         match self {
@@ -38,7 +38,7 @@ impl Accepted {
     }
 }
 
-impl Connected for Accepted {
+impl Connected for AcceptedStream {
     /// The client's key.
     type ConnectInfo = Option<PublicKey>;
 
@@ -47,7 +47,7 @@ impl Connected for Accepted {
     }
 }
 
-impl AsyncRead for Accepted {
+impl AsyncRead for AcceptedStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(cx, buffer),
@@ -56,7 +56,7 @@ impl AsyncRead for Accepted {
     }
 }
 
-impl AsyncWrite for Accepted {
+impl AsyncWrite for AcceptedStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(cx, bytes),

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 
 use crate::HANDSHAKE_TIMEOUT;
-use crate::accepted::Accepted;
+use crate::accepted::AcceptedStream;
 use crate::handshakes::Handshakes;
 use crate::key_pair::KeyPair;
 use crate::provider::{SIGNATURES, has_aes, no_tls12, provider, verify_signature};
@@ -29,7 +29,7 @@ const TLS_HANDSHAKE: u8 = 22;
 
 /// The reason why a server rejects a client's key. The client receives it as a TLS alert.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+pub enum KeyRefusal {
     #[error("unknown")]
     Unknown,
     #[error("revoked")]
@@ -44,7 +44,7 @@ pub enum AcceptError {
     #[error(transparent)]
     Io(#[from] io::Error),
     #[error("the key {key} is {refusal}")]
-    Refused { key: PublicKey, refusal: Refusal },
+    Refused { key: PublicKey, refusal: KeyRefusal },
     #[error("no TLS handshake within {} s", HANDSHAKE_TIMEOUT.as_secs())]
     TimedOut,
     #[error("closed to make room for other connections")]
@@ -53,7 +53,7 @@ pub enum AcceptError {
     Tls(Error),
 }
 
-type Admit = dyn Fn(PublicKey) -> Result<(), Refusal> + Send + Sync;
+type Admit = dyn Fn(PublicKey) -> Result<(), KeyRefusal> + Send + Sync;
 
 /// Accepts TLS and plain connections on one port, and authenticates the server to TLS clients.
 #[derive(Clone)]
@@ -68,7 +68,10 @@ pub struct Acceptor {
 impl Acceptor {
     /// Creates an acceptor that requires a key from every TLS client, and checks it with `admit` before reading any
     /// data.
-    pub fn new(key_pair: &KeyPair, admit: impl Fn(PublicKey) -> Result<(), Refusal> + Send + Sync + 'static) -> Self {
+    pub fn new(
+        key_pair: &KeyPair,
+        admit: impl Fn(PublicKey) -> Result<(), KeyRefusal> + Send + Sync + 'static,
+    ) -> Self {
         Self { admit: Some(Arc::new(admit)), ..Self::for_anyone(key_pair) }
     }
 
@@ -87,7 +90,7 @@ impl Acceptor {
     /// Waits for the first byte of a new connection, and for the handshake if that byte begins one.
     ///
     /// Call this in a separate task for each connection, so that a slow peer delays no others.
-    pub async fn accept(&self, stream: TcpStream, peer: SocketAddr) -> Result<Accepted, AcceptError> {
+    pub async fn accept(&self, stream: TcpStream, peer: SocketAddr) -> Result<AcceptedStream, AcceptError> {
         let mut slot = self.handshakes.enter(peer.ip());
         tokio::select! {
             accepted = timeout(HANDSHAKE_TIMEOUT, self.handshake(stream)) => accepted.unwrap_or(Err(AcceptError::TimedOut)),
@@ -95,19 +98,19 @@ impl Acceptor {
         }
     }
 
-    async fn handshake(&self, stream: TcpStream) -> Result<Accepted, AcceptError> {
+    async fn handshake(&self, stream: TcpStream) -> Result<AcceptedStream, AcceptError> {
         let mut first = [0];
         if stream.peek(&mut first).await? == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }
         if first != [TLS_HANDSHAKE] {
-            return Ok(Accepted::Plain(stream));
+            return Ok(AcceptedStream::Plain(stream));
         }
         let client = Arc::new(ClientKey::default());
         let stream = TlsAcceptor::from(self.config_for(&client)).accept(stream).await;
         let (key, refusal) = *client.lock();
         match (stream, key, refusal) {
-            (Ok(stream), key, _) => Ok(Accepted::Tls { stream: Box::new(stream), key }),
+            (Ok(stream), key, _) => Ok(AcceptedStream::Tls { stream: Box::new(stream), key }),
             (Err(_), Some(key), Some(refusal)) => Err(AcceptError::Refused { key, refusal }),
             (Err(error), ..) => match error.get_ref().and_then(|cause| cause.downcast_ref::<Error>()) {
                 Some(cause) => Err(AcceptError::Tls(cause.clone())),
@@ -168,10 +171,10 @@ impl ResolvesServerCert for ServerKeys {
 
 /// The key that a client presented, and the reason if it was rejected.
 #[derive(Debug, Default)]
-struct ClientKey(Mutex<(Option<PublicKey>, Option<Refusal>)>);
+struct ClientKey(Mutex<(Option<PublicKey>, Option<KeyRefusal>)>);
 
 impl ClientKey {
-    fn lock(&self) -> nonpoison::MutexGuard<'_, (Option<PublicKey>, Option<Refusal>)> {
+    fn lock(&self) -> nonpoison::MutexGuard<'_, (Option<PublicKey>, Option<KeyRefusal>)> {
         self.0.lock()
     }
 }
@@ -205,9 +208,9 @@ impl ClientCertVerifier for ClientKeyVerifier {
         // Each reason maps to a distinct alert, which the connector decodes (invariant 2).
         admitted.map(|()| ClientCertVerified::assertion()).map_err(|refusal| {
             let error = match refusal {
-                Refusal::Unknown => CertificateError::ApplicationVerificationFailure,
-                Refusal::Revoked => CertificateError::Revoked,
-                Refusal::Expired => CertificateError::Expired,
+                KeyRefusal::Unknown => CertificateError::ApplicationVerificationFailure,
+                KeyRefusal::Revoked => CertificateError::Revoked,
+                KeyRefusal::Expired => CertificateError::Expired,
             };
             error.into()
         })

@@ -8,7 +8,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsStream;
 use tokio_util::either::Either;
 
-use crate::accepted::Accepted;
+use crate::accepted::AcceptedStream;
 use crate::connector::{ConnectError, Connector};
 use crate::public_key::PublicKey;
 
@@ -27,11 +27,11 @@ fn encrypted(mut stream: TlsStream<TcpStream>) -> DataStream {
     Either::Left(Box::new(stream))
 }
 
-impl From<Accepted> for DataStream {
-    fn from(accepted: Accepted) -> Self {
+impl From<AcceptedStream> for DataStream {
+    fn from(accepted: AcceptedStream) -> Self {
         match accepted {
-            Accepted::Plain(stream) => Either::Right(stream),
-            Accepted::Tls { stream, .. } => encrypted((*stream).into()),
+            AcceptedStream::Plain(stream) => Either::Right(stream),
+            AcceptedStream::Tls { stream, .. } => encrypted((*stream).into()),
         }
     }
 }

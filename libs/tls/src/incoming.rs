@@ -9,7 +9,7 @@ use tokio::task::JoinSet;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::warn;
 
-use crate::accepted::Accepted;
+use crate::accepted::AcceptedStream;
 use crate::acceptor::{AcceptError, Acceptor};
 use crate::listener::Listener;
 
@@ -23,7 +23,7 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 pub fn incoming(
     listener: impl Into<Listener>,
     acceptor: impl Into<Option<Acceptor>>,
-) -> impl Stream<Item = (SocketAddr, Result<Accepted, AcceptError>)> + Send + Unpin {
+) -> impl Stream<Item = (SocketAddr, Result<AcceptedStream, AcceptError>)> + Send + Unpin {
     let (ready, accepted) = mpsc::channel(QUEUE_CAPACITY);
     tokio::spawn(accept(listener.into(), acceptor.into(), ready));
     ReceiverStream::new(accepted)
@@ -32,7 +32,7 @@ pub fn incoming(
 async fn accept(
     listener: Listener,
     acceptor: Option<Acceptor>,
-    ready: mpsc::Sender<(SocketAddr, Result<Accepted, AcceptError>)>,
+    ready: mpsc::Sender<(SocketAddr, Result<AcceptedStream, AcceptError>)>,
 ) {
     let mut handshakes = JoinSet::new();
     loop {
@@ -48,7 +48,7 @@ async fn accept(
                 handshakes.spawn(async move {
                     let accepted = match acceptor {
                         Some(acceptor) => acceptor.accept(stream, peer).await,
-                        None => Ok(Accepted::Plain(stream)),
+                        None => Ok(AcceptedStream::Plain(stream)),
                     };
                     // The server may have stopped.
                     let _ = ready.send((peer, accepted)).await;

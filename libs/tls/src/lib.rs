@@ -33,8 +33,8 @@ pub mod resolver;
 mod rpc;
 pub mod tcp;
 
-pub use accepted::Accepted;
-pub use acceptor::{AcceptError, Acceptor, Refusal};
+pub use accepted::AcceptedStream;
+pub use acceptor::{AcceptError, Acceptor, KeyRefusal};
 pub use address::{NodeAddress, ParseAddressError};
 pub use connector::{ConnectError, Connector};
 pub use data::{DataStream, SEND_BUFFER, is_damage};

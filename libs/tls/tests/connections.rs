@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tls::{AcceptError, Accepted, Acceptor, ConnectError, Connector, KeyPair, PublicKey, Refusal};
+use tls::{AcceptError, AcceptedStream, Acceptor, ConnectError, Connector, KeyPair, KeyRefusal, PublicKey};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -19,14 +19,14 @@ async fn listen() -> (TcpListener, SocketAddr) {
 }
 
 /// Accepts one connection, greets as a server of HTTP/2 does, and returns the connection.
-async fn serve_one(acceptor: Acceptor) -> (SocketAddr, JoinHandle<Result<Accepted, AcceptError>>) {
+async fn serve_one(acceptor: Acceptor) -> (SocketAddr, JoinHandle<Result<AcceptedStream, AcceptError>>) {
     let (listener, address) = listen().await;
     let served = tokio::spawn(async move {
         let (stream, peer) = listener.accept().await?;
         let mut accepted = acceptor.accept(stream, peer).await?;
         match &mut accepted {
-            Accepted::Plain(stream) => stream.write_all(GREETING).await?,
-            Accepted::Tls { stream, .. } => {
+            AcceptedStream::Plain(stream) => stream.write_all(GREETING).await?,
+            AcceptedStream::Tls { stream, .. } => {
                 stream.write_all(GREETING).await?;
                 stream.flush().await?;
             }
@@ -49,7 +49,7 @@ async fn both_sides_prove_their_keys_and_exchange_bytes() {
     let server = KeyPair::generate();
     let client = KeyPair::generate();
     let known = client.public();
-    let admit = move |key| if key == known { Ok(()) } else { Err(Refusal::Unknown) };
+    let admit = move |key| if key == known { Ok(()) } else { Err(KeyRefusal::Unknown) };
     let (address, served) = serve_one(Acceptor::new(&server, admit)).await;
     let mut stream = connect(&Connector::new(&client), address, server.public()).await.expect("connected");
     let mut greeting = [0; GREETING.len()];
@@ -58,8 +58,8 @@ async fn both_sides_prove_their_keys_and_exchange_bytes() {
     let connection = stream.get_ref().1;
     assert_eq!(connection.protocol_version(), Some(rustls::ProtocolVersion::TLSv1_3));
     match served.await.expect("no panic").expect("accepted") {
-        Accepted::Tls { key, .. } => assert_eq!(key, Some(known)),
-        Accepted::Plain(_) => panic!("the connection is encrypted"),
+        AcceptedStream::Tls { key, .. } => assert_eq!(key, Some(known)),
+        AcceptedStream::Plain(_) => panic!("the connection is encrypted"),
     }
 }
 
@@ -67,15 +67,15 @@ async fn both_sides_prove_their_keys_and_exchange_bytes() {
 #[tokio::test]
 async fn both_sides_learn_why_a_key_was_refused() {
     let server = KeyPair::generate();
-    for refusal in [Refusal::Unknown, Refusal::Revoked, Refusal::Expired] {
+    for refusal in [KeyRefusal::Unknown, KeyRefusal::Revoked, KeyRefusal::Expired] {
         let client = KeyPair::generate();
         let (address, served) = serve_one(Acceptor::new(&server, move |_| Err(refusal))).await;
         let error = connect(&Connector::new(&client), address, server.public()).await.expect_err("refused");
         let own = client.public();
         let expected = match refusal {
-            Refusal::Unknown => ConnectError::UnknownKey { own },
-            Refusal::Revoked => ConnectError::RevokedKey { own },
-            Refusal::Expired => ConnectError::ExpiredKey { own },
+            KeyRefusal::Unknown => ConnectError::UnknownKey { own },
+            KeyRefusal::Revoked => ConnectError::RevokedKey { own },
+            KeyRefusal::Expired => ConnectError::ExpiredKey { own },
         };
         assert_eq!(error.to_string(), expected.to_string());
         match served.await.expect("no panic").expect_err("refused") {
@@ -206,7 +206,7 @@ async fn both_sides_must_agree_on_client_keys() {
     let (address, served) = serve_one(Acceptor::for_anyone(&server)).await;
     let mut stream = connect(&Connector::anonymous(), address, server.public()).await.expect("connected");
     stream.read_exact(&mut [0; GREETING.len()]).await.expect("greeted");
-    assert!(matches!(served.await, Ok(Ok(Accepted::Tls { key: None, .. }))));
+    assert!(matches!(served.await, Ok(Ok(AcceptedStream::Tls { key: None, .. }))));
 
     let (address, served) = serve_one(Acceptor::new(&server, |_| Ok(()))).await;
     let error = connect(&Connector::anonymous(), address, server.public()).await.expect_err("no key");
@@ -226,7 +226,7 @@ async fn plain_connection_is_detected_without_losing_bytes() {
         let (address, served) = serve_one(Acceptor::new(&KeyPair::generate(), |_| Ok(()))).await;
         let mut stream = TcpStream::connect(address).await.expect("connected");
         stream.write_all(greeting).await.expect("sent");
-        let Ok(Ok(Accepted::Plain(mut accepted))) = served.await else { panic!("it is a plain connection") };
+        let Ok(Ok(AcceptedStream::Plain(mut accepted))) = served.await else { panic!("it is a plain connection") };
         let mut received = vec![0; greeting.len()];
         accepted.read_exact(&mut received).await.expect("received");
         assert_eq!(received, greeting);
@@ -292,12 +292,12 @@ async fn idle_connections_do_not_lock_out_clients() {
     let serving = tokio::spawn(async move {
         loop {
             match futures::StreamExt::next(&mut incoming).await.expect("it never ends").1 {
-                Ok(Accepted::Tls { mut stream, .. }) => {
+                Ok(AcceptedStream::Tls { mut stream, .. }) => {
                     stream.write_all(GREETING).await.expect("greeted");
                     stream.flush().await.expect("flushed");
                     return stream;
                 }
-                Ok(Accepted::Plain(_)) => panic!("no client connects without TLS"),
+                Ok(AcceptedStream::Plain(_)) => panic!("no client connects without TLS"),
                 Err(error) => assert!(matches!(error, AcceptError::Crowded), "{error}"),
             }
         }

@@ -3,7 +3,7 @@
 use std::io;
 
 use futures::StreamExt as _;
-use tls::{Acceptor, Credentials, KeyPair, Refusal, RpcConnector};
+use tls::{Acceptor, Credentials, KeyPair, KeyRefusal, RpcConnector};
 use tokio::net::TcpListener;
 use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server};
@@ -22,7 +22,7 @@ async fn call_succeeds_over_tls_and_refusal_has_a_reason() {
     let known = client.public();
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let endpoint = format!("http://{}", listener.local_addr().expect("bound"));
-    let admit = move |key| if key == known { Ok(()) } else { Err(Refusal::Revoked) };
+    let admit = move |key| if key == known { Ok(()) } else { Err(KeyRefusal::Revoked) };
     let incoming = tls::incoming(listener, Acceptor::new(&server, admit))
         .filter_map(async |(_, accepted)| accepted.ok().map(Ok::<_, io::Error>));
     let serving = tokio::spawn(Server::builder().add_routes(Routes::default()).serve_with_incoming(Box::pin(incoming)));

@@ -29,13 +29,13 @@ const PACKET_HEAD: usize = 24;
 const PIECE_HEAD: usize = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum FrameKind {
     Control,
     Packet,
     Piece,
 }
 
-impl Kind {
+impl FrameKind {
     const fn number(self) -> u8 {
         match self {
             Self::Control => 1,
@@ -75,21 +75,21 @@ pub enum FrameError {
     #[error("a frame header was damaged in transit")]
     DamagedHeader,
     #[error("a {kind:?} frame was damaged in transit")]
-    DamagedHead { kind: Kind },
+    DamagedHead { kind: FrameKind },
     #[error("a {kind:?} frame has a body of {length} bytes")]
-    Length { kind: Kind, length: usize },
+    Length { kind: FrameKind, length: usize },
     #[error("cannot decode a control message: {reason}")]
     Control { reason: String },
     #[error("a {kind:?} frame announces {data} bytes of data in a body of {body} bytes")]
-    Data { kind: Kind, data: usize, body: usize },
+    Data { kind: FrameKind, data: usize, body: usize },
     #[error("a {kind:?} frame with data starts at {offset}, which is not the start of a chunk")]
-    Unaligned { kind: Kind, offset: u64 },
+    Unaligned { kind: FrameKind, offset: u64 },
     #[error("a {kind:?} frame ends beyond the maximum offset")]
-    Overflow { kind: Kind },
+    Overflow { kind: FrameKind },
     #[error("a packet has unknown flags {found:#04x}")]
     Flags { found: u8 },
     #[error("reserved bytes of a {kind:?} frame are not zero")]
-    Reserved { kind: Kind },
+    Reserved { kind: FrameKind },
 }
 
 impl FrameError {
@@ -114,7 +114,7 @@ impl FrameError {
 /// The fixed-size header of a frame, which gives the length of its body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    pub kind: Kind,
+    pub kind: FrameKind,
     /// The length of the body in bytes, within the limits of its kind.
     pub length: usize,
     /// The CRC-32 of the head of the body.
@@ -123,7 +123,7 @@ pub struct Header {
 
 impl Header {
     /// Encodes the header for a body of `length` bytes that begins with `head`.
-    fn encode(kind: Kind, length: usize, head: &[u8]) -> [u8; HEADER] {
+    fn encode(kind: FrameKind, length: usize, head: &[u8]) -> [u8; HEADER] {
         let (min, max) = kind.body_limits();
         assert!((min..=max).contains(&length), "a {kind:?} body of {length} bytes is never built");
         let mut bytes = [0; HEADER];
@@ -156,9 +156,9 @@ impl Header {
             return Err(FrameError::DamagedHeader);
         }
         let kind = match kind {
-            1 => Kind::Control,
-            2 => Kind::Packet,
-            3 => Kind::Piece,
+            1 => FrameKind::Control,
+            2 => FrameKind::Packet,
+            3 => FrameKind::Piece,
             found => return Err(FrameError::Kind { found }),
         };
         let length = u32_at(bytes, 4) as usize;
@@ -208,7 +208,7 @@ pub struct Packet {
 
 /// Consecutive chunks of a block that a datanode sends to a reader.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Piece {
+pub struct ReadPiece {
     /// The offset of the data, which is a chunk boundary.
     pub offset: BlockOffset,
     /// The checksums, four bytes per chunk.
@@ -220,7 +220,7 @@ pub struct Piece {
 pub enum Frame {
     Control(Control),
     Packet(Packet),
-    Piece(Piece),
+    Piece(ReadPiece),
 }
 
 impl Packet {
@@ -238,7 +238,7 @@ impl Packet {
         head[16..20].copy_from_slice(&(self.data.len() as u32).to_le_bytes());
         head[20] = self.flags.0;
         let body = PACKET_HEAD + self.words.len() + self.data.len();
-        header.copy_from_slice(&Header::encode(Kind::Packet, body, head));
+        header.copy_from_slice(&Header::encode(FrameKind::Packet, body, head));
         bytes
     }
 
@@ -248,7 +248,7 @@ impl Packet {
     }
 }
 
-impl Piece {
+impl ReadPiece {
     pub fn end(&self) -> u64 {
         self.offset.get() + self.data.len() as u64
     }
@@ -260,7 +260,7 @@ impl Piece {
         head[..8].copy_from_slice(&offset.get().to_le_bytes());
         head[8..12].copy_from_slice(&(data as u32).to_le_bytes());
         let body = PIECE_HEAD + 4 * chunks_in(data as u64) as usize + data;
-        header.copy_from_slice(&Header::encode(Kind::Piece, body, head));
+        header.copy_from_slice(&Header::encode(FrameKind::Piece, body, head));
         bytes
     }
 
@@ -278,7 +278,7 @@ impl Control {
     pub fn to_frame(&self) -> Bytes {
         let body = minicbor::to_vec(self).expect("writing to memory does not fail");
         let mut frame = BytesMut::with_capacity(HEADER + body.len());
-        frame.extend_from_slice(&Header::encode(Kind::Control, body.len(), &body));
+        frame.extend_from_slice(&Header::encode(FrameKind::Control, body.len(), &body));
         frame.extend_from_slice(&body);
         frame.freeze()
     }
@@ -295,24 +295,24 @@ pub fn decode_body(header: Header, body: Bytes) -> Result<Frame, FrameError> {
         return Err(FrameError::DamagedHead { kind });
     }
     match kind {
-        Kind::Control => decode_control(&body).map(Frame::Control),
-        Kind::Packet => {
+        FrameKind::Control => decode_control(&body).map(Frame::Control),
+        FrameKind::Packet => {
             let flags = body[20];
             if flags & !Flags::ALL != 0 {
                 return Err(FrameError::Flags { found: flags });
             }
             if body[21..PACKET_HEAD] != [0; 3] {
-                return Err(FrameError::Reserved { kind: Kind::Packet });
+                return Err(FrameError::Reserved { kind: FrameKind::Packet });
             }
-            let (offset, words, data) = split(Kind::Packet, &body, 8, PACKET_HEAD)?;
+            let (offset, words, data) = split(FrameKind::Packet, &body, 8, PACKET_HEAD)?;
             Ok(Frame::Packet(Packet { sequence: u64_at(&body, 0), offset, flags: Flags(flags), words, data }))
         }
-        Kind::Piece => {
+        FrameKind::Piece => {
             if body[12..PIECE_HEAD] != [0; 4] {
-                return Err(FrameError::Reserved { kind: Kind::Piece });
+                return Err(FrameError::Reserved { kind: FrameKind::Piece });
             }
-            let (offset, words, data) = split(Kind::Piece, &body, 0, PIECE_HEAD)?;
-            Ok(Frame::Piece(Piece { offset, words, data }))
+            let (offset, words, data) = split(FrameKind::Piece, &body, 0, PIECE_HEAD)?;
+            Ok(Frame::Piece(ReadPiece { offset, words, data }))
         }
     }
 }
@@ -341,7 +341,7 @@ fn decode_control(body: &[u8]) -> Result<Control, FrameError> {
 
 /// Validates a data frame. Returns the offset that is stored at `at`, and the checksums and the data after `head`
 /// bytes.
-fn split(kind: Kind, body: &Bytes, at: usize, head: usize) -> Result<(BlockOffset, Bytes, Bytes), FrameError> {
+fn split(kind: FrameKind, body: &Bytes, at: usize, head: usize) -> Result<(BlockOffset, Bytes, Bytes), FrameError> {
     let offset = u64_at(body, at);
     let length = u32_at(body, at + 8) as usize;
     let words = 4 * length.div_ceil(CHUNK);

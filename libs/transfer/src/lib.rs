@@ -2,7 +2,7 @@
 //! clock. The caller moves the bytes between socket, disk and state machine, and supplies the time.
 //!
 //! - [`frame`] encodes and decodes frames, and [`message`] defines the control messages.
-//! - [`Writer`] is the client end of a pipeline, [`Relay`] one datanode in it, and [`Reader`] the client end of a read.
+//! - [`WriteMachine`] is the client end of a pipeline, [`RelayMachine`] one datanode in it, and [`ReadMachine`] the client end of a read.
 //!
 //! Invariants, cited by tests:
 //! 1. No input from a peer causes a panic, or makes a decoder buffer more than one frame of the maximum size.
@@ -22,13 +22,15 @@ mod slow_hop;
 mod writer;
 
 pub use buffer::{Buffer, Buffers};
-pub use frame::{Flags, Frame, FrameError, Packet, Piece};
-pub use message::{Alive, Control, Failed, Hop, Level, OpenLocal, OpenedLocal, Read, ReadReply, Resume, Setup};
-pub use reader::{ReadError, Reader};
-pub use relay::{Extent, Relay};
+pub use frame::{Flags, Frame, FrameError, Packet, ReadPiece};
+pub use message::{
+    Alive, Control, DurabilityLevel, Failed, Hop, OpenLocal, OpenedLocal, Read, ReadReply, Resume, Setup,
+};
+pub use reader::{ReadError, ReadMachine};
+pub use relay::{Extent, RelayMachine};
 pub use salvage::DamagedChunks;
 pub use slow_hop::SlowHop;
-pub use writer::{Writer, WriterOptions};
+pub use writer::{WriteMachine, WriterOptions};
 
 /// The inputs and outputs of the state machines.
 pub mod machine {
@@ -41,6 +43,6 @@ use std::time::Duration;
 /// The interval at which a hop with outstanding work sends [`Control::Alive`] upstream, regardless of other messages.
 pub const ALIVE_EVERY: Duration = Duration::from_secs(1);
 /// The silence after which the host of a peer with an outstanding reply is probed.
-pub const ASKED_AFTER: Duration = Duration::from_millis(500);
+pub const PROBE_AFTER: Duration = Duration::from_millis(500);
 /// The silence after which a peer with an outstanding reply counts as lost, even if its host responds.
 pub const STALLED_AFTER: Duration = Duration::from_secs(5);

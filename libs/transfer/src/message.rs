@@ -13,7 +13,7 @@ pub const MAGIC: [u8; 4] = *b"ASHT";
 /// The protocol version of this implementation. Since version 2, requests carry tokens.
 pub const VERSION: u32 = 2;
 /// The maximum number of hops in a pipeline, including the first.
-pub const MAX_CHAIN: usize = 16;
+pub const MAX_HOPS: usize = 16;
 /// The maximum length of a block. It limits the checksum table of a replica to 4 MiB.
 pub const MAX_BLOCK: ByteSize = ByteSize::gib(4);
 /// The maximum length of the message in a [`Failed`], in bytes.
@@ -94,14 +94,14 @@ pub struct HelloAck {
 /// The durability level of a write, which defines the guarantees of a close and of a flush.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Level {
+pub enum DurabilityLevel {
     /// The data is in the memory of every hop, and is not synced.
     #[n(0)]
     Memory,
     /// The data is durable once the block is finished.
     #[n(1)]
     Close,
-    /// Like [`Level::Close`], and every flush is durable too.
+    /// Like [`DurabilityLevel::Close`], and every flush is durable too.
     #[n(2)]
     Always,
 }
@@ -137,7 +137,7 @@ pub struct Setup {
     #[n(3)]
     pub downstream: Vec<Hop>,
     #[n(4)]
-    pub level: Level,
+    pub level: DurabilityLevel,
     /// The maximum length of the block.
     #[n(5)]
     pub max_length: ByteSize,
@@ -216,7 +216,7 @@ pub struct Ack {
 pub struct Alive {
     /// The longest time that each hop has spent storing a packet since the last report, in microseconds, including a
     /// store in progress. The sender comes first, followed by the downstream hops that have reported. At most
-    /// [`MAX_CHAIN`] values.
+    /// [`MAX_HOPS`] values.
     #[n(0)]
     pub store_times: Vec<u32>,
 }
@@ -317,7 +317,7 @@ mod tests {
             generation: subject.generation,
             storage: storage(number),
             downstream,
-            level: Level::Close,
+            level: DurabilityLevel::Close,
             max_length: ByteSize::new(1),
             resume: None,
             token: token(nodes),

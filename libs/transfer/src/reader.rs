@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use types::checksum::{CHUNK, Mismatch};
 
-use crate::{Control, Failed, Frame, Piece, Read, ReadReply};
+use crate::{Control, Failed, Frame, Read, ReadPiece, ReadReply};
 
 /// The reason why a read ended early. The connection remains usable only after [`ReadError::Failed`].
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -33,15 +33,15 @@ enum ReadPhase {
     Done,
 }
 
-/// The state machine of one read. The caller passes it the received frames until [`Reader::is_done`].
+/// The state machine of one read. The caller passes it the received frames until [`ReadMachine::is_done`].
 #[derive(Debug)]
-pub struct Reader {
+pub struct ReadMachine {
     request: Read,
     phase: ReadPhase,
     replica_length: u64,
 }
 
-impl Reader {
+impl ReadMachine {
     pub fn new(request: Read) -> Self {
         Self { request, phase: ReadPhase::Requested, replica_length: 0 }
     }
@@ -99,7 +99,7 @@ impl Reader {
         Ok(())
     }
 
-    fn piece(&mut self, next: u64, end: u64, mut piece: Piece) -> Result<Bytes, ReadError> {
+    fn piece(&mut self, next: u64, end: u64, mut piece: ReadPiece) -> Result<Bytes, ReadError> {
         let from = piece.offset.get();
         let to = piece.end();
         let has_valid_end = to == end || (to < end && to.is_multiple_of(CHUNK as u64));
@@ -129,8 +129,8 @@ mod tests {
         BlockId::new(InodeId::new(7), 1)
     }
 
-    fn read(offset: u64, length: u64) -> Reader {
-        Reader::new(Read {
+    fn read(offset: u64, length: u64) -> ReadMachine {
+        ReadMachine::new(Read {
             block: block(),
             generation: GenStamp::FIRST,
             storage: STORAGE,
@@ -159,7 +159,7 @@ mod tests {
         let data = content.slice(from..to);
         let mut words = Vec::new();
         append_words(block(), (from / CHUNK) as u64, &data, &mut words);
-        Frame::Piece(Piece { offset: BlockOffset::new(from as u64), words: words.into(), data })
+        Frame::Piece(ReadPiece { offset: BlockOffset::new(from as u64), words: words.into(), data })
     }
 
     /// Checks invariant 4.

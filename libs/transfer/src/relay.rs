@@ -7,7 +7,7 @@ use std::time::Duration;
 use types::checksum::{CHUNK, word};
 use types::{BlockId, ByteSize, Code, StorageId};
 
-use crate::message::{Ack, MAX_CHAIN};
+use crate::message::{Ack, MAX_HOPS};
 use crate::{ALIVE_EVERY, Alive, Control, Failed, Flags, Packet, STALLED_AFTER, Setup};
 
 /// The time after which a packet that the local disk has not stored fails the write.
@@ -20,7 +20,7 @@ pub struct Extent {
     pub partial: Option<u32>,
 }
 
-/// An event for a [`Relay`].
+/// An event for a [`RelayMachine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RelayInput {
     /// A packet from upstream, not yet verified.
@@ -35,21 +35,21 @@ pub enum RelayInput {
         reason: String,
     },
     /// A message from the downstream hop.
-    Below(Control),
+    Downstream(Control),
     /// The upstream hop has sent an invalid frame. [`Code::Corrupt`] means that it was damaged in transit.
-    AboveLost {
+    UpstreamLost {
         code: Code,
         reason: String,
     },
     /// The downstream connection has failed or delivered an invalid frame.
-    BelowLost {
+    DownstreamLost {
         code: Code,
         reason: String,
     },
     Tick,
 }
 
-/// An action that the caller of a [`Relay`] must perform.
+/// An action that the caller of a [`RelayMachine`] must perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RelayOutput {
     /// Store this packet after all earlier ones, and report [`RelayInput::Stored`] or [`RelayInput::StoreFailed`].
@@ -77,7 +77,7 @@ struct RelayedPacket {
 
 /// The state machine of one hop, from the moment that its pipeline is ready.
 #[derive(Debug)]
-pub struct Relay {
+pub struct RelayMachine {
     block: BlockId,
     storage: StorageId,
     next_hop: Option<StorageId>,
@@ -105,7 +105,7 @@ pub struct Relay {
     downstream_latency: Duration,
 }
 
-impl Relay {
+impl RelayMachine {
     /// Creates the state machine for `setup`, on a replica that already has the extent `start`.
     pub fn new(setup: &Setup, start: Extent) -> Self {
         Self {
@@ -142,7 +142,7 @@ impl Relay {
     }
 
     /// Returns the time since which the downstream hop has been silent, or `None` if no reply is outstanding.
-    pub fn below_silent_since(&self) -> Option<Duration> {
+    pub fn downstream_silent_since(&self) -> Option<Duration> {
         (!self.has_ended && self.awaits_downstream()).then_some(self.last_downstream_contact)
     }
 
@@ -161,9 +161,9 @@ impl Relay {
                 self.acknowledge(&mut out);
             }
             RelayInput::StoreFailed { code, reason } => self.fail(self.storage, code, &reason, &mut out),
-            RelayInput::Below(control) => self.handle_downstream(now, control, &mut out),
-            RelayInput::AboveLost { code, reason } => self.fail(self.storage, code, &reason, &mut out),
-            RelayInput::BelowLost { code, reason } => self.fail_downstream(code, &reason, &mut out),
+            RelayInput::Downstream(control) => self.handle_downstream(now, control, &mut out),
+            RelayInput::UpstreamLost { code, reason } => self.fail(self.storage, code, &reason, &mut out),
+            RelayInput::DownstreamLost { code, reason } => self.fail_downstream(code, &reason, &mut out),
             RelayInput::Tick => self.tick(now, &mut out),
         }
         out
@@ -301,7 +301,7 @@ impl Relay {
 
     /// Merges a downstream report, keeping the maximum per hop. Several may arrive between two reports of this hop.
     fn merge_report(&mut self, alive: &Alive) {
-        for (at, time) in alive.store_times.iter().take(MAX_CHAIN - 1).enumerate() {
+        for (at, time) in alive.store_times.iter().take(MAX_HOPS - 1).enumerate() {
             match self.slowest_downstream.get_mut(at) {
                 Some(known) => *known = (*known).max(*time),
                 None => self.slowest_downstream.push(*time),
@@ -317,7 +317,7 @@ impl Relay {
         // Hops that have stored everything send no reports. Use their latency, so that a slow hop can be compared with
         // them.
         if self.slowest_downstream.is_empty() && !self.awaits_downstream() {
-            self.slowest_downstream = vec![micros(self.downstream_latency); self.downstream.min(MAX_CHAIN - 1)];
+            self.slowest_downstream = vec![micros(self.downstream_latency); self.downstream.min(MAX_HOPS - 1)];
         }
         let mut store_times = vec![micros(local)];
         store_times.append(&mut self.slowest_downstream);

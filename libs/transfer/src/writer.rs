@@ -12,22 +12,24 @@ use types::{BlockId, BlockOffset, ByteSize, Code, GenStamp, StorageId};
 use crate::frame::MAX_DATA;
 use crate::message::{Ack, Alive};
 use crate::slow_hop::{SlowHop, SlowHopDetector};
-use crate::{Buffer, Buffers, Control, Failed, Flags, Frame, Hop, Level, Packet, Resume, STALLED_AFTER, Setup};
+use crate::{
+    Buffer, Buffers, Control, DurabilityLevel, Failed, Flags, Frame, Hop, Packet, Resume, STALLED_AFTER, Setup,
+};
 
 /// The parameters of a block write, which are independent of its pipeline.
 #[derive(Debug, Clone)]
 pub struct WriterOptions {
     pub block: BlockId,
-    pub level: Level,
+    pub level: DurabilityLevel,
     /// The maximum length of the block.
     pub max_length: ByteSize,
     /// The number of data bytes in a full packet: whole chunks, at most [`MAX_DATA`].
     pub packet: usize,
     /// The pipeline length at or below which slow hops are not evicted.
-    pub least: usize,
+    pub min_hops: usize,
     /// The time after which a hop that is ten times as slow as the others is evicted.
     pub slow_hop_after: Duration,
-    /// The result of [`Writer::slow_hop`] for an earlier block of the same file.
+    /// The result of [`WriteMachine::slow_hop`] for an earlier block of the same file.
     pub slow_before: Option<SlowHop>,
     /// Whether the first packet follows the setup without waiting for [`Control::Ready`], which saves a round trip.
     pub early_packet: bool,
@@ -37,7 +39,7 @@ pub struct WriterOptions {
 
 impl WriterOptions {
     /// Returns the defaults: packets of 1 MiB, and eviction of a slow hop as long as another one remains.
-    pub fn new(block: BlockId, level: Level, max_length: ByteSize) -> Self {
+    pub fn new(block: BlockId, level: DurabilityLevel, max_length: ByteSize) -> Self {
         let packet = MAX_DATA;
         let slow_hop_after = Duration::from_secs(10);
         Self {
@@ -45,7 +47,7 @@ impl WriterOptions {
             level,
             max_length,
             packet,
-            least: 1,
+            min_hops: 1,
             slow_hop_after,
             slow_before: None,
             early_packet: false,
@@ -54,7 +56,7 @@ impl WriterOptions {
     }
 }
 
-/// An event for a [`Writer`].
+/// An event for a [`WriteMachine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriterInput {
     /// The first input.
@@ -67,7 +69,7 @@ pub enum WriterInput {
     Disconnected { code: Code, reason: String },
     /// A reused connection has closed without a reply to the setup. It is replaced, and no hop is lost.
     Reconnect,
-    /// Bytes to append. The caller limits [`Writer::outstanding`].
+    /// Bytes to append. The caller limits [`WriteMachine::outstanding`].
     Write(Bytes),
     /// Flushes the bytes written so far; answered by [`WriterOutput::Flushed`] with the same ticket.
     Flush { ticket: u64, sync: bool },
@@ -75,11 +77,11 @@ pub enum WriterInput {
     Finish,
     /// Continues after [`WriterOutput::Lost`] with these hops, under a new generation and its token.
     Resume { generation: GenStamp, token: Token, chain: Vec<Hop> },
-    /// The time of [`Writer::deadline`] has passed.
+    /// The time of [`WriteMachine::deadline`] has passed.
     Tick,
 }
 
-/// An action or a notification for the caller of a [`Writer`].
+/// An action or a notification for the caller of a [`WriteMachine`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriterOutput {
     /// Connect to this hop and exchange hellos.
@@ -141,9 +143,9 @@ impl UnackedPacket {
 }
 
 /// The state machine of one block write. The caller passes it inputs, performs its outputs, and ticks it at
-/// [`Writer::deadline`].
+/// [`WriteMachine::deadline`].
 #[derive(Debug)]
-pub struct Writer {
+pub struct WriteMachine {
     options: WriterOptions,
     generation: GenStamp,
     token: Token,
@@ -171,7 +173,7 @@ pub struct Writer {
     corrupt_attempts: u32,
 }
 
-impl Writer {
+impl WriteMachine {
     /// Creates the writer of a new block. The token must be for `generation`, and `buffers` must hold a full packet.
     pub fn new(
         options: WriterOptions,
@@ -361,7 +363,7 @@ impl Writer {
     /// Evicts a hop whose disk is persistently much slower than the others, because it delays the whole pipeline.
     fn handle_alive(&mut self, now: Duration, alive: &Alive, out: &mut Vec<WriterOutput>) {
         if !matches!(self.phase, PipelinePhase::SettingUp | PipelinePhase::Streaming)
-            || self.hops.len() <= self.options.least
+            || self.hops.len() <= self.options.min_hops
         {
             return;
         }
@@ -414,7 +416,7 @@ impl Writer {
 
     fn flush(&mut self, ticket: u64, sync: bool, out: &mut Vec<WriterOutput>) {
         assert!(!self.finishing, "nothing is flushed behind the end");
-        let sync = sync || self.options.level == Level::Always;
+        let sync = sync || self.options.level == DurabilityLevel::Always;
         let flags = if sync { Flags::FLUSH.with(Flags::SYNC) } else { Flags::FLUSH };
         if self.tail.len() > self.tail_sent || sync {
             self.emit_tail(flags, Some(ticket), out);

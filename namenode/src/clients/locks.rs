@@ -18,7 +18,7 @@ use nonpoison::{Mutex, MutexGuard};
 use types::{Code, InodeId, SessionId};
 
 use crate::queue::{self, Receiver, Sender};
-use crate::state::raft::{ProposalResults, RaftHandle, Refusal};
+use crate::state::raft::{ProposalResults, RaftHandle, RaftRefusal};
 use crate::state::store::StateStore;
 
 /// The maximum number of locks that one session may wait for.
@@ -27,7 +27,7 @@ const MAX_WAITS_PER_SESSION: usize = 1024;
 /// The outcome of a wait for a lock.
 pub(crate) enum LockWaitOutcome {
     /// The final result from the state machine, or the reason why the proposal failed.
-    Proposal(Result<ProposalResults, Refusal>),
+    Proposal(Result<ProposalResults, RaftRefusal>),
     /// The queue itself ended the wait, with this code and message.
     Refused(Code, String),
 }
@@ -54,17 +54,17 @@ impl LockWait {
 
 /// Submits the commands of waiting requests to Raft. Tests substitute an in-memory log.
 pub(crate) trait Propose: Send + 'static {
-    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>);
+    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>);
 }
 
 impl Propose for RaftHandle {
-    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>) {
+    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>) {
         Self::propose(self, vec![request], on_complete);
     }
 }
 
 enum LockMessage {
-    Outcome(WaitKey, Result<ProposalResults, Refusal>),
+    Outcome(WaitKey, Result<ProposalResults, RaftRefusal>),
     Released,
     Stop,
 }
@@ -137,7 +137,7 @@ impl LockThread {
 
 impl LockQueue {
     /// Creates an empty queue. [`Self::connect`] must be called before the first request.
-    pub(crate) fn new(waiting: &Arc<telemetry::Queue>) -> (Arc<Self>, LockThread) {
+    pub(crate) fn new(waiting: &Arc<telemetry::QueueGauge>) -> (Arc<Self>, LockThread) {
         let (messages, receiver) = queue::unbounded(waiting);
         let queue = Self {
             queue: Mutex::default(),
@@ -272,7 +272,7 @@ impl LockQueue {
         self: &Arc<Self>,
         state: &impl View,
         key: WaitKey,
-        outcome: Result<ProposalResults, Refusal>,
+        outcome: Result<ProposalResults, RaftRefusal>,
     ) -> Result<(), ViewError> {
         let mut queue = self.queue();
         let Some((wait, waiting)) = queue.waits.get_mut(&key) else { return Ok(()) };
@@ -370,7 +370,7 @@ fn has_deadlock(state: &impl View, queue: &WaitTable, key: WaitKey) -> Result<bo
 
 /// Returns the command that is proposed for a wait.
 pub(crate) const fn command(inode: InodeId, lock: LockRequest) -> Command {
-    Command::SetLock(SetLock { inode, wish: lock, wait: true })
+    Command::SetLock(SetLock { inode, request: lock, wait: true })
 }
 
 #[cfg(test)]

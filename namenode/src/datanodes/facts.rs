@@ -8,7 +8,7 @@ use namespace::availability::is_dependable_node;
 use namespace::class::ClassTable;
 use namespace::margin::Outages;
 use namespace::placement::{Candidate, Policy};
-use namespace::repair::{Availability, Facts, Liveness, Member};
+use namespace::repair::{Availability, ClusterFacts, Liveness, VolumeFacts};
 use namespace::row::{BlockLocation, NodeRow};
 use proto::v1;
 use types::{ByteSize, NodeId, StorageId};
@@ -23,18 +23,18 @@ impl DatanodeRegistry {
     }
 
     /// Returns the facts for the repair planner, in which a datanode is dead after a silence of `repair_after`.
-    pub(crate) fn repair_facts(&self) -> Arc<Facts> {
+    pub(crate) fn repair_facts(&self) -> Arc<ClusterFacts> {
         self.topology().repair.clone()
     }
 
     /// Returns the facts for measuring redundancy, in which a datanode is dead after a silence of `dead_after`.
-    pub(crate) fn health_facts(&self) -> Arc<Facts> {
+    pub(crate) fn health_facts(&self) -> Arc<ClusterFacts> {
         self.topology().health.clone()
     }
 
     /// Returns the facts for a plan of moves, given the bytes that blocks list on each volume. The last report of a volume may be older than
     /// the last moves to it, so bytes that it does not include yet are subtracted from the free space.
-    pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> Facts {
+    pub(crate) fn balance_facts(&self, listed: &BTreeMap<StorageId, u64>) -> ClusterFacts {
         self.topology.require_arrivals();
         let shared = self.repair_facts();
         let reports: BTreeMap<_, _> = self
@@ -50,7 +50,7 @@ impl DatanodeRegistry {
                 .zip(reports.get(&storage))
                 .map_or(0, |(listed, report)| listed.saturating_sub(report.used))
         });
-        let mut facts = Facts::clone(&shared);
+        let mut facts = ClusterFacts::clone(&shared);
         for (storage, report) in &reports {
             if let Some(member) = facts.members.get_mut(storage) {
                 member.candidate.free = ByteSize::new(report.free.saturating_sub(unreported(*storage)));
@@ -61,7 +61,7 @@ impl DatanodeRegistry {
 
     fn build_topology(&self, version: u64) -> Topology {
         let classes = ClassTable::clone(&self.classes());
-        let mut facts = Facts { policy: self.policy, classes, now: wall_clock(), ..Facts::default() };
+        let mut facts = ClusterFacts { policy: self.policy, classes, now: wall_clock(), ..ClusterFacts::default() };
         let mut volumes = VolumeLists::default();
         let mut silences = BTreeMap::new();
         let table = self.table();
@@ -119,10 +119,10 @@ impl DatanodeRegistry {
     }
 }
 
-/// The entries of [`Facts`], in the order of the datanodes.
+/// The entries of [`ClusterFacts`], in the order of the datanodes.
 #[derive(Default)]
 struct VolumeLists {
-    members: Vec<(StorageId, Member)>,
+    members: Vec<(StorageId, VolumeFacts)>,
     disks: Vec<(StorageId, u64)>,
     reserves: Vec<(StorageId, u64)>,
     hung: Vec<StorageId>,
@@ -160,7 +160,7 @@ impl VolumeLists {
             };
             // A hung volume is a target only if there is no other.
             let liveness = if is_hung { liveness.max(Liveness::Held) } else { liveness };
-            self.members.push((storage, Member { candidate, liveness }));
+            self.members.push((storage, VolumeFacts { candidate, liveness }));
         }
         if !is_dependable_node(liveness, availability) || unusable.len() == row.storages.len() {
             self.outages.nodes.insert(row.id);
@@ -177,8 +177,8 @@ impl VolumeLists {
 }
 
 /// Returns the facts in which datanodes are dead after each of these silences. Equal views are shared.
-fn views(facts: Facts, silences: &BTreeMap<NodeId, Duration>, limits: [Duration; 3]) -> [Arc<Facts>; 3] {
-    let with_dead = |mut facts: Facts, limit: Duration| {
+fn views(facts: ClusterFacts, silences: &BTreeMap<NodeId, Duration>, limits: [Duration; 3]) -> [Arc<ClusterFacts>; 3] {
+    let with_dead = |mut facts: ClusterFacts, limit: Duration| {
         let silent = facts.members.values_mut().filter(|member| silences[&member.candidate.location.node] > limit);
         silent.for_each(|member| member.liveness = Liveness::Dead);
         Arc::new(facts.frozen())
@@ -187,5 +187,7 @@ fn views(facts: Facts, silences: &BTreeMap<NodeId, Duration>, limits: [Duration;
     let longest = limits.into_iter().max().unwrap_or_default();
     let base = with_dead(facts, longest);
     let mut views = BTreeMap::from([(count_dead(longest), base.clone())]);
-    limits.map(|limit| views.entry(count_dead(limit)).or_insert_with(|| with_dead(Facts::clone(&base), limit)).clone())
+    limits.map(|limit| {
+        views.entry(count_dead(limit)).or_insert_with(|| with_dead(ClusterFacts::clone(&base), limit)).clone()
+    })
 }

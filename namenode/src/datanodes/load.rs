@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use namespace::balance::foreground::{ClientLoad, Foreground};
+use namespace::balance::foreground::{BalanceThrottle, ClientLoad};
 use proto::v1;
 
 /// The minimum time between samples. Heartbeats arrive more often when they carry results of orders.
@@ -11,7 +11,7 @@ const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 /// The client load of one datanode process.
 #[derive(Debug, Clone, Default)]
 pub(super) struct LoadSampler {
-    pub(super) foreground: Foreground,
+    pub(super) foreground: BalanceThrottle,
     last_sample: Option<(Instant, v1::Served, v1::Served)>,
 }
 
@@ -22,7 +22,7 @@ impl LoadSampler {
             if now.saturating_duration_since(sampled_at) < SAMPLE_INTERVAL {
                 return;
             }
-            self.foreground.look(delta(previous_reads, reads), delta(previous_writes, writes));
+            self.foreground.observe(delta(previous_reads, reads), delta(previous_writes, writes));
         }
         self.last_sample = Some((now, reads, writes));
     }
@@ -38,7 +38,7 @@ fn delta(before: v1::Served, now: v1::Served) -> ClientLoad {
 
 #[cfg(test)]
 mod tests {
-    use namespace::balance::foreground::WHOLE;
+    use namespace::balance::foreground::FULL_SHARE;
 
     use super::*;
 
@@ -57,13 +57,13 @@ mod tests {
             load.record(start + Duration::from_millis(millis), reads, ZERO);
             load.foreground.share()
         };
-        assert_eq!(record(0, counters(1000, 90)), WHOLE, "the first sample is only a baseline");
+        assert_eq!(record(0, counters(1000, 90)), FULL_SHARE, "the first sample is only a baseline");
         let usual = v1::Served { pieces: 1100, micros: 90_000_000 + 100 * 5000 };
-        assert_eq!(record(1000, usual), WHOLE);
+        assert_eq!(record(1000, usual), FULL_SHARE);
         let slow = v1::Served { pieces: 1110, micros: usual.micros + 10 * 80_000 };
-        assert_eq!(record(1900, slow), WHOLE, "too early");
-        assert_eq!(record(2100, slow), WHOLE / 2);
-        assert!(record(3100, ZERO) > WHOLE / 2, "decreased counters are ignored");
+        assert_eq!(record(1900, slow), FULL_SHARE, "too early");
+        assert_eq!(record(2100, slow), FULL_SHARE / 2);
+        assert!(record(3100, ZERO) > FULL_SHARE / 2, "decreased counters are ignored");
         assert_eq!(record(4100, v1::Served { pieces: u64::MAX, micros: u64::MAX }), 700, "no overflow");
     }
 }

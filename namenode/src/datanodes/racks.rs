@@ -20,7 +20,7 @@ use tracing::{error, info, warn};
 
 use crate::MAX_LABEL;
 use crate::member::identity;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 /// A script that runs for longer is killed.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,7 +66,7 @@ struct RackTable {
 
 impl RackResolver {
     /// Loads the rack map, or else the last valid copy. Fails with the map's error if there is no such copy.
-    pub(crate) fn open(settings: &Settings) -> Result<Self, String> {
+    pub(crate) fn open(settings: &NamenodeSettings) -> Result<Self, String> {
         let dir = &settings.member.dir;
         let map = settings.datanodes.rack_map.clone();
         let script = settings.datanodes.rack_script.clone();
@@ -360,7 +360,7 @@ mod tests {
         fs::write(&map, "dn1 /mapped\n127.0.0.9 /by-address\n").expect("written");
         let rack_script = script(directory.path(), "for host in \"$@\"; do echo /script/$host; done");
         let dir = directory.path().to_owned();
-        let settings = Settings::default().but(|settings| {
+        let settings = NamenodeSettings::default().but(|settings| {
             settings.datanodes.rack_map = Some(map);
             settings.datanodes.rack_script = Some(rack_script);
             settings.member.dir = dir;
@@ -380,7 +380,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let map = directory.path().join("map");
         let dir = directory.path().to_owned();
-        let settings = Settings::default().but(|settings| {
+        let settings = NamenodeSettings::default().but(|settings| {
             settings.datanodes.rack_map = Some(map.clone());
             settings.member.dir = dir;
         });
@@ -414,7 +414,7 @@ mod tests {
         };
         write("\u{feff}DN1 /a\ndn2 /b\n", 1);
         let dir = directory.path().to_owned();
-        let racks = RackResolver::open(&Settings::default().but(|settings| {
+        let racks = RackResolver::open(&NamenodeSettings::default().but(|settings| {
             settings.datanodes.rack_map = Some(map.clone());
             settings.member.dir = dir;
         }))
@@ -430,7 +430,7 @@ mod tests {
         assert_eq!(racks.resolve("dn2", None), None, "the reported rack applies");
         assert!(racks.is_current("dn2", None, "/b"));
 
-        let settings = Settings::default().but(|settings| settings.member.dir = directory.path().to_owned());
+        let settings = NamenodeSettings::default().but(|settings| settings.member.dir = directory.path().to_owned());
         let racks = RackResolver::open(&settings).expect("no map is configured");
         assert!(!racks.is_current("dn1", None, "/a"));
     }

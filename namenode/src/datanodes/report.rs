@@ -3,8 +3,8 @@
 use std::ops::Bound;
 
 use namespace::repair::Liveness;
-use namespace::repair::drain::Tally;
-use namespace::row::{NodeRow, Service};
+use namespace::repair::drain::DrainTally;
+use namespace::row::{NodeRow, ServiceState};
 use prost::Message as _;
 use proto::v1;
 use types::NodeId;
@@ -19,7 +19,7 @@ impl DatanodeRegistry {
         for row in table.rows.values() {
             match self.liveness(table.heartbeats.get(&row.id), self.dead_after) {
                 Liveness::Alive | Liveness::Held => counts[0] += 1,
-                _ if row.service() == Service::Decommissioned => {}
+                _ if row.service() == ServiceState::Decommissioned => {}
                 Liveness::Suspect => counts[1] += 1,
                 Liveness::Dead => counts[2] += 1,
             }
@@ -28,7 +28,7 @@ impl DatanodeRegistry {
     }
 
     /// Reports on all datanodes. `tally` returns the leader's counts. The drains of volumes have no progress yet.
-    pub(crate) fn report(&self, tally: impl Fn(NodeId) -> Option<Tally>) -> Vec<v1::DatanodeReport> {
+    pub(crate) fn report(&self, tally: impl Fn(NodeId) -> Option<DrainTally>) -> Vec<v1::DatanodeReport> {
         self.report_page(NodeId::new(0), usize::MAX, tally).0
     }
 
@@ -37,7 +37,7 @@ impl DatanodeRegistry {
         &self,
         after: NodeId,
         mut bytes: usize,
-        tally: impl Fn(NodeId) -> Option<Tally>,
+        tally: impl Fn(NodeId) -> Option<DrainTally>,
     ) -> (Vec<v1::DatanodeReport>, bool) {
         let table = self.table();
         let volume = |volume: &v1::VolumeDetails| {
@@ -50,10 +50,10 @@ impl DatanodeRegistry {
             let silence = self.silence(entry);
             let held = entry.and_then(|entry| self.held(entry));
             let (service, until) = match row.service() {
-                Service::InService => (v1::Service::InService, 0),
-                Service::Decommissioning => (v1::Service::Decommissioning, 0),
-                Service::Decommissioned => (v1::Service::Decommissioned, 0),
-                Service::Maintenance { until } => (v1::Service::Maintenance, until.nanos()),
+                ServiceState::InService => (v1::Service::InService, 0),
+                ServiceState::Decommissioning => (v1::Service::Decommissioning, 0),
+                ServiceState::Decommissioned => (v1::Service::Decommissioned, 0),
+                ServiceState::Maintenance { until } => (v1::Service::Maintenance, until.nanos()),
             };
             v1::DatanodeReport {
                 node: row.id.get(),
@@ -97,8 +97,8 @@ impl DatanodeRegistry {
     }
 }
 
-fn wire_tally(tally: Tally) -> v1::Tally {
-    let Tally { replicas, last, written, waiting, no_target, no_source } = tally;
+fn wire_tally(tally: DrainTally) -> v1::Tally {
+    let DrainTally { replicas, last, written, waiting, no_target, no_source } = tally;
     v1::Tally { replicas, last, written, waiting, no_target, no_source }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use namespace::placement::{self, Candidate, Policy};
-use namespace::repair::{Availability, Facts, Liveness, Member, Purpose};
+use namespace::repair::{Availability, ClusterFacts, Liveness, Purpose, VolumeFacts};
 use namespace::row::BlockLocation;
 use namespace::space::{self, VolumeSpace};
 use namespace::stripes;
@@ -156,14 +156,14 @@ impl DatanodeRegistry {
 }
 
 /// Returns the volumes in service. Those of a datanode that has not reported yet are suspect, and have no space.
-fn serving_volumes(facts: &Facts, worst: Liveness) -> impl Iterator<Item = &Candidate> {
+fn serving_volumes(facts: &ClusterFacts, worst: Liveness) -> impl Iterator<Item = &Candidate> {
     facts.members.values().filter(move |member| is_serving(member, facts, worst)).map(|member| &member.candidate)
 }
 
-fn is_serving(member: &Member, facts: &Facts, worst: Liveness) -> bool {
+fn is_serving(member: &VolumeFacts, facts: &ClusterFacts, worst: Liveness) -> bool {
     member.liveness <= worst && facts.availability(member.candidate.location) == Availability::InService
 }
 
-fn space_of<'a>(facts: &Facts, volume: &'a Candidate, bytes: ByteSize) -> VolumeSpace<'a> {
+fn space_of<'a>(facts: &ClusterFacts, volume: &'a Candidate, bytes: ByteSize) -> VolumeSpace<'a> {
     VolumeSpace { host: &volume.host, disk: facts.disks.get(&volume.location.storage).copied(), bytes }
 }

@@ -6,7 +6,7 @@ use super::*;
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 
-fn datanodes(settings: &Settings) -> DatanodeRegistry {
+fn datanodes(settings: &NamenodeSettings) -> DatanodeRegistry {
     DatanodeRegistry::open(CLUSTER, settings, Arc::default()).expect("there is no map, or a good one")
 }
 
@@ -71,7 +71,7 @@ fn request(replicas: u8, exclude: &[u64]) -> PlacementRequest<'_> {
 
 #[test]
 fn targets_are_alive_have_room_and_are_not_excluded() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     assert!(!datanodes.handle_heartbeat(heartbeat(1, 500)), "an unknown node is not kept");
     datanodes.load((1..=4).map(row).collect());
     for (node, free) in [(1, 500), (2, 500), (3, 50)] {
@@ -85,29 +85,29 @@ fn targets_are_alive_have_room_and_are_not_excluded() {
 
 #[test]
 fn leaving_and_maintenance_nodes_are_not_targets() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     let set = |node, service| NodeRow { service: Some(service), ..row(node) };
     let past = Timestamp::from_nanos(1);
     let later = Timestamp::from_nanos(u64::MAX);
     datanodes.load(vec![
         row(1),
-        set(2, Service::Decommissioning),
-        set(3, Service::Decommissioned),
-        set(4, Service::Maintenance { until: later }),
-        set(5, Service::Maintenance { until: past }),
+        set(2, ServiceState::Decommissioning),
+        set(3, ServiceState::Decommissioned),
+        set(4, ServiceState::Maintenance { until: later }),
+        set(5, ServiceState::Maintenance { until: past }),
     ]);
     for node in 1..=5 {
         assert!(datanodes.handle_heartbeat(heartbeat(node, 500)));
     }
     let chosen = datanodes.targets(&request(5, &[])).expect("two are in service");
     assert_eq!(chosen.iter().map(|target| target.node.get()).collect::<BTreeSet<_>>(), BTreeSet::from([1, 5]));
-    let expired = (NodeId::new(5), Service::Maintenance { until: past });
+    let expired = (NodeId::new(5), ServiceState::Maintenance { until: past });
     assert_eq!(datanodes.services(), (BTreeSet::from([NodeId::new(2)]), vec![expired]));
 }
 
 #[test]
 fn new_address_or_volume_requires_registration() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load(vec![row(1)]);
     assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
     assert!(!datanodes.handle_heartbeat(Heartbeat { transfer: "127.0.0.1:9".to_owned(), ..heartbeat(1, 500) }));
@@ -120,7 +120,8 @@ fn new_address_or_volume_requires_registration() {
 
 #[test]
 fn clone_is_refused_while_original_is_running() {
-    let settings = Settings::default().but(|settings| settings.datanodes.suspect_after = Duration::from_secs(3600));
+    let settings =
+        NamenodeSettings::default().but(|settings| settings.datanodes.suspect_after = Duration::from_secs(3600));
     let mut datanodes = datanodes(&settings);
     datanodes.load(vec![row(1), row(2)]);
     assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
@@ -136,7 +137,8 @@ fn clone_is_refused_while_original_is_running() {
 
 #[test]
 fn reader_gets_local_replica_first_and_suspect_last() {
-    let settings = Settings::default().but(|settings| settings.datanodes.suspect_after = Duration::from_secs(30));
+    let settings =
+        NamenodeSettings::default().but(|settings| settings.datanodes.suspect_after = Duration::from_secs(30));
     let mut datanodes = datanodes(&settings);
     datanodes.load((1..=3).map(row).collect());
     // Node 3 has sent no heartbeat, and the namenode started a minute ago.
@@ -162,7 +164,7 @@ fn reader_gets_distance_of_each_replica() {
     let map = directory.path().join("map");
     std::fs::write(&map, "gateway /b\n").expect("written");
     let dir = directory.path().to_owned();
-    let datanodes = datanodes(&Settings::default().but(|settings| {
+    let datanodes = datanodes(&NamenodeSettings::default().but(|settings| {
         settings.datanodes.rack_map = Some(map);
         settings.member.dir = dir;
     }));
@@ -189,7 +191,7 @@ fn rack_change_requires_registration() {
     let map = directory.path().join("map");
     std::fs::write(&map, "host1 /a\n127.0.0.1 /b\n").expect("written");
     let dir = directory.path().to_owned();
-    let datanodes = datanodes(&Settings::default().but(|settings| {
+    let datanodes = datanodes(&NamenodeSettings::default().but(|settings| {
         settings.datanodes.rack_map = Some(map);
         settings.member.dir = dir;
     }));
@@ -203,8 +205,9 @@ fn rack_change_requires_registration() {
 /// The datanode reports as three successive processes.
 #[test]
 fn flapping_node_is_target_of_last_resort() {
-    let datanodes =
-        datanodes(&Settings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)));
+    let datanodes = datanodes(
+        &NamenodeSettings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)),
+    );
     datanodes.load((1..=4).map(row).collect());
     let handle_heartbeat = |node, instance| datanodes.handle_heartbeat(Heartbeat { instance, ..heartbeat(node, 500) });
     assert!((1..=4).all(|node| handle_heartbeat(node, 1)));
@@ -225,7 +228,7 @@ fn flapping_node_is_target_of_last_resort() {
 
 #[test]
 fn isolated_namenode_does_not_hold_down_datanodes() {
-    let settings = Settings::default().but(|settings| {
+    let settings = NamenodeSettings::default().but(|settings| {
         settings.datanodes.suspect_after = Duration::ZERO;
         settings.datanodes.hold_down = Duration::from_secs(3600);
     });
@@ -241,8 +244,9 @@ fn isolated_namenode_does_not_hold_down_datanodes() {
 
 #[test]
 fn graceful_stop_is_immediate_and_not_flapping() {
-    let datanodes =
-        datanodes(&Settings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)));
+    let datanodes = datanodes(
+        &NamenodeSettings::default().but(|settings| settings.datanodes.hold_down = Duration::from_secs(3600)),
+    );
     datanodes.load((1..=2).map(row).collect());
     let first = || datanodes.report(|_| None).remove(0);
     assert_eq!(first().liveness(), v1::Liveness::Suspect, "no heartbeat has arrived");
@@ -262,8 +266,8 @@ fn graceful_stop_is_immediate_and_not_flapping() {
 
 #[test]
 fn only_volumes_in_service_count_as_writable() {
-    let datanodes = datanodes(&Settings::default());
-    datanodes.load(vec![row(1), row(2), NodeRow { service: Some(Service::Decommissioned), ..row(3) }]);
+    let datanodes = datanodes(&NamenodeSettings::default());
+    datanodes.load(vec![row(1), row(2), NodeRow { service: Some(ServiceState::Decommissioned), ..row(3) }]);
     for (node, free) in [(1, 500), (2, 300), (3, 900)] {
         datanodes.handle_heartbeat(heartbeat(node, free));
     }
@@ -275,7 +279,7 @@ fn only_volumes_in_service_count_as_writable() {
 
 #[test]
 fn restarting_datanode_with_space_keeps_the_cluster_from_being_full() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=2).map(row).collect());
     datanodes.handle_heartbeat(heartbeat(1, 50));
     let is_full =
@@ -288,7 +292,7 @@ fn restarting_datanode_with_space_keeps_the_cluster_from_being_full() {
 
 #[test]
 fn running_datanodes_form_a_ring_of_neighbors() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=4).map(row).collect());
     let neighbor = |node| datanodes.neighbor(NodeId::new(node));
     assert!(datanodes.handle_heartbeat(heartbeat(1, 500)));
@@ -299,7 +303,7 @@ fn running_datanodes_form_a_ring_of_neighbors() {
 
 #[test]
 fn pipeline_has_at_most_16_targets() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=40).map(row).collect());
     assert!((1..=40).all(|node| datanodes.handle_heartbeat(heartbeat(node, 500))));
     let lengths = [16, 17, 32].map(|replicas| datanodes.targets(&request(replicas, &[])).map(|targets| targets.len()));
@@ -308,7 +312,7 @@ fn pipeline_has_at_most_16_targets() {
 
 #[test]
 fn large_cluster_sees_a_stop_at_once_and_an_arrival_before_a_balance() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=100).map(row).collect());
     assert!((1..=100).all(|node| datanodes.handle_heartbeat(heartbeat(node, 500))));
     assert_eq!(datanodes.topology().outages.nodes, [].into());
@@ -320,7 +324,7 @@ fn large_cluster_sees_a_stop_at_once_and_an_arrival_before_a_balance() {
 
 #[test]
 fn nearly_full_cluster_ranks_only_the_volumes_with_room() {
-    let datanodes = datanodes(&Settings::default());
+    let datanodes = datanodes(&NamenodeSettings::default());
     datanodes.load((1..=200).map(row).collect());
     assert!((1..=200).all(|node| datanodes.handle_heartbeat(heartbeat(node, if node % 100 == 0 { 100 } else { 99 }))));
     assert_eq!(datanodes.topology().with_room(namespace::repair::Purpose::Protection, ByteSize::new(100)).count(), 2);

@@ -9,7 +9,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use namespace::margin::Outages;
-use namespace::repair::{Facts, Member, Purpose};
+use namespace::repair::{ClusterFacts, Purpose, VolumeFacts};
 use nonpoison::Mutex;
 use types::{ByteSize, StorageId};
 
@@ -21,11 +21,11 @@ const MAX_LIFETIME: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(crate) struct Topology {
     /// The facts with the timeout `dead_after`, for the counts of redundancy and for new blocks.
-    pub(crate) health: Arc<Facts>,
+    pub(crate) health: Arc<ClusterFacts>,
     /// The facts with the timeout `repair_after`, for repair.
-    pub(crate) repair: Arc<Facts>,
+    pub(crate) repair: Arc<ClusterFacts>,
     /// The facts with the timeout `rebuild_delay`, for stripes with a comfortable margin.
-    pub(crate) delayed: Arc<Facts>,
+    pub(crate) delayed: Arc<ClusterFacts>,
     /// The datanodes and volumes that do not count in any margin.
     pub(crate) outages: Outages,
     /// Changes whenever the set of volumes does.
@@ -36,7 +36,7 @@ pub(crate) struct Topology {
 
 impl Topology {
     /// Returns the volumes that have room for a block. It does not read the others, so a full cluster refuses a write quickly.
-    pub(super) fn with_room(&self, purpose: Purpose, length: ByteSize) -> impl Iterator<Item = &Member> {
+    pub(super) fn with_room(&self, purpose: Purpose, length: ByteSize) -> impl Iterator<Item = &VolumeFacts> {
         let members = &self.health.members;
         let volumes = self.by_room[purpose as usize].get_or_init(|| {
             let mut volumes: Vec<_> = members

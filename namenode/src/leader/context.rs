@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use crossbeam_channel::bounded;
 use namespace::background_task::{self, BackgroundTask};
-use namespace::command::{Command, Origin, Reply, Request};
+use namespace::command::{Command, CommandOrigin, Reply, Request};
 use namespace::repair::Urgency;
 use namespace::stripes::StripeFacts;
 use namespace::view::ViewError;
@@ -21,7 +21,7 @@ use crate::clients::sessions::SessionActivity;
 use crate::clock::wall_clock;
 use crate::datanodes::DatanodeRegistry;
 use crate::metrics::NamenodeMetrics;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::state::raft::RaftHandle;
 use crate::state::store::StateStore;
 
@@ -39,7 +39,7 @@ pub(crate) struct LeaderContext {
     pub(super) sessions: Arc<SessionActivity>,
     pub(super) metrics: Arc<NamenodeMetrics>,
     /// This member's configuration.
-    pub(super) settings: Settings,
+    pub(super) settings: NamenodeSettings,
     /// The configuration with the cluster policies applied.
     pub(super) effective: Arc<ActiveSettings>,
     pub(super) status: Arc<LeaderStatus>,
@@ -137,7 +137,7 @@ impl LeaderContext {
     /// All proposals of tasks pass through here, so none can give up redundancy without the check of the margins (invariant 6).
     pub(super) fn propose_as(
         &self,
-        origin: Option<Origin>,
+        origin: Option<CommandOrigin>,
         commands: Vec<Command>,
     ) -> Vec<Result<Reply, namespace::Error>> {
         if commands.is_empty() {

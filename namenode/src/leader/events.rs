@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossbeam_channel::RecvTimeoutError;
-use namespace::inventory::Page;
+use namespace::inventory::InventorySlice;
 use namespace::row::BlockLocation;
 use tokio::sync::watch;
 use types::inventory::{Bucket, ReplicaChange};
@@ -41,7 +41,7 @@ pub(crate) enum LeaderEvent {
     Listed {
         storage: StorageId,
         bucket: Bucket,
-        page: Page,
+        page: InventorySlice,
     },
     /// A removal has left data for garbage collection.
     Garbage,
@@ -59,7 +59,7 @@ impl LeaderEvent {
     }
 }
 
-pub(crate) fn channel(waiting: &Arc<telemetry::Queue>) -> (Sender<LeaderEvent>, Receiver<LeaderEvent>) {
+pub(crate) fn channel(waiting: &Arc<telemetry::QueueGauge>) -> (Sender<LeaderEvent>, Receiver<LeaderEvent>) {
     queue::bounded(QUEUE_CAPACITY, waiting)
 }
 
@@ -84,7 +84,7 @@ pub(super) struct RoundEvents {
     pub(super) suspected: Vec<ReportedReplica>,
     pub(super) outcomes: Vec<(NodeId, TaskOutcome)>,
     pub(super) changes: Vec<(BlockLocation, ReplicaChange)>,
-    pub(super) pages: Vec<(InventoryBucket, Page)>,
+    pub(super) pages: Vec<(InventoryBucket, InventorySlice)>,
     /// The results of recovery steps. Like the next four fields, it is split from `outcomes` for a single task.
     pub(super) recovery: Vec<StepResult>,
     pub(super) gathered: Vec<GatheredReplica>,

@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::{Duration, Instant};
 
-use namespace::inventory::Page;
+use namespace::inventory::InventorySlice;
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
 use types::inventory::{Bucket, Digest, ReplicaChange};
@@ -179,7 +179,7 @@ impl Inventories {
     }
 
     /// Returns whether `page` is the requested one, and if so removes the request.
-    pub(super) fn accept_page(&self, key: &InventoryBucket, page: &Page) -> bool {
+    pub(super) fn accept_page(&self, key: &InventoryBucket, page: &InventorySlice) -> bool {
         let mut state = self.state();
         let pages = state.pages.entry(key.0).or_default();
         let is_requested = pages.get(&key.1).is_some_and(|request| request.after == page.after);
@@ -279,7 +279,7 @@ mod tests {
         let request = v1::PageRequest { storage: vec![1; 16], bucket: 3, after: block(1).map(Into::into) };
         assert_eq!(inventories.requests_for(NODE), (vec![], vec![request]));
         assert_eq!(inventories.requests_for(NODE), (vec![], vec![]), "it was just requested");
-        let page = |after| Page { after, stored: vec![], until: None };
+        let page = |after| InventorySlice { after, stored: vec![], until: None };
         assert!(!inventories.accept_page(&key, &page(None)));
         assert!(inventories.accept_page(&key, &page(block(1))));
         assert!(!inventories.accept_page(&key, &page(block(1))), "it came twice");

@@ -9,7 +9,7 @@ use namespace::class::ClassTable;
 use namespace::query::KeyedNode;
 use namespace::row::NodeRow;
 use namespace::token_key::TokenKey;
-use namespace::view::{ViewError, Write};
+use namespace::view::{RowWrite, ViewError};
 use types::{BlockId, InodeId, SessionId, StorageId};
 
 use super::{LeaderEvent, LeaderStatus};
@@ -58,7 +58,7 @@ impl StateObserver for ApplyObserver {
         self.datanodes.load_classes(classes);
     }
 
-    fn stored(&mut self, writes: &[Write]) -> Result<(), ViewError> {
+    fn stored(&mut self, writes: &[RowWrite]) -> Result<(), ViewError> {
         if self.status.candidates.is_open() {
             self.status.candidates.add(WorkCandidates::written_by(writes, &self.datanodes.classes())?);
         }

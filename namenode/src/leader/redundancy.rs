@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use namespace::margin::Margin;
-use namespace::repair::drain::{Counts, Tally};
-use namespace::repair::{self, Facts};
+use namespace::repair::drain::{DrainCounts, DrainTally};
+use namespace::repair::{self, ClusterFacts};
 use namespace::row::{BlockLocation, BlockRow, BlockState};
 use namespace::stripe::{ProtectedData, Stripe};
 use namespace::stripes::{self, Erasures};
@@ -41,7 +41,7 @@ pub(super) struct BlockCounts {
 }
 
 impl BlockCounts {
-    pub(super) fn add(&mut self, row: &BlockRow, facts: &Facts) {
+    pub(super) fn add(&mut self, row: &BlockRow, facts: &ClusterFacts) {
         let health = repair::health(row, facts);
         self.add_row(row);
         // A block being written has the replicas that its writer keeps.
@@ -59,7 +59,7 @@ impl BlockCounts {
     }
 
     /// Counts the blocks of a stripe. Its margin takes the place of the count of replicas.
-    pub(super) fn add_stripe(&mut self, stripe: &Stripe, facts: &Facts) {
+    pub(super) fn add_stripe(&mut self, stripe: &Stripe, facts: &ClusterFacts) {
         let erasures = Erasures::of(stripe, facts);
         for (block, row) in stripe.blocks() {
             self.add_row(row);
@@ -76,7 +76,7 @@ impl BlockCounts {
     }
 
     /// Counts data as if it had its full protection, because the survey counts what it lacks.
-    pub(super) fn add_as_intact(&mut self, data: &ProtectedData, facts: &Facts) {
+    pub(super) fn add_as_intact(&mut self, data: &ProtectedData, facts: &ClusterFacts) {
         data.blocks().for_each(|(_, row)| self.add_space(row));
         match data {
             ProtectedData::Block(_, row) if row.state == BlockState::Committed => {
@@ -113,7 +113,7 @@ impl BlockCounts {
         self.margin = Some(self.margin.map_or(margin, |least| least.least(margin)));
     }
 
-    fn add_unavailable(&mut self, row: &BlockRow, facts: &Facts) {
+    fn add_unavailable(&mut self, row: &BlockRow, facts: &ClusterFacts) {
         for location in row.replicas.iter().filter(|location| !facts.members.contains_key(&location.storage)) {
             self.unavailable.entry(location.storage).or_insert((location.node, 0)).1 += 1;
         }
@@ -137,12 +137,12 @@ pub(crate) struct RedundancyStatus(Mutex<ScanResults>);
 #[derive(Debug, Default)]
 struct ScanResults {
     audit: Option<(BlockCounts, Instant)>,
-    tallies: BTreeMap<NodeId, Tally>,
+    tallies: BTreeMap<NodeId, DrainTally>,
     survey: Option<(BlockCounts, Instant)>,
     /// Set while the survey of a new loss is incomplete.
     is_counting: bool,
     copies: usize,
-    drains: Counts,
+    drains: DrainCounts,
     /// The datanodes and the volumes that were drained during the whole last scan, each with the number of scans in a row that no block
     /// has needed it.
     leaving: BTreeMap<NodeId, u32>,
@@ -165,7 +165,7 @@ impl ScanResults {
 fn count_clear_scans<K: Ord + Copy>(
     drained: &BTreeSet<K>,
     before: &BTreeMap<K, u32>,
-    tallies: &BTreeMap<K, Tally>,
+    tallies: &BTreeMap<K, DrainTally>,
 ) -> BTreeMap<K, u32> {
     let count = |key: &K| match tallies.get(key).is_none_or(|tally| tally.left() == 0) {
         true => before.get(key).map_or(1, |scans| scans.saturating_add(1)),
@@ -183,7 +183,7 @@ impl RedundancyStatus {
     pub(super) fn set_audit(
         &self,
         counts: BlockCounts,
-        tallies: BTreeMap<NodeId, Tally>,
+        tallies: BTreeMap<NodeId, DrainTally>,
         is_whole: bool,
         copies: usize,
     ) {
@@ -207,7 +207,7 @@ impl RedundancyStatus {
     /// Records a scan of all blocks of these datanodes and volumes. Returns the datanodes whose drain is complete.
     pub(super) fn set_drains(
         &self,
-        counts: Counts,
+        counts: DrainCounts,
         leaving: &BTreeSet<NodeId>,
         volumes: &BTreeSet<StorageId>,
     ) -> Vec<NodeId> {
@@ -232,13 +232,13 @@ impl RedundancyStatus {
     }
 
     /// Returns the counts of a datanode, if an audit was completed in this term.
-    pub(crate) fn tally(&self, node: NodeId) -> Option<Tally> {
+    pub(crate) fn tally(&self, node: NodeId) -> Option<DrainTally> {
         let results = self.0.lock();
         results.audit.as_ref().map(|_| results.tallies.get(&node).copied().unwrap_or_default())
     }
 
     /// Returns the counts of a decommissioning datanode, if a scan has covered it since the drain began.
-    pub(crate) fn drain_tally(&self, node: NodeId) -> Option<Tally> {
+    pub(crate) fn drain_tally(&self, node: NodeId) -> Option<DrainTally> {
         let results = self.0.lock();
         results.leaving.get(&node).map(|_| results.drains.tallies.get(&node).copied().unwrap_or_default())
     }
@@ -298,8 +298,10 @@ mod tests {
         let scanned = RedundancyStatus::default();
         let node = NodeId::new(7);
         assert_eq!((scanned.tally(node), scanned.drain_tally(node)), (None, None));
-        let counts =
-            || Counts { tallies: [(node, Tally { replicas: 59, ..Tally::default() })].into(), ..Counts::default() };
+        let counts = || DrainCounts {
+            tallies: [(node, DrainTally { replicas: 59, ..DrainTally::default() })].into(),
+            ..DrainCounts::default()
+        };
         scanned.set_audit(BlockCounts::default(), counts().tallies, true, 0);
         scanned.set_drains(counts(), &BTreeSet::new(), &BTreeSet::new());
         assert_eq!(scanned.tally(node).map(|tally| tally.replicas), Some(59));
@@ -333,8 +335,10 @@ mod tests {
         let scanned = RedundancyStatus::default();
         let volume = StorageId::from_bytes([1; 16]);
         let complete_after_scan = |waiting| {
-            let counts =
-                Counts { volumes: [(volume, Tally { waiting, ..Tally::default() })].into(), ..Counts::default() };
+            let counts = DrainCounts {
+                volumes: [(volume, DrainTally { waiting, ..DrainTally::default() })].into(),
+                ..DrainCounts::default()
+            };
             scanned.set_drains(counts, &BTreeSet::new(), &[volume].into());
             scanned.drain(volume).expect("it was scanned").complete
         };

@@ -1,6 +1,8 @@
 //! A session of the leader itself, for tasks that allocate blocks. When it ends, the blocks that were not committed are freed.
 
-use namespace::command::{AllocateBlocks, CloseSession, Command, NewBlock, OpenSession, Origin, ReleaseBlocks, Reply};
+use namespace::command::{
+    AllocateBlocks, CloseSession, Command, CommandOrigin, NewBlock, OpenSession, ReleaseBlocks, Reply,
+};
 use namespace::row::BlockLocation;
 use tracing::debug;
 use types::{BlockId, Sequence};
@@ -12,7 +14,7 @@ pub(super) struct LeaderSession {
     /// The name in listings of sessions.
     client: &'static str,
     /// The session and its last operation, while it is open.
-    last: Option<Origin>,
+    last: Option<CommandOrigin>,
 }
 
 impl LeaderSession {
@@ -31,7 +33,7 @@ impl LeaderSession {
             let open = OpenSession { client: self.client.to_owned(), owner: None };
             match ctx.propose(vec![open.into()]).pop() {
                 Some(Ok(Reply::Session { session })) => {
-                    self.last = Some(Origin { session, sequence: Sequence::new(0) })
+                    self.last = Some(CommandOrigin { session, sequence: Sequence::new(0) })
                 }
                 other => debug!(?other, client = self.client, "cannot open a session"),
             }
@@ -65,7 +67,7 @@ impl LeaderSession {
 
     /// Keeps the session alive while its task has work, and closes it afterwards.
     pub(super) fn maintain(&mut self, ctx: &LeaderContext, is_idle: bool) {
-        let Some(Origin { session, .. }) = self.last else { return };
+        let Some(CommandOrigin { session, .. }) = self.last else { return };
         ctx.sessions.touch(session);
         if is_idle {
             ctx.propose(vec![CloseSession { session }.into()]);

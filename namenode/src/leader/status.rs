@@ -23,7 +23,7 @@ use super::successions::Successions;
 use crate::clients::watches::Watches;
 use crate::datanodes::DatanodeRegistry;
 use crate::leader::job_progress::RunningJobs;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 #[derive(Debug, Default)]
 pub(crate) struct LeaderStatus {
@@ -67,7 +67,7 @@ impl LeaderStatus {
     pub(crate) fn stripe_facts(
         &self,
         datanodes: &DatanodeRegistry,
-        settings: &Settings,
+        settings: &NamenodeSettings,
         level: ClusterLevel,
     ) -> StripeFacts {
         let coding = &settings.coding;

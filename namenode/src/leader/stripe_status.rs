@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use namespace::class::ClassTable;
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::row::{BlockRow, BlockState};
 use namespace::stripe::{Column, Stripe};
 use namespace::stripes::{self, CodingObstacle, StripeWork, StuckReason};
@@ -52,7 +52,7 @@ pub(super) struct StripeCounts {
 }
 
 impl StripeCounts {
-    pub(super) fn add_block(&mut self, row: &BlockRow, facts: &Facts) {
+    pub(super) fn add_block(&mut self, row: &BlockRow, facts: &ClusterFacts) {
         if row.state != BlockState::Committed {
             return;
         }
@@ -63,7 +63,7 @@ impl StripeCounts {
         self.summary.misplaced_bytes += row.length.get() * facts.misplaced(row, goal.stage.medium).count() as u64;
     }
 
-    fn add_space(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+    fn add_space(&mut self, stripe: &Stripe, work: &StripeWork, facts: &ClusterFacts) {
         let summary = &mut self.summary;
         let (live, dead) = stripe.live_and_dead_bytes();
         let unused: u64 = stripe.live_members().map(|(_, row)| row.unused_bytes()).sum();
@@ -82,7 +82,7 @@ impl StripeCounts {
     }
 
     /// Counts a stripe as if it had its full margin, because the survey counts what it lacks.
-    pub(super) fn add_as_intact(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+    pub(super) fn add_as_intact(&mut self, stripe: &Stripe, work: &StripeWork, facts: &ClusterFacts) {
         self.add_space(stripe, work, facts);
         if stripe.live_members().next().is_some() {
             *self.margins.entry((stripe.code, stripe.code.parity() as i8)).or_default() += 1;
@@ -106,7 +106,7 @@ impl StripeCounts {
         self.summary.in_maintenance += survey.summary.in_maintenance;
     }
 
-    pub(super) fn add_stripe(&mut self, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+    pub(super) fn add_stripe(&mut self, stripe: &Stripe, work: &StripeWork, facts: &ClusterFacts) {
         self.add_space(stripe, work, facts);
         let summary = &mut self.summary;
         summary.stuck += u64::from(work.stuck.is_some());

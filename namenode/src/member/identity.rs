@@ -14,7 +14,7 @@ use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use consensus::{Group, Member};
+use consensus::{Group, GroupMember};
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 use types::{ClusterId, DiskId};
@@ -85,7 +85,7 @@ impl DirectoryIdentity {
             return Group::of(&voters);
         }
         let member =
-            |founder: &Founder| Member { node: founder.node, address: String::new(), disk: Some(founder.disk) };
+            |founder: &Founder| GroupMember { node: founder.node, address: String::new(), disk: Some(founder.disk) };
         Group::founding(self.founders.iter().map(member).collect())
     }
 }

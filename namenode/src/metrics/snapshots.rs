@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 
 use namespace::view::{View, ViewError};
-use namespace::{Caller, query};
+use namespace::{AccessContext, query};
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -53,7 +53,7 @@ impl SnapshotGauges {
         let mut after = Some(InodeId::NONE);
         while let Some(position) = after {
             let page;
-            (page, after) = query::snapshot_directories(state, Caller::SYSTEM, position)?;
+            (page, after) = query::snapshot_directories(state, AccessContext::SYSTEM, position)?;
             directories.extend(page);
         }
         self.count.set(i64::try_from(totals.count).unwrap_or(i64::MAX));

@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -11,7 +11,7 @@ use crate::wire::fields::{invalid_field, place};
 /// Checks the caller's permissions on a file or directory, with the mask bits of access(2).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Access {
-    place: Where,
+    place: PathRef,
     mask: u32,
 }
 

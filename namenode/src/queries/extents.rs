@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -11,7 +11,7 @@ use crate::wire::fields::{page_limit, place};
 /// Returns the ranges of a file that hold data, as opposed to holes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Extents {
-    place: Where,
+    place: PathRef,
     offset: u64,
     limit: usize,
 }

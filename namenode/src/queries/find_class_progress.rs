@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -11,7 +11,7 @@ use crate::wire::fields::place;
 /// Reports how many bytes of a file are coded, and how many are not yet stored as their class requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FindClassProgress {
-    place: Where,
+    place: PathRef,
     offset: u64,
 }
 

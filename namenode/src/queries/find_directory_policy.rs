@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, directory_policy};
 use proto::{WireError, v1};
@@ -11,7 +11,7 @@ use crate::wire::fields::place;
 /// Returns the policy that new files at a path inherit from their ancestor directories.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FindDirectoryPolicy {
-    place: Where,
+    place: PathRef,
 }
 
 impl TryFrom<v1::FindDirectoryPolicy> for FindDirectoryPolicy {

@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -13,7 +13,7 @@ use crate::wire::snapshots;
 /// The snapshots of one directory, or a page of all directories that allow snapshots.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum FindSnapshots {
-    Directory { place: Where, name: Option<String> },
+    Directory { place: PathRef, name: Option<String> },
     After(InodeId),
 }
 

@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -11,7 +11,7 @@ use crate::wire::fields::{place, xattr_name};
 /// Returns the value of an extended attribute.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GetXattr {
-    place: Where,
+    place: PathRef,
     name: Vec<u8>,
 }
 

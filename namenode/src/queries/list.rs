@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -12,7 +12,7 @@ use crate::wire::fields::{invalid_field, page_limit, place};
 /// Returns a page of a directory's entries with their attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct List {
-    place: Where,
+    place: PathRef,
     after: Vec<u8>,
     limit: usize,
     searches_itself: bool,

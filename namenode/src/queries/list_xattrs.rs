@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -11,7 +11,7 @@ use crate::wire::fields::place;
 /// Returns the names of the extended attributes of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ListXattrs {
-    place: Where,
+    place: PathRef,
 }
 
 impl TryFrom<v1::ListXattrs> for ListXattrs {

@@ -1,5 +1,5 @@
 use namespace::audit::AuditedOperation;
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::View;
 use namespace::{QueryError, query};
 use proto::{WireError, v1};
@@ -11,7 +11,7 @@ use crate::wire::fields::{place, reader};
 /// Returns the inline content or the block map of a range of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Open {
-    place: Where,
+    place: PathRef,
     offset: u64,
     length: u64,
     reader: v1::Reader,

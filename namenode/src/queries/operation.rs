@@ -3,7 +3,7 @@
 use namespace::audit::AuditedOperation;
 use namespace::class::ClassTable;
 use namespace::view::View;
-use namespace::{Caller, QueryError};
+use namespace::{AccessContext, QueryError};
 use proto::v1;
 use types::SessionId;
 
@@ -18,7 +18,7 @@ pub(crate) struct QueryInputs<'a, V> {
     pub(crate) state: &'a V,
     /// The same state, for reads that need not wait for delegations.
     pub(crate) committed: &'a dyn View,
-    pub(crate) caller: Caller<'a>,
+    pub(crate) caller: AccessContext<'a>,
     /// The id of the client's stream.
     pub(crate) stream: u64,
     pub(crate) session: Option<SessionId>,

@@ -26,10 +26,10 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use futures::future::BoxFuture;
-use namespace::command::Where;
-use namespace::{Caller, QueryError, query};
+use namespace::command::PathRef;
+use namespace::{AccessContext, QueryError, query};
 use socket_owner::OwnerError;
-use tls::{Accepted, PublicKey};
+use tls::{AcceptedStream, PublicKey};
 use tokio::net::TcpStream;
 use tonic::Status;
 use tonic::body::Body;
@@ -44,7 +44,7 @@ use self::refused_hosts::RefusedHosts;
 pub(super) use self::requester::Requester;
 use self::users::{AuthenticatedUser, LocalUsers};
 use crate::rpc::peer::{PeerIdentity, RpcPeer};
-use crate::settings::{Config, LocalAccess, Settings};
+use crate::settings::{LocalAccess, NamenodeConfig, NamenodeSettings};
 use crate::state::raft::RaftHandle;
 use crate::state::store::StateStore;
 
@@ -80,7 +80,7 @@ pub(crate) struct AccessControl {
 }
 
 impl AccessControl {
-    pub(crate) fn new(config: &Config, store: Arc<StateStore>) -> Result<Self, String> {
+    pub(crate) fn new(config: &NamenodeConfig, store: Arc<StateStore>) -> Result<Self, String> {
         let mut trusted = trusted_users(&config.settings)?;
         trusted.extend([0, rustix::process::geteuid().as_raw()]);
         let cluster_key = config.credentials.as_ref().map(|credentials| credentials.cluster_key);
@@ -112,7 +112,7 @@ impl AccessControl {
     }
 
     /// Returns the identity that follows from the connection alone, without looking up the owner of its socket.
-    pub(super) fn identity_without_lookup(&self, stream: &Accepted) -> PeerIdentity {
+    pub(super) fn identity_without_lookup(&self, stream: &AcceptedStream) -> PeerIdentity {
         match stream.client_key() {
             Some(key) => PeerIdentity::Key(key),
             None if self.mode == LocalAccess::Trusted => PeerIdentity::Unchecked,
@@ -166,8 +166,8 @@ impl AccessControl {
         if self.is_superuser(user)? {
             return Ok(());
         }
-        let place = Where { base: InodeId::ROOT, path: path.to_vec() };
-        let caller = Caller::of_query(&*self.store, Some(&user.principal)).map_err(QueryError::View);
+        let place = PathRef { base: InodeId::ROOT, path: path.to_vec() };
+        let caller = AccessContext::of_query(&*self.store, Some(&user.principal)).map_err(QueryError::View);
         match caller.and_then(|caller| query::stat(&*self.store, caller, &place)) {
             Ok(found) if found.uid == user.principal.uid => Ok(()),
             Ok(_) => Err(Status::permission_denied(format!("{user} is not its owner; {}", user.remedy()))),
@@ -182,7 +182,7 @@ impl AccessControl {
 }
 
 /// Returns the uids of the users that the configuration trusts.
-pub(crate) fn trusted_users(settings: &Settings) -> Result<BTreeSet<u32>, String> {
+pub(crate) fn trusted_users(settings: &NamenodeSettings) -> Result<BTreeSet<u32>, String> {
     let uids = settings.access.trusted_users.iter().map(|user| users::uid_of(user));
     uids.collect::<Result<_, _>>().map_err(|error| format!("trusted_users: {error}"))
 }

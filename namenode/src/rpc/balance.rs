@@ -80,7 +80,7 @@ fn outline(
             volume.used.abs_diff(volume.used_before);
     }
     let busiest = traffic.values().max().copied().unwrap_or(0);
-    let volume = |volume: &namespace::balance::Volume| v1::BalanceVolume {
+    let volume = |volume: &namespace::balance::BalancedVolume| v1::BalanceVolume {
         node: volume.location.node.get(),
         storage: volume.location.storage.as_bytes().to_vec(),
         capacity: volume.capacity,

@@ -24,7 +24,7 @@ use crate::diagnostics::HeartbeatReport;
 use crate::leader::{CopyBudget, LeaderEvent};
 use crate::rpc::jobs::NOT_FINALIZED;
 use crate::rpc::peer::RpcPeer;
-use crate::state::raft::Refusal;
+use crate::state::raft::RaftRefusal;
 use crate::wire;
 
 /// The maximum number of results and damage reports in one heartbeat.
@@ -240,10 +240,10 @@ impl DatanodeService {
                 }
                 other => Err(proto::error(Code::Io, format!("unexpected reply to the registration: {other:?}"))),
             },
-            Err(Refusal::NotLeader) => Err(proto::error(Code::NotLeader, "leadership was lost during the request")),
-            Err(Refusal::Busy) => Err(proto::error(Code::Busy, "too many requests in progress")),
-            Err(Refusal::Unknown) => Err(proto::error(Code::Unknown, "the leader changed during the request")),
-            Err(Refusal::NotFinalized) => Err(proto::error(Code::NotSupported, NOT_FINALIZED)),
+            Err(RaftRefusal::NotLeader) => Err(proto::error(Code::NotLeader, "leadership was lost during the request")),
+            Err(RaftRefusal::Busy) => Err(proto::error(Code::Busy, "too many requests in progress")),
+            Err(RaftRefusal::Unknown) => Err(proto::error(Code::Unknown, "the leader changed during the request")),
+            Err(RaftRefusal::NotFinalized) => Err(proto::error(Code::NotSupported, NOT_FINALIZED)),
         }
     }
 

@@ -10,11 +10,11 @@ mod verifier;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::fsck::{FindingKind, Fsck, FsckProgress, PathFinding};
 use namespace::replica_index::IndexCheck;
 use namespace::row::BlockState;
-use namespace::{Caller, QueryError};
+use namespace::{AccessContext, QueryError};
 use proto::v1;
 use tokio::runtime::Handle;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -81,8 +81,8 @@ fn walk(
     let guard = service.state.store.state();
     let state = guard.snapshot();
     let facts = service.datanodes.health_facts();
-    let place = Where { base: InodeId::ROOT, path: request.path.clone() };
-    let mut fsck = Fsck::new(&state, Caller::SYSTEM, &place).map_err(|error| match error {
+    let place = PathRef { base: InodeId::ROOT, path: request.path.clone() };
+    let mut fsck = Fsck::new(&state, AccessContext::SYSTEM, &place).map_err(|error| match error {
         QueryError::Refused(error) => Status::invalid_argument(error.to_string()),
         QueryError::View(error) => damaged(error),
     })?;
@@ -113,7 +113,7 @@ fn walk(
         }
         for finding in found {
             match finding {
-                PathFinding { what: FindingKind::Block { block, ref row, .. }, .. }
+                PathFinding { kind: FindingKind::Block { block, ref row, .. }, .. }
                     if request.verify && row.state == BlockState::Committed =>
                 {
                     verifier.begin(service, &facts, block, row.clone(), finding);
@@ -124,11 +124,11 @@ fn walk(
                 }
             }
             while verifier.is_full() {
-                verifier.wait(service, batches, fsck.looked(), &mut last_sent)?;
+                verifier.wait(service, batches, fsck.progress(), &mut last_sent)?;
             }
         }
         while done && !verifier.is_empty() {
-            verifier.wait(service, batches, fsck.looked(), &mut last_sent)?;
+            verifier.wait(service, batches, fsck.progress(), &mut last_sent)?;
         }
         for (finding, verification) in verifier.take_finished() {
             let protection = protections.of(&finding).map_err(damaged)?;
@@ -136,10 +136,10 @@ fn walk(
         }
         while pending.len() > MAX_FINDINGS {
             let rest = pending.split_off(MAX_FINDINGS);
-            send(service, batches, batch(std::mem::replace(&mut pending, rest), fsck.looked(), false))?;
+            send(service, batches, batch(std::mem::replace(&mut pending, rest), fsck.progress(), false))?;
         }
         if done || !pending.is_empty() || last_sent.elapsed() >= PROGRESS_INTERVAL {
-            send(service, batches, batch(std::mem::take(&mut pending), fsck.looked(), done))?;
+            send(service, batches, batch(std::mem::take(&mut pending), fsck.progress(), done))?;
             last_sent = Instant::now();
         }
         if done {
@@ -177,7 +177,7 @@ fn wire(
     (finding, protection): (PathFinding, Option<BlockProtection>),
     verification: &BlockVerdict,
 ) -> Option<v1::FsckTold> {
-    let what = match finding.what {
+    let what = match finding.kind {
         FindingKind::Broken(broken) => v1::fsck_told::What::Broken(broken.to_string()),
         FindingKind::Block { offset, length, block, row, health } => {
             let writing = row.state != BlockState::Committed;

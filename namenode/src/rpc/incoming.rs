@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use std::time::Instant;
 
 use futures::{Stream, StreamExt as _};
-use tls::{AcceptError, Accepted, Acceptor};
+use tls::{AcceptError, AcceptedStream, Acceptor};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 use tracing::{debug, warn};
@@ -25,7 +25,7 @@ const MAX_LOOKUPS: usize = 16;
 /// An accepted connection with the identity of its peer.
 #[derive(Debug)]
 pub(super) struct IdentifiedConnection {
-    stream: Accepted,
+    stream: AcceptedStream,
     peer: RpcPeer,
     _old_key: Option<ConnectionGuard>,
 }
@@ -89,22 +89,22 @@ pub(super) fn accept(
 
 async fn identify(
     address: SocketAddr,
-    accepted: Result<Accepted, AcceptError>,
+    accepted: Result<AcceptedStream, AcceptError>,
     access: Arc<AccessControl>,
     refusals: Arc<RefusalLog>,
 ) -> Option<IdentifiedConnection> {
     let (identity, stream) = match accepted {
-        Ok(Accepted::Plain(stream)) if !address.ip().to_canonical().is_loopback() => {
+        Ok(AcceptedStream::Plain(stream)) if !address.ip().to_canonical().is_loopback() => {
             drop(stream);
             refusals.record(address, "it comes from another machine and is not encrypted".to_owned()).await;
             return None;
         }
-        Ok(Accepted::Plain(stream)) if access.is_checked() => {
+        Ok(AcceptedStream::Plain(stream)) if access.is_checked() => {
             // The lookup can be slow, and must not delay other connections.
             let access = Arc::clone(&access);
             let identified = tokio::task::spawn_blocking(move || (access.identify(&stream), stream)).await;
             match identified {
-                Ok((Ok(identity), stream)) => (identity, Accepted::Plain(stream)),
+                Ok((Ok(identity), stream)) => (identity, AcceptedStream::Plain(stream)),
                 Ok((Err(error), _)) => {
                     warn!(%address, %error, "connection closed: cannot look up its user");
                     return None;

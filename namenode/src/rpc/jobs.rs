@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use namespace::background_task::{self, BackgroundTask};
 use namespace::command::{Command, Job, PauseTask, Reply};
-use namespace::job::{self, JobOrder, JobPlan, JobRow, JobState, Numbered};
+use namespace::job::{self, JobEntry, JobOrder, JobPlan, JobRow, JobState};
 use namespace::query;
 use namespace::repair::drain::{self, DrainReason};
 use namespace::row::BlockState;
@@ -19,7 +19,7 @@ use types::{BlockId, JobId, NodeId, SessionId};
 
 use super::ServiceContext;
 use crate::leader::{TaskCount, unit};
-use crate::state::raft::Refusal;
+use crate::state::raft::RaftRefusal;
 
 /// The maximum length of an operator's name, in bytes.
 const MAX_OPERATOR_NAME: usize = 255;
@@ -32,9 +32,9 @@ pub(super) async fn submit(service: &ServiceContext, command: Command) -> Result
         Ok(Some(Ok(reply))) => Ok(reply),
         Ok(Some(Err(error))) => Err(Status::failed_precondition(error.to_string())),
         Ok(None) => Err(Status::internal("the proposal got no reply")),
-        Err(Refusal::Busy | Refusal::Unknown) => Err(Status::aborted("the cluster is busy; try again")),
-        Err(Refusal::NotLeader) => Err(Status::aborted("leadership was lost during the request; try again")),
-        Err(Refusal::NotFinalized) => Err(Status::failed_precondition(NOT_FINALIZED)),
+        Err(RaftRefusal::Busy | RaftRefusal::Unknown) => Err(Status::aborted("the cluster is busy; try again")),
+        Err(RaftRefusal::NotLeader) => Err(Status::aborted("leadership was lost during the request; try again")),
+        Err(RaftRefusal::NotFinalized) => Err(Status::failed_precondition(NOT_FINALIZED)),
     }
 }
 
@@ -86,7 +86,7 @@ pub(super) async fn list(service: &Arc<ServiceContext>) -> Result<v1::JobsReply,
         }
     });
     let is_repair_paused = paused.iter().any(|paused| paused.task == BackgroundTask::Repair);
-    let job = |(job, held): (Numbered, _)| {
+    let job = |(job, held): (JobEntry, _)| {
         let blocker = blocker(service, &job.1, is_repair_paused).filter(|_| is_leader);
         let job = wire(service, is_leader, job);
         v1::Job { held, blocked: Some(blocker.is_some()), note: blocker.unwrap_or(job.note.clone()), ..job }
@@ -117,7 +117,7 @@ fn blocker(service: &ServiceContext, job: &JobRow, is_repair_paused: bool) -> Op
 }
 
 /// Returns all jobs. On the leader, each decommission comes with a sample of the blocks that delay it.
-fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(Numbered, Vec<v1::HeldBlock>)>, ViewError> {
+fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(JobEntry, Vec<v1::HeldBlock>)>, ViewError> {
     let guard = service.state.store.state();
     let state = guard.snapshot();
     let facts = service.leader.stripe_facts(
@@ -125,7 +125,7 @@ fn read(service: &ServiceContext, is_leader: bool) -> Result<Vec<(Numbered, Vec<
         &service.member.config.settings,
         service.state.progress.level.get(),
     );
-    let with_held = |job: Numbered| match job.1.plan {
+    let with_held = |job: JobEntry| match job.1.plan {
         JobPlan::Decommission { node } if is_leader && !job.1.state.has_ended() => {
             let blocks = explain_held(&state, service.leader.redundancy.held(node), &facts, node)?;
             Ok((job, blocks))
@@ -174,7 +174,7 @@ fn explain_held(
     Ok(held)
 }
 
-fn wire(service: &ServiceContext, is_leader: bool, (job, row): Numbered) -> v1::Job {
+fn wire(service: &ServiceContext, is_leader: bool, (job, row): JobEntry) -> v1::Job {
     use v1::job::Plan;
     let plan = match row.plan {
         JobPlan::Balance { threshold_permille, bandwidth } => {

@@ -11,7 +11,7 @@ use types::{ClusterLevel, DiskId};
 
 use super::ServiceContext;
 use crate::rpc::parts;
-use crate::state::raft::{Change, ChangeError, ChangeFailure, Member};
+use crate::state::raft::{ChangeError, ChangeFailure, GroupMember, MembershipChange};
 
 /// How long to wait for the status of the namenode that is being added.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
@@ -49,10 +49,10 @@ pub(super) async fn add(service: &ServiceContext, address: &str) -> Result<u64, 
         );
         return Err(Status::failed_precondition(text));
     }
-    let member = Member { node: status.node, address: address.to_string(), disk: Some(DiskId::from_bytes(disk)) };
+    let member = GroupMember { node: status.node, address: address.to_string(), disk: Some(DiskId::from_bytes(disk)) };
     let group = service.member.roster.group();
     if group.member(member.node) != Some(&member) {
-        service.state.raft.change(Change::Add(member)).await.map_err(|failure| to_status(&failure))?;
+        service.state.raft.change(MembershipChange::Add(member)).await.map_err(|failure| to_status(&failure))?;
     }
     Ok(status.node)
 }
@@ -69,7 +69,7 @@ async fn fetch_status(local: &parts::MemberContext, address: &NodeAddress) -> Re
 /// Removes a member permanently. Idempotent.
 pub(super) async fn remove(service: &ServiceContext, node: u64) -> Result<(), Status> {
     if !(service.state.raft.leadership().serving && service.member.roster.group().removed.contains(&node)) {
-        service.state.raft.change(Change::Remove(node)).await.map_err(|failure| to_status(&failure))?;
+        service.state.raft.change(MembershipChange::Remove(node)).await.map_err(|failure| to_status(&failure))?;
     }
     let settled = tokio::time::timeout(SETTLE_TIMEOUT, service.member.roster.settled()).await;
     settled.map_err(|_| Status::unknown(format!("the removal of node {node} is not finished yet; check the status")))

@@ -37,7 +37,7 @@ use crate::audit::{AuditRecord, AuditSource};
 use crate::queries::ClientQuery;
 use crate::readers::{QueryResults, ReaderJob};
 use crate::rpc::peer::RpcPeer;
-use crate::state::raft::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ProposalResults, Refusal};
+use crate::state::raft::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ProposalResults, RaftRefusal};
 use crate::wire::{self, AuditedChange, RequestRefusal};
 
 /// The number of operations in flight at which a stream is no longer read.
@@ -89,9 +89,9 @@ impl metadata_server::Metadata for MetadataService {
 
 /// A result that another thread sends to the stream's task. Their number is bounded by the operations in flight.
 enum StreamCompletion {
-    Updates { tags: Vec<u64>, result: Result<ProposalResults, Refusal> },
+    Updates { tags: Vec<u64>, result: Result<ProposalResults, RaftRefusal> },
     Reads(QueryResults),
-    ReadsRefused { tags: Vec<u64>, refusal: Refusal },
+    ReadsRefused { tags: Vec<u64>, refusal: RaftRefusal },
 }
 
 /// An operation that has no reply yet.

@@ -23,14 +23,14 @@ use crate::member::roster::Roster;
 use crate::queue::Sender;
 use crate::readers::ReaderJob;
 use crate::rpc::access::AccessControl;
-use crate::settings::Config;
+use crate::settings::NamenodeConfig;
 use crate::state::raft::{RaftHandle, SnapshotExports};
 use crate::state::store::StateStore;
 
 /// This namenode as a member of its Raft group.
 #[derive(Debug)]
 pub(crate) struct MemberContext {
-    pub(crate) config: Config,
+    pub(crate) config: NamenodeConfig,
     /// The effective settings, including the cluster policies.
     pub(crate) settings: Arc<ActiveSettings>,
     pub(crate) roster: Arc<Roster>,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use namespace::command::Where;
+use namespace::command::PathRef;
 use namespace::view::ViewError;
 use namespace::{QueryError, policy, query};
 use proto::v1;
@@ -87,10 +87,10 @@ struct StateTotals {
 fn count(store: &StateStore) -> Result<StateTotals, ViewError> {
     let guard = store.state();
     let state = guard.snapshot();
-    let root = Where { base: InodeId::ROOT, path: Vec::new() };
+    let root = PathRef { base: InodeId::ROOT, path: Vec::new() };
     let safe_mode = policy::safe_mode(&state)?
         .map(|on| v1::SafeMode { since: on.since.map_or(0, Timestamp::nanos), by: on.by.unwrap_or_default() });
-    let usage = match query::stat(&state, namespace::Caller::SYSTEM, &root) {
+    let usage = match query::stat(&state, namespace::AccessContext::SYSTEM, &root) {
         Ok(row) => row.usage.unwrap_or_default(),
         // Not formatted yet.
         Err(QueryError::Refused(_)) => return Ok(StateTotals::default()),

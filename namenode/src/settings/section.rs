@@ -170,4 +170,4 @@ macro_rules! plain {
 }
 
 plain!(u8, u32, u64, std::path::PathBuf, Vec<String>, types::ByteSize);
-plain!(super::Durability, super::LocalAccess, super::Placement, super::Audit);
+plain!(super::DefaultDurability, super::LocalAccess, super::Placement, super::Audit);

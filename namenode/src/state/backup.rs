@@ -10,14 +10,14 @@
 use std::io::{self, Read};
 use std::path::PathBuf;
 
-use consensus::{AppliedState, Group, Manifest, Member};
+use consensus::{AppliedState, Group, GroupMember, Manifest};
 use namespace::restore;
-use namespace::{Caller, QueryError, query};
+use namespace::{AccessContext, QueryError, query};
 use types::{ByteSize, ClusterLevel, Timestamp};
 
 use crate::clock::wall_clock;
 use crate::member::identity::{self, IdentityError};
-use crate::settings::Config;
+use crate::settings::NamenodeConfig;
 use crate::state::raft::{self, InstallError, MemberDirectory, RaftError, SnapshotStaging, StagingError};
 use crate::state::store::{StateStore, StoreError};
 
@@ -117,7 +117,7 @@ pub struct RestoredBackup {
 }
 
 fn summarize(store: &StateStore) -> Result<RestoredBackup, QueryError> {
-    let keys = query::access_keys(store, Caller::SYSTEM, "", 1000)?;
+    let keys = query::access_keys(store, AccessContext::SYSTEM, "", 1000)?;
     Ok(RestoredBackup {
         time: query::time(store)?,
         access_keys: keys.into_iter().filter(|(_, key)| !key.disabled).map(|(id, _)| id).collect(),
@@ -127,7 +127,7 @@ fn summarize(store: &StateStore) -> Result<RestoredBackup, QueryError> {
 
 /// Creates a namenode directory from a backup, as the only member of its cluster. All former members count as removed,
 /// and new ones can join. An interrupted restore can be repeated.
-pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup, RestoreError> {
+pub fn restore(config: &NamenodeConfig, mut backup: impl Read) -> Result<RestoredBackup, RestoreError> {
     let dir = &*config.settings.member.dir;
     let cluster = config.cluster;
     let node = config.settings.member.node;
@@ -154,7 +154,7 @@ pub fn restore(config: &Config, mut backup: impl Read) -> Result<RestoredBackup,
 
     // The identity file is written last, because it makes the directory usable.
     let founder = identity::new_founder(node)?;
-    let member = Member { node, address: config.advertised().to_string(), disk: Some(founder.disk) };
+    let member = GroupMember { node, address: config.advertised().to_string(), disk: Some(founder.disk) };
     let old_group = &manifest.group;
     let former = old_group.members.iter().map(|member| member.node).chain(old_group.removed.iter().copied());
     let mut removed: Vec<u64> = former.filter(|former| *former != node).collect();

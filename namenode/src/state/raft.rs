@@ -30,11 +30,11 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use consensus::{AppliedState, StartError};
+use consensus::{AppliedState, CoreStartError};
 use crossbeam_channel::{Sender as SignalSender, TrySendError};
 use namespace::command::{Reply, Request};
-use namespace::view::{ViewError, Write};
-use telemetry::Queue as QueueMetrics;
+use namespace::view::{RowWrite, ViewError};
+use telemetry::QueueGauge as QueueMetrics;
 use tokio::sync::watch;
 use types::{BlockId, ClusterId, InodeId, SessionId, StorageId};
 
@@ -47,8 +47,8 @@ use crate::queue::{self, Receiver, Sender};
 use crate::state::store::{StateStore, StoreError};
 
 pub use consensus::LogError;
-pub(crate) use consensus::{Change, ChangeError, Group, LogStore, Member};
-pub(crate) use consensus::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ManifestFile, Refusal, Status};
+pub(crate) use consensus::{ChangeError, Group, GroupMember, LogStore, MembershipChange};
+pub(crate) use consensus::{ENTRY_BYTES, ENTRY_REQUESTS, Leadership, ManifestFile, RaftRefusal, Status};
 pub(crate) use outbox::{NewPeerQueues, Outbox, PeerQueue};
 pub use snapshot::InstallError;
 pub(crate) use snapshot::install;
@@ -74,11 +74,11 @@ pub(crate) struct ProposalResults {
 }
 
 /// Receives the results of a proposal. It runs on a thread of this module, and must not block.
-pub(crate) type ProposalCallback = Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>;
+pub(crate) type ProposalCallback = Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>;
 /// Receives the result of a membership change once it is applied or has failed.
 pub(crate) type ChangeCallback = Box<dyn FnOnce(Result<(), ChangeFailure>) + Send>;
 /// Receives the applied index once the state may be read.
-pub(crate) type ReadCallback = Box<dyn FnOnce(Result<u64, Refusal>) + Send>;
+pub(crate) type ReadCallback = Box<dyn FnOnce(Result<u64, RaftRefusal>) + Send>;
 
 /// Requests that are applied consecutively, with the callback for their results.
 pub(crate) type Proposal = consensus::Proposal<ProposalCallback>;
@@ -97,7 +97,7 @@ pub(crate) enum RaftInput {
         complete: bool,
     },
     Status(Box<dyn FnOnce(Status) + Send>),
-    Change(Change, ChangeCallback),
+    Change(MembershipChange, ChangeCallback),
     /// Truncates the log as far as is safe.
     Truncate,
     /// Signals that [`RaftProgress`] has advanced.
@@ -114,7 +114,7 @@ pub(crate) enum ChangeFailure {
     Refused(#[from] ChangeError),
     /// The outcome is unknown; the change may have been applied.
     #[error("the reply was lost; check the status and try again")]
-    Lost(Refusal),
+    Lost(RaftRefusal),
 }
 
 /// The identity and the Raft settings of a member.
@@ -139,7 +139,7 @@ pub enum RaftError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Start(#[from] StartError),
+    Start(#[from] CoreStartError),
     #[error("cannot install a snapshot: {0}")]
     Install(#[from] InstallError),
     #[error("cannot start a thread: {0}")]
@@ -180,13 +180,13 @@ impl RaftHandle {
     pub(crate) fn propose(&self, requests: Vec<Request>, callback: ProposalCallback) {
         let level = self.progress.level.get();
         if requests.iter().any(|request| request.since() > level) {
-            return callback(Err(Refusal::NotFinalized));
+            return callback(Err(RaftRefusal::NotFinalized));
         }
         match self.inputs.try_send(RaftInput::Proposal(Proposal { requests, ticket: callback })) {
             Ok(()) => {}
-            Err(TrySendError::Full(RaftInput::Proposal(proposal))) => (proposal.ticket)(Err(Refusal::Busy)),
+            Err(TrySendError::Full(RaftInput::Proposal(proposal))) => (proposal.ticket)(Err(RaftRefusal::Busy)),
             Err(TrySendError::Disconnected(RaftInput::Proposal(proposal))) => {
-                (proposal.ticket)(Err(Refusal::NotLeader))
+                (proposal.ticket)(Err(RaftRefusal::NotLeader))
             }
             Err(_) => unreachable!("the channel returns the input that was sent"),
         }
@@ -196,8 +196,8 @@ impl RaftHandle {
     pub(crate) fn read(&self, callback: ReadCallback) {
         match self.inputs.try_send(RaftInput::Read(callback)) {
             Ok(()) => {}
-            Err(TrySendError::Full(RaftInput::Read(callback))) => callback(Err(Refusal::Busy)),
-            Err(TrySendError::Disconnected(RaftInput::Read(callback))) => callback(Err(Refusal::NotLeader)),
+            Err(TrySendError::Full(RaftInput::Read(callback))) => callback(Err(RaftRefusal::Busy)),
+            Err(TrySendError::Disconnected(RaftInput::Read(callback))) => callback(Err(RaftRefusal::NotLeader)),
             Err(_) => unreachable!("the channel returns the input that was sent"),
         }
     }
@@ -244,13 +244,13 @@ impl RaftHandle {
     }
 
     /// Proposes a membership change and waits until it is applied locally. Fails if this member is not the leader.
-    pub(crate) async fn change(&self, change: Change) -> Result<(), ChangeFailure> {
+    pub(crate) async fn change(&self, change: MembershipChange) -> Result<(), ChangeFailure> {
         let (sender, receiver) = tokio::sync::oneshot::channel();
         let callback = Box::new(move |result| drop(sender.send(result)));
         if self.inputs.try_send(RaftInput::Change(change, callback)).is_err() {
             return Err(ChangeError::Pending.into());
         }
-        let lost = ChangeFailure::Lost(Refusal::Unknown);
+        let lost = ChangeFailure::Lost(RaftRefusal::Unknown);
         tokio::time::timeout(CHANGE_TIMEOUT, receiver).await.ok().and_then(Result::ok).unwrap_or(Err(lost))
     }
 
@@ -340,7 +340,7 @@ pub(crate) trait StateObserver: Send + 'static {
     /// Receives changed storage classes.
     fn classes_changed(&mut self, classes: namespace::class::ClassTable);
     /// Receives the writes of a batch once they are visible.
-    fn stored(&mut self, writes: &[Write]) -> Result<(), ViewError>;
+    fn stored(&mut self, writes: &[RowWrite]) -> Result<(), ViewError>;
     fn garbage_added(&mut self);
     fn locks_released(&mut self, inode: InodeId);
     /// Receives the group after a change of its members or their addresses.

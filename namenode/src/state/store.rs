@@ -17,7 +17,7 @@ mod view;
 use std::path::{Path, PathBuf};
 
 use consensus::AppliedState;
-use namespace::view::Write;
+use namespace::view::RowWrite;
 use nonpoison::{RwLock, RwLockReadGuard};
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::perf::{PerfStatsLevel, set_perf_stats};
@@ -151,9 +151,9 @@ impl StateStore {
     }
 
     /// Atomically stores the writes of committed entries and the resulting applied state (invariant 1).
-    pub(crate) fn commit(&self, writes: &[Write], applied: &AppliedState) -> Result<(), StoreError> {
+    pub(crate) fn commit(&self, writes: &[RowWrite], applied: &AppliedState) -> Result<(), StoreError> {
         let mut batch = WriteBatch::default();
-        for Write { key, value } in writes {
+        for RowWrite { key, value } in writes {
             match value {
                 Some(value) => batch.put(key, value),
                 None => batch.delete(key),

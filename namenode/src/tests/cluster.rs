@@ -12,7 +12,7 @@ use test_ports::ReservedPort;
 use tls::Credentials;
 use types::{ByteSize, ClusterId, DiskId};
 
-use crate::{Config, Founder, LocalAccess, Namenode, Settings, found, join};
+use crate::{Founder, LocalAccess, Namenode, NamenodeConfig, NamenodeSettings, found, join};
 
 pub(crate) const CLUSTER: ClusterId = ClusterId::from_bytes([7; 16]);
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
@@ -22,7 +22,7 @@ pub(crate) struct NamenodeCluster {
     dirs: Vec<TempDir>,
     ports: Vec<ReservedPort>,
     members: Vec<Option<Namenode>>,
-    settings: Settings,
+    settings: NamenodeSettings,
     credentials: Option<Credentials>,
 }
 
@@ -53,10 +53,10 @@ impl NamenodeCluster {
         Self::with(members, Self::settings()).await
     }
 
-    pub(crate) fn settings() -> Settings {
+    pub(crate) fn settings() -> NamenodeSettings {
         // A short tick makes an election take a third of a second. Datanodes send heartbeats only when a test does so,
         // and must not time out in between on a busy machine.
-        Settings::default().but(|settings| {
+        NamenodeSettings::default().but(|settings| {
             settings.log.tick = Duration::from_millis(10);
             settings.member.cache = ByteSize::mib(8);
             settings.datanodes.suspect_after = DEADLINE;
@@ -66,14 +66,14 @@ impl NamenodeCluster {
 
     /// Starts a single-member cluster with a different id.
     pub(crate) async fn foreign() -> Self {
-        let settings = Settings::default().but(|settings| {
+        let settings = NamenodeSettings::default().but(|settings| {
             settings.log.tick = Duration::from_millis(10);
             settings.member.cache = ByteSize::mib(8);
         });
         Self::with_id(ClusterId::from_bytes([8; 16]), 1, settings, None).await
     }
 
-    pub(crate) async fn with(members: usize, settings: Settings) -> Self {
+    pub(crate) async fn with(members: usize, settings: NamenodeSettings) -> Self {
         Self::with_id(CLUSTER, members, settings, None).await
     }
 
@@ -83,7 +83,12 @@ impl NamenodeCluster {
         Self::with_id(CLUSTER, members, settings, Some(credentials.clone())).await
     }
 
-    async fn with_id(id: ClusterId, members: usize, settings: Settings, credentials: Option<Credentials>) -> Self {
+    async fn with_id(
+        id: ClusterId,
+        members: usize,
+        settings: NamenodeSettings,
+        credentials: Option<Credentials>,
+    ) -> Self {
         let dirs: Vec<TempDir> = (0..members).map(|_| tempfile::tempdir().expect("a temporary directory")).collect();
         let paths: Vec<_> = dirs.iter().map(|dir| dir.path().to_owned()).collect();
         found(&paths, id).expect("empty directories");
@@ -100,10 +105,10 @@ impl NamenodeCluster {
         self.try_start_member(node).await.expect("starts");
     }
 
-    pub(crate) async fn try_start_member(&mut self, node: u64) -> Result<(), crate::StartError> {
+    pub(crate) async fn try_start_member(&mut self, node: u64) -> Result<(), crate::NamenodeStartError> {
         let index = node as usize - 1;
         let dir = self.dirs[index].path().to_owned();
-        let config = Config {
+        let config = NamenodeConfig {
             old_key: None,
             cluster: self.id,
             namenodes: self.ports.iter().map(|port| port.address.into()).collect(),

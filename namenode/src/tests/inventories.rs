@@ -12,7 +12,7 @@ use types::{BlockId, ByteSize, GenStamp};
 use super::client::{self, FakeDatanodeClient, StreamTestClient};
 use super::cluster::{NamenodeCluster, eventually};
 use super::leader::{fast_settings, write};
-use crate::Settings;
+use crate::NamenodeSettings;
 
 /// A fake datanode with an in-memory volume. It serves inventory requests and records its orders.
 struct FakeInventoryNode {
@@ -128,7 +128,7 @@ impl FakeInventoryNode {
     }
 }
 
-fn settings() -> Settings {
+fn settings() -> NamenodeSettings {
     fast_settings().but(|settings| {
         settings.repair.digest_interval = Duration::from_millis(300);
         settings.datanodes.suspect_after = Duration::from_secs(3600);
@@ -139,7 +139,9 @@ fn settings() -> Settings {
 }
 
 /// Starts a cluster with three datanodes that all hold the only block of a file.
-async fn replicated_file(settings: Settings) -> (NamenodeCluster, Vec<FakeInventoryNode>, StreamTestClient, BlockId) {
+async fn replicated_file(
+    settings: NamenodeSettings,
+) -> (NamenodeCluster, Vec<FakeInventoryNode>, StreamTestClient, BlockId) {
     let cluster = NamenodeCluster::with(1, settings).await;
     let mut disks = Vec::new();
     for host in 1..=3 {

@@ -9,10 +9,10 @@ use types::ByteSize;
 
 use super::client::{self, FakeDatanodeClient, StreamTestClient};
 use super::cluster::{DEADLINE, NamenodeCluster, eventually, pause};
-use crate::Settings;
+use crate::NamenodeSettings;
 
-pub(super) fn fast_settings() -> Settings {
-    Settings::default().but(|settings| {
+pub(super) fn fast_settings() -> NamenodeSettings {
+    NamenodeSettings::default().but(|settings| {
         settings.log.tick = Duration::from_millis(10);
         settings.member.cache = ByteSize::mib(8);
         settings.sessions.session_timeout = Duration::from_millis(500);

@@ -9,10 +9,10 @@ use types::{ByteSize, Code};
 
 use super::client::{self, FakeDatanodeClient, StreamTestClient};
 use super::cluster::{DEADLINE, NamenodeCluster, pause};
-use crate::Settings;
+use crate::NamenodeSettings;
 
-fn settings() -> Settings {
-    Settings::default().but(|settings| {
+fn settings() -> NamenodeSettings {
+    NamenodeSettings::default().but(|settings| {
         settings.log.tick = Duration::from_millis(10);
         settings.member.cache = ByteSize::mib(8);
         settings.sessions.lease_soft_limit = Duration::ZERO;

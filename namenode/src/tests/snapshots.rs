@@ -7,7 +7,7 @@ use types::ByteSize;
 
 use super::client::{self, StreamTestClient, code, put};
 use super::cluster::{NamenodeCluster, eventually};
-use crate::Settings;
+use crate::NamenodeSettings;
 
 /// Returns 10 KiB of incompressible bytes.
 fn noise(seed: u64) -> Vec<u8> {
@@ -23,7 +23,7 @@ fn noise(seed: u64) -> Vec<u8> {
 
 /// Returns a cluster, its leader, and a stopped member whose log ends before the others' logs begin.
 async fn with_a_laggard(snapshot_rate: ByteSize) -> (NamenodeCluster, u64, u64) {
-    let settings = Settings::default().but(|settings| {
+    let settings = NamenodeSettings::default().but(|settings| {
         settings.log.tick = Duration::from_millis(10);
         settings.member.cache = ByteSize::mib(8);
         settings.log.flush_interval = Duration::from_millis(50);

@@ -10,7 +10,7 @@ use types::{GenStamp, Timestamp};
 use super::client::{self, FakeDatanodeClient, StreamTestClient};
 use super::cluster::{CLUSTER, NamenodeCluster, eventually};
 use super::leader::fast_settings;
-use crate::Settings;
+use crate::NamenodeSettings;
 
 /// Returns the keys and the time in the leader's reply to a heartbeat.
 async fn fetch_keys(node: &FakeDatanodeClient, cluster: &NamenodeCluster) -> (Keys, Timestamp) {
@@ -24,7 +24,7 @@ fn subject(block: Option<v1::BlockId>, generation: u64) -> Subject {
     Subject { cluster: CLUSTER, block, generation: GenStamp::new(generation) }
 }
 
-async fn cluster_with(settings: Settings) -> (NamenodeCluster, Vec<FakeDatanodeClient>) {
+async fn cluster_with(settings: NamenodeSettings) -> (NamenodeCluster, Vec<FakeDatanodeClient>) {
     let cluster = NamenodeCluster::with(1, settings).await;
     let mut nodes = Vec::new();
     for host in 1..=3 {

@@ -2,8 +2,8 @@
 
 use namespace::class::ClassTable;
 use namespace::placement;
-use namespace::query::{Content, OpenedFile};
-use namespace::row::{self, BlockLocation, BlockState, LocatedBlock};
+use namespace::query::{OpenedContent, OpenedFile};
+use namespace::row::{self, BlockLocation, BlockState, LocatedExtentRow};
 use namespace::version::{FileVersion, ObjectState};
 use proto::v1;
 use types::storage_class::ClassId;
@@ -17,13 +17,13 @@ pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Att
     v1::Attributes {
         inode: row.inode.get(),
         kind: match row.kind {
-            row::Kind::File => v1::Kind::File,
-            row::Kind::Directory => v1::Kind::Directory,
-            row::Kind::Symlink => v1::Kind::Symlink,
-            row::Kind::Fifo => v1::Kind::Fifo,
-            row::Kind::Socket => v1::Kind::Socket,
-            row::Kind::CharDevice => v1::Kind::CharDevice,
-            row::Kind::BlockDevice => v1::Kind::BlockDevice,
+            row::InodeKind::File => v1::Kind::File,
+            row::InodeKind::Directory => v1::Kind::Directory,
+            row::InodeKind::Symlink => v1::Kind::Symlink,
+            row::InodeKind::Fifo => v1::Kind::Fifo,
+            row::InodeKind::Socket => v1::Kind::Socket,
+            row::InodeKind::CharDevice => v1::Kind::CharDevice,
+            row::InodeKind::BlockDevice => v1::Kind::BlockDevice,
         } as i32,
         mode: row.mode,
         uid: row.uid,
@@ -55,8 +55,8 @@ pub(crate) fn attributes(row: &row::Attributes, classes: &ClassTable) -> v1::Att
                 storage_class: class_name(policy.class, classes),
             })
         }),
-        access_acl: matches!(row.lists, Some(row::Lists::Access | row::Lists::Both)),
-        default_acl: matches!(row.lists, Some(row::Lists::Default | row::Lists::Both)),
+        access_acl: matches!(row.lists, Some(row::AclPresence::Access | row::AclPresence::Both)),
+        default_acl: matches!(row.lists, Some(row::AclPresence::Default | row::AclPresence::Both)),
         holes: row.holes.unwrap_or_default().get(),
         no_xattrs: row.no_xattrs,
         allows_snapshots: row.allows_snapshots.is_some(),
@@ -88,7 +88,7 @@ pub(crate) const fn spread_of(rule: Option<placement::Policy>) -> v1::Spread {
 }
 
 pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &DatanodeRegistry) -> v1::Opened {
-    let located = |block: LocatedBlock| {
+    let located = |block: LocatedExtentRow| {
         let mut replicas = datanodes.for_reader(&block.row.replicas, reader);
         // Damaged replicas have intact chunks. They are marked as silent, so that readers of all versions try them last.
         let damaged = if replicas.iter().all(|replica| replica.silent) { block.row.bad } else { Vec::new() };
@@ -108,11 +108,11 @@ pub(crate) fn opened_parts(opened: OpenedFile, reader: &v1::Reader, datanodes: &
         }
     };
     let (inline, blocks, known_to) = match opened.content {
-        Content::Inline(content) => {
+        OpenedContent::Inline(content) => {
             let length = content.len() as u64;
             (Some(content), Vec::new(), length)
         }
-        Content::Blocks { blocks, known_to } => (None, blocks.into_iter().map(located).collect(), known_to),
+        OpenedContent::Blocks { blocks, known_to } => (None, blocks.into_iter().map(located).collect(), known_to),
     };
     let changes = Some(opened.changes);
     v1::Opened {

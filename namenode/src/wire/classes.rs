@@ -5,7 +5,7 @@
 use namespace::Error;
 use namespace::class::ClassTable;
 use namespace::command::{
-    Command, CompleteUpload, Content, Create, CreateUpload, OpenHandle, Publish, PutBlocks, PutInline,
+    Command, CompleteUpload, Create, CreateUpload, OpenHandle, Publish, PublishedContent, PutBlocks, PutInline,
     SetDirectoryPolicy, SetFileClass,
 };
 use namespace::directory_policy::DirectorySetting;
@@ -60,9 +60,9 @@ pub(crate) fn assign(request: &mut ClientRequest, named: Option<ClassId>, inheri
         | Command::PutBlocks(PutBlocks { layout, .. }) => layout.class = named.or(inherited),
         Command::OpenHandle(OpenHandle { create: Some(create), .. }) => create.layout.class = named.or(inherited),
         Command::Publish(Publish { publication }) => match &mut publication.content {
-            Content::Inline { layout, .. } => layout.class = named.or(inherited),
-            Content::Copied { layout, class, .. } => (layout.class, *class) = (inherited, named),
-            Content::Written { .. } | Content::Directory { .. } => {}
+            PublishedContent::Inline { layout, .. } => layout.class = named.or(inherited),
+            PublishedContent::Copied { layout, class, .. } => (layout.class, *class) = (inherited, named),
+            PublishedContent::Written { .. } | PublishedContent::Directory { .. } => {}
         },
         Command::CompleteUpload(CompleteUpload { completion }) => {
             completion.layout.class = inherited;
@@ -81,7 +81,7 @@ pub(crate) fn assign(request: &mut ClientRequest, named: Option<ClassId>, inheri
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::settings::Settings;
+    use crate::settings::NamenodeSettings;
     use crate::wire::request;
 
     /// Returns each operation that creates a file or an upload, with this class.
@@ -116,7 +116,7 @@ mod tests {
     /// Returns the cluster level that the command of an operation needs, which is 3 exactly if it has a class.
     fn level(kind: Kind, inherited: Option<ClassId>) -> u32 {
         let named = requested(&kind).map(|name| resolve(name, &ClassTable::default()).expect("built in"));
-        let mut request = request(Some(kind), &Settings::default()).expect("valid");
+        let mut request = request(Some(kind), &NamenodeSettings::default()).expect("valid");
         assign(&mut request, named, inherited);
         let ClientRequest::Command(command, _) = request else { panic!("not a command") };
         command.since().get()

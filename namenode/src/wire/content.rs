@@ -11,12 +11,12 @@ use super::{
     ClientRequest, RequestRefusal, TargetConstraints, block_done, destination, invalid_field, layout, ownership, place,
     replication, short_list, spread_rule,
 };
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 /// The maximum number of blocks, edits or files in one message. The state machine applies the exact limits.
 const MAX_ITEMS: usize = 10_000;
 
-pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &Settings) -> Result<ClientRequest, WireError> {
+pub(super) fn allocate(allocate: v1::AllocateBlocks, settings: &NamenodeSettings) -> Result<ClientRequest, WireError> {
     let count = allocate.count as usize;
     if count > MAX_ITEMS {
         return Err(invalid_field("AllocateBlocks.count", "is too large"));
@@ -48,7 +48,7 @@ pub(super) fn release(release: v1::ReleaseBlocks) -> Result<Command, WireError> 
     }))
 }
 
-pub(super) fn write(write: v1::WriteExtents, settings: &Settings) -> Result<WriteExtents, RequestRefusal> {
+pub(super) fn write(write: v1::WriteExtents, settings: &NamenodeSettings) -> Result<WriteExtents, RequestRefusal> {
     check_count(write.blocks.len(), "WriteExtents.blocks")?;
     check_count(write.edits.len(), "WriteExtents.edits")?;
     if write.inline.as_ref().is_some_and(|inline| inline.len() as u64 > namespace::MAX_INLINE.get()) {
@@ -86,20 +86,20 @@ fn edit(wire: v1::Edit) -> Result<Edit, WireError> {
     }
 }
 
-pub(super) fn truncate(truncate: v1::Truncate, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn truncate(truncate: v1::Truncate, settings: &NamenodeSettings) -> Result<Command, WireError> {
     let length = truncate.length;
     let terms = terms(truncate.terms, settings);
     Ok(Command::Truncate(Truncate { place: place(truncate.place, "Truncate.place")?, length, terms }))
 }
 
-pub(super) fn punch(punch: v1::Punch, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn punch(punch: v1::Punch, settings: &NamenodeSettings) -> Result<Command, WireError> {
     let offset = punch.offset;
     let length = punch.length;
     let terms = terms(punch.terms, settings);
     Ok(Command::Punch(Punch { place: place(punch.place, "Punch.place")?, offset, length, terms }))
 }
 
-pub(super) fn clone_range(clone: v1::CloneRange, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn clone_range(clone: v1::CloneRange, settings: &NamenodeSettings) -> Result<Command, WireError> {
     Ok(Command::CloneRange(CloneRange {
         from: place(clone.from, "CloneRange.from")?,
         offset: clone.offset,
@@ -112,7 +112,7 @@ pub(super) fn clone_range(clone: v1::CloneRange, settings: &Settings) -> Result<
     }))
 }
 
-pub(super) fn concat(concat: v1::Concat, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn concat(concat: v1::Concat, settings: &NamenodeSettings) -> Result<Command, WireError> {
     check_count(concat.from.len(), "Concat.from")?;
     let source = |wire| place(Some(wire), "Concat.from");
     Ok(Command::Concat(Concat {
@@ -122,7 +122,7 @@ pub(super) fn concat(concat: v1::Concat, settings: &Settings) -> Result<Command,
     }))
 }
 
-pub(super) fn put(put: v1::PutBlocks, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn put(put: v1::PutBlocks, settings: &NamenodeSettings) -> Result<Command, WireError> {
     check_count(put.blocks.len(), "PutBlocks.blocks")?;
     let wire = put.destination.ok_or(invalid_field("PutBlocks.destination", "is missing"))?;
     let block = |wire| block_done(wire, "PutBlocks.blocks");
@@ -136,7 +136,7 @@ pub(super) fn put(put: v1::PutBlocks, settings: &Settings) -> Result<Command, Wi
     }))
 }
 
-fn terms(wire: Option<v1::ContentTerms>, settings: &Settings) -> ContentTerms {
+fn terms(wire: Option<v1::ContentTerms>, settings: &NamenodeSettings) -> ContentTerms {
     let v1::ContentTerms { mtime, clear_suid } = wire.unwrap_or_default();
     ContentTerms {
         mtime: mtime.map(Timestamp::from_signed_nanos),
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn invalid_edits_are_refused_and_settings_applied() {
-        let settings = Settings::default();
+        let settings = NamenodeSettings::default();
         let decode = |kind| super::super::request(Some(kind), &settings);
         let place = || Some(v1::Where { base: 9, path: Vec::new() });
         let block = || Some(v1::BlockId { inode: 5, number: 1 });

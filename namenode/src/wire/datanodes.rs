@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use namespace::row::{NodeRow, Service};
+use namespace::row::{NodeRow, ServiceState};
 use proto::{WireError, v1};
 use types::{BlockId, ByteSize, Code, GenStamp, NodeId, StorageId, Timestamp};
 
@@ -45,11 +45,11 @@ pub(crate) fn node_row(wire: v1::RegisterRequest) -> Result<NodeRow, WireError> 
 }
 
 /// Decodes a request to change the service state of a datanode.
-pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(NodeId, Service), WireError> {
+pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(NodeId, ServiceState), WireError> {
     let requested = v1::Service::try_from(wire.service);
     let service = match requested.map_err(|_| invalid_field("SetServiceRequest.service", "is unknown"))? {
-        v1::Service::InService => Service::InService,
-        v1::Service::Decommissioning => Service::Decommissioning,
+        v1::Service::InService => ServiceState::InService,
+        v1::Service::Decommissioning => ServiceState::Decommissioning,
         // Only the leader sets this state, when the drain is complete.
         v1::Service::Decommissioned => return Err(invalid_field("SetServiceRequest.service", "cannot be requested")),
         v1::Service::Maintenance => {
@@ -57,7 +57,7 @@ pub(crate) fn service(wire: &v1::SetServiceRequest, now: Timestamp) -> Result<(N
             if time.is_zero() || time > MAX_MAINTENANCE {
                 return Err(invalid_field("SetServiceRequest.for_ms", "must be more than zero and at most 30 days"));
             }
-            Service::Maintenance { until: now.saturating_add(time) }
+            ServiceState::Maintenance { until: now.saturating_add(time) }
         }
     };
     Ok((NodeId::new(wire.node), service))
@@ -331,8 +331,8 @@ mod tests {
         let decommission = v1::Service::Decommissioning.into();
         let maintenance = v1::Service::Maintenance.into();
         let until = Timestamp::from_nanos(2_000_005);
-        assert_eq!(read(maintenance, 2), Some((NodeId::new(3), Service::Maintenance { until })));
-        assert_eq!(read(decommission, 0), Some((NodeId::new(3), Service::Decommissioning)));
+        assert_eq!(read(maintenance, 2), Some((NodeId::new(3), ServiceState::Maintenance { until })));
+        assert_eq!(read(decommission, 0), Some((NodeId::new(3), ServiceState::Decommissioning)));
         let longest = 30 * 24 * 3_600_000;
         assert!(read(maintenance, longest).is_some(), "30 days");
         for (requested, for_ms) in [

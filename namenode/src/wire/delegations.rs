@@ -5,21 +5,21 @@ use std::sync::Arc;
 use namespace::audit::AuditedOperation;
 use namespace::class::ClassTable;
 use namespace::command::{
-    Command, CommitDeferred, DeferredChange, DeferredCommand, Delegate, Principal, SoftDelete, Where,
+    Command, CommitDeferred, DeferredChange, DeferredCommand, Delegate, PathRef, Principal, SoftDelete,
 };
-use namespace::delegation::{Grant, InodeRange, Reservation};
+use namespace::delegation::{DelegationGrant, InodeRange, Reservation};
 use proto::{WireError, v1};
 use types::deferred::BATCH_CHANGES;
 use types::{InodeId, Timestamp};
 
 use super::{Answer, ClientRequest, RequestRefusal, classes, inode, invalid_field, layout, request};
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::wire::attributes;
 
 /// The operation and the principal of a deferred change, for the audit log.
 pub(crate) type AuditedChange = (AuditedOperation, Arc<Principal>);
 
-pub(super) fn delegate(wire: v1::Delegate, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn delegate(wire: v1::Delegate, settings: &NamenodeSettings) -> Result<Command, WireError> {
     let directory = inode(wire.directory, "Delegate.directory")?;
     Ok(Delegate { directory, layout: layout(None, settings)?, inline_max: settings.effective_inline_max() }.into())
 }
@@ -27,7 +27,7 @@ pub(super) fn delegate(wire: v1::Delegate, settings: &Settings) -> Result<Comman
 /// Decodes a batch of deferred changes. `authorize` resolves the principal that a change claims, or the default one.
 pub(crate) fn commit_deferred(
     wire: v1::CommitDeferred,
-    settings: &Settings,
+    settings: &NamenodeSettings,
     authorize: impl Fn(Option<v1::Principal>) -> Result<Arc<Principal>, RequestRefusal>,
 ) -> Result<(Command, Vec<AuditedChange>), RequestRefusal> {
     if wire.changes.len().max(wire.returned.len()) > BATCH_CHANGES {
@@ -79,11 +79,11 @@ fn deferred(request: ClientRequest) -> Option<DeferredCommand> {
     })
 }
 
-pub(super) fn grant(grant: Grant, classes: &ClassTable) -> Answer {
-    let Grant { attributes, path, layout, inline_max, gid, reservation: reserved } = grant;
+pub(super) fn grant(grant: DelegationGrant, classes: &ClassTable) -> Answer {
+    let DelegationGrant { attributes, path, layout, inline_max, gid, reservation: reserved } = grant;
     Answer::Grant(Box::new(v1::Grant {
         attributes: Some(attributes::attributes(&attributes, classes)),
-        path: path.into_iter().map(|Where { base, path }| v1::Where { base: base.get(), path }).collect(),
+        path: path.into_iter().map(|PathRef { base, path }| v1::Where { base: base.get(), path }).collect(),
         layout: Some(v1::Layout {
             replication: layout.replication.into(),
             block_size: layout.block_size.get(),
@@ -116,8 +116,11 @@ mod tests {
             Some(named) if named.uid != 0 => Ok(Arc::new(crate::wire::principal(named)?)),
             _ => Err(RequestRefusal { class: Code::NotPermitted.into(), message: String::new() }),
         };
-        let read =
-            commit_deferred(v1::CommitDeferred { changes, ..Default::default() }, &Settings::default(), authorize);
+        let read = commit_deferred(
+            v1::CommitDeferred { changes, ..Default::default() },
+            &NamenodeSettings::default(),
+            authorize,
+        );
         read.map(|(_, audited)| audited.len()).map_err(|refused| refused.class.code())
     }
 

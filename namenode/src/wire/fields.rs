@@ -1,14 +1,14 @@
 //! Decodes and validates the fields that many messages share, such as paths, ids and lists.
 
-use namespace::bucket::Condition;
-use namespace::command::{BlockDone, Destination, Layout, Ownership, UploadName, Where};
+use namespace::bucket::ObjectCondition;
+use namespace::command::{BlockDone, FileDestination, FileLayout, OwnerAndMode, PathRef, UploadName};
 use namespace::placement;
 use proto::{WireError, v1};
 use types::{ByteSize, Code, GenStamp, InodeId, MAX_PATH, StorageId, TrashId};
 
 use super::RequestRefusal;
 use crate::MAX_LABEL;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 /// The maximum length of lists that normally have only a few items.
 pub(super) const MAX_SHORT_LIST: usize = 64;
@@ -22,7 +22,7 @@ pub(crate) fn invalid_field(field: &'static str, problem: &'static str) -> WireE
 
 pub(super) fn inline_content(
     content: impl Into<Vec<u8>> + AsRef<[u8]>,
-    settings: &Settings,
+    settings: &NamenodeSettings,
 ) -> Result<Vec<u8>, RequestRefusal> {
     if content.as_ref().len() as u64 > settings.files.inline_max.get() {
         let length = content.as_ref().len();
@@ -39,26 +39,26 @@ pub(crate) fn xattr_name(wire: Vec<u8>) -> Result<Vec<u8>, WireError> {
     if wire.len() > 2 * MAX_LABEL { Err(invalid_field("xattr.name", "is too long")) } else { Ok(wire) }
 }
 
-pub(crate) fn place(wire: Option<v1::Where>, field: &'static str) -> Result<Where, WireError> {
+pub(crate) fn place(wire: Option<v1::Where>, field: &'static str) -> Result<PathRef, WireError> {
     let v1::Where { base, path } = wire.ok_or(invalid_field(field, "is missing"))?;
     // The state machine checks the exact limit; this only keeps oversized input out of the log.
     if path.len() > 2 * MAX_PATH {
         return Err(invalid_field(field, "is too long"));
     }
     let base = if base == 0 { InodeId::ROOT } else { InodeId::new(base) };
-    Ok(Where { base, path })
+    Ok(PathRef { base, path })
 }
 
-pub(super) fn destination(wire: v1::Destination, field: &'static str) -> Result<Destination, WireError> {
-    Ok(Destination { place: place(wire.place, field)?, overwrite: wire.overwrite, parents: wire.parents })
+pub(super) fn destination(wire: v1::Destination, field: &'static str) -> Result<FileDestination, WireError> {
+    Ok(FileDestination { place: place(wire.place, field)?, overwrite: wire.overwrite, parents: wire.parents })
 }
 
-pub(super) fn ownership(wire: Option<v1::Ownership>) -> Result<Ownership, WireError> {
+pub(super) fn ownership(wire: Option<v1::Ownership>) -> Result<OwnerAndMode, WireError> {
     let v1::Ownership { uid, gid, mode, umask } = wire.ok_or(invalid_field("ownership", "is missing"))?;
-    Ok(Ownership { uid, gid, mode, umask: (umask != 0).then_some(umask) })
+    Ok(OwnerAndMode { uid, gid, mode, umask: (umask != 0).then_some(umask) })
 }
 
-pub(super) fn layout(wire: Option<v1::Layout>, settings: &Settings) -> Result<Layout, WireError> {
+pub(super) fn layout(wire: Option<v1::Layout>, settings: &NamenodeSettings) -> Result<FileLayout, WireError> {
     let v1::Layout { replication: count, block_size, storage_class: _ } = wire.unwrap_or_default();
     let block_size = if block_size == 0 { settings.files.block_size } else { ByteSize::new(block_size) };
     // A block must end at a chunk boundary for another one to follow it.
@@ -66,7 +66,7 @@ pub(super) fn layout(wire: Option<v1::Layout>, settings: &Settings) -> Result<La
         return Err(invalid_field("Layout.block_size", "is not a multiple of 4096"));
     }
     let replication = if count == 0 { settings.files.replication } else { replication(count, "Layout.replication")? };
-    Ok(Layout { replication, block_size, spread: None, class: None })
+    Ok(FileLayout { replication, block_size, spread: None, class: None })
 }
 
 pub(super) fn spread_rule(wire: i32, field: &'static str) -> Result<Option<placement::Policy>, WireError> {
@@ -152,14 +152,14 @@ pub(crate) fn trash_item(wire: u64, field: &'static str) -> Result<TrashId, Wire
     if wire == 0 { Err(invalid_field(field, "refers to item 0")) } else { Ok(TrashId::new(wire)) }
 }
 
-pub(super) fn condition(wire: v1::Condition) -> Result<Condition, WireError> {
+pub(super) fn condition(wire: v1::Condition) -> Result<ObjectCondition, WireError> {
     use v1::condition::Kind;
     match wire.kind.ok_or(invalid_field("Condition.kind", "is missing"))? {
-        Kind::Absent(_) => Ok(Condition::Absent),
-        Kind::Exists(_) => Ok(Condition::Exists),
+        Kind::Absent(_) => Ok(ObjectCondition::Absent),
+        Kind::Exists(_) => Ok(ObjectCondition::Exists),
         Kind::Matches(v1::Etags { etags }) if etags.len() <= MAX_SHORT_LIST => {
             let etags = etags.into_iter().map(|etag| label(etag, "Condition.matches"));
-            Ok(Condition::Matches { etags: etags.collect::<Result<_, _>>()? })
+            Ok(ObjectCondition::Matches { etags: etags.collect::<Result<_, _>>()? })
         }
         Kind::Matches(_) => Err(invalid_field("Condition.matches", "has too many items")),
     }

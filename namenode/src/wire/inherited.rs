@@ -2,7 +2,8 @@
 //! replication and the rack rule.
 
 use namespace::command::{
-    Command, CompleteUpload, Content, Create, NewPart, OpenHandle, PartContent, Publish, PutBlocks, PutInline, PutPart,
+    Command, CompleteUpload, Create, NewPart, OpenHandle, PartContent, Publish, PublishedContent, PutBlocks, PutInline,
+    PutPart,
 };
 use namespace::directory_policy::{DirectoryPolicy, IntendedPath};
 use namespace::placement;
@@ -75,8 +76,8 @@ pub(crate) fn spread(command: &mut Command, rule: Option<placement::Policy>) {
         }
         Command::OpenHandle(OpenHandle { create: Some(create), .. }) => create.layout.spread = rule,
         Command::Publish(Publish { publication }) => match &mut publication.content {
-            Content::Inline { layout, .. } | Content::Copied { layout, .. } => layout.spread = rule,
-            Content::Written { .. } | Content::Directory { .. } => {}
+            PublishedContent::Inline { layout, .. } | PublishedContent::Copied { layout, .. } => layout.spread = rule,
+            PublishedContent::Written { .. } | PublishedContent::Directory { .. } => {}
         },
         Command::CompleteUpload(CompleteUpload { completion }) => completion.layout.spread = rule,
         Command::PutPart(PutPart { part: NewPart { content: PartContent::Shared { spread, .. }, .. }, .. }) => {
@@ -90,17 +91,17 @@ pub(crate) fn spread(command: &mut Command, rule: Option<placement::Policy>) {
 mod tests {
     use super::super::{ClientRequest, request};
     use super::*;
-    use crate::settings::Settings;
+    use crate::settings::NamenodeSettings;
 
     fn destination(path: &str) -> Option<v1::Destination> {
         let place = v1::Where { base: 0, path: path.into() };
         Some(v1::Destination { place: Some(place), overwrite: false, parents: false })
     }
 
-    fn layout_of(mut kind: Kind) -> namespace::command::Layout {
+    fn layout_of(mut kind: Kind) -> namespace::command::FileLayout {
         let rule = Some(placement::Policy::Spread);
         inherit(&mut kind, DirectoryPolicy { replication: Some(2), spread: rule, class: None });
-        let Ok(ClientRequest::Command(mut command, _)) = request(Some(kind), &Settings::default()) else {
+        let Ok(ClientRequest::Command(mut command, _)) = request(Some(kind), &NamenodeSettings::default()) else {
             panic!("must be accepted")
         };
         spread(&mut command, rule);
@@ -111,14 +112,17 @@ mod tests {
             Command::OpenHandle(OpenHandle { create, .. }) => create.expect("makes one").layout,
             Command::CompleteUpload(CompleteUpload { completion }) => completion.layout,
             Command::PutPart(PutPart { part, .. }) => match part.content {
-                PartContent::Shared { replication, spread, .. } => {
-                    namespace::command::Layout { replication, spread, class: None, block_size: types::ByteSize::ZERO }
-                }
+                PartContent::Shared { replication, spread, .. } => namespace::command::FileLayout {
+                    replication,
+                    spread,
+                    class: None,
+                    block_size: types::ByteSize::ZERO,
+                },
                 PartContent::Written { .. } => panic!("shared"),
             },
             Command::Publish(Publish { publication }) => match publication.content {
-                Content::Inline { layout, .. } | Content::Copied { layout, .. } => layout,
-                Content::Written { .. } | Content::Directory { .. } => panic!("a new file"),
+                PublishedContent::Inline { layout, .. } | PublishedContent::Copied { layout, .. } => layout,
+                PublishedContent::Written { .. } | PublishedContent::Directory { .. } => panic!("a new file"),
             },
             other => panic!("makes no file: {other:?}"),
         }

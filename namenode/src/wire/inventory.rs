@@ -1,6 +1,6 @@
 //! Decodes the inventory reports of datanodes: changes, digests and pages.
 
-use namespace::inventory::Page;
+use namespace::inventory::InventorySlice;
 use proto::{WireError, v1};
 use types::inventory::{BUCKETS, Bucket, Digest, ReplicaChange, Stored};
 use types::{BlockId, ByteSize, StorageId};
@@ -75,7 +75,7 @@ pub(crate) fn digests(wire: &v1::StorageDigests) -> Result<(StorageId, Vec<Diges
 }
 
 /// Decodes a page and its bucket. Fails unless its replicas are sorted and within its range.
-pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Page), WireError> {
+pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), InventorySlice), WireError> {
     let storage = proto::storage_id(&wire.storage, "BucketPage.storage")?;
     let bucket = bucket(wire.bucket, "BucketPage.bucket")?;
     if wire.replicas.len() > MAX_PAGE {
@@ -99,7 +99,7 @@ pub(crate) fn page(wire: v1::BucketPage) -> Result<((StorageId, Bucket), Page), 
     {
         return Err(invalid_field("BucketPage.until", "is not after the start of the page"));
     }
-    Ok(((storage, bucket), Page { after, stored, until }))
+    Ok(((storage, bucket), InventorySlice { after, stored, until }))
 }
 
 fn stored(wire: v1::StoredReplica) -> Result<Stored, WireError> {

@@ -7,7 +7,7 @@ use types::Timestamp;
 use types::journal::MAX_UNCOMMITTED;
 
 use super::{ClientRequest, RequestRefusal, TargetConstraints, content, inode, invalid_field, place, short_list};
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 /// The records that a datanode has found behind the checkpoint of a journal.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -26,7 +26,7 @@ pub(super) fn open(wire: v1::OpenJournal) -> Result<ClientRequest, WireError> {
     ))
 }
 
-pub(super) fn checkpoint(wire: v1::CheckpointJournal, settings: &Settings) -> Result<Command, RequestRefusal> {
+pub(super) fn checkpoint(wire: v1::CheckpointJournal, settings: &NamenodeSettings) -> Result<Command, RequestRefusal> {
     let block = proto::block_id(wire.block, "CheckpointJournal.block")?;
     let write = wire.write.map(|write| content::write(write, settings)).transpose()?;
     Ok(CheckpointJournal { block, checkpoint: wire.checkpoint, write }.into())

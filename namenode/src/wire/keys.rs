@@ -4,12 +4,12 @@ use namespace::access_key::AccessKeyRow;
 use namespace::bucket::BucketSetting;
 use namespace::class::ClassTable;
 use namespace::command::{
-    Attribute, Command, Content, CreateBucket, DeleteBucket, KeyRename, Publication, Publish, PutAccessKey,
-    RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, Source,
+    Attribute, Command, CreateBucket, DeleteBucket, KeyRename, Publication, Publish, PublishedContent, PutAccessKey,
+    RemoveAccessKey, RenameKey, SetBucketSetting, SoftDeleteKey, SourceObjectRef,
 };
 use namespace::identity::{PublicKey, UidRange, UserKeyPair};
 use namespace::key_listing::{KeyItem, KeyPage};
-use namespace::query::{Bucket, FoundKey, OpenedObject, OpenedVersion};
+use namespace::query::{BucketSummary, OpenedObject, OpenedVersion, ResolvedAccessKey};
 use namespace::row::Attributes;
 use namespace::version::ObjectVersion;
 use proto::{WireError, v1};
@@ -22,7 +22,7 @@ use super::{
 };
 use super::{fit_page, trash, versions};
 use crate::datanodes::DatanodeRegistry;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::wire::attributes::{attributes, opened_parts};
 
 type Answer = v1::reply::Result;
@@ -32,26 +32,26 @@ const MAX_ATTRIBUTES: usize = 64 << 10;
 /// The maximum size of an access key's sealed secret, in bytes.
 const MAX_SEALED: usize = 1024;
 
-pub(super) fn publish(wire: v1::Publish, settings: &Settings) -> Result<Command, RequestRefusal> {
+pub(super) fn publish(wire: v1::Publish, settings: &NamenodeSettings) -> Result<Command, RequestRefusal> {
     use v1::publish::Content as Wire;
     let content = match wire.content.ok_or(invalid_field("Publish.content", "is missing"))? {
-        Wire::Inline(put) => Content::Inline {
+        Wire::Inline(put) => PublishedContent::Inline {
             ownership: ownership(put.ownership)?,
             layout: layout(put.layout, settings)?,
             content: inline_content(put.content, settings)?,
         },
-        Wire::Written(complete) => Content::Written {
+        Wire::Written(complete) => PublishedContent::Written {
             inode: inode(complete.inode, "Publish.written")?,
             last: complete.last.map(|wire| block_done(wire, "Publish.written")).transpose()?,
             min_replicas: settings.files.min_replicas,
         },
-        Wire::Copied(copy) => Content::Copied {
+        Wire::Copied(copy) => PublishedContent::Copied {
             ownership: ownership(copy.ownership)?,
             layout: layout(copy.layout, settings)?,
             source: source(copy.source)?,
             class: None,
         },
-        Wire::Directory(wire) => Content::Directory { ownership: ownership(Some(wire))? },
+        Wire::Directory(wire) => PublishedContent::Directory { ownership: ownership(Some(wire))? },
     };
     let attributes = object_attributes(&wire.properties, wire.attributes)?;
     let publication = Publication {
@@ -85,7 +85,7 @@ pub(super) fn metadata_too_large() -> RequestRefusal {
     RequestRefusal { class: Code::TooLarge.into(), message }
 }
 
-pub(super) fn delete_key(wire: v1::DeleteKey, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn delete_key(wire: v1::DeleteKey, settings: &NamenodeSettings) -> Result<Command, WireError> {
     Ok(Command::SoftDeleteKey(SoftDeleteKey {
         bucket: label(wire.bucket, "DeleteKey.bucket")?,
         key: key(wire.key, "DeleteKey.key")?,
@@ -209,8 +209,8 @@ pub(crate) fn key_page(page: KeyPage, classes: &ClassTable) -> Answer {
     Answer::KeyPage(v1::KeyPage { items, resume })
 }
 
-pub(crate) fn buckets(found: Vec<Bucket>, classes: &ClassTable) -> Answer {
-    let bucket = |bucket: Bucket| v1::Bucket {
+pub(crate) fn buckets(found: Vec<BucketSummary>, classes: &ClassTable) -> Answer {
+    let bucket = |bucket: BucketSummary| v1::Bucket {
         name: bucket.name,
         created: bucket.created.nanos(),
         attributes: Some(attributes(&bucket.attributes, classes)),
@@ -230,8 +230,8 @@ fn bucket_setting((setting, value): (BucketSetting, Vec<u8>)) -> v1::BucketSetti
     v1::BucketSetting { kind: kind.into(), value }
 }
 
-pub(crate) fn access_keys(found: Vec<(String, FoundKey)>) -> Answer {
-    let key = |(id, FoundKey { row, disabled }): (String, FoundKey)| {
+pub(crate) fn access_keys(found: Vec<(String, ResolvedAccessKey)>) -> Answer {
+    let key = |(id, ResolvedAccessKey { row, disabled }): (String, ResolvedAccessKey)| {
         let namespace::command::Principal { uid, gid, groups, .. } = row.principal;
         let principal = Some(v1::Principal { uid, gid, groups, path_checked: false });
         let user = row.user.unwrap_or_default();
@@ -247,9 +247,9 @@ pub(crate) fn access_keys(found: Vec<(String, FoundKey)>) -> Answer {
     Answer::AccessKeys(v1::AccessKeys { keys })
 }
 
-pub(crate) fn source(wire: Option<v1::Source>) -> Result<Source, WireError> {
+pub(crate) fn source(wire: Option<v1::Source>) -> Result<SourceObjectRef, WireError> {
     let wire = wire.ok_or(invalid_field("Source", "is missing"))?;
-    Ok(Source {
+    Ok(SourceObjectRef {
         bucket: label(wire.bucket, "Source.bucket")?,
         key: key(wire.key, "Source.key")?,
         inode: inode(wire.inode, "Source.inode")?,
@@ -266,7 +266,7 @@ mod tests {
 
     #[test]
     fn invalid_key_operations_are_refused() {
-        let settings = Settings::default();
+        let settings = NamenodeSettings::default();
         let wire = |content| v1::Publish { bucket: "b".to_owned(), key: b"k".to_vec(), content, ..Default::default() };
         assert!(publish(wire(None), &settings).is_err());
         let owner = || Some(v1::publish::Content::Directory(v1::Ownership::default()));
@@ -279,7 +279,7 @@ mod tests {
         assert!(condition(v1::Condition { kind: Some(matches) }).is_err());
         assert!(condition(v1::Condition { kind: None }).is_err());
         let too_long = v1::DeleteKey { key: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
-        assert!(delete_key(too_long, &Settings::default()).is_err());
+        assert!(delete_key(too_long, &NamenodeSettings::default()).is_err());
         let long_target = v1::RenameKey { to: vec![b'k'; 2 * MAX_PATH + 1], ..Default::default() };
         let empty = v1::Condition { kind: None };
         let valid = v1::RenameKey::default();

@@ -3,7 +3,7 @@
 use namespace::class::ClassTable;
 use namespace::command::{NewBlock, Reply};
 use namespace::directory_policy::EffectivePolicy;
-use namespace::query::{ExtentMap, Listing, OpenedFile};
+use namespace::query::{DirectoryListingPage, ExtentMap, OpenedFile};
 use namespace::{StorageClassError, row};
 use proto::v1;
 use types::token::Right;
@@ -148,7 +148,7 @@ pub(crate) const fn supergroup(gid: Option<u32>) -> Answer {
     Answer::Supergroup(v1::Supergroup { gid })
 }
 
-pub(crate) fn listing(listing: Listing, classes: &ClassTable) -> Answer {
+pub(crate) fn listing(listing: DirectoryListingPage, classes: &ClassTable) -> Answer {
     let entry =
         |(name, row): (Vec<u8>, row::Attributes)| v1::Entry { name, attributes: Some(attributes(&row, classes)) };
     let (entries, is_cut) = super::fit_page(listing.entries.into_iter().map(entry));

@@ -11,7 +11,7 @@ use types::{InodeId, Timestamp};
 
 use super::{Answer, ClientRequest, RequestRefusal, inode, invalid_field, layout, ownership, place};
 use crate::clients::watches::WatchEvent;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 /// The maximum number of files that one message closes.
 const MAX_CLOSED_FILES: usize = 1000;
@@ -22,7 +22,7 @@ pub(super) fn set_lock(set: v1::SetLock) -> Result<ClientRequest, RequestRefusal
     let lock = lock_request(set.wish)?;
     Ok(match lock.kind {
         Some(kind) if set.wait => ClientRequest::WaitForLock { inode, lock, kind },
-        _ => ClientRequest::Command(Command::SetLock(SetLock { inode, wish: lock, wait: false }), None),
+        _ => ClientRequest::Command(Command::SetLock(SetLock { inode, request: lock, wait: false }), None),
     })
 }
 
@@ -55,7 +55,7 @@ pub(super) fn cancel(cancel: &v1::CancelLocks) -> Result<ClientRequest, RequestR
     Ok(ClientRequest::CancelLocks { inode: inode(cancel.inode, "CancelLocks.inode")?, owner: cancel.owner })
 }
 
-pub(super) fn open(open: v1::OpenHandle, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn open(open: v1::OpenHandle, settings: &NamenodeSettings) -> Result<Command, WireError> {
     let v1::OpenHandle { place: at, read, write, create, is_writer } = open;
     let create = match create {
         Some(new) => Some(NewOpenFile {
@@ -115,7 +115,7 @@ pub(crate) fn lock_holder(held: Option<HeldLock>) -> Answer {
 
 /// Encodes a watch notification.
 pub(crate) fn changes(event: WatchEvent) -> v1::Changes {
-    let change = |InodeChange { inode, what }: InodeChange| v1::Change {
+    let change = |InodeChange { inode, kind: what }: InodeChange| v1::Change {
         inode: inode.get(),
         what: Some(match what {
             ChangeKind::Name(name) => v1::change::What::Name(name),

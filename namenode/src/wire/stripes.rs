@@ -1,7 +1,7 @@
 //! Stripes as datanodes receive them.
 
 use namespace::margin::{self, Margin};
-use namespace::repair::{Facts, Liveness};
+use namespace::repair::{ClusterFacts, Liveness};
 use namespace::row::{BlockLocation, BlockRow};
 use namespace::stripe::Stripe;
 use proto::v1;
@@ -18,7 +18,7 @@ pub(crate) fn margin(Margin { hosts, racks }: Margin) -> v1::Margin {
 /// Returns the layout without tokens, because an order may wait longer than they last.
 ///
 /// The sources of a block are its good replicas, the decoders if it is a member without any, and at last its damaged replicas.
-pub(crate) fn stripe_layout(stripe: &Stripe, facts: &Facts, datanodes: &DatanodeRegistry) -> v1::StripeLayout {
+pub(crate) fn stripe_layout(stripe: &Stripe, facts: &ClusterFacts, datanodes: &DatanodeRegistry) -> v1::StripeLayout {
     let good = |location: BlockLocation| {
         let silent = facts.live(&location).is_some_and(|member| member.liveness == Liveness::Suspect)
             || facts.hung_volumes.contains(&location.storage);
@@ -58,7 +58,7 @@ pub(crate) fn encode_order(
     stripe: &Stripe,
     targets: &[(usize, BlockLocation)],
     rate: u64,
-    (facts, datanodes): (&Facts, &DatanodeRegistry),
+    (facts, datanodes): (&ClusterFacts, &DatanodeRegistry),
 ) -> v1::task::Kind {
     let locations: Vec<BlockLocation> = targets.iter().map(|(_, location)| *location).collect();
     let target = |((index, _), location): (&(usize, BlockLocation), v1::Location)| v1::ParityTarget {
@@ -83,7 +83,7 @@ pub(crate) fn check_order(
     stripe: &Stripe,
     checker: BlockLocation,
     rate: u64,
-    (facts, datanodes): (&Facts, &DatanodeRegistry),
+    (facts, datanodes): (&ClusterFacts, &DatanodeRegistry),
 ) -> v1::task::Kind {
     let (block, row) = &stripe.parity()[0].blocks[0];
     v1::task::Kind::CheckStripe(v1::CheckStripe {

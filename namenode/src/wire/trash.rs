@@ -10,14 +10,14 @@ use types::TrashId;
 
 use super::fields::trash_item;
 use super::{Answer, fit_page, place};
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::wire::attributes::attributes;
 
 /// The maximum number of items that one command purges.
 const PURGE_LIMIT: u32 = 1000;
 
 /// Decodes a deletion as a soft delete, which the superuser can undo during the grace period of its replicas.
-pub(super) fn soft_delete(wire: v1::Delete, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn soft_delete(wire: v1::Delete, settings: &NamenodeSettings) -> Result<Command, WireError> {
     let keep_nanos = nanos(settings.removal.delete_grace);
     Ok(Command::SoftDelete(SoftDelete {
         place: place(wire.place, "Delete.place")?,
@@ -31,7 +31,7 @@ pub(super) fn nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
-pub(super) fn trash(wire: v1::Trash, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn trash(wire: v1::Trash, settings: &NamenodeSettings) -> Result<Command, WireError> {
     let keep_nanos = nanos(settings.removal.trash_expiry);
     Ok(Command::Trash(Trash { place: place(wire.place, "Trash.place")?, recursive: wire.recursive, keep_nanos }))
 }

@@ -4,7 +4,7 @@ use namespace::class::ClassTable;
 use namespace::command::{
     AbortUpload, Command, CompleteUpload, Completion, CreateUpload, NewPart, PartContent, PartName, PutPart,
 };
-use namespace::query::{Part, Parts, Upload, UploadItem, UploadPage};
+use namespace::query::{PartSummary, UploadItem, UploadPage, UploadPartPage, UploadSummary};
 use proto::{WireError, v1};
 use types::{ByteSize, InodeId, Timestamp};
 
@@ -13,7 +13,7 @@ use super::fields::condition;
 use super::fields::{key, label, part_number, upload_name};
 use super::keys::{metadata_too_large, object_attributes};
 use super::{MAX_XATTR, RequestRefusal, block_done, inode, invalid_field, layout, ownership};
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::wire::keys::source;
 
 type Answer = v1::reply::Result;
@@ -35,7 +35,7 @@ pub(super) fn create(wire: v1::CreateUpload) -> Result<Command, RequestRefusal> 
     }))
 }
 
-pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command, RequestRefusal> {
+pub(super) fn put_part(wire: v1::PutPart, settings: &NamenodeSettings) -> Result<Command, RequestRefusal> {
     use v1::put_part::Content;
     if wire.properties.len() > MAX_XATTR {
         return Err(metadata_too_large());
@@ -56,7 +56,7 @@ pub(super) fn put_part(wire: v1::PutPart, settings: &Settings) -> Result<Command
     Ok(Command::PutPart(PutPart { upload: upload_name(wire.upload)?, number: part_number(wire.number)?, part }))
 }
 
-pub(super) fn complete(wire: v1::CompleteUpload, settings: &Settings) -> Result<Command, RequestRefusal> {
+pub(super) fn complete(wire: v1::CompleteUpload, settings: &NamenodeSettings) -> Result<Command, RequestRefusal> {
     if wire.parts.len() > MAX_PARTS {
         return Err(invalid_field("CompleteUpload.parts", "has more than 10000 items").into());
     }
@@ -97,8 +97,8 @@ pub(super) fn part_stored(inode: InodeId, length: ByteSize, modified: Timestamp)
     Answer::Part(v1::Part { inode, length, modified, ..Default::default() })
 }
 
-fn upload(upload: Upload, classes: &ClassTable) -> v1::Upload {
-    let Upload { key, id, initiated, uid, gid, properties, class } = upload;
+fn upload(upload: UploadSummary, classes: &ClassTable) -> v1::Upload {
+    let UploadSummary { key, id, initiated, uid, gid, properties, class } = upload;
     let storage_class = class_name(class, classes);
     v1::Upload { id: id.get(), initiated: initiated.nanos(), key, uid, gid, properties, storage_class }
 }
@@ -116,9 +116,9 @@ pub(crate) fn uploads(page: UploadPage, classes: &ClassTable) -> Answer {
     Answer::FoundUploads(v1::FoundUploads { items, more: page.more, ..Default::default() })
 }
 
-pub(crate) fn parts(found: Parts, classes: &ClassTable) -> Answer {
-    let part = |part: Part| {
-        let Part { number, inode, length, modified, etag, properties } = part;
+pub(crate) fn parts(found: UploadPartPage, classes: &ClassTable) -> Answer {
+    let part = |part: PartSummary| {
+        let PartSummary { number, inode, length, modified, etag, properties } = part;
         let inode = inode.get();
         let length = length.get();
         let modified = modified.nanos();
@@ -140,7 +140,7 @@ mod tests {
 
     #[test]
     fn invalid_upload_operations_are_refused() {
-        let settings = Settings::default();
+        let settings = NamenodeSettings::default();
         let named = || Some(v1::UploadName { bucket: "b".to_owned(), key: b"k".to_vec(), id: 9 });
         let long = v1::CreateUpload { properties: vec![0; MAX_XATTR + 1], ..Default::default() };
         assert_eq!(create(long).expect_err("too long").class.code(), Code::TooLarge);

@@ -9,7 +9,7 @@ use types::{Code, VersionId, lifecycle};
 use super::attributes::class_name;
 use super::fields::{condition, invalid_field, key, label};
 use super::{RequestRefusal, trash};
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 pub(super) fn set_versioning(wire: v1::SetVersioning) -> Result<Command, WireError> {
     let versioning = wire.versioning.ok_or(invalid_field("SetVersioning.versioning", "is missing"))?.try_into()?;
@@ -35,7 +35,7 @@ pub(super) fn set_lock(wire: v1::SetObjectLock) -> Result<Command, WireError> {
     Ok(SetObjectLock { bucket, key, version: wire.version.map(VersionId::new), change }.into())
 }
 
-pub(super) fn delete(wire: v1::DeleteVersion, settings: &Settings) -> Result<Command, WireError> {
+pub(super) fn delete(wire: v1::DeleteVersion, settings: &NamenodeSettings) -> Result<Command, WireError> {
     Ok(Command::DeleteVersion(DeleteVersion {
         bucket: label(wire.bucket, "DeleteVersion.bucket")?,
         key: key(wire.key, "DeleteVersion.key")?,

@@ -12,11 +12,11 @@ use std::collections::VecDeque;
 use types::{BlockId, ByteSize, InodeId, SnapshotId, StorageId};
 
 use crate::model::{
-    BlockRow, DirectoryRow, EntryRef, EntryRow, ExtentRow, FileBody, FileData, InodeBody, InodeRow, Page, QueryError,
-    Row, Rows, Usage, View, ViewError, Where, codec, key, path,
+    BlockRow, DirectoryRow, EntryRef, EntryRow, ExtentRow, FileBody, FileData, InodeBody, InodeRow, Page, PathRef,
+    QueryError, Row, Rows, Usage, View, ViewError, codec, key, path,
 };
-use crate::planning::repair::{self, Facts, Health};
-use crate::rules::access::Caller;
+use crate::planning::repair::{self, ClusterFacts, Health};
+use crate::rules::access::AccessContext;
 use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::{resolve, snapshots};
 
@@ -30,7 +30,7 @@ const EXTENT_PAGE: usize = 256;
 pub struct PathFinding {
     pub path: Vec<u8>,
     pub inode: InodeId,
-    pub what: FindingKind,
+    pub kind: FindingKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -108,7 +108,7 @@ pub struct Fsck {
     stack: Vec<DirectoryFrame>,
     /// The entry, path and row at which the check starts. The first step takes it.
     start: Option<(EntryRef, Vec<u8>, InodeRow)>,
-    looked: FsckProgress,
+    progress: FsckProgress,
     /// The directory and id of the snapshot being checked, or `None` for the live tree.
     snapshot: Option<(InodeId, SnapshotId)>,
 }
@@ -118,7 +118,7 @@ impl Fsck {
     ///
     /// # Errors
     /// Fails if `place` does not exist, or if the caller is not the superuser: the check reveals every name.
-    pub fn new(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Self, QueryError> {
+    pub fn new(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Self, QueryError> {
         caller.check_superuser(|| path::show(place))?;
         let (snapshot, (slot, row)) = match snapshots::split_path(view, place)? {
             Some((id, inside)) => {
@@ -128,11 +128,11 @@ impl Fsck {
             None => (None, resolve::find(view, caller, place)?),
         };
         let path = path::show(place).into_bytes();
-        Ok(Self { stack: Vec::new(), start: Some((slot, path, row)), looked: FsckProgress::default(), snapshot })
+        Ok(Self { stack: Vec::new(), start: Some((slot, path, row)), progress: FsckProgress::default(), snapshot })
     }
 
-    pub const fn looked(&self) -> FsckProgress {
-        self.looked
+    pub const fn progress(&self) -> FsckProgress {
+        self.progress
     }
 
     /// Checks about `rows` more entries and extents, and passes each finding to `report`. Returns `true` if the check
@@ -143,20 +143,20 @@ impl Fsck {
     pub fn step(
         &mut self,
         view: &impl View,
-        facts: &Facts,
+        facts: &ClusterFacts,
         rows: usize,
         report: &mut impl FnMut(PathFinding),
     ) -> Result<bool, ViewError> {
         let Some((directory, id)) = self.snapshot else {
             return self.advance(FsckStep { view, facts, report, budget: rows });
         };
-        let snapshot_view = match SnapshotView::open(view, Caller::SYSTEM, directory, id) {
+        let snapshot_view = match SnapshotView::open(view, AccessContext::SYSTEM, directory, id) {
             Ok(snapshot_view) => snapshot_view,
             Err(QueryError::View(error)) => return Err(error),
             Err(QueryError::Refused(error)) => unreachable!("all steps read the state in which it was found: {error}"),
         };
         // The sums of a snapshot include noncurrent versions and exclude hard links that count elsewhere, and an open block is hidden.
-        let mut report = |finding: PathFinding| match finding.what {
+        let mut report = |finding: PathFinding| match finding.kind {
             FindingKind::Broken(BrokenInvariant::Sums { .. } | BrokenInvariant::Extents { .. }) => {}
             FindingKind::Broken(_) | FindingKind::Block { .. } => report(finding),
         };
@@ -242,7 +242,7 @@ impl Fsck {
                 parent.from_children.directories += 1;
                 add_usage(&mut parent.from_children, directory.usage);
             }
-            self.looked.directories += 1;
+            self.progress.directories += 1;
             self.stack.push(DirectoryFrame::new(inode, path, directory));
             return Ok(());
         }
@@ -257,7 +257,7 @@ impl Fsck {
             }
             return Ok(());
         }
-        self.looked.files += 1;
+        self.progress.files += 1;
         let mut file_usage = Usage { files: 1, ..Usage::default() };
         if let InodeBody::File(file) = &row.body {
             file_usage.bytes = file.length.get();
@@ -268,8 +268,8 @@ impl Fsck {
             add_usage(&mut parent.from_children, file_usage);
         }
         if let InodeBody::File(file) = &row.body {
-            self.looked.bytes += file.length.get();
-            self.looked.blocks += check.check_file(&path, inode, file)?;
+            self.progress.bytes += file.length.get();
+            self.progress.blocks += check.check_file(&path, inode, file)?;
         }
         Ok(())
     }
@@ -332,14 +332,14 @@ const fn add_usage(usage: &mut Usage, below: Usage) {
 /// The context of one step: the state, the receiver of findings, and the remaining number of rows.
 struct FsckStep<'a, V, T> {
     view: &'a V,
-    facts: &'a Facts,
+    facts: &'a ClusterFacts,
     report: &'a mut T,
     budget: usize,
 }
 
 impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
     fn report_broken(&mut self, path: &[u8], inode: InodeId, broken: BrokenInvariant) {
-        (self.report)(PathFinding { path: path.to_vec(), inode, what: FindingKind::Broken(broken) });
+        (self.report)(PathFinding { path: path.to_vec(), inode, kind: FindingKind::Broken(broken) });
     }
 
     /// Returns the result of `read`. If a row is damaged, reports it and returns `None`.
@@ -443,7 +443,7 @@ impl<V: View, T: FnMut(PathFinding)> FsckStep<'_, V, T> {
         }
         let health = repair::health(&row, self.facts);
         let what = FindingKind::Block { offset, length, block, row, health };
-        (self.report)(PathFinding { path: path.to_vec(), inode, what });
+        (self.report)(PathFinding { path: path.to_vec(), inode, kind: what });
         length.get()
     }
 }

@@ -13,10 +13,10 @@ use types::{BlockId, InodeId, NodeId, SessionId};
 use self::decoded_rows::DecodedRows;
 use crate::checks::fsck::{FindingKind, Fsck, PathFinding};
 use crate::checks::replica_index::IndexCheck;
-use crate::model::{BlockState, FileData, InodeBody, Kind, LockKind, MemoryView, SystemRow, Usage, Where, key};
-use crate::planning::repair::Facts;
+use crate::model::{BlockState, FileData, InodeBody, InodeKind, LockKind, MemoryView, PathRef, SystemRow, Usage, key};
+use crate::planning::repair::ClusterFacts;
 use crate::queries;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 
 fn check_volume_owners(state: &MemoryView, exist: bool) {
     let nodes = queries::nodes(state).expect("memory does not fail");
@@ -61,19 +61,20 @@ pub fn check(state: &MemoryView) {
 
 /// Checks that fsck reports no violation and visits the whole tree.
 fn check_fsck(state: &MemoryView) {
-    let root = Where { base: InodeId::ROOT, path: Vec::new() };
-    let mut fsck = Fsck::new(state, Caller::SYSTEM, &root).expect("the root exists");
+    let root = PathRef { base: InodeId::ROOT, path: Vec::new() };
+    let mut fsck = Fsck::new(state, AccessContext::SYSTEM, &root).expect("the root exists");
     let mut broken = Vec::new();
-    let mut report = |finding: PathFinding| match finding.what {
+    let mut report = |finding: PathFinding| match finding.kind {
         FindingKind::Broken(invariant) => broken.push((finding.path, invariant)),
         FindingKind::Block { .. } => {}
     };
-    while !fsck.step(state, &Facts::default(), 7, &mut report).expect("memory does not fail") {}
+    while !fsck.step(state, &ClusterFacts::default(), 7, &mut report).expect("memory does not fail") {}
     let mut index = IndexCheck::default();
     while !index.step(state, 7, &mut report).expect("memory does not fail") {}
     assert_eq!(broken, []);
-    let usage = queries::stat(state, Caller::SYSTEM, &root).expect("the root exists").usage.expect("a directory");
-    let progress = fsck.looked();
+    let usage =
+        queries::stat(state, AccessContext::SYSTEM, &root).expect("the root exists").usage.expect("a directory");
+    let progress = fsck.progress();
     assert_eq!(
         (progress.files, progress.directories, progress.bytes),
         (usage.files, usage.directories + 1, usage.bytes)
@@ -143,7 +144,7 @@ fn check_tree(rows: &DecodedRows) {
     }
     assert!(rows.links.keys().eq(&named), "links and named files differ");
     for (inode, row) in &rows.directories {
-        let removed = rows.garbage.get(inode) == Some(&Kind::Directory);
+        let removed = rows.garbage.get(inode) == Some(&InodeKind::Directory);
         assert!(directories.contains(inode) != removed, "{inode} is in the tree or garbage, and not both");
         // The entries of a removed tree are freed one by one without updating its usage.
         let ancestors = std::iter::successors(Some((*inode, row)), |(_, row)| {
@@ -385,7 +386,7 @@ fn check_blocks(rows: &DecodedRows, outside_files: &BTreeSet<BlockId>) {
     let inodes: BTreeSet<InodeId> = files.chain(rows.parts.keys().copied()).collect();
     let mut live: BTreeMap<BlockId, u64> = BTreeMap::new();
     for ((inode, _), extent) in &rows.extents {
-        let garbage = rows.garbage.get(inode) == Some(&Kind::File);
+        let garbage = rows.garbage.get(inode) == Some(&InodeKind::File);
         assert!(inodes.contains(inode) != garbage, "extents of {inode} belong to a file or are garbage");
         let block = &rows.blocks[&extent.block];
         let held = if block.state == BlockState::Writing { block.length } else { extent.length };

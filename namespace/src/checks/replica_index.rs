@@ -37,7 +37,7 @@ impl IndexCheck {
         let Some((coverage, range)) = coverage.zip(self.unread.pop()) else {
             for (storage, _) in self.volumes.extract_if(.., |_, difference| *difference != Default::default()) {
                 let what = FindingKind::Broken(BrokenInvariant::ReplicaIndex { storage });
-                report(PathFinding { path: b"/".to_vec(), inode: InodeId::ROOT, what });
+                report(PathFinding { path: b"/".to_vec(), inode: InodeId::ROOT, kind: what });
             }
             return Ok(true);
         };

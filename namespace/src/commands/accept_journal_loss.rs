@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, Reply, View, Where, path};
+use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, PathRef, Reply, View, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{journals, resolve};
 
@@ -10,7 +10,7 @@ use crate::rules::{journals, resolve};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AcceptJournalLoss {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
 }
 
 impl Operation for AcceptJournalLoss {

@@ -4,8 +4,8 @@ use types::SNAPSHOT_DIRECTORY;
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_SNAPSHOTS;
 use crate::model::{
-    AuditedOperation, DirectoryProtection, DirectoryRow, Outcome, Reply, Rows, SnapshotError, SnapshotSettings, View,
-    Where, key, path,
+    AuditedOperation, DirectoryProtection, DirectoryRow, Outcome, PathRef, Reply, Rows, SnapshotError,
+    SnapshotSettings, View, key, path,
 };
 use crate::rules::snapshots;
 use crate::rules::transaction::Transaction;
@@ -14,7 +14,7 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct AllowSnapshots {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// Zero disallows snapshots.
     #[n(1)]
     pub limit: u32,

@@ -3,7 +3,8 @@ use types::ByteSize;
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Error, FileData, Holder, InodeBody, Outcome, Reply, Right, Rows, View, Where, key, path,
+    AuditedOperation, Error, FileData, InodeBody, ObservedLeaseHolder, Outcome, PathRef, Reply, Right, Rows, View, key,
+    path,
 };
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
@@ -14,9 +15,9 @@ use crate::rules::writer::{self, FileUnderLease};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Append {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
-    pub holder: Option<Holder>,
+    pub holder: Option<ObservedLeaseHolder>,
 }
 
 impl Operation for Append {

@@ -4,7 +4,7 @@ use types::journal::MAX_LENGTH;
 
 use crate::commands::operation::Operation;
 use crate::commands::write_extents::WriteExtents;
-use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, JournalError, JournalRow, Outcome, PathRef, Reply, View};
 use crate::rules::content::ContentEditor;
 use crate::rules::journals;
 use crate::rules::transaction::Transaction;
@@ -31,7 +31,7 @@ impl Operation for CheckpointJournal {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.block.inode();
-        let place = Where { base: inode, path: Vec::new() };
+        let place = PathRef { base: inode, path: Vec::new() };
         // First: reading the file makes a writer that has lost the journal wait for its recovery.
         let attributes = ContentEditor::to_change(txn, &place)?.row.attributes(None);
         let journal = journals::held_by(&txn.rows, self.block, txn.require_session()?)?;

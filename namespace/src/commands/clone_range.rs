@@ -3,7 +3,7 @@ use types::{ClusterLevel, InodeId, SnapshotId};
 
 use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::limits::{MAX_CLONED, MAX_OBJECT_EXTENTS};
-use crate::model::{AuditedOperation, ContentTerms, Error, FileData, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, ContentTerms, Error, FileData, Outcome, PathRef, Reply, View};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, source};
@@ -15,13 +15,13 @@ use crate::rules::{extents, source};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct CloneRange {
     #[n(0)]
-    pub from: Where,
+    pub from: PathRef,
     #[n(1)]
     pub offset: u64,
     #[n(2)]
     pub length: u64,
     #[n(3)]
-    pub to: Where,
+    pub to: PathRef,
     #[n(4)]
     pub to_offset: u64,
     #[n(5)]

@@ -16,7 +16,7 @@ use crate::commands::truncate::Truncate;
 use crate::commands::write_extents::WriteExtents;
 use crate::model::{
     AncestryCache, AuditedOperation, CachingView, ContentTerms, DelegationRow, Error, HolderRow, NewOpenFile, Outcome,
-    Principal, QueryError, Reply, Rows, UsageChange, View, Where, key,
+    PathRef, Principal, QueryError, Reply, Rows, UsageChange, View, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, delegations, protection, quota};
@@ -207,7 +207,7 @@ impl DelegationCoverage {
 }
 
 impl DeferredCommand {
-    fn places(&self) -> [&Where; 2] {
+    fn places(&self) -> [&PathRef; 2] {
         match self {
             Self::Rename(Rename { from, to, .. }) | Self::Link(Link { from, to }) => [from, to],
             Self::Mkdir(Mkdir { place, .. })

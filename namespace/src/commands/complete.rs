@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{InodeId, Timestamp};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, BlockDone, Destination, Error, Outcome, Reply, View, key};
+use crate::model::{AuditedOperation, BlockDone, Error, FileDestination, Outcome, Reply, View, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 use crate::rules::writer::FileUnderLease;
@@ -20,7 +20,7 @@ pub struct Complete {
     pub min_replicas: u8,
     /// The destination of an unnamed file. Must be `None` for a file that has a name.
     #[n(3)]
-    pub publish: Option<Destination>,
+    pub publish: Option<FileDestination>,
     /// The modification time to record, instead of the time of the command.
     #[n(4)]
     pub mtime: Option<Timestamp>,

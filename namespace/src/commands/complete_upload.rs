@@ -7,8 +7,8 @@ use types::{BlockId, ByteSize, ClusterLevel, InodeId};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_FILE, MAX_OBJECT_EXTENTS, MAX_PARTS};
 use crate::model::{
-    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Error, ExtentRow, FileData, InodeRow,
-    Layout, ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
+    AuditSubject, AuditedOperation, BlockRequirements, BlockRow, Completion, Error, ExtentRow, FileData, FileLayout,
+    InodeRow, ObjectVersion, Outcome, PartName, PartRow, Reply, Rows, UploadRow, View, codec, key,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
@@ -51,7 +51,7 @@ impl Operation for CompleteUpload {
         };
         bucket::check(completion.condition.as_ref(), found.as_ref(), &key)?;
         let requested_class = completion.class.or(upload_row.class);
-        let layout = Layout { class: requested_class.or(completion.layout.class), ..completion.layout };
+        let layout = FileLayout { class: requested_class.or(completion.layout.class), ..completion.layout };
         let (length, extents) = assemble(txn, name.id, &completion.parts, layout.requirements())?;
         if let Some(class) = layout.class {
             classify(txn, name.id, class, requested_class.is_some())?;

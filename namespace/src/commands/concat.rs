@@ -5,7 +5,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_CONCATENATED, MAX_EXTENTS};
 use crate::model::{
     AuditedOperation, BlockRequirements, BlockRow, ContentTerms, Error, ExtentRow, FileData, InodeBody, InodeRow,
-    Outcome, Reply, Rows, View, Where, codec, key, rows,
+    Outcome, PathRef, Reply, Rows, View, codec, key, rows,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::extents::{self, Splice};
@@ -17,9 +17,9 @@ use crate::rules::{tree, xattr};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Concat {
     #[n(0)]
-    pub to: Where,
+    pub to: PathRef,
     #[n(1)]
-    pub from: Vec<Where>,
+    pub from: Vec<PathRef>,
     #[n(2)]
     pub terms: ContentTerms,
 }
@@ -109,7 +109,7 @@ fn insert_extent<V: View>(
 }
 
 /// Removes the source without freeing its extents, which now belong to the target.
-fn remove<V: View>(txn: &mut Transaction<'_, V>, place: &Where, source: &ContentEditor) -> Outcome<()> {
+fn remove<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef, source: &ContentEditor) -> Outcome<()> {
     let inode = source.row.inode;
     if rows::is_open(&txn.rows, inode)? {
         return Err(Error::SourceShared { inode }.into());

@@ -3,7 +3,7 @@ use types::{ByteSize, ClusterLevel};
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{
-    AuditedOperation, BlockLocation, Destination, FileData, Layout, Outcome, Ownership, Reply, View, key,
+    AuditedOperation, BlockLocation, FileData, FileDestination, FileLayout, Outcome, OwnerAndMode, Reply, View, key,
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
@@ -15,11 +15,11 @@ use crate::rules::writer::FileUnderLease;
 pub struct Create {
     /// The path at which the empty file appears immediately, or `None` for a file that is named on completion.
     #[n(0)]
-    pub destination: Option<Destination>,
+    pub destination: Option<FileDestination>,
     #[n(1)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
     #[n(2)]
-    pub layout: Layout,
+    pub layout: FileLayout,
     /// The targets of the first block, which saves an `AddBlock`. If empty, no block is allocated.
     #[n(3)]
     pub targets: Vec<BlockLocation>,

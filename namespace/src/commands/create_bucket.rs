@@ -2,8 +2,8 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditSubject, AuditedOperation, BucketLayout, BucketRow, DirectoryRow, Error, InodeBody, Outcome, Ownership, Reply,
-    Right, Rows, View, Where, key, path,
+    AuditSubject, AuditedOperation, BucketLayout, BucketRow, DirectoryRow, Error, InodeBody, Outcome, OwnerAndMode,
+    PathRef, Reply, Right, Rows, View, key, path,
 };
 use crate::rules::bucket::{self, MAX_BUCKET, MIN_BUCKET};
 use crate::rules::transaction::Transaction;
@@ -15,9 +15,9 @@ pub struct CreateBucket {
     #[n(0)]
     pub bucket: String,
     #[n(1)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(2)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
 }
 
 impl Operation for CreateBucket {

@@ -5,8 +5,8 @@ use types::{ByteSize, InodeId};
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_DELEGATION_DEPTH, MAX_DELEGATIONS};
 use crate::model::{
-    AuditedOperation, DelegationRow, DirectoryRow, Error, Grant, InodeBody, InodeRow, Layout, Outcome, QueryError,
-    Reply, Rows, SnapshotSettings, View, Where, key,
+    AuditedOperation, DelegationGrant, DelegationRow, DirectoryRow, Error, FileLayout, InodeBody, InodeRow, Outcome,
+    PathRef, QueryError, Reply, Rows, SnapshotSettings, View, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{delegations, directory_policy, protection, resolve};
@@ -18,7 +18,7 @@ pub struct Delegate {
     pub directory: InodeId,
     /// The layout of new files. Directory policies override it.
     #[n(1)]
-    pub layout: Layout,
+    pub layout: FileLayout,
     #[n(2)]
     pub inline_max: ByteSize,
 }
@@ -31,7 +31,7 @@ impl Operation for Delegate {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { directory, layout, inline_max } = *self;
         let session = txn.require_session()?;
-        let (_, row) = resolve::find(&txn.rows, txn.caller, &Where { base: directory, path: Vec::new() })?;
+        let (_, row) = resolve::find(&txn.rows, txn.caller, &PathRef { base: directory, path: Vec::new() })?;
         self.check(txn, &row)?;
         let mut holder = delegations::of_session(&txn.rows, session)?;
         delegations::remove(txn, &mut holder, directory)?;
@@ -40,7 +40,7 @@ impl Operation for Delegate {
         }
         let path = self.path(&txn.rows)?;
         let policy = directory_policy::nearest(&txn.rows, directory)?.policy();
-        let layout = Layout {
+        let layout = FileLayout {
             replication: policy.replication.unwrap_or(layout.replication),
             spread: policy.spread,
             class: policy.class,
@@ -52,7 +52,9 @@ impl Operation for Delegate {
         let reservation = delegations::save(txn, session, holder);
         let attributes = row.attributes(txn.rows.directory(directory)?.as_ref());
         let (_, gid) = txn.caller.ids();
-        Ok(Reply::Granted { grant: Box::new(Grant { attributes, path, layout, inline_max, gid, reservation }) })
+        Ok(Reply::Granted {
+            grant: Box::new(DelegationGrant { attributes, path, layout, inline_max, gid, reservation }),
+        })
     }
 }
 
@@ -77,7 +79,7 @@ impl Delegate {
         Err(self.refusal(reason))
     }
 
-    fn path(&self, view: &impl View) -> Outcome<Vec<Where>> {
+    fn path(&self, view: &impl View) -> Outcome<Vec<PathRef>> {
         let mut path = Vec::new();
         let mut at = self.directory;
         while at != InodeId::ROOT {
@@ -85,7 +87,7 @@ impl Delegate {
                 return Err(self.refusal("it lies too deep"));
             }
             let DirectoryRow { parent, name, .. } = view.require(&key::directory(at))?;
-            path.push(Where { base: parent, path: name });
+            path.push(PathRef { base: parent, path: name });
             at = parent;
         }
         Ok(path)

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, EntryRef, Error, InodeBody, InodeRow, Outcome, Reply, View, Where, path};
+use crate::model::{AuditedOperation, EntryRef, Error, InodeBody, InodeRow, Outcome, PathRef, Reply, View, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree};
 
@@ -10,7 +10,7 @@ use crate::rules::{resolve, tree};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Delete {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// Whether a non-empty directory may be removed.
     #[n(1)]
     pub recursive: bool,
@@ -31,7 +31,7 @@ impl Operation for Delete {
 /// Resolves a path, and checks that the caller may remove it.
 pub(super) fn removable<V: View>(
     txn: &Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     recursive: bool,
 ) -> Outcome<(EntryRef, InodeRow)> {
     let (slot, row) = resolve::find(&txn.rows, txn.caller, place)?;

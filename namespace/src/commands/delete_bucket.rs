@@ -3,10 +3,10 @@ use types::InodeId;
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditSubject, AuditedOperation, DirectoryProtection, DirectoryRow, Error, Outcome, Reply, Rows, View, ViewError,
-    Where, key,
+    AuditSubject, AuditedOperation, DirectoryProtection, DirectoryRow, Error, Outcome, PathRef, Reply, Rows, View,
+    ViewError, key,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::key_listing::{self, KeyQuery};
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, bucket, resolve, tree};
@@ -26,11 +26,11 @@ impl Operation for DeleteBucket {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let name = &self.bucket;
         let bucket = bucket::open(&txn.rows, txn.caller, name)?;
-        let place = Where { base: bucket.inode, path: Vec::new() };
+        let place = PathRef { base: bucket.inode, path: Vec::new() };
         let (slot, row) = resolve::find(&txn.rows, txn.caller, &place)?;
         tree::check_remove(txn, &place, &slot, &row)?;
         let any = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 1 };
-        let page = key_listing::list(&txn.rows, Caller::SYSTEM, name, &any)?;
+        let page = key_listing::list(&txn.rows, AccessContext::SYSTEM, name, &any)?;
         let has_versions = !txn.rows.page(&key::versions_with(bucket.inode, b""), 1)?.is_empty();
         if !page.items.is_empty() || page.resume.is_some() || has_versions {
             return Err(Error::NotEmpty { place: format!("bucket {name}") }.into());

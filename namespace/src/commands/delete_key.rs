@@ -3,7 +3,7 @@ use std::time::Duration;
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply, View};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::changes;
@@ -18,7 +18,7 @@ pub struct DeleteKey {
     #[cbor(with = "minicbor::bytes")]
     pub key: Vec<u8>,
     #[n(2)]
-    pub condition: Option<Condition>,
+    pub condition: Option<ObjectCondition>,
 }
 
 impl Operation for DeleteKey {
@@ -36,7 +36,7 @@ pub(super) fn delete<V: View>(
     txn: &mut Transaction<'_, V>,
     name: &str,
     key: &[u8],
-    condition: Option<&Condition>,
+    condition: Option<&ObjectCondition>,
     keep: Duration,
 ) -> Outcome<Reply> {
     let bucket = bucket::open(&txn.rows, txn.caller, name)?;

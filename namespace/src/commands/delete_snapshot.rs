@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
 use crate::rules::snapshots::SnapshotDirectory;
 use crate::rules::transaction::Transaction;
 
@@ -9,7 +9,7 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct DeleteSnapshot {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub name: String,
 }

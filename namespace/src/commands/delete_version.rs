@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::{ClusterLevel, VersionId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply, View};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::{self, KeyVersions, changes};
@@ -23,7 +23,7 @@ pub struct DeleteVersion {
     #[n(2)]
     pub version: VersionId,
     #[n(3)]
-    pub condition: Option<Condition>,
+    pub condition: Option<ObjectCondition>,
     #[n(4)]
     pub bypass_governance: bool,
     /// In a bucket without versioning, the superuser can restore the object for this long.

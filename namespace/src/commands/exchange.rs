@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -9,9 +9,9 @@ use crate::rules::tree;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Exchange {
     #[n(0)]
-    pub first: Where,
+    pub first: PathRef,
     #[n(1)]
-    pub second: Where,
+    pub second: PathRef,
 }
 
 impl Operation for Exchange {

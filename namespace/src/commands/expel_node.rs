@@ -3,7 +3,7 @@ use minicbor::{Decode, Encode};
 use crate::commands::operation::Operation;
 use crate::commands::set_service::SetService;
 use crate::model::identity::NodeKeyRow;
-use crate::model::{AuditedOperation, Error, Outcome, QueryError, Reply, Rows, Service, View, key};
+use crate::model::{AuditedOperation, Error, Outcome, QueryError, Reply, Rows, ServiceState, View, key};
 use crate::rules::transaction::Transaction;
 
 /// Revokes the key of a node, or withdraws its invitation. The blocks of its datanode are repaired from other replicas.
@@ -32,7 +32,8 @@ impl Operation for ExpelNode {
         txn.remove(key::invitation(name));
         txn.remove(key::node_key(name));
         let Some(node) = row.and_then(|row| row.datanode) else { return Ok(Reply::Done) };
-        let decommission = SetService { node, service: Service::Decommissioning, only_if: None, by: Some(by.clone()) };
+        let decommission =
+            SetService { node, service: ServiceState::Decommissioning, only_if: None, by: Some(by.clone()) };
         match decommission.apply(txn) {
             // The key is revoked even if the datanode is unknown, or no other datanode could take its blocks.
             Err(QueryError::Refused(Error::UnknownNode { .. } | Error::LastInService { .. })) => Ok(Reply::Done),

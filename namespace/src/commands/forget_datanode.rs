@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::NodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, Service, View, key};
+use crate::model::{AuditedOperation, Error, NodeRow, Outcome, Reply, Rows, ServiceState, View, key};
 use crate::rules::transaction::Transaction;
 
 /// Removes a decommissioned datanode from the state. Its process, if it starts again, registers as a new datanode.
@@ -20,7 +20,7 @@ impl Operation for ForgetDatanode {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let node = self.node;
         let row: NodeRow = txn.rows.row(&key::node(node))?.ok_or(Error::UnknownNode { node })?;
-        if row.service() != Service::Decommissioned {
+        if row.service() != ServiceState::Decommissioned {
             return Err(Error::NotDecommissioned { node }.into());
         }
         txn.remove(key::node(node));

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{ClusterId, InodeId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, EntryRef, Error, Outcome, Ownership, Reply, View};
+use crate::model::{AuditedOperation, EntryRef, Error, Outcome, OwnerAndMode, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -30,7 +30,8 @@ impl Operation for Format {
             None => txn.system.cluster = Some(self.cluster),
         }
         let (uid, gid) = self.owner.unwrap_or((0, 0));
-        let root = tree::add_directory(txn, &EntryRef::root(), Ownership { uid, gid, mode: ROOT_MODE, umask: None })?;
+        let root =
+            tree::add_directory(txn, &EntryRef::root(), OwnerAndMode { uid, gid, mode: ROOT_MODE, umask: None })?;
         assert_eq!(root.inode, InodeId::ROOT, "the first inode is the root");
         Ok(Reply::Done)
     }

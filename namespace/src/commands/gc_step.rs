@@ -6,7 +6,7 @@ use types::{InodeId, SnapshotId, Timestamp};
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_STEP;
 use crate::model::{
-    AuditedOperation, DirectoryRow, EntryRef, ExtentRow, GarbageRow, InodeBody, Kind, Outcome, Reply, Rows, View,
+    AuditedOperation, DirectoryRow, EntryRef, ExtentRow, GarbageRow, InodeBody, InodeKind, Outcome, Reply, Rows, View,
     ViewError, codec, key,
 };
 use crate::rules::snapshots::release;
@@ -49,8 +49,13 @@ impl Operation for GcStep {
                     continue;
                 }
                 match garbage.kind {
-                    Kind::Directory => free_directory(txn, inode, garbage, &mut budget)?,
-                    Kind::File | Kind::Symlink | Kind::Fifo | Kind::Socket | Kind::CharDevice | Kind::BlockDevice => {
+                    InodeKind::Directory => free_directory(txn, inode, garbage, &mut budget)?,
+                    InodeKind::File
+                    | InodeKind::Symlink
+                    | InodeKind::Fifo
+                    | InodeKind::Socket
+                    | InodeKind::CharDevice
+                    | InodeKind::BlockDevice => {
                         let due = if garbage.never_named { txn.now } else { due };
                         free_file(txn, inode, due, &mut budget)?;
                     }

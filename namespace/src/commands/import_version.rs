@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{InodeId, Timestamp};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, FileVersion, Outcome, Reply, VersionRow, View, Where};
+use crate::model::{AuditedOperation, FileVersion, Outcome, PathRef, Reply, VersionRow, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::{BucketDirectory, TransferredKey};
 
@@ -27,13 +27,13 @@ pub struct ImportVersion {
     pub marker_uid: Option<u32>,
     /// A file of the caller that becomes the version.
     #[n(5)]
-    pub content: Option<Where>,
+    pub content: Option<PathRef>,
 }
 
 impl Operation for ImportVersion {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("ImportVersion")
-            .on(&Where { base: self.bucket, path: self.key.clone() })
+            .on(&PathRef { base: self.bucket, path: self.key.clone() })
             .and(self.original.id.to_string())
     }
 

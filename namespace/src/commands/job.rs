@@ -5,7 +5,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::commands::set_service::SetService;
 use crate::model::limits::MIN_BANDWIDTH;
 use crate::model::{
-    AuditedOperation, Error, JobOrder, JobPlan, JobRow, JobState, Numbered, Outcome, Reply, Service, View, key,
+    AuditedOperation, Error, JobEntry, JobOrder, JobPlan, JobRow, JobState, Outcome, Reply, ServiceState, View, key,
 };
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
@@ -82,7 +82,7 @@ fn start<V: View>(txn: &mut Transaction<'_, V>, new: &NewJob<'_>) -> Outcome<Job
     jobs::add(txn, new)
 }
 
-fn check_no_conflict(new: &NewJob<'_>, conflicts: &[Numbered]) -> Result<(), Error> {
+fn check_no_conflict(new: &NewJob<'_>, conflicts: &[JobEntry]) -> Result<(), Error> {
     conflicts.first().map_or(Ok(()), |(job, _)| Err(Error::JobUnderWay { job: *job, kind: new.plan.kind().to_owned() }))
 }
 
@@ -109,7 +109,7 @@ fn cancel<V: View>(txn: &mut Transaction<'_, V>, job: JobId, by: &str) -> Outcom
             Ok(Reply::Done)
         }
         JobPlan::Decommission { node } | JobPlan::Maintenance { node, .. } => {
-            SetService { node, service: Service::InService, only_if: None, by: Some(by.to_owned()) }.apply(txn)
+            SetService { node, service: ServiceState::InService, only_if: None, by: Some(by.to_owned()) }.apply(txn)
         }
     }
 }

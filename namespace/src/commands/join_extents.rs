@@ -9,7 +9,7 @@ use crate::model::backup::{BackupsRow, RETAINED};
 use crate::model::limits::{MAX_EXTENTS, MAX_JOINED};
 use crate::model::margin;
 use crate::model::{
-    AuditedOperation, BlockDone, BlockRow, Error, ExtentRow, JoinedExtent, Outcome, Reply, Rows, View, Where, key,
+    AuditedOperation, BlockDone, BlockRow, Error, ExtentRow, JoinedExtent, Outcome, PathRef, Reply, Rows, View, key,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::extents::{self, Splice};
@@ -43,7 +43,7 @@ impl Operation for JoinExtents {
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
-        let mut content = ContentEditor::to_change(txn, &Where { base: inode, path: Vec::new() })?;
+        let mut content = ContentEditor::to_change(txn, &PathRef { base: inode, path: Vec::new() })?;
         self.check(txn.level() >= margin::SINCE)?;
         let unchanged = unchanged_ranges(txn, inode, &self.pieces)?;
         let bytes: u64 = unchanged.iter().map(|(_, length, _)| length).sum();

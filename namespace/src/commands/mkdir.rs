@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, Ownership, Reply, Rows, View, Where, key, path,
+    AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, OwnerAndMode, PathRef, Reply, Rows, View, key, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, resolve, tree};
@@ -11,9 +11,9 @@ use crate::rules::{bucket, resolve, tree};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Mkdir {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
     /// Whether to create missing parents, and to accept an existing directory.
     #[n(2)]
     pub parents: bool,

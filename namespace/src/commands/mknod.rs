@@ -2,7 +2,8 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Error, InodeBody, InodeRow, Kind, Outcome, Ownership, Reply, SpecialBody, View, Where, path,
+    AuditedOperation, Error, InodeBody, InodeKind, InodeRow, Outcome, OwnerAndMode, PathRef, Reply, SpecialBody, View,
+    path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
@@ -12,11 +13,11 @@ use crate::rules::tree;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Mknod {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
-    pub kind: Kind,
+    pub kind: InodeKind,
     #[n(2)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
     /// The major and minor number of a device in the caller's encoding, or 0 for other types.
     #[n(3)]
     pub device: u64,
@@ -30,9 +31,9 @@ impl Operation for Mknod {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let Self { ref place, kind, ownership, device } = *self;
         match kind {
-            Kind::Fifo | Kind::Socket if device == 0 => {}
-            Kind::CharDevice | Kind::BlockDevice => txn.caller.check_superuser(|| path::show(place))?,
-            Kind::File | Kind::Directory | Kind::Symlink | Kind::Fifo | Kind::Socket => {
+            InodeKind::Fifo | InodeKind::Socket if device == 0 => {}
+            InodeKind::CharDevice | InodeKind::BlockDevice => txn.caller.check_superuser(|| path::show(place))?,
+            InodeKind::File | InodeKind::Directory | InodeKind::Symlink | InodeKind::Fifo | InodeKind::Socket => {
                 return Err(Error::BadKind { kind }.into());
             }
         }

@@ -3,7 +3,7 @@ use types::InodeId;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_NOTED;
-use crate::model::{AuditedOperation, Error, NotedRead, Outcome, QueryError, Reply, Right, View, Where};
+use crate::model::{AuditedOperation, Error, NotedRead, Outcome, PathRef, QueryError, Reply, Right, View};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
@@ -39,6 +39,6 @@ impl Operation for NoteReads {
     }
 }
 
-fn place(inode: InodeId) -> Where {
-    Where { base: inode, path: Vec::new() }
+fn place(inode: InodeId) -> PathRef {
+    PathRef { base: inode, path: Vec::new() }
 }

@@ -3,8 +3,8 @@ use types::{ByteSize, ClusterLevel};
 
 use crate::commands::operation::{Operation, level_3_if, level_4_if};
 use crate::model::{
-    AuditedOperation, Destination, Error, FileData, HandleRights, InodeBody, NewOpenFile, Outcome, QueryError, Reply,
-    Right, View, Where, path,
+    AuditedOperation, Error, FileData, FileDestination, HandleRights, InodeBody, NewOpenFile, Outcome, PathRef,
+    QueryError, Reply, Right, View, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
@@ -15,7 +15,7 @@ use crate::rules::{handles, protection, resolve};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct OpenHandle {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// The permissions that the caller must have.
     #[n(1)]
     pub rights: HandleRights,
@@ -78,7 +78,7 @@ impl Operation for OpenHandle {
                 let new =
                     NewFileSpec { ownership, layout, mtime: txn.now, writing: false, length: ByteSize::ZERO, data };
                 let mut row = tree::new_file(txn, new)?;
-                let destination = Destination { place: place.clone(), overwrite: false, parents: false };
+                let destination = FileDestination { place: place.clone(), overwrite: false, parents: false };
                 tree::place_file(txn, &destination, &mut row)?;
                 row
             }

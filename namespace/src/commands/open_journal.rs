@@ -5,8 +5,8 @@ use types::{BlockId, InodeId, SessionId};
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_FILE, MAX_JOURNALS};
 use crate::model::{
-    AuditedOperation, BlockLocation, Error, FileData, JournalError, JournalRow, NewBlock, Outcome, QueryError, Reply,
-    View, Where,
+    AuditedOperation, BlockLocation, Error, FileData, JournalError, JournalRow, NewBlock, Outcome, PathRef, QueryError,
+    Reply, View,
 };
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
@@ -29,7 +29,7 @@ impl Operation for OpenJournal {
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
         let inode = self.inode;
         let session = txn.require_session()?;
-        let mut content = ContentEditor::to_change(txn, &Where { base: inode, path: Vec::new() })?;
+        let mut content = ContentEditor::to_change(txn, &PathRef { base: inode, path: Vec::new() })?;
         self.check(txn, &content, session)?;
         writer::check_targets(inode, &self.targets)?;
         let file = content.row.require_file_mut()?;

@@ -5,8 +5,8 @@ use types::{ByteSize, ClusterLevel, InodeId};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
 use crate::model::{
-    AuditSubject, AuditedOperation, BucketRow, Content, EntryRef, Error, FileData, InodeBody, InodeRow, Layout,
-    ObjectVersion, Outcome, Ownership, Publication, Reply, Rows, Source, View, key,
+    AuditSubject, AuditedOperation, BucketRow, EntryRef, Error, FileData, FileLayout, InodeBody, InodeRow,
+    ObjectVersion, Outcome, OwnerAndMode, Publication, PublishedContent, Reply, Rows, SourceObjectRef, View, key,
 };
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::transaction::Transaction;
@@ -26,11 +26,11 @@ pub struct Publish {
 impl Operation for Publish {
     fn since_fields(&self) -> ClusterLevel {
         let has_new_fields = match &self.publication.content {
-            Content::Inline { layout, .. } => layout.class.is_some(),
-            Content::Copied { layout, source, class, .. } => {
+            PublishedContent::Inline { layout, .. } => layout.class.is_some(),
+            PublishedContent::Copied { layout, source, class, .. } => {
                 source.snapshot.is_some() || class.or(layout.class).is_some()
             }
-            Content::Written { .. } | Content::Directory { .. } => false,
+            PublishedContent::Written { .. } | PublishedContent::Directory { .. } => false,
         };
         level_3_if(has_new_fields || self.publication.lock.is_some())
     }
@@ -47,7 +47,7 @@ impl Operation for Publish {
         let found = bucket::lookup(&txn.rows, txn.caller, &bucket, &key)?;
         bucket::check(condition.as_ref(), found.as_ref().map(|(_, row)| row), &key)?;
         let mut row = match content {
-            Content::Inline { ownership, layout, content } => {
+            PublishedContent::Inline { ownership, layout, content } => {
                 let length = ByteSize::new(content.len() as u64);
                 if length > MAX_INLINE {
                     return Err(Error::InlineTooLarge { length, limit: MAX_INLINE }.into());
@@ -58,16 +58,18 @@ impl Operation for Publish {
                 let mtime = txn.now;
                 tree::new_file(txn, NewFileSpec { ownership, layout, mtime, writing: false, length, data })?
             }
-            Content::Written { inode, last, min_replicas } => {
+            PublishedContent::Written { inode, last, min_replicas } => {
                 let mut open = FileUnderLease::of_session(txn, *inode)?;
                 open.finish_content(txn, last.as_ref(), *min_replicas)?;
                 take_unnamed(txn, open)?
             }
-            Content::Copied { ownership, layout, source, class } => {
+            PublishedContent::Copied { ownership, layout, source, class } => {
                 copy(txn, source, *ownership, (*layout, *class), &key)?
             }
-            Content::Directory { .. } if lock.is_some() => return Err(Error::IsDirectory { place: key.show() }.into()),
-            Content::Directory { ownership } => {
+            PublishedContent::Directory { .. } if lock.is_some() => {
+                return Err(Error::IsDirectory { place: key.show() }.into());
+            }
+            PublishedContent::Directory { ownership } => {
                 let (slot, mut row) = publish_directory(txn, &bucket, &key, *ownership)?;
                 bucket::describe(txn, &mut row, None, properties, attributes, || key.show())?;
                 txn.put_entry(slot.directory, &slot.name, &row);
@@ -92,12 +94,12 @@ fn object_reply(row: &InodeRow, version: Option<ObjectVersion>) -> Outcome<Reply
 /// requested.
 fn copy<V: View>(
     txn: &mut Transaction<'_, V>,
-    source: &Source,
-    ownership: Ownership,
-    (layout, named): (Layout, Option<ClassId>),
+    source: &SourceObjectRef,
+    ownership: OwnerAndMode,
+    (layout, named): (FileLayout, Option<ClassId>),
     key: &ObjectKey,
 ) -> Outcome<InodeRow> {
-    let layout = Layout { class: named.or(layout.class), ..layout };
+    let layout = FileLayout { class: named.or(layout.class), ..layout };
     let from = source::of_object(txn, source, (0, u64::MAX))?;
     let file = from.row.require_file()?;
     let data = match &file.data {
@@ -134,7 +136,7 @@ fn publish_directory<V: View>(
     txn: &mut Transaction<'_, V>,
     bucket: &BucketRow,
     key: &ObjectKey,
-    ownership: Ownership,
+    ownership: OwnerAndMode,
 ) -> Outcome<(EntryRef, InodeRow)> {
     if !key.is_directory {
         return Err(Error::NotDirectory { place: key.show() }.into());

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::{InodeId, VersionId};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::{BucketDirectory, TransferredKey};
 
@@ -24,7 +24,7 @@ pub struct PurgeVersion {
 impl Operation for PurgeVersion {
     fn audit(&self) -> AuditedOperation {
         AuditedOperation::change("PurgeVersion")
-            .on(&Where { base: self.bucket, path: self.key.clone() })
+            .on(&PathRef { base: self.bucket, path: self.key.clone() })
             .and(self.version.to_string())
     }
 

@@ -4,7 +4,8 @@ use types::{BlockOffset, ByteSize, ClusterLevel, Timestamp};
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_EDITS, MAX_FILE};
 use crate::model::{
-    AuditedOperation, BlockDone, Destination, Error, ExtentRow, FileData, Layout, Outcome, Ownership, Reply, View, key,
+    AuditedOperation, BlockDone, Error, ExtentRow, FileData, FileDestination, FileLayout, Outcome, OwnerAndMode, Reply,
+    View, key,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
@@ -14,11 +15,11 @@ use crate::rules::{extents, pending};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PutBlocks {
     #[n(0)]
-    pub destination: Destination,
+    pub destination: FileDestination,
     #[n(1)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
     #[n(2)]
-    pub layout: Layout,
+    pub layout: FileLayout,
     /// The blocks, in file order.
     #[n(3)]
     pub blocks: Vec<BlockDone>,

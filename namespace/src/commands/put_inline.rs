@@ -3,7 +3,9 @@ use types::{ByteSize, ClusterLevel, Timestamp};
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::MAX_INLINE;
-use crate::model::{AuditedOperation, Destination, Error, FileData, Layout, Outcome, Ownership, Reply, View};
+use crate::model::{
+    AuditedOperation, Error, FileData, FileDestination, FileLayout, Outcome, OwnerAndMode, Reply, View,
+};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree::{self, NewFileSpec};
 
@@ -11,11 +13,11 @@ use crate::rules::tree::{self, NewFileSpec};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct PutInline {
     #[n(0)]
-    pub destination: Destination,
+    pub destination: FileDestination,
     #[n(1)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
     #[n(2)]
-    pub layout: Layout,
+    pub layout: FileLayout,
     #[n(3)]
     #[cbor(with = "minicbor::bytes")]
     pub content: Vec<u8>,

@@ -5,7 +5,7 @@ use crate::commands::operation::{Operation, level_3_if};
 use crate::model::limits::{MAX_PARTS, MAX_XATTR_VALUE};
 use crate::model::{
     AuditSubject, AuditedOperation, BlockDone, BlockRequirements, Error, FileData, NewPart, Outcome, PartContent,
-    PartRow, Reply, Rows, Source, UploadName, View, key,
+    PartRow, Reply, Rows, SourceObjectRef, UploadName, View, key,
 };
 use crate::rules::source::{self, SourceObject};
 use crate::rules::transaction::Transaction;
@@ -107,7 +107,7 @@ fn from_written_file<V: View>(
 /// Creates a part that shares the blocks of a range of an object.
 fn from_shared_range<V: View>(
     txn: &mut Transaction<'_, V>,
-    source: &Source,
+    source: &SourceObjectRef,
     (offset, length): (u64, u64),
     wanted: BlockRequirements,
 ) -> Outcome<PartExtents> {

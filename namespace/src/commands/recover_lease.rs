@@ -1,7 +1,9 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Holder, InodeBody, Outcome, Reply, Right, Rows, View, Where, path};
+use crate::model::{
+    AuditedOperation, InodeBody, ObservedLeaseHolder, Outcome, PathRef, Reply, Right, Rows, View, path,
+};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 use crate::rules::writer::{self, FileUnderLease};
@@ -10,13 +12,13 @@ use crate::rules::writer::{self, FileUnderLease};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RecoverLease {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// Whether to ignore the soft limit of the holder. This requires the owner of the file, except against a named
     /// writer.
     #[n(1)]
     pub force: bool,
     #[n(2)]
-    pub holder: Option<Holder>,
+    pub holder: Option<ObservedLeaseHolder>,
 }
 
 impl Operation for RecoverLease {

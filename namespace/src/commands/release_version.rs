@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::TransferredKey;
 
@@ -9,7 +9,7 @@ use crate::rules::versions::import::TransferredKey;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ReleaseVersion {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
 }
 
 impl Operation for ReleaseVersion {

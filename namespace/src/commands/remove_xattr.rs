@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where, path};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, xattr};
 
@@ -9,7 +9,7 @@ use crate::rules::{resolve, xattr};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct RemoveXattr {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub name: Vec<u8>,

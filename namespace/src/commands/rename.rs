@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -9,9 +9,9 @@ use crate::rules::tree;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Rename {
     #[n(0)]
-    pub from: Where,
+    pub from: PathRef,
     #[n(1)]
-    pub to: Where,
+    pub to: PathRef,
     /// Whether to replace an existing file or empty directory, as rename(2) does.
     #[n(2)]
     pub overwrite: bool,

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::TrashId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, Reply, Rows, View, Where, key};
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Reply, Rows, View, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
@@ -16,7 +16,7 @@ pub struct RestoreTrash {
     pub item: TrashId,
     /// The destination, or `None` for the original path.
     #[n(2)]
-    pub to: Option<Where>,
+    pub to: Option<PathRef>,
     /// Whether to create missing parents.
     #[n(3)]
     pub parents: bool,

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View};
 use crate::rules::snapshots::{SnapshotDirectory, schedule};
 use crate::rules::transaction::Transaction;
 
@@ -23,7 +23,7 @@ impl Operation for RunSnapshotSchedule {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let place = Where { base: self.directory, path: Vec::new() };
+        let place = PathRef { base: self.directory, path: Vec::new() };
         let mut directory = SnapshotDirectory::of_owner(&txn.rows, txn.caller, &place)?;
         let taken = schedule::run(txn, &mut directory, self.every_nanos)?;
         Ok(taken.map_or(Reply::Done, |snapshot| Reply::Snapshot { snapshot }))

@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_SCHEDULES, MIN_SNAPSHOT_INTERVAL};
-use crate::model::{AuditedOperation, Outcome, Reply, SnapshotError, SnapshotSchedule, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, SnapshotError, SnapshotSchedule, View};
 use crate::rules::snapshots::SnapshotDirectory;
 use crate::rules::transaction::Transaction;
 
@@ -10,7 +10,7 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct ScheduleSnapshots {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub every_nanos: u64,
     /// Zero removes the schedule and leaves its snapshots.

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, FileVersion, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, FileVersion, Outcome, PathRef, Reply, View};
 use crate::rules::transaction::Transaction;
 use crate::rules::versions::import::TransferredKey;
 
@@ -9,7 +9,7 @@ use crate::rules::versions::import::TransferredKey;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SealVersion {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// The version of which the file is a copy, which requires the owner of the bucket. `None` makes a new version.
     #[n(1)]
     pub original: Option<FileVersion>,

@@ -7,7 +7,7 @@ use crate::commands::operation::Operation;
 use crate::model::limits::MAX_BLOCKS_CHANGED;
 use crate::model::{
     AttrChange, AuditedOperation, BlockRow, BlockState, DirectoryRow, Effect, Error, ExtentRow, InodeBody, InodeRow,
-    Outcome, Reply, Rows, TimeKind, UsageChange, View, Where, codec, key, path,
+    Outcome, PathRef, Reply, Rows, TimeKind, UsageChange, View, codec, key, path,
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::holders;
@@ -18,7 +18,7 @@ use crate::rules::{access, accounting, resolve, tree, xattr};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetAttr {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub change: AttrChange,
 }
@@ -87,7 +87,7 @@ fn times(change: &AttrChange, now: Timestamp) -> (Option<Timestamp>, Option<Time
 
 fn change_replication<V: View>(
     txn: &mut Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     home: &InodeLocation,
     row: &mut InodeRow,
     replication: u8,

@@ -3,7 +3,7 @@ use types::ClusterLevel;
 
 use crate::commands::operation::{Operation, level_3_if};
 use crate::model::{
-    AuditedOperation, DirectoryRow, DirectorySetting, InodeBody, Outcome, Reply, Rows, View, Where, key, path,
+    AuditedOperation, DirectoryRow, DirectorySetting, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, directory_settings, resolve, tree};
@@ -13,7 +13,7 @@ use crate::rules::{classes, directory_settings, resolve, tree};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetDirectoryPolicy {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub setting: DirectorySetting,
 }

@@ -3,7 +3,7 @@ use types::storage_class::ClassId;
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_RECLASSIFIED;
-use crate::model::{AuditedOperation, Error, InodeBody, Outcome, Reply, StorageClassError, View, Where, path};
+use crate::model::{AuditedOperation, Error, InodeBody, Outcome, PathRef, Reply, StorageClassError, View, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{classes, resolve};
 
@@ -12,7 +12,7 @@ use crate::rules::{classes, resolve};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetFileClass {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// Absent: the default class of the cluster.
     #[n(1)]
     pub class: Option<ClassId>,

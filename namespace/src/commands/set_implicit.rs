@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where, path};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, snapshots};
 
@@ -9,7 +9,7 @@ use crate::rules::{bucket, snapshots};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetImplicit {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub is_implicit: bool,
 }

@@ -4,8 +4,8 @@ use types::InodeId;
 use crate::commands::operation::Operation;
 use crate::model::limits::{MAX_LOCKS_OF_INODE, MAX_LOCKS_OF_SESSION};
 use crate::model::{
-    AuditedOperation, Effect, Error, LockFamily, LockKind, LockOwner, LockRange, LockRequest, Outcome, Reply, Right,
-    Rows, SessionRow, View, Where, key,
+    AuditedOperation, Effect, Error, LockFamily, LockKind, LockOwner, LockRange, LockRequest, Outcome, PathRef, Reply,
+    Right, Rows, SessionRow, View, key,
 };
 use crate::rules::locks::{self, LockTable};
 use crate::rules::resolve;
@@ -18,7 +18,7 @@ pub struct SetLock {
     #[n(0)]
     pub inode: InodeId,
     #[n(1)]
-    pub wish: LockRequest,
+    pub request: LockRequest,
     /// Whether the request is retried until it succeeds. Its result is then not stored, and it needs no sequence
     /// number, because locking is idempotent.
     #[n(2)]
@@ -31,7 +31,7 @@ impl Operation for SetLock {
     }
 
     fn apply<V: View>(&self, txn: &mut Transaction<'_, V>) -> Outcome<Reply> {
-        let Self { inode, wish: request, .. } = *self;
+        let Self { inode, request, .. } = *self;
         let session = txn.require_session()?;
         let owner = LockOwner { session, owner: request.owner };
         let range = match request.family {
@@ -77,7 +77,7 @@ impl Operation for SetLock {
 
 /// Fails unless the caller could open the file in the mode that the lock requires.
 fn check_right<V: View>(txn: &Transaction<'_, V>, inode: InodeId, family: LockFamily, kind: LockKind) -> Outcome<()> {
-    let place = Where { base: inode, path: Vec::new() };
+    let place = PathRef { base: inode, path: Vec::new() };
     let (_, row) = resolve::find_inode(&txn.rows, txn.caller, &place)?;
     let check = |right| txn.caller.check(&row, right, || inode.to_string());
     match (family, kind) {

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, Quota, Reply, Rows, View, Where, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, InodeBody, Outcome, PathRef, Quota, Reply, Rows, View, key, path};
 use crate::rules::resolve;
 use crate::rules::transaction::Transaction;
 
@@ -10,7 +10,7 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetQuota {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub quota: Quota,
 }

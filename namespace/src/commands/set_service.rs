@@ -3,7 +3,7 @@ use types::NodeId;
 
 use crate::commands::operation::Operation;
 use crate::model::{
-    AuditedOperation, Error, JobPlan, JobState, NodeRow, Outcome, Reply, Rows, Service, View, key, rows,
+    AuditedOperation, Error, JobPlan, JobState, NodeRow, Outcome, Reply, Rows, ServiceState, View, key, rows,
 };
 use crate::rules::jobs::{self, NewJob};
 use crate::rules::transaction::Transaction;
@@ -14,11 +14,11 @@ pub struct SetService {
     #[n(0)]
     pub node: NodeId,
     #[n(1)]
-    pub service: Service,
+    pub service: ServiceState,
     /// The expected current state. On a mismatch the command does nothing, so the leader cannot undo a concurrent
     /// change by an operator.
     #[n(2)]
-    pub only_if: Option<Service>,
+    pub only_if: Option<ServiceState>,
     /// The display name of the operator, or `None` if the leader issued the command.
     #[n(3)]
     pub by: Option<String>,
@@ -35,23 +35,23 @@ impl Operation for SetService {
         let row: NodeRow = txn.rows.row(&key::node(node))?.ok_or(Error::UnknownNode { node })?;
         let current = row.service();
         let is_unchanged =
-            current == service || (current, service) == (Service::Decommissioned, Service::Decommissioning);
+            current == service || (current, service) == (ServiceState::Decommissioned, ServiceState::Decommissioning);
         if is_unchanged || only_if.is_some_and(|expected| expected != current) {
             return Ok(Reply::Done);
         }
-        let remains = |other: &NodeRow| other.id != node && other.service() == Service::InService;
-        if service == Service::Decommissioning && !rows::nodes(&txn.rows)?.iter().any(remains) {
+        let remains = |other: &NodeRow| other.id != node && other.service() == ServiceState::InService;
+        if service == ServiceState::Decommissioning && !rows::nodes(&txn.rows)?.iter().any(remains) {
             return Err(Error::LastInService { node }.into());
         }
         txn.put(
             key::node(node),
-            &NodeRow { service: (service != Service::InService).then_some(service), ..row.clone() },
+            &NodeRow { service: (service != ServiceState::InService).then_some(service), ..row.clone() },
         );
         end_job(txn, node, service, by)?;
         let (plan, description) = match service {
-            Service::Decommissioning => (JobPlan::Decommission { node }, "is to leave"),
-            Service::Maintenance { until } => (JobPlan::Maintenance { node, until }, "may be away for a while"),
-            Service::InService | Service::Decommissioned => return Ok(Reply::Done),
+            ServiceState::Decommissioning => (JobPlan::Decommission { node }, "is to leave"),
+            ServiceState::Maintenance { until } => (JobPlan::Maintenance { node, until }, "may be away for a while"),
+            ServiceState::InService | ServiceState::Decommissioned => return Ok(Reply::Done),
         };
         // Log entries that predate jobs have no operator, and must not create a job.
         if let Some(owner) = by {
@@ -62,15 +62,20 @@ impl Operation for SetService {
     }
 }
 
-fn end_job<V: View>(txn: &mut Transaction<'_, V>, node: NodeId, service: Service, by: Option<&str>) -> Outcome<()> {
+fn end_job<V: View>(
+    txn: &mut Transaction<'_, V>,
+    node: NodeId,
+    service: ServiceState,
+    by: Option<&str>,
+) -> Outcome<()> {
     for (job, row) in jobs::conflicting(txn, &JobPlan::Decommission { node })? {
         let (state, result) = match (service, by) {
-            (Service::Decommissioned, _) => {
+            (ServiceState::Decommissioned, _) => {
                 (JobState::Done, "nothing needs the datanode any more; it may be stopped".to_owned())
             }
-            (Service::InService, None) => (JobState::Done, "its time is over".to_owned()),
-            (Service::InService, Some(by)) => (JobState::Cancelled, format!("put in service again by {by}")),
-            (Service::Decommissioning | Service::Maintenance { .. }, by) => {
+            (ServiceState::InService, None) => (JobState::Done, "its time is over".to_owned()),
+            (ServiceState::InService, Some(by)) => (JobState::Cancelled, format!("put in service again by {by}")),
+            (ServiceState::Decommissioning | ServiceState::Maintenance { .. }, by) => {
                 (JobState::Cancelled, format!("something else was asked for by {}", by.unwrap_or("the leader")))
             }
         };

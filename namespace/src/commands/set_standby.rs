@@ -2,7 +2,7 @@ use minicbor::{Decode, Encode};
 use types::SnapshotId;
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, Standby, View, Where};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, Standby, View};
 use crate::rules::snapshots::SnapshotDirectory;
 use crate::rules::transaction::Transaction;
 
@@ -10,7 +10,7 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetStandby {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub is_standby: bool,
     /// Whether the round copies storage classes.

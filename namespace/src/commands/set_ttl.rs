@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MIN_TTL;
-use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, Reply, Rows, View, Where, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{directory_settings, resolve};
 
@@ -13,7 +13,7 @@ use crate::rules::{directory_settings, resolve};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetTtl {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub ttl_nanos: Option<u64>,
 }

@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, Outcome, Reply, View, Where, XattrMode, path};
+use crate::model::{AuditedOperation, Outcome, PathRef, Reply, View, XattrMode, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, xattr};
 
@@ -9,7 +9,7 @@ use crate::rules::{resolve, xattr};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SetXattr {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// The name. It starts with `user.`, `trusted.` or `security.`, or names an access control list.
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]

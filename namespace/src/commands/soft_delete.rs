@@ -5,7 +5,7 @@ use types::ClusterLevel;
 
 use crate::commands::delete;
 use crate::commands::operation::{Operation, level_3_if};
-use crate::model::{AuditedOperation, Error, InodeBody, Outcome, Reply, View, Where, path};
+use crate::model::{AuditedOperation, Error, InodeBody, Outcome, PathRef, Reply, View, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::trash;
 
@@ -13,7 +13,7 @@ use crate::rules::trash;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct SoftDelete {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub recursive: bool,
     #[n(2)]

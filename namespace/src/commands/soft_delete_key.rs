@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::delete_key;
 use crate::commands::operation::Operation;
-use crate::model::{AuditSubject, AuditedOperation, Condition, Outcome, Reply, View};
+use crate::model::{AuditSubject, AuditedOperation, ObjectCondition, Outcome, Reply, View};
 use crate::rules::transaction::Transaction;
 
 /// Removes an object like `DeleteKey`. The superuser can restore it for `keep_nanos` from the trash of uid `u32::MAX`.
@@ -16,7 +16,7 @@ pub struct SoftDeleteKey {
     #[cbor(with = "minicbor::bytes")]
     pub key: Vec<u8>,
     #[n(2)]
-    pub condition: Option<Condition>,
+    pub condition: Option<ObjectCondition>,
     #[n(3)]
     pub keep_nanos: u64,
 }

@@ -2,7 +2,9 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_TARGET;
-use crate::model::{AuditedOperation, Error, InodeBody, InodeRow, Outcome, Ownership, Reply, SymlinkBody, View, Where};
+use crate::model::{
+    AuditedOperation, Error, InodeBody, InodeRow, Outcome, OwnerAndMode, PathRef, Reply, SymlinkBody, View,
+};
 use crate::rules::transaction::Transaction;
 use crate::rules::tree;
 
@@ -13,14 +15,14 @@ const MODE: u32 = 0o777;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Symlink {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// The target, of 1 to 4095 bytes.
     #[n(1)]
     #[cbor(with = "minicbor::bytes")]
     pub target: Vec<u8>,
     /// The owner. The mode is ignored, because a symbolic link always has 0777.
     #[n(2)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
 }
 
 impl Operation for Symlink {
@@ -33,7 +35,7 @@ impl Operation for Symlink {
         if !(1..=MAX_TARGET).contains(&target.len()) || target.contains(&0) {
             return Err(Error::BadTarget { length: target.len() as u64, limit: MAX_TARGET as u64 }.into());
         }
-        let ownership = txn.caller.ownership(Ownership { mode: MODE, umask: None, ..ownership });
+        let ownership = txn.caller.ownership(OwnerAndMode { mode: MODE, umask: None, ..ownership });
         let inode = txn.next_inode();
         let now = txn.now;
         let body = InodeBody::Symlink(SymlinkBody { mtime: now, ctime: now, target: target.to_vec() });

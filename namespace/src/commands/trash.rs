@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 
 use crate::commands::delete;
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, Reply, Rows, View, Where, key, path};
+use crate::model::{AuditedOperation, DirectoryRow, Error, InodeBody, Outcome, PathRef, Reply, Rows, View, key, path};
 use crate::rules::transaction::Transaction;
 use crate::rules::{trash, tree};
 
@@ -12,7 +12,7 @@ use crate::rules::{trash, tree};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Trash {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub recursive: bool,
     /// The time for which the item is kept. Zero deletes it immediately.

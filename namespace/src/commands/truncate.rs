@@ -1,7 +1,7 @@
 use minicbor::{Decode, Encode};
 
 use crate::commands::operation::Operation;
-use crate::model::{AuditedOperation, ContentTerms, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, ContentTerms, Outcome, PathRef, Reply, View};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 
@@ -10,7 +10,7 @@ use crate::rules::transaction::Transaction;
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct Truncate {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     #[n(1)]
     pub length: u64,
     #[n(2)]

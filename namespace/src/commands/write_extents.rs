@@ -3,7 +3,7 @@ use types::{BlockOffset, ByteSize};
 
 use crate::commands::operation::Operation;
 use crate::model::limits::MAX_EDITS;
-use crate::model::{AuditedOperation, BlockDone, ContentTerms, Edit, Error, ExtentRow, Outcome, Reply, View, Where};
+use crate::model::{AuditedOperation, BlockDone, ContentTerms, Edit, Error, ExtentRow, Outcome, PathRef, Reply, View};
 use crate::rules::content::ContentEditor;
 use crate::rules::transaction::Transaction;
 use crate::rules::{extents, pending};
@@ -12,7 +12,7 @@ use crate::rules::{extents, pending};
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub struct WriteExtents {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// The preallocated blocks to commit. Each must be used by an edit.
     #[n(1)]
     pub blocks: Vec<BlockDone>,

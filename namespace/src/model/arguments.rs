@@ -9,7 +9,7 @@ use crate::model::spread::SpreadRule;
 
 /// A path relative to a base inode. An empty path refers to the base itself.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Where {
+pub struct PathRef {
     #[n(0)]
     pub base: InodeId,
     /// The path, in the form of [`types::Path::to_bytes`] or any other that [`types::Path::parse`] accepts.
@@ -20,7 +20,7 @@ pub struct Where {
 
 /// The owner and mode of a new inode. Only the superuser can choose the owner; otherwise it is the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Ownership {
+pub struct OwnerAndMode {
     #[n(0)]
     pub uid: u32,
     #[n(1)]
@@ -35,7 +35,7 @@ pub struct Ownership {
 
 /// The storage parameters of a new file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Layout {
+pub struct FileLayout {
     /// Wanted replicas of each block.
     #[n(0)]
     pub replication: u8,
@@ -50,7 +50,7 @@ pub struct Layout {
     pub class: Option<ClassId>,
 }
 
-impl Layout {
+impl FileLayout {
     pub(crate) const fn requirements(&self) -> BlockRequirements {
         BlockRequirements { replicas: self.replication, spread: self.spread }
     }
@@ -58,9 +58,9 @@ impl Layout {
 
 /// The path at which a file is created, with the options for creating it.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Destination {
+pub struct FileDestination {
     #[n(0)]
-    pub place: Where,
+    pub place: PathRef,
     /// Whether to replace an existing file instead of failing. A directory is never replaced.
     #[n(1)]
     pub overwrite: bool,
@@ -95,9 +95,9 @@ pub struct HandleRights {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 pub struct NewOpenFile {
     #[n(0)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
     #[n(1)]
-    pub layout: Layout,
+    pub layout: FileLayout,
     /// Whether to fail if the path exists, like `O_EXCL`.
     #[n(2)]
     pub exclusive: bool,
@@ -186,7 +186,7 @@ pub struct ContentTerms {
 /// The holder of a lease as observed by the leader, and the time before which the lease cannot be taken over. Only the
 /// leader knows when a client last renewed its session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Holder {
+pub struct ObservedLeaseHolder {
     #[n(0)]
     pub session: SessionId,
     #[n(1)]

@@ -2,7 +2,7 @@
 
 use types::InodeId;
 
-use crate::model::arguments::{Destination, Where};
+use crate::model::arguments::{FileDestination, PathRef};
 
 /// The category of an operation in the audit log and in latency metrics.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum AuditClass {
 /// The object of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AuditSubject {
-    Place(Where),
+    Place(PathRef),
     Key { bucket: String, key: Vec<u8> },
     Text(String),
 }
@@ -33,21 +33,21 @@ impl AuditSubject {
     }
 }
 
-impl From<&Where> for AuditSubject {
-    fn from(place: &Where) -> Self {
+impl From<&PathRef> for AuditSubject {
+    fn from(place: &PathRef) -> Self {
         Self::Place(place.clone())
     }
 }
 
-impl From<&Destination> for AuditSubject {
-    fn from(destination: &Destination) -> Self {
+impl From<&FileDestination> for AuditSubject {
+    fn from(destination: &FileDestination) -> Self {
         Self::from(&destination.place)
     }
 }
 
 impl From<InodeId> for AuditSubject {
     fn from(inode: InodeId) -> Self {
-        Self::Place(Where { base: inode, path: Vec::new() })
+        Self::Place(PathRef { base: inode, path: Vec::new() })
     }
 }
 

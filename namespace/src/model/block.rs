@@ -233,7 +233,7 @@ impl BlockRow {
 
 /// An extent of a file with the locations of its block.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LocatedBlock {
+pub struct LocatedExtentRow {
     pub block: BlockId,
     /// The byte offset of the extent in the file.
     pub offset: u64,

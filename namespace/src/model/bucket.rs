@@ -69,7 +69,7 @@ impl BucketSetting {
 
 /// A precondition on the object at a key.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Condition {
+pub enum ObjectCondition {
     #[n(0)]
     Absent,
     #[n(1)]

@@ -9,7 +9,7 @@ use types::{ClusterLevel, Timestamp};
 use crate::model::block::BlockRow;
 use crate::model::error::StorageClassError;
 use crate::model::rows::Rows;
-use crate::model::view::{View, ViewError, Write};
+use crate::model::view::{RowWrite, View, ViewError};
 use crate::model::{codec, key};
 
 /// The cluster level from which files have classes and blocks have an age.
@@ -50,7 +50,7 @@ impl ClassTable {
     }
 
     /// Returns the classes after these writes, if the writes change them.
-    pub fn written_by(writes: &[Write]) -> Result<Option<Self>, ViewError> {
+    pub fn written_by(writes: &[RowWrite]) -> Result<Option<Self>, ViewError> {
         let value = writes.iter().rfind(|write| write.key == key::CLASSES).and_then(|write| write.value.as_ref());
         value.map(|value| codec::decode(key::CLASSES, value)).transpose()
     }

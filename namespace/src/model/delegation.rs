@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use minicbor::{Decode, Encode};
 use types::{ByteSize, InodeId, SessionId, Timestamp};
 
-use crate::model::arguments::{Layout, Where};
+use crate::model::arguments::{FileLayout, PathRef};
 use crate::model::inode::Attributes;
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -20,7 +20,7 @@ pub(crate) struct DelegationRow {
     pub(crate) ancestors: Vec<InodeId>,
     /// The layout of new files. The holder relies on it and on `inline_max` even if a later leader has other settings.
     #[n(3)]
-    pub(crate) layout: Layout,
+    pub(crate) layout: FileLayout,
     #[n(4)]
     pub(crate) inline_max: ByteSize,
 }
@@ -69,14 +69,14 @@ pub struct Delegation {
 
 /// The state that a holder needs to compute the results of its changes locally.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Grant {
+pub struct DelegationGrant {
     #[n(0)]
     pub attributes: Attributes,
     /// The entries of the directory and of its ancestors, the nearest first.
     #[n(1)]
-    pub path: Vec<Where>,
+    pub path: Vec<PathRef>,
     #[n(2)]
-    pub layout: Layout,
+    pub layout: FileLayout,
     #[n(3)]
     pub inline_max: ByteSize,
     /// The primary group of the caller.

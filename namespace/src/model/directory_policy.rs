@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::InodeId;
 use types::storage_class::ClassId;
 
-use crate::model::arguments::Where;
+use crate::model::arguments::PathRef;
 use crate::model::spread::SpreadRule;
 
 /// The defaults of a directory for new files. Unset fields are inherited from its ancestors, and finally from the
@@ -71,6 +71,6 @@ pub struct EffectivePolicy {
 /// The path or key at which a file will be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum IntendedPath {
-    Place(Where),
+    Place(PathRef),
     Key { bucket: String, key: Vec<u8> },
 }

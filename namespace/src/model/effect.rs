@@ -4,14 +4,14 @@ use types::{BlockId, InodeId, StorageId};
 
 use crate::model::error::Error;
 use crate::model::reply::Reply;
-use crate::model::view::Write;
+use crate::model::view::RowWrite;
 
 /// The result of applying one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
     pub reply: Result<Reply, Error>,
     /// The writes, which must be stored atomically (invariant 1).
-    pub writes: Vec<Write>,
+    pub writes: Vec<RowWrite>,
     pub effects: Vec<Effect>,
 }
 

@@ -35,9 +35,9 @@ use types::{
     StorageId, Timestamp, TrashId,
 };
 
-use crate::model::arguments::Where;
+use crate::model::arguments::PathRef;
 use crate::model::delegation::Delegation;
-use crate::model::inode::Kind;
+use crate::model::inode::InodeKind;
 use crate::model::lock::{HeldLock, LockRange};
 use crate::model::path;
 use crate::model::principal::Right;

@@ -3,12 +3,12 @@
 use minicbor::{Decode, Encode};
 use types::{ByteSize, ClusterLevel, InodeId};
 
-use crate::model::inode::Kind;
+use crate::model::inode::InodeKind;
 
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
 pub(crate) struct GarbageRow {
     #[n(0)]
-    pub(crate) kind: Kind,
+    pub(crate) kind: InodeKind,
     /// Whether the file never had a name. It cannot be restored and may be what fills a disk, so its replicas get no
     /// grace period.
     #[n(1)]
@@ -26,10 +26,10 @@ pub(crate) struct GarbageRow {
 
 impl GarbageRow {
     pub(crate) const DIRECTORY: Self =
-        Self { kind: Kind::Directory, never_named: false, freed: None, snapshot_of: None };
+        Self { kind: InodeKind::Directory, never_named: false, freed: None, snapshot_of: None };
 
     pub(crate) const fn file(never_named: bool) -> Self {
-        Self { kind: Kind::File, never_named, freed: None, snapshot_of: None }
+        Self { kind: InodeKind::File, never_named, freed: None, snapshot_of: None }
     }
 }
 

@@ -5,7 +5,7 @@ use types::acl::Acl;
 use types::storage_class::ClassId;
 use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
-use crate::model::arguments::Ownership;
+use crate::model::arguments::OwnerAndMode;
 use crate::model::block::BlockRequirements;
 use crate::model::directory::DirectoryRow;
 use crate::model::directory_policy::DirectoryPolicy;
@@ -15,19 +15,19 @@ use crate::model::version::{FileVersion, ObjectState};
 use crate::model::view::ViewError;
 
 /// Returns which access control lists an inode has, or `None` if it has neither.
-pub(crate) const fn acl_presence(row: &InodeRow) -> Option<Lists> {
+pub(crate) const fn acl_presence(row: &InodeRow) -> Option<AclPresence> {
     match (&row.acl, &row.default_acl) {
         (None, None) => None,
-        (Some(_), None) => Some(Lists::Access),
-        (None, Some(_)) => Some(Lists::Default),
-        (Some(_), Some(_)) => Some(Lists::Both),
+        (Some(_), None) => Some(AclPresence::Access),
+        (None, Some(_)) => Some(AclPresence::Default),
+        (Some(_), Some(_)) => Some(AclPresence::Both),
     }
 }
 
 /// The file type of an inode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Kind {
+pub enum InodeKind {
     #[n(0)]
     File,
     #[n(1)]
@@ -50,7 +50,7 @@ pub struct Attributes {
     #[n(0)]
     pub inode: InodeId,
     #[n(1)]
-    pub kind: Kind,
+    pub kind: InodeKind,
     #[n(2)]
     pub mode: u32,
     #[n(3)]
@@ -93,7 +93,7 @@ pub struct Attributes {
     pub ttl_nanos: Option<u64>,
     /// The access control lists that the inode has in addition to its mode.
     #[n(18)]
-    pub lists: Option<Lists>,
+    pub lists: Option<AclPresence>,
     /// The total length of the holes in a file, or `None` if it has none.
     #[n(19)]
     pub holes: Option<ByteSize>,
@@ -122,7 +122,7 @@ pub struct Attributes {
 /// The kinds of access control lists that an inode has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
 #[cbor(index_only)]
-pub enum Lists {
+pub enum AclPresence {
     #[n(0)]
     Access,
     #[n(1)]
@@ -249,7 +249,7 @@ pub(crate) struct SpecialBody {
     #[n(1)]
     pub(crate) ctime: Timestamp,
     #[n(2)]
-    pub(crate) kind: Kind,
+    pub(crate) kind: InodeKind,
     /// The device number, or zero for FIFOs and sockets.
     #[n(3)]
     pub(crate) device: u64,
@@ -302,8 +302,8 @@ impl FileBody {
 
 impl InodeRow {
     /// Returns the row of a new inode that has no name yet.
-    pub(crate) fn new(inode: InodeId, ownership: Ownership, now: Timestamp, body: InodeBody) -> Self {
-        let Ownership { uid, gid, mode, umask } = ownership;
+    pub(crate) fn new(inode: InodeId, ownership: OwnerAndMode, now: Timestamp, body: InodeBody) -> Self {
+        let OwnerAndMode { uid, gid, mode, umask } = ownership;
         let withheld = mode & umask.unwrap_or(0);
         Self {
             inode,
@@ -369,7 +369,7 @@ impl InodeRow {
     pub(crate) fn attributes(&self, directory: Option<&DirectoryRow>) -> Attributes {
         let mut attributes = Attributes {
             inode: self.inode,
-            kind: Kind::Directory,
+            kind: InodeKind::Directory,
             mode: self.mode,
             uid: self.uid,
             gid: self.gid,
@@ -406,7 +406,7 @@ impl InodeRow {
         match &self.body {
             InodeBody::Directory => {}
             InodeBody::File(file) => {
-                attributes.kind = Kind::File;
+                attributes.kind = InodeKind::File;
                 attributes.length = file.length;
                 (attributes.mtime, attributes.ctime) = (file.mtime, file.ctime);
                 attributes.replication = file.replication;
@@ -417,7 +417,7 @@ impl InodeRow {
                 attributes.class = file.class;
             }
             InodeBody::Symlink(link) => {
-                attributes.kind = Kind::Symlink;
+                attributes.kind = InodeKind::Symlink;
                 attributes.length = ByteSize::new(link.target.len() as u64);
                 (attributes.mtime, attributes.ctime) = (link.mtime, link.ctime);
                 attributes.target = Some(link.target.clone());

@@ -191,4 +191,4 @@ pub enum JobOrder {
 }
 
 /// A job with its id.
-pub type Numbered = (JobId, JobRow);
+pub type JobEntry = (JobId, JobRow);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use crate::model::view::{Page, Row, View, ViewError, Write};
+use crate::model::view::{Page, Row, RowWrite, View, ViewError};
 
 /// A whole state in a map.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -17,8 +17,8 @@ impl MemoryView {
     }
 
     /// Applies the writes of a command to the state.
-    pub fn store(&mut self, writes: Vec<Write>) {
-        for Write { key, value } in writes {
+    pub fn store(&mut self, writes: Vec<RowWrite>) {
+        for RowWrite { key, value } in writes {
             match value {
                 Some(value) => self.rows.insert(key, value),
                 None => self.rows.remove(&key),

@@ -57,36 +57,37 @@ pub mod view;
 pub(crate) use access_key::AccessKeyRow;
 pub(crate) use ancestry::{AncestryCache, AncestryProperty, holds_for_ancestry};
 pub(crate) use arguments::{
-    AttrChange, BlockDone, ClosedHandles, ContentTerms, DeletedReplica, Destination, Edit, HandleRights, Holder,
-    JoinedExtent, Layout, NewOpenFile, NotedRead, OrphanReplica, Ownership, TimeKind, Where, XattrMode,
+    AttrChange, BlockDone, ClosedHandles, ContentTerms, DeletedReplica, Edit, FileDestination, FileLayout,
+    HandleRights, JoinedExtent, NewOpenFile, NotedRead, ObservedLeaseHolder, OrphanReplica, OwnerAndMode, PathRef,
+    TimeKind, XattrMode,
 };
 pub(crate) use audit::{AuditSubject, AuditedOperation};
 pub(crate) use block::{
-    BlockLocation, BlockRequirements, BlockRow, BlockState, ExtentRow, LeaseRow, LocatedBlock, PreservedExtents,
+    BlockLocation, BlockRequirements, BlockRow, BlockState, ExtentRow, LeaseRow, LocatedExtentRow, PreservedExtents,
     UnderReplicatedBlock,
 };
-pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, Condition, SealingProgress};
-pub(crate) use delegation::{Delegation, DelegationRow, Grant, HolderRow, InodeRange, Reservation};
+pub(crate) use bucket::{BucketLayout, BucketRow, BucketSetting, ObjectCondition, SealingProgress};
+pub(crate) use delegation::{Delegation, DelegationGrant, DelegationRow, HolderRow, InodeRange, Reservation};
 pub(crate) use directory::{DirectoryProtection, DirectoryRow, LinkRow};
 pub(crate) use directory_policy::{DirectoryPolicy, DirectorySetting, EffectivePolicy, InheritedPolicy, IntendedPath};
 pub(crate) use effect::{Applied, Effect};
 pub(crate) use error::{Error, JournalError, SnapshotError, StorageClassError, StripeError, VersionError};
 pub(crate) use garbage::{GarbageRow, RemovalRow};
 pub(crate) use inode::{
-    Attributes, EntryRow, FileBody, FileData, InodeBody, InodeRow, Kind, SpecialBody, SymlinkBody, Xattr, XattrRow,
+    Attributes, EntryRow, FileBody, FileData, InodeBody, InodeKind, InodeRow, SpecialBody, SymlinkBody, Xattr, XattrRow,
 };
-pub(crate) use job::{JobOrder, JobPlan, JobRow, JobState, Numbered};
+pub(crate) use job::{JobEntry, JobOrder, JobPlan, JobRow, JobState};
 pub(crate) use journal::{JournalRecord, JournalRow};
 pub(crate) use lock::{HeldLock, HeldRange, LockFamily, LockKind, LockOwner, LockRange, LockRequest, LocksRow};
 #[cfg(any(test, feature = "invariants"))]
 pub(crate) use memory::MemoryView;
-pub(crate) use node::{NodeRow, Service};
+pub(crate) use node::{NodeRow, ServiceState};
 pub(crate) use outcome::{Outcome, QueryError};
 pub(crate) use overlay::Overlay;
 pub(crate) use path::EntryRef;
 pub(crate) use policy::{Policy, PolicyRow, PolicyValue};
-pub(crate) use principal::{Origin, Principal, Right};
-pub(crate) use publication::{Attribute, Content, KeyRename, Publication, Source};
+pub(crate) use principal::{CommandOrigin, Principal, Right};
+pub(crate) use publication::{Attribute, KeyRename, Publication, PublishedContent, SourceObjectRef};
 pub(crate) use relay::{CallId, LeaseGrant};
 pub(crate) use reply::{NewBlock, Reply};
 pub(crate) use rows::Rows;
@@ -106,4 +107,4 @@ pub(crate) use user::{UserOrder, UserRow};
 pub(crate) use version::{
     ExpiredObject, FileVersion, LifecycleRow, LockChange, ObjectVersion, PORTABLE_VERSIONS, VersionRow,
 };
-pub(crate) use view::{CachingView, Page, Row, View, ViewError, Write};
+pub(crate) use view::{CachingView, Page, Row, RowWrite, View, ViewError};

@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::{NodeId, StorageId, Timestamp};
 
 use crate::model::key;
-use crate::model::view::Write;
+use crate::model::view::RowWrite;
 
 /// The registration of a datanode.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -24,18 +24,18 @@ pub struct NodeRow {
     pub storages: Vec<StorageId>,
     /// The service state, or `None` while in service. `RegisterDatanode` does not change it.
     #[n(5)]
-    pub service: Option<Service>,
+    pub service: Option<ServiceState>,
 }
 
 impl NodeRow {
-    pub fn service(&self) -> Service {
+    pub fn service(&self) -> ServiceState {
         self.service.unwrap_or_default()
     }
 }
 
-impl Write {
+impl RowWrite {
     /// Returns whether the write changes a datanode row, a node key, or the drain state of a volume.
-    pub fn is_of_datanode(&self) -> bool {
+    pub fn affects_datanode(&self) -> bool {
         [key::nodes(), key::node_keys(), key::draining_volumes()]
             .iter()
             .any(|rows| rows.from <= self.key && self.key < rows.to)
@@ -44,7 +44,7 @@ impl Write {
 
 /// The administrative state of a datanode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Encode, Decode)]
-pub enum Service {
+pub enum ServiceState {
     #[default]
     #[n(0)]
     InService,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use crate::model::ancestry::AncestryCache;
-use crate::model::view::{Page, Row, View, ViewError, Write};
+use crate::model::view::{Page, Row, RowWrite, View, ViewError};
 
 /// A view of `base` with the pending writes applied.
 #[derive(Debug)]
@@ -24,13 +24,13 @@ impl<'a, V: View> Overlay<'a, V> {
     }
 
     /// Adds the writes of one command, in order.
-    pub fn absorb(&mut self, writes: Vec<Write>) {
+    pub fn absorb(&mut self, writes: Vec<RowWrite>) {
         self.writes.extend(writes.into_iter().map(|write| (write.key, write.value)));
     }
 
     /// Returns the last write to each key, in key order.
-    pub fn into_writes(self) -> Vec<Write> {
-        self.writes.into_iter().map(|(key, value)| Write { key, value }).collect()
+    pub fn into_writes(self) -> Vec<RowWrite> {
+        self.writes.into_iter().map(|(key, value)| RowWrite { key, value }).collect()
     }
 
     /// Returns the writes to the keys with a tag, in key order.
@@ -152,9 +152,9 @@ mod tests {
         proptest::collection::vec(0_u8..3, 0..3)
     }
 
-    fn writes() -> impl Strategy<Value = Vec<Write>> {
+    fn writes() -> impl Strategy<Value = Vec<RowWrite>> {
         let write = (key(), proptest::option::of(any::<u8>()));
-        let write = write.prop_map(|(key, value)| Write { key, value: value.map(|byte| vec![byte]) });
+        let write = write.prop_map(|(key, value)| RowWrite { key, value: value.map(|byte| vec![byte]) });
         proptest::collection::vec(write, 0..20)
     }
 

@@ -2,7 +2,7 @@
 
 use types::{InodeId, Path};
 
-use crate::model::arguments::Where;
+use crate::model::arguments::PathRef;
 use crate::model::limits::MAX_XATTR_NAME;
 
 /// A name in a directory, which need not exist. The root is the empty name in [`InodeId::NONE`].
@@ -23,7 +23,7 @@ impl EntryRef {
 }
 
 /// Formats a path for error messages.
-pub(crate) fn show(place: &Where) -> String {
+pub(crate) fn show(place: &PathRef) -> String {
     show_part(place.base, &place.path)
 }
 

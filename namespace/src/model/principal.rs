@@ -42,7 +42,7 @@ impl Principal {
 
 /// The session and sequence number that identify an operation across retries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Encode, Decode)]
-pub struct Origin {
+pub struct CommandOrigin {
     #[n(0)]
     pub session: SessionId,
     #[n(1)]

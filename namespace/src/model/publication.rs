@@ -5,8 +5,8 @@ use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
 use types::{InodeId, SnapshotId};
 
-use crate::model::arguments::{BlockDone, Layout, Ownership};
-use crate::model::bucket::Condition;
+use crate::model::arguments::{BlockDone, FileLayout, OwnerAndMode};
+use crate::model::bucket::ObjectCondition;
 
 /// A rename of an object within its bucket.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
@@ -21,10 +21,10 @@ pub struct KeyRename {
     pub to: Vec<u8>,
     /// The precondition on the source object.
     #[n(3)]
-    pub from_condition: Option<Condition>,
+    pub from_condition: Option<ObjectCondition>,
     /// The precondition on the destination key.
     #[n(4)]
-    pub to_condition: Option<Condition>,
+    pub to_condition: Option<ObjectCondition>,
 }
 
 /// An object to store under a key.
@@ -36,7 +36,7 @@ pub struct Publication {
     #[cbor(with = "minicbor::bytes")]
     pub key: Vec<u8>,
     #[n(2)]
-    pub content: Content,
+    pub content: PublishedContent,
     /// The etag of the content. If `None`, it is derived from the inode and its change counter.
     #[n(3)]
     pub etag: Option<String>,
@@ -48,7 +48,7 @@ pub struct Publication {
     #[n(5)]
     pub attributes: Vec<Attribute>,
     #[n(6)]
-    pub condition: Option<Condition>,
+    pub condition: Option<ObjectCondition>,
     /// The object lock to set. Needs level 3.
     #[n(7)]
     pub lock: Option<ObjectLock>,
@@ -58,8 +58,10 @@ impl Publication {
     /// Returns the approximate size in the log, in bytes.
     pub fn size(&self) -> usize {
         let content = match &self.content {
-            Content::Inline { content, .. } => content.len(),
-            Content::Written { .. } | Content::Copied { .. } | Content::Directory { .. } => 0,
+            PublishedContent::Inline { content, .. } => content.len(),
+            PublishedContent::Written { .. } | PublishedContent::Copied { .. } | PublishedContent::Directory { .. } => {
+                0
+            }
         };
         let attributes = self.attributes.iter().map(|attribute| attribute.name.len() + attribute.value.len());
         content + self.properties.len() + self.key.len() + attributes.sum::<usize>()
@@ -78,13 +80,13 @@ pub struct Attribute {
 
 /// The source of an object's bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub enum Content {
+pub enum PublishedContent {
     #[n(0)]
     Inline {
         #[n(0)]
-        ownership: Ownership,
+        ownership: OwnerAndMode,
         #[n(1)]
-        layout: Layout,
+        layout: FileLayout,
         #[n(2)]
         #[cbor(with = "minicbor::bytes")]
         content: Vec<u8>,
@@ -103,11 +105,11 @@ pub enum Content {
     #[n(3)]
     Copied {
         #[n(0)]
-        ownership: Ownership,
+        ownership: OwnerAndMode,
         #[n(1)]
-        layout: Layout,
+        layout: FileLayout,
         #[n(2)]
-        source: Source,
+        source: SourceObjectRef,
         /// Replaces the class of the layout, and that of the shared blocks. Needs level 3.
         #[n(3)]
         class: Option<ClassId>,
@@ -116,13 +118,13 @@ pub enum Content {
     #[n(2)]
     Directory {
         #[n(0)]
-        ownership: Ownership,
+        ownership: OwnerAndMode,
     },
 }
 
 /// The source object of a copy, with the inode and etag that the caller observed.
 #[derive(Debug, Clone, PartialEq, Eq, Encode, Decode)]
-pub struct Source {
+pub struct SourceObjectRef {
     #[n(0)]
     pub bucket: String,
     #[n(1)]

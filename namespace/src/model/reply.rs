@@ -4,7 +4,7 @@ use minicbor::{Decode, Encode};
 use types::{BlockId, ByteSize, GenStamp, InodeId, JobId, NodeId, SessionId, Timestamp, TrashId};
 
 use crate::model::block::BlockLocation;
-use crate::model::delegation::{Grant, Reservation};
+use crate::model::delegation::{DelegationGrant, Reservation};
 use crate::model::error::Error;
 use crate::model::inode::Attributes;
 use crate::model::snapshot::TreeSnapshot;
@@ -150,7 +150,7 @@ pub enum Reply {
     #[n(270)]
     Granted {
         #[n(0)]
-        grant: Box<Grant>,
+        grant: Box<DelegationGrant>,
     },
     /// The first `applied` of some deferred changes took effect.
     #[n(271)]

@@ -3,7 +3,7 @@
 use minicbor::{Decode, Encode};
 use types::{InodeId, Timestamp};
 
-use crate::model::arguments::Where;
+use crate::model::arguments::PathRef;
 
 /// The owner of soft-deleted items. On Linux this uid means "no user".
 pub const SOFT_DELETED_UID: u32 = u32::MAX;
@@ -13,7 +13,7 @@ pub const SOFT_DELETED_UID: u32 = u32::MAX;
 pub struct TrashRow {
     /// The absolute path at the time of removal. If that is too long, it is relative to the parent directory.
     #[n(0)]
-    pub from: Where,
+    pub from: PathRef,
     /// The original parent directory.
     #[n(1)]
     pub directory: InodeId,

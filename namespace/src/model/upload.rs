@@ -5,10 +5,10 @@ use types::storage_class::ClassId;
 use types::versioning::ObjectLock;
 use types::{ByteSize, ClusterLevel, InodeId, Timestamp};
 
-use crate::model::arguments::{BlockDone, Layout, Ownership};
+use crate::model::arguments::{BlockDone, FileLayout, OwnerAndMode};
 use crate::model::block::BlockRequirements;
-use crate::model::bucket::Condition;
-use crate::model::publication::{Attribute, Source};
+use crate::model::bucket::ObjectCondition;
+use crate::model::publication::{Attribute, SourceObjectRef};
 use crate::model::spread::SpreadRule;
 
 /// The bucket, key and id by which a client identifies an upload.
@@ -53,7 +53,7 @@ pub enum PartContent {
     #[n(1)]
     Shared {
         #[n(0)]
-        source: Source,
+        source: SourceObjectRef,
         #[n(1)]
         offset: u64,
         #[n(2)]
@@ -86,9 +86,9 @@ pub struct Completion {
     #[n(1)]
     pub parts: Vec<PartName>,
     #[n(2)]
-    pub ownership: Ownership,
+    pub ownership: OwnerAndMode,
     #[n(3)]
-    pub layout: Layout,
+    pub layout: FileLayout,
     #[n(4)]
     pub etag: String,
     /// Opaque metadata, as in a [`Publication`](crate::model::publication::Publication).
@@ -98,7 +98,7 @@ pub struct Completion {
     #[n(6)]
     pub attributes: Vec<Attribute>,
     #[n(7)]
-    pub condition: Option<Condition>,
+    pub condition: Option<ObjectCondition>,
     /// An opaque description of the parts, which is stored with the object.
     #[n(8)]
     #[cbor(with = "minicbor::bytes")]

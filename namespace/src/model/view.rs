@@ -37,7 +37,7 @@ pub trait View {
 
 /// A write to one row. A value of `None` removes the row.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Write {
+pub struct RowWrite {
     pub key: Vec<u8>,
     pub value: Option<Vec<u8>>,
 }

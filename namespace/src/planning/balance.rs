@@ -24,7 +24,7 @@ use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow, BlockState};
 use crate::planning::availability;
 use crate::planning::placement::Candidate;
-use crate::planning::repair::{self, Availability, Facts, Liveness, Member};
+use crate::planning::repair::{self, Availability, ClusterFacts, Liveness, VolumeFacts};
 use crate::planning::stripes;
 
 /// The share of a disk that moves leave free (invariant 5).
@@ -34,7 +34,7 @@ const MAX_TRIED: usize = 1024;
 
 /// One replica to be moved, or a column of a stripe under the name of its first block.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Move {
+pub struct BalanceMove {
     pub block: BlockId,
     pub generation: GenStamp,
     pub length: ByteSize,
@@ -44,7 +44,7 @@ pub struct Move {
 
 /// A volume that participates in a balance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Volume {
+pub struct BalancedVolume {
     pub location: BlockLocation,
     pub medium: Medium,
     pub capacity: u64,
@@ -58,7 +58,7 @@ pub struct Volume {
     share: u64,
 }
 
-impl Volume {
+impl BalancedVolume {
     const fn surplus(&self) -> u64 {
         self.used.saturating_sub(self.share)
     }
@@ -97,8 +97,8 @@ fn millionths(part: u64, whole: u64) -> u64 {
 
 /// Plans a balance incrementally, one block or stripe at a time.
 #[derive(Debug, Clone)]
-pub struct Plan {
-    volumes: BTreeMap<StorageId, Volume>,
+pub struct BalancePlanner {
+    volumes: BTreeMap<StorageId, BalancedVolume>,
     /// The volumes below their share, by medium and distance.
     targets: BTreeMap<Medium, BTreeSet<(u64, StorageId)>>,
     threshold_permille: u32,
@@ -106,7 +106,7 @@ pub struct Plan {
 }
 
 /// Returns whether a volume can be a source or target of moves. Suspect and draining volumes cannot.
-pub(super) fn participates(member: &Member, facts: &Facts) -> bool {
+pub(super) fn participates(member: &VolumeFacts, facts: &ClusterFacts) -> bool {
     facts.is_available(member) && member.candidate.capacity > ByteSize::ZERO
 }
 
@@ -116,13 +116,13 @@ pub(super) const fn room(volume: &Candidate) -> u64 {
 }
 
 /// Returns the participating volumes. A plan is stale once this set changes.
-pub fn participants(facts: &Facts) -> BTreeSet<StorageId> {
+pub fn participants(facts: &ClusterFacts) -> BTreeSet<StorageId> {
     facts.members.iter().filter(|(_, member)| participates(member, facts)).map(|(storage, _)| *storage).collect()
 }
 
 /// Returns the datanodes in service that do not participate yet: those that are suspect or flapping, or have not
 /// reported to this leader. While there are any, it is unknown whether the cluster is balanced.
-pub fn awaited(facts: &Facts) -> BTreeSet<NodeId> {
+pub fn awaited(facts: &ClusterFacts) -> BTreeSet<NodeId> {
     let members =
         facts.members.values().filter(|member| member.liveness != Liveness::Dead && !participates(member, facts));
     let volumes = members.map(|member| member.candidate.location);
@@ -130,15 +130,15 @@ pub fn awaited(facts: &Facts) -> BTreeSet<NodeId> {
 }
 
 /// Adds the length of a committed block to each volume that has a replica of it.
-pub fn weigh(row: &BlockRow, used: &mut BTreeMap<StorageId, u64>) {
+pub fn add_block_usage(row: &BlockRow, used: &mut BTreeMap<StorageId, u64>) {
     for storage in row.volumes() {
         *used.entry(storage).or_default() += row.committed_bytes();
     }
 }
 
-impl Plan {
+impl BalancePlanner {
     /// Starts a plan. `used` has the total bytes of the replicas on each volume.
-    pub fn new(facts: &Facts, used: &BTreeMap<StorageId, u64>, threshold_permille: u32) -> Self {
+    pub fn new(facts: &ClusterFacts, used: &BTreeMap<StorageId, u64>, threshold_permille: u32) -> Self {
         let used_by = |storage: &StorageId| used.get(storage).copied().unwrap_or_default();
         let participating = || facts.members.iter().filter(|(_, member)| participates(member, facts));
         let totals = |medium: Option<Medium>| {
@@ -151,11 +151,11 @@ impl Plan {
         };
         let media: BTreeMap<Medium, (u128, u128)> = Medium::ALL.map(|medium| (medium, totals(Some(medium)))).into();
         let volumes_on_disk = facts.sum_by_disk(|_| 1);
-        let volume = |(storage, member): (&StorageId, &Member)| {
+        let volume = |(storage, member): (&StorageId, &VolumeFacts)| {
             let capacity = member.candidate.capacity.get();
             let (total_used, total_capacity) = media[&member.candidate.medium];
             let share = total_used * u128::from(capacity) / total_capacity.max(1);
-            let volume = Volume {
+            let volume = BalancedVolume {
                 location: member.candidate.location,
                 medium: member.candidate.medium,
                 capacity,
@@ -168,7 +168,7 @@ impl Plan {
         };
         let (total_used, total_capacity) = totals(None);
         let mean = u64::try_from(total_used * 1_000_000 / total_capacity.max(1)).unwrap_or(u64::MAX);
-        let volumes: BTreeMap<StorageId, Volume> = participating().map(volume).collect();
+        let volumes: BTreeMap<StorageId, BalancedVolume> = participating().map(volume).collect();
         let mut targets: BTreeMap<Medium, BTreeSet<_>> = BTreeMap::new();
         for volume in volumes.values() {
             targets.entry(volume.medium).or_default().extend(volume.rank_as_target());
@@ -181,12 +181,12 @@ impl Plan {
         self.mean
     }
 
-    pub fn volumes(&self) -> impl Iterator<Item = &Volume> {
+    pub fn volumes(&self) -> impl Iterator<Item = &BalancedVolume> {
         self.volumes.values()
     }
 
     /// Returns whether a volume deviates from its share by more than the threshold.
-    pub fn is_outside(&self, volume: &Volume) -> bool {
+    pub fn is_outside(&self, volume: &BalancedVolume) -> bool {
         volume.distance() > u64::from(self.threshold_permille) * 1000
     }
 
@@ -195,40 +195,41 @@ impl Plan {
         !self.volumes().any(|volume| self.is_outside(volume))
     }
 
-    pub fn volume(&self, storage: StorageId) -> Option<&Volume> {
+    pub fn volume(&self, storage: StorageId) -> Option<&BalancedVolume> {
         self.volumes.get(&storage)
     }
 
     /// Returns whether a move from a volume could still bring some volume closer to the threshold.
-    pub fn is_source(&self, volume: &Volume) -> bool {
+    pub fn is_source(&self, volume: &BalancedVolume) -> bool {
         volume.surplus() > 0 && self.targets_for(volume).next().is_some()
     }
 
     /// Returns the volumes that may receive from a source, the emptiest first. One of the two must be outside the threshold.
-    fn targets_for<'a>(&'a self, source: &'a Volume) -> impl Iterator<Item = &'a Volume> {
+    fn targets_for<'a>(&'a self, source: &'a BalancedVolume) -> impl Iterator<Item = &'a BalancedVolume> {
         let targets = self.targets[&source.medium].iter().rev().map(|(_, storage)| &self.volumes[storage]);
         targets.take_while(|target| self.is_outside(source) || self.is_outside(target)).take(MAX_TRIED)
     }
 
     /// Returns the move for a block, if any, and accounts for it in the plan.
-    pub fn consider(&mut self, block: BlockId, row: &BlockRow, facts: &Facts) -> Option<Move> {
+    pub fn consider(&mut self, block: BlockId, row: &BlockRow, facts: &ClusterFacts) -> Option<BalanceMove> {
         if row.length == ByteSize::ZERO || !is_movable(row, facts) {
             return None;
         }
         let is_allowed = |source, target| respects_placement(row, source, target, facts);
         let (source, target) = self.choose(&row.replicas, row.length.get(), is_allowed)?;
-        Some(Move { block, generation: row.generation, length: row.length, source, target })
+        Some(BalanceMove { block, generation: row.generation, length: row.length, source, target })
     }
 
     /// Returns the move for one column of a stripe, if any, and accounts for it in the plan.
-    pub fn consider_stripe(&mut self, stripe: &Stripe, facts: &Facts) -> Option<Move> {
+    pub fn consider_stripe(&mut self, stripe: &Stripe, facts: &ClusterFacts) -> Option<BalanceMove> {
         let mut columns: Vec<&Column> = stripe.columns.iter().filter(|_| stripes::is_settled(stripe, facts)).collect();
-        columns.sort_by_key(|column| Reverse(self.volumes.get(&column.home.storage).map_or(0, Volume::surplus)));
+        columns
+            .sort_by_key(|column| Reverse(self.volumes.get(&column.home.storage).map_or(0, BalancedVolume::surplus)));
         columns.into_iter().find_map(|column| {
             let is_allowed = |_, target| stripes::may_move(stripe, column, target, facts);
             let (source, target) = self.choose(&[column.home], column.bytes(), is_allowed)?;
             let (block, row) = &column.blocks[0];
-            Some(Move {
+            Some(BalanceMove {
                 block: *block,
                 generation: row.generation,
                 length: ByteSize::new(column.bytes()),
@@ -249,7 +250,8 @@ impl Plan {
         let (source, target) = sources
             .filter(|source| source.surplus() >= length)
             .filter_map(|source| {
-                let fits = |target: &&Volume| target.can_take(length) && is_allowed(source.location, target.location);
+                let fits =
+                    |target: &&BalancedVolume| target.can_take(length) && is_allowed(source.location, target.location);
                 Some((source, self.targets_for(source).find(fits)?))
             })
             .max_by_key(|(source, target)| (source.distance(), target.distance()))
@@ -262,7 +264,7 @@ impl Plan {
         Some((source, target))
     }
 
-    fn change(&mut self, storage: StorageId, change: impl FnOnce(&mut Volume)) {
+    fn change(&mut self, storage: StorageId, change: impl FnOnce(&mut BalancedVolume)) {
         let volume = self.volumes.get_mut(&storage).expect("it was found among the volumes");
         let targets = self.targets.entry(volume.medium).or_default();
         targets.remove(&(volume.distance(), storage));
@@ -272,7 +274,7 @@ impl Plan {
 }
 
 /// Returns whether a block is committed, not coded, and has exactly its wanted replicas, all healthy (invariant 4).
-pub(super) fn is_movable(row: &BlockRow, facts: &Facts) -> bool {
+pub(super) fn is_movable(row: &BlockRow, facts: &ClusterFacts) -> bool {
     let health = repair::health(row, facts);
     row.state == BlockState::Committed
         && row.stripe.is_none()
@@ -284,7 +286,12 @@ pub(super) fn is_movable(row: &BlockRow, facts: &Facts) -> bool {
 }
 
 /// Returns whether a move preserves the copies, distinct hosts and racks of a block (invariants 1 and 2).
-pub(super) fn respects_placement(row: &BlockRow, source: BlockLocation, target: BlockLocation, facts: &Facts) -> bool {
+pub(super) fn respects_placement(
+    row: &BlockRow,
+    source: BlockLocation,
+    target: BlockLocation,
+    facts: &ClusterFacts,
+) -> bool {
     let member = |location: &BlockLocation| facts.members.get(&location.storage);
     let Some(new) = member(&target) else { return false };
     if row.is_listed_on(target.storage) {
@@ -295,11 +302,11 @@ pub(super) fn respects_placement(row: &BlockRow, source: BlockLocation, target: 
     let after: BTreeSet<_> = others().chain([new]).map(|member| &member.candidate.rack).collect();
     others().all(|other| other.candidate.host != new.candidate.host)
         && after.len() >= before.len()
-        && may_give_up(row, source.storage, target, facts)
+        && may_remove_source(row, source.storage, target, facts)
 }
 
 /// Returns whether a planned move is still valid for the current row of its block.
-pub fn is_sound(step: &Move, row: &BlockRow, facts: &Facts) -> bool {
+pub fn is_sound(step: &BalanceMove, row: &BlockRow, facts: &ClusterFacts) -> bool {
     let is_participant = |location: &BlockLocation| {
         facts.members.get(&location.storage).is_some_and(|member| participates(member, facts))
     };
@@ -312,7 +319,7 @@ pub fn is_sound(step: &Move, row: &BlockRow, facts: &Facts) -> bool {
 }
 
 /// Returns whether the planned move of a column still makes sense for its stripe.
-pub fn is_sound_column(step: &Move, stripe: &Stripe, facts: &Facts) -> bool {
+pub fn is_sound_column(step: &BalanceMove, stripe: &Stripe, facts: &ClusterFacts) -> bool {
     let column = stripe.columns.iter().find(|column| column.home == step.source);
     stripes::is_settled(stripe, facts)
         && column.is_some_and(|column| stripes::may_move(stripe, column, step.target, facts))
@@ -320,7 +327,7 @@ pub fn is_sound_column(step: &Move, stripe: &Stripe, facts: &Facts) -> bool {
 
 /// Returns whether the source can be deleted once the target has its copy: enough other replicas are live and in
 /// service (invariant 1).
-pub fn may_give_up(row: &BlockRow, source: StorageId, target: BlockLocation, facts: &Facts) -> bool {
+pub fn may_remove_source(row: &BlockRow, source: StorageId, target: BlockLocation, facts: &ClusterFacts) -> bool {
     let mut after = row.clone();
     after.replicas.retain(|location| location.storage != source && location.storage != target.storage);
     after.replicas.push(target);

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use types::{BlockId, InodeId, Timestamp};
 
 use crate::model::class::ClassTable;
-use crate::model::{BlockRow, BlockState, ExtentRow, ViewError, Write, codec, key};
-use crate::planning::compaction::{self, SHORT};
+use crate::model::{BlockRow, BlockState, ExtentRow, RowWrite, ViewError, codec, key};
+use crate::planning::compaction::{self, SHORT_EXTENT};
 
 /// The files and blocks that some writes may have made ready for background work.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -18,11 +18,11 @@ pub struct WorkCandidates {
 }
 
 impl WorkCandidates {
-    pub fn written_by(writes: &[Write], classes: &ClassTable) -> Result<Self, ViewError> {
+    pub fn written_by(writes: &[RowWrite], classes: &ClassTable) -> Result<Self, ViewError> {
         let with_tag = |tag| writes.iter().filter(move |write| write.key.first() == Some(&tag));
         let mut found = Self::default();
         let mut has_sparse = false;
-        for Write { key, value } in with_tag(b'b') {
+        for RowWrite { key, value } in with_tag(b'b') {
             let Some(value) = value else { continue };
             let row: BlockRow = codec::decode(key, value)?;
             has_sparse |= compaction::is_sparse(&row);
@@ -30,10 +30,10 @@ impl WorkCandidates {
                 found.blocks.push((due, key::block_of(key)?));
             }
         }
-        for Write { key, value } in with_tag(b'e') {
+        for RowWrite { key, value } in with_tag(b'e') {
             let extent: Option<ExtentRow> = value.as_ref().map(|value| codec::decode(key, value)).transpose()?;
             // The only extent of a small file is short, too.
-            let is_fragment = extent.is_some_and(|extent| extent.length < SHORT) && key::offset_of(key)? > 0;
+            let is_fragment = extent.is_some_and(|extent| extent.length < SHORT_EXTENT) && key::offset_of(key)? > 0;
             if is_fragment || has_sparse {
                 found.files.insert(key::owner_of(key)?);
             }
@@ -60,11 +60,12 @@ mod tests {
     const FILE: InodeId = InodeId::new(7);
     const BLOCK: BlockId = BlockId::new(FILE, 0);
 
-    fn block(change: impl FnOnce(&mut BlockRow)) -> Write {
+    fn block(change: impl FnOnce(&mut BlockRow)) -> RowWrite {
         let new = BlockRow::new(GenStamp::FIRST, BlockState::Committed, 3, Vec::new());
-        let mut row = BlockRow { length: SHORT, live: SHORT, committed_at: Some(Timestamp::EPOCH), ..new };
+        let mut row =
+            BlockRow { length: SHORT_EXTENT, live: SHORT_EXTENT, committed_at: Some(Timestamp::EPOCH), ..new };
         change(&mut row);
-        Write { key: key::block(BLOCK), value: Some(codec::encode(&row)) }
+        RowWrite { key: key::block(BLOCK), value: Some(codec::encode(&row)) }
     }
 
     #[test]
@@ -72,12 +73,12 @@ mod tests {
         let short = ByteSize::kib(4);
         let is_candidate = |offset, length, live| {
             let extent = ExtentRow { block: BLOCK, length, block_offset: BlockOffset::ZERO };
-            let extent = Write { key: key::extent(FILE, offset), value: Some(codec::encode(&extent)) };
+            let extent = RowWrite { key: key::extent(FILE, offset), value: Some(codec::encode(&extent)) };
             let found = WorkCandidates::written_by(&[block(|row| row.live = live), extent], &ClassTable::default());
             found.expect("readable").files.contains(&FILE)
         };
-        assert!(!is_candidate(0, short, SHORT) && !is_candidate(9, SHORT, SHORT));
-        assert!(is_candidate(9, short, SHORT) && is_candidate(0, short, short));
+        assert!(!is_candidate(0, short, SHORT_EXTENT) && !is_candidate(9, SHORT_EXTENT, SHORT_EXTENT));
+        assert!(is_candidate(9, short, SHORT_EXTENT) && is_candidate(0, short, short));
     }
 
     #[test]

@@ -19,11 +19,11 @@ use crate::model::limits::MAX_JOINED;
 pub use sparse::{SparsePlanner, is_sparse};
 
 /// The length below which an extent is worth joining.
-pub const SHORT: ByteSize = ByteSize::kib(256);
+pub const SHORT_EXTENT: ByteSize = ByteSize::kib(256);
 /// The minimum number of extents in a run.
-pub const LEAST: usize = 16;
+pub const MIN_RUN_EXTENTS: usize = 16;
 /// The maximum length of a run. It bounds the time for which other runs wait.
-pub const LONGEST: ByteSize = ByteSize::mib(16);
+pub const MAX_RUN_BYTES: ByteSize = ByteSize::mib(16);
 
 /// Pieces of one file in the order of their offsets, which are to become one block.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,7 +53,7 @@ impl ExtentRun {
 
     /// Truncates the run to the pieces that fit in `block_size`. Returns `None` if they are no longer worth joining.
     #[must_use]
-    pub fn that_fits(mut self, block_size: ByteSize) -> Option<Self> {
+    pub fn truncated_to(mut self, block_size: ByteSize) -> Option<Self> {
         let mut remaining = block_size.get();
         let fits = self.pieces.iter().take_while(|piece| match remaining.checked_sub(piece.length.get()) {
             Some(rest) => {
@@ -70,19 +70,19 @@ impl ExtentRun {
 
 /// Finds runs in a stream of extents that is sorted by inode and offset.
 #[derive(Debug, Default)]
-pub struct Planner {
+pub struct CompactionPlanner {
     inode: Option<InodeId>,
     pieces: Vec<JoinedExtent>,
 }
 
-impl Planner {
+impl CompactionPlanner {
     /// Adds the next extent, and returns the runs that end before it.
     pub fn next(&mut self, inode: InodeId, extent: JoinedExtent) -> Vec<ExtentRun> {
         let follows = self.inode == Some(inode)
             && self.pieces.last().is_none_or(|last| last.offset + last.length.get() == extent.offset)
             && self.pieces.len() < MAX_JOINED
-            && bytes(&self.pieces) + extent.length.get() <= LONGEST.get();
-        let is_short = extent.length > ByteSize::ZERO && extent.length < SHORT;
+            && bytes(&self.pieces) + extent.length.get() <= MAX_RUN_BYTES.get();
+        let is_short = extent.length > ByteSize::ZERO && extent.length < SHORT_EXTENT;
         let runs = if follows && is_short { Vec::new() } else { self.end() };
         if is_short {
             self.inode = Some(inode);
@@ -107,7 +107,7 @@ fn divide(pieces: &[JoinedExtent], found: &mut impl FnMut(&[JoinedExtent])) {
     while let Some(pieces) = rest.pop() {
         if is_worth_joining(pieces) {
             found(pieces);
-        } else if pieces.len() >= LEAST {
+        } else if pieces.len() >= MIN_RUN_EXTENTS {
             let (longest, _) = longest(pieces);
             rest.push(&pieces[longest + 1..]);
             rest.push(&pieces[..longest]);
@@ -116,7 +116,7 @@ fn divide(pieces: &[JoinedExtent], found: &mut impl FnMut(&[JoinedExtent])) {
 }
 
 fn is_worth_joining(pieces: &[JoinedExtent]) -> bool {
-    pieces.len() >= LEAST && longest(pieces).1.saturating_mul(2) <= bytes(pieces)
+    pieces.len() >= MIN_RUN_EXTENTS && longest(pieces).1.saturating_mul(2) <= bytes(pieces)
 }
 
 fn bytes(pieces: &[JoinedExtent]) -> u64 {
@@ -145,7 +145,7 @@ mod tests {
 
     /// Returns the offset and piece count of each run in a file with these extent lengths. Negative lengths are holes.
     fn plan(extents: &[i64]) -> Vec<(u64, usize)> {
-        let mut planner = Planner::default();
+        let mut planner = CompactionPlanner::default();
         let mut at = 0;
         let mut runs = Vec::new();
         for length in extents {
@@ -163,7 +163,7 @@ mod tests {
     fn contiguous_short_extents_are_joined() {
         assert_eq!(plan(&[100; 15]), []);
         assert_eq!(plan(&[100; 16]), [(0, 16)]);
-        let long = SHORT.get() as i64;
+        let long = SHORT_EXTENT.get() as i64;
         assert_eq!(plan(&[vec![100; 16], vec![long], vec![100; 15]].concat()), [(0, 16)]);
         assert_eq!(plan(&[vec![100; 8], vec![-1], vec![100; 8]].concat()), []);
         assert_eq!(plan(&[vec![100; 20], vec![-50], vec![100; 20]].concat()), [(0, 20), (2050, 20)]);
@@ -174,9 +174,9 @@ mod tests {
     fn run_is_bounded_by_pieces_bytes_and_file() {
         assert_eq!(plan(&[10; MAX_JOINED + 20]), [(0, MAX_JOINED), (10 * MAX_JOINED as u64, 20)]);
         let length = 200 << 10;
-        let limit = (LONGEST.get() / (200 << 10)) as usize;
+        let limit = (MAX_RUN_BYTES.get() / (200 << 10)) as usize;
         assert_eq!(plan(&vec![length; limit + 16]), [(0, limit), (limit as u64 * length as u64, 16)]);
-        let mut planner = Planner::default();
+        let mut planner = CompactionPlanner::default();
         for (inode, at) in (0..16).flat_map(|at| [(1, at), (2, at)]) {
             assert_eq!(planner.next(InodeId::new(inode), extent(10 * at, 10)), [], "of two files in turn");
         }
@@ -195,9 +195,12 @@ mod tests {
     fn run_is_truncated_to_block_size() {
         let pieces = |count: u64| (0..count).map(|number| extent(100 * number, 100)).collect::<Vec<_>>();
         let run = ExtentRun { inode: FILE, pieces: pieces(40) };
-        assert_eq!(run.clone().that_fits(ByteSize::new(4000)), Some(run.clone()));
-        assert_eq!(run.clone().that_fits(ByteSize::new(1999)), Some(ExtentRun { pieces: pieces(19), ..run.clone() }));
-        assert_eq!(run.that_fits(ByteSize::new(1599)), None);
+        assert_eq!(run.clone().truncated_to(ByteSize::new(4000)), Some(run.clone()));
+        assert_eq!(
+            run.clone().truncated_to(ByteSize::new(1999)),
+            Some(ExtentRun { pieces: pieces(19), ..run.clone() })
+        );
+        assert_eq!(run.truncated_to(ByteSize::new(1599)), None);
     }
 
     proptest! {
@@ -234,7 +237,7 @@ mod tests {
                     }
                 }
             }
-            let limit = SHORT.get().ilog2() + 1;
+            let limit = SHORT_EXTENT.get().ilog2() + 1;
             prop_assert!(extents.iter().all(|(_, rewrites)| *rewrites <= limit), "{extents:?}");
         }
     }

@@ -12,13 +12,13 @@ use types::{ByteSize, NodeId, StorageId, Timestamp};
 
 use crate::model::class::{ClassTable, StorageGoal};
 use crate::model::margin::Margin;
-use crate::model::{BlockLocation, BlockRow, Service, SpreadRule};
+use crate::model::{BlockLocation, BlockRow, ServiceState, SpreadRule};
 use crate::planning::placement::Candidate;
 pub use summaries::VolumeSummaries;
 
 /// The current placement data and liveness of a volume.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
+pub struct VolumeFacts {
     pub candidate: Candidate,
     pub liveness: Liveness,
 }
@@ -43,7 +43,7 @@ pub enum Availability {
     Maintenance,
 }
 
-impl Service {
+impl ServiceState {
     pub fn standing(self, now: Timestamp) -> Availability {
         match self {
             Self::Decommissioning | Self::Decommissioned => Availability::Draining,
@@ -63,9 +63,9 @@ pub enum Purpose {
 
 /// The input to all planners: the known volumes and the cluster's settings. An unknown volume counts as dead.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Facts {
+pub struct ClusterFacts {
     /// A hash table, because a scan looks up each replica many times. It keeps the order of insertion, so plans are reproducible.
-    pub members: IndexMap<StorageId, Member, FxBuildHasher>,
+    pub members: IndexMap<StorageId, VolumeFacts, FxBuildHasher>,
     /// The states of the datanodes that are not in service.
     pub standings: BTreeMap<NodeId, Availability>,
     pub draining_volumes: BTreeSet<StorageId>,
@@ -84,7 +84,7 @@ pub struct Facts {
     pub summaries: Option<Arc<VolumeSummaries>>,
 }
 
-impl Facts {
+impl ClusterFacts {
     /// Returns a function that sums a value over the volumes on the file system of a volume, including that one.
     pub fn sum_by_disk(&self, value: impl Fn(StorageId) -> u64) -> impl Fn(StorageId) -> u64 {
         let mut sums: BTreeMap<u64, u64> = BTreeMap::new();
@@ -95,7 +95,7 @@ impl Facts {
     }
 
     /// Returns whether a volume is alive and in service, and thus a target of the first choice.
-    pub(super) fn is_available(&self, member: &Member) -> bool {
+    pub(super) fn is_available(&self, member: &VolumeFacts) -> bool {
         member.liveness == Liveness::Alive && self.availability(member.candidate.location) == Availability::InService
     }
 
@@ -105,7 +105,7 @@ impl Facts {
 
     /// Returns the replicas that can be copied, best first.
     pub fn sources<'a>(&self, replicas: impl IntoIterator<Item = &'a BlockLocation>) -> Vec<BlockLocation> {
-        let mut live: Vec<&Member> = replicas.into_iter().filter_map(|location| self.live(location)).collect();
+        let mut live: Vec<&VolumeFacts> = replicas.into_iter().filter_map(|location| self.live(location)).collect();
         live.sort_by_key(|member| (member.liveness, member.candidate.writers, member.candidate.location.storage));
         live.iter().map(|member| member.candidate.location).collect()
     }
@@ -154,14 +154,14 @@ impl Facts {
     }
 
     /// Returns the volume of a replica, unless it is dead or unknown.
-    pub fn live(&self, location: &BlockLocation) -> Option<&Member> {
+    pub fn live(&self, location: &BlockLocation) -> Option<&VolumeFacts> {
         self.members.get(&location.storage).filter(|member| member.liveness != Liveness::Dead)
     }
 
     /// Returns the volume of a replica that counts toward replication: one that is live and in service, or in
     /// maintenance.
-    pub(super) fn counted(&self, location: &BlockLocation) -> Option<&Member> {
-        let counts = |member: &&Member| match self.availability(*location) {
+    pub(super) fn counted(&self, location: &BlockLocation) -> Option<&VolumeFacts> {
+        let counts = |member: &&VolumeFacts| match self.availability(*location) {
             Availability::InService => member.liveness != Liveness::Dead,
             Availability::Draining => false,
             Availability::Maintenance => true,

@@ -17,7 +17,7 @@ use types::{BlockId, ByteSize, GenStamp, StorageId};
 
 use crate::model::{BlockRow, BlockState};
 use crate::planning::availability;
-use crate::planning::repair::{self, Facts};
+use crate::planning::repair::{self, ClusterFacts};
 
 /// The replica that the state expects on one volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub enum ExpectedState {
 
 /// Part of a listing of a volume, in the order of the block ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Page {
+pub struct InventorySlice {
     /// The exclusive start of the covered range, or `None` for the beginning.
     pub after: Option<BlockId>,
     pub stored: Vec<Stored>,
@@ -47,7 +47,7 @@ pub enum ExpectedReplica<'a> {
     /// The inode number was allocated, and the block has been deleted.
     Removed,
     /// The inode number was never allocated, so the block belongs to a state that this one does not know.
-    NeverHandedOut,
+    NeverAllocated,
 }
 
 /// A mismatch between disk and state, to be resolved with the current row of the block.
@@ -58,12 +58,12 @@ pub enum Difference {
     /// The volume has a replica that is unlisted, or differs in generation or length.
     Unexpected(Stored),
     /// The volume has an unfinished replica without a writer.
-    Left { block: BlockId, generation: GenStamp },
+    Abandoned { block: BlockId, generation: GenStamp },
 }
 
 /// The action to take for a mismatch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum InventoryVerdict {
     /// No action is needed until the disk or the state changes.
     Leave,
     /// Retry later, even if neither side changes: the block is being written or under-replicated, or the replica is
@@ -78,7 +78,7 @@ pub enum Verdict {
 }
 
 /// Returns the differences between a page and `expected`, the state of one volume for the blocks of one digest range.
-pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &Page) -> Vec<Difference> {
+pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &InventorySlice) -> Vec<Difference> {
     let mut differences = Vec::new();
     let mut on_disk: BTreeMap<BlockId, &Stored> = BTreeMap::new();
     for stored in &page.stored {
@@ -112,7 +112,12 @@ pub fn compare(expected: &BTreeMap<BlockId, ExpectedState>, page: &Page) -> Vec<
 }
 
 /// Decides what to do about a difference. `known` must have been read after the volume was listed.
-pub fn judge(known: ExpectedReplica<'_>, storage: StorageId, difference: &Difference, facts: &Facts) -> Verdict {
+pub fn judge(
+    known: ExpectedReplica<'_>,
+    storage: StorageId,
+    difference: &Difference,
+    facts: &ClusterFacts,
+) -> InventoryVerdict {
     match (known, difference) {
         (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Missing(_)) => {
             judge_missing(row, storage)
@@ -121,17 +126,19 @@ pub fn judge(known: ExpectedReplica<'_>, storage: StorageId, difference: &Differ
         (ExpectedReplica::Restored(row), Difference::Unexpected(stored)) => {
             match judge_unexpected(row, storage, stored, facts) {
                 // Repair reads the listed replicas before it removes one.
-                Verdict::Drop if fits(row, stored) => Verdict::Adopt,
+                InventoryVerdict::Drop if fits(row, stored) => InventoryVerdict::Adopt,
                 verdict => verdict,
             }
         }
-        (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Left { generation, .. }) => {
+        (ExpectedReplica::Row(row) | ExpectedReplica::Restored(row), Difference::Abandoned { generation, .. }) => {
             judge_abandoned(row, storage, *generation, facts)
         }
-        (ExpectedReplica::Removed, Difference::Unexpected(_) | Difference::Left { .. }) => Verdict::Drop,
+        (ExpectedReplica::Removed, Difference::Unexpected(_) | Difference::Abandoned { .. }) => InventoryVerdict::Drop,
         // Unknown inodes are left alone (invariant 4).
-        (ExpectedReplica::NeverHandedOut, Difference::Unexpected(_) | Difference::Left { .. })
-        | (ExpectedReplica::Removed | ExpectedReplica::NeverHandedOut, Difference::Missing(_)) => Verdict::Leave,
+        (ExpectedReplica::NeverAllocated, Difference::Unexpected(_) | Difference::Abandoned { .. })
+        | (ExpectedReplica::Removed | ExpectedReplica::NeverAllocated, Difference::Missing(_)) => {
+            InventoryVerdict::Leave
+        }
     }
 }
 
@@ -143,45 +150,49 @@ fn fits(row: &BlockRow, stored: &Stored) -> bool {
     (stored.generation, stored.length) == (row.generation, row.length)
 }
 
-fn judge_missing(row: &BlockRow, storage: StorageId) -> Verdict {
+fn judge_missing(row: &BlockRow, storage: StorageId) -> InventoryVerdict {
     if row.state == BlockState::Committed && is_in(&row.replicas, storage) {
-        Verdict::Check { generation: row.generation, length: row.length }
+        InventoryVerdict::Check { generation: row.generation, length: row.length }
     } else {
-        Verdict::Wait
+        InventoryVerdict::Wait
     }
 }
 
-fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: &Facts) -> Verdict {
+fn judge_unexpected(row: &BlockRow, storage: StorageId, stored: &Stored, facts: &ClusterFacts) -> InventoryVerdict {
     // Open blocks and leaving replicas are not touched (invariant 1).
     if row.state != BlockState::Committed || is_in(&row.leaving, storage) {
-        return Verdict::Wait;
+        return InventoryVerdict::Wait;
     }
     if is_in(&row.bad, storage) {
-        return Verdict::Leave;
+        return InventoryVerdict::Leave;
     }
     let fits = fits(row, stored);
     if is_in(&row.replicas, storage) {
-        return if fits { Verdict::Leave } else { judge_missing(row, storage) };
+        return if fits { InventoryVerdict::Leave } else { judge_missing(row, storage) };
     }
     // Until the block is fully replicated, any replica may still be needed (invariant 2).
     if repair::health(row, facts).short() || availability::dependable(row, facts).count() < facts.copies(row) {
-        return if fits { Verdict::Adopt } else { Verdict::Wait };
+        return if fits { InventoryVerdict::Adopt } else { InventoryVerdict::Wait };
     }
     // A coded block has one listed replica, which repair reads before it removes this one.
     if row.stripe.is_some() && fits {
-        return Verdict::Adopt;
+        return InventoryVerdict::Adopt;
     }
     // A generation newer than the row's comes from a state that this one does not know.
-    if stored.generation <= row.generation { Verdict::Drop } else { Verdict::Wait }
+    if stored.generation <= row.generation { InventoryVerdict::Drop } else { InventoryVerdict::Wait }
 }
 
 /// Decides about an unfinished replica. It was never acknowledged or its pipeline failed, so a block that is complete
 /// elsewhere does not need it.
-fn judge_abandoned(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &Facts) -> Verdict {
+fn judge_abandoned(row: &BlockRow, storage: StorageId, generation: GenStamp, facts: &ClusterFacts) -> InventoryVerdict {
     let is_listed = row.is_listed_on(storage);
     // Only an unlisted replica of a fully replicated block is dropped (invariants 1 and 2).
     let is_fully_replicated = row.state == BlockState::Committed && !repair::health(row, facts).short();
-    if is_fully_replicated && !is_listed && generation <= row.generation { Verdict::Drop } else { Verdict::Wait }
+    if is_fully_replicated && !is_listed && generation <= row.generation {
+        InventoryVerdict::Drop
+    } else {
+        InventoryVerdict::Wait
+    }
 }
 
 #[cfg(test)]

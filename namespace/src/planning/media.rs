@@ -3,13 +3,13 @@
 use types::BlockId;
 
 use crate::model::BlockRow;
-use crate::planning::balance::{self, Move};
+use crate::planning::balance::{self, BalanceMove};
 use crate::planning::placement::{self, Candidate};
-use crate::planning::repair::{self, Facts};
+use crate::planning::repair::{self, ClusterFacts};
 use crate::planning::sampler::SampleScope;
 
 /// Returns the next move for a healthy replicated block, if it needs one and a volume has room. It obeys the rules of a balance.
-pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<Move> {
+pub fn plan(block: BlockId, row: &BlockRow, facts: &ClusterFacts, seed: u64) -> Option<BalanceMove> {
     let medium = facts.goal(row).stage.medium?;
     if !balance::is_movable(row, facts) {
         return None;
@@ -34,7 +34,7 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
         .filter_map(|location| facts.live(location).filter(|member| balance::participates(member, facts)))
         .filter_map(|member| Some((&member.candidate, target_for(&member.candidate)?)))
         .min_by_key(|(source, target)| cost(source, target, seed))?;
-    Some(Move {
+    Some(BalanceMove {
         block,
         generation: row.generation,
         length: row.length,

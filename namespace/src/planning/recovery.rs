@@ -8,7 +8,7 @@ use types::{ByteSize, StorageId};
 
 /// A datanode's report of its replica. The first `length` bytes match their checksums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Offer {
+pub struct ReplicaOffer {
     pub storage: StorageId,
     pub length: ByteSize,
     /// Whether the datanode has run without a restart since it received the bytes, and all of them verify. A restart
@@ -23,7 +23,7 @@ pub struct Offer {
 
 /// The constraints on the recovered length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Bounds {
+pub struct RecoveryBounds {
     /// The length that readers could already see.
     pub visible: ByteSize,
     /// The maximum length of the block.
@@ -34,7 +34,7 @@ pub struct Bounds {
 
 /// The final length and the surviving replicas of a recovered block.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ending {
+pub struct RecoveryDecision {
     pub length: ByteSize,
     /// The storages that keep their replicas, sorted by id.
     pub survivors: Vec<StorageId>,
@@ -42,9 +42,9 @@ pub struct Ending {
 
 /// Chooses the length and survivors. Returns `None` if no replica has the visible length. An empty block has no
 /// survivors.
-pub fn ending(offers: &[Offer], bounds: Bounds) -> Option<Ending> {
-    let Bounds { visible, block_size, only_visible } = bounds;
-    let fit = |offer: &&Offer| (visible..=block_size).contains(&offer.length);
+pub fn ending(offers: &[ReplicaOffer], bounds: RecoveryBounds) -> Option<RecoveryDecision> {
+    let RecoveryBounds { visible, block_size, only_visible } = bounds;
+    let fit = |offer: &&ReplicaOffer| (visible..=block_size).contains(&offer.length);
     let lengths = |intact: bool| offers.iter().filter(fit).filter(move |offer| offer.intact == intact);
     // Replicas that may have lost bytes must not shorten the intact ones.
     let shortest = lengths(true).map(|offer| offer.length).min();
@@ -62,17 +62,18 @@ pub fn ending(offers: &[Offer], bounds: Bounds) -> Option<Ending> {
     if length == ByteSize::ZERO {
         survivors.clear();
     }
-    Some(Ending { length, survivors })
+    Some(RecoveryDecision { length, survivors })
 }
 
 /// Returns the ending of a write journal. Every replica has synced every acknowledged record, so one that is undamaged is enough.
 /// Without such an offer there is no ending, unless the loss is accepted.
 ///
 /// A restarted replica with all syncs counts as intact. Otherwise a record that was never acknowledged would cost that replica.
-pub fn journal_ending(offers: &[Offer], bounds: Bounds, accepts_loss: bool) -> Option<Ending> {
-    let is_complete = |offer: &Offer| (offer.intact || offer.reaches_sync_mark) && offer.length <= bounds.block_size;
-    let offers: Vec<Offer> =
-        offers.iter().map(|offer| Offer { intact: offer.intact || offer.has_all_syncs, ..*offer }).collect();
+pub fn journal_ending(offers: &[ReplicaOffer], bounds: RecoveryBounds, accepts_loss: bool) -> Option<RecoveryDecision> {
+    let is_complete =
+        |offer: &ReplicaOffer| (offer.intact || offer.reaches_sync_mark) && offer.length <= bounds.block_size;
+    let offers: Vec<ReplicaOffer> =
+        offers.iter().map(|offer| ReplicaOffer { intact: offer.intact || offer.has_all_syncs, ..*offer }).collect();
     ending(&offers, bounds).filter(|_| accepts_loss || offers.iter().any(is_complete))
 }
 
@@ -82,8 +83,8 @@ mod tests {
 
     use super::*;
 
-    fn offer(storage: u8, length: u64, intact: bool) -> Offer {
-        Offer {
+    fn offer(storage: u8, length: u64, intact: bool) -> ReplicaOffer {
+        ReplicaOffer {
             storage: StorageId::from_bytes([storage; 16]),
             length: ByteSize::new(length),
             intact,
@@ -92,12 +93,12 @@ mod tests {
         }
     }
 
-    fn bounds(visible: u64) -> Bounds {
-        Bounds { visible: ByteSize::new(visible), block_size: ByteSize::new(100), only_visible: false }
+    fn bounds(visible: u64) -> RecoveryBounds {
+        RecoveryBounds { visible: ByteSize::new(visible), block_size: ByteSize::new(100), only_visible: false }
     }
 
-    fn chosen(offers: &[Offer], bounds: Bounds) -> Option<(u64, Vec<u8>)> {
-        let Ending { length, survivors } = ending(offers, bounds)?;
+    fn chosen(offers: &[ReplicaOffer], bounds: RecoveryBounds) -> Option<(u64, Vec<u8>)> {
+        let RecoveryDecision { length, survivors } = ending(offers, bounds)?;
         Some((length.get(), survivors.iter().map(|storage| storage.as_bytes()[0]).collect()))
     }
 
@@ -124,17 +125,17 @@ mod tests {
 
     #[test]
     fn full_quota_keeps_only_visible_bytes() {
-        let bounds = Bounds { only_visible: true, ..bounds(5) };
+        let bounds = RecoveryBounds { only_visible: true, ..bounds(5) };
         assert_eq!(chosen(&[offer(1, 7, true), offer(2, 5, false)], bounds), Some((5, vec![1, 2])));
     }
 
     #[test]
     fn journal_waits_for_a_replica_with_all_syncs() {
-        let length = |offers: &[Offer], accepts_loss| {
+        let length = |offers: &[ReplicaOffer], accepts_loss| {
             journal_ending(offers, bounds(0), accepts_loss).map(|ending| ending.length.get())
         };
         let damaged = offer(1, 4, false);
-        let restarted = Offer { reaches_sync_mark: true, ..offer(2, 8, false) };
+        let restarted = ReplicaOffer { reaches_sync_mark: true, ..offer(2, 8, false) };
         assert_eq!([length(&[], false), length(&[damaged], false)], [None, None]);
         assert_eq!(length(&[damaged, offer(2, 101, true)], false), None, "an impossible offer does not count");
         assert_eq!(length(&[damaged, restarted], false), Some(8));
@@ -144,12 +145,12 @@ mod tests {
 
     #[test]
     fn journal_keeps_a_restarted_replica_with_all_syncs() {
-        let survivors = |restarted: Offer| {
+        let survivors = |restarted: ReplicaOffer| {
             let ending = journal_ending(&[restarted, offer(2, 9, true)], bounds(0), false).expect("an ending");
             (ending.length.get(), ending.survivors.len())
         };
-        let restarted = Offer { reaches_sync_mark: true, ..offer(1, 7, false) };
-        assert_eq!(survivors(Offer { has_all_syncs: true, ..restarted }), (7, 2));
+        let restarted = ReplicaOffer { reaches_sync_mark: true, ..offer(1, 7, false) };
+        assert_eq!(survivors(ReplicaOffer { has_all_syncs: true, ..restarted }), (7, 2));
         assert_eq!(survivors(restarted), (9, 1), "its last sync may have decayed");
     }
 
@@ -160,14 +161,14 @@ mod tests {
             visible in 0_u64..60,
             only_visible: bool,
         ) {
-            let offers: Vec<Offer> =
+            let offers: Vec<ReplicaOffer> =
                 (0_u8..).zip(offers).map(|(storage, (length, intact))| offer(storage, length, intact)).collect();
-            let bounds = Bounds { only_visible, ..bounds(visible) };
+            let bounds = RecoveryBounds { only_visible, ..bounds(visible) };
             let found = ending(&offers, bounds);
-            let reversed: Vec<Offer> = offers.iter().rev().copied().collect();
+            let reversed: Vec<ReplicaOffer> = offers.iter().rev().copied().collect();
             prop_assert_eq!(&ending(&reversed, bounds), &found, "invariant 3");
-            let enough = |offer: &&Offer| offer.length >= bounds.visible && offer.length <= bounds.block_size;
-            let Some(Ending { length, survivors }) = found else {
+            let enough = |offer: &&ReplicaOffer| offer.length >= bounds.visible && offer.length <= bounds.block_size;
+            let Some(RecoveryDecision { length, survivors }) = found else {
                 prop_assert!(visible > 0 && !offers.iter().any(|offer| enough(&offer)));
                 return Ok(());
             };

@@ -21,7 +21,7 @@ use types::storage_class::Medium;
 use crate::model::margin::Margin;
 use crate::model::{BlockLocation, BlockRow, BlockState, SpreadRule};
 use crate::planning::availability;
-pub use crate::planning::facts::{Availability, Facts, Liveness, Member, Purpose, VolumeSummaries};
+pub use crate::planning::facts::{Availability, ClusterFacts, Liveness, Purpose, VolumeFacts, VolumeSummaries};
 use crate::planning::placement::{self, Candidate, Neighbour};
 use crate::planning::sampler::SampleScope;
 
@@ -83,7 +83,7 @@ impl Health {
     }
 }
 
-pub fn health(row: &BlockRow, facts: &Facts) -> Health {
+pub fn health(row: &BlockRow, facts: &ClusterFacts) -> Health {
     let live = row.replicas.iter().filter(|location| facts.live(location).is_some()).count();
     let counted = hosts(row.replicas.iter().filter_map(|location| facts.counted(location)));
     let wanted = facts.copies(row);
@@ -92,7 +92,7 @@ pub fn health(row: &BlockRow, facts: &Facts) -> Health {
 }
 
 /// Returns whether a complete block is in fewer racks than its policy requires. A cluster with one rack does not violate the default policy.
-pub fn is_crowded(row: &BlockRow, facts: &Facts) -> bool {
+pub fn is_crowded(row: &BlockRow, facts: &ClusterFacts) -> bool {
     let counted = || row.replicas.iter().filter_map(|location| facts.counted(location));
     let racks: BTreeSet<&str> = counted().map(|member| member.candidate.rack.as_str()).collect();
     let is_default = row.spread.is_none() && facts.rule(row) == SpreadRule::default();
@@ -100,18 +100,18 @@ pub fn is_crowded(row: &BlockRow, facts: &Facts) -> bool {
     hosts(counted()) >= facts.copies(row) && racks.len() < wanted_racks(row, facts) && (!is_default || has_other_rack())
 }
 
-fn wanted_racks(row: &BlockRow, facts: &Facts) -> usize {
+fn wanted_racks(row: &BlockRow, facts: &ClusterFacts) -> usize {
     facts.wanted_margin(row).racks as usize + 1
 }
 
 /// Returns whether a block has a replica on another medium than its class requests.
-pub fn is_misplaced(row: &BlockRow, facts: &Facts) -> bool {
+pub fn is_misplaced(row: &BlockRow, facts: &ClusterFacts) -> bool {
     facts.misplaced(row, facts.goal(row).stage.medium).next().is_some()
 }
 
 /// Returns the next repair step for a block and its urgency. Returns `None` if the block is healthy, unreadable or not
 /// committed, or if no step is possible. Blocks of stripes are planned together, in module `stripes`.
-pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<(Urgency, RepairStep)> {
+pub fn plan(block: BlockId, row: &BlockRow, facts: &ClusterFacts, seed: u64) -> Option<(Urgency, RepairStep)> {
     plan_for(Purpose::Protection, (block, row), facts, seed)
 }
 
@@ -119,7 +119,7 @@ pub fn plan(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<
 pub(super) fn plan_for(
     purpose: Purpose,
     (block, row): (BlockId, &BlockRow),
-    facts: &Facts,
+    facts: &ClusterFacts,
     seed: u64,
 ) -> Option<(Urgency, RepairStep)> {
     let is_live = row.replicas.iter().any(|location| facts.live(location).is_some());
@@ -128,13 +128,14 @@ pub(super) fn plan_for(
     }
     let wanted = facts.copies(row);
     let urgency = |tidying| Urgency { tidying, ..Urgency::of(availability::margin(row, facts)) };
-    let counted: Vec<&Member> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
+    let counted: Vec<&VolumeFacts> = row.replicas.iter().filter_map(|location| facts.counted(location)).collect();
     let planner = CopyPlanner { row, facts, counted: &counted, purpose, seed: block_seed(block, seed) };
     if hosts(counted.iter().copied()) < wanted {
         return Some((urgency(false), planner.anywhere().or_else(|| make_room(row))?));
     }
     // Only live replicas that are not draining can justify a removal (invariant 4).
-    let reliable: Vec<&Member> = counted.iter().copied().filter(|member| member.liveness != Liveness::Dead).collect();
+    let reliable: Vec<&VolumeFacts> =
+        counted.iter().copied().filter(|member| member.liveness != Liveness::Dead).collect();
     if hosts(reliable.iter().copied()) < wanted {
         return None;
     }
@@ -148,7 +149,7 @@ pub(super) fn plan_for(
 }
 
 /// Returns a copy that is put together from the intact chunks of damaged replicas, for a block without a good one. It may fail.
-pub fn salvage(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Option<RepairStep> {
+pub fn salvage(block: BlockId, row: &BlockRow, facts: &ClusterFacts, seed: u64) -> Option<RepairStep> {
     let is_possible = row.stripe.is_none() && health(row, facts).missing() && facts.sources(&row.bad).len() >= 2;
     let planner = CopyPlanner { row, facts, counted: &[], purpose: Purpose::Protection, seed: block_seed(block, seed) };
     if is_possible { planner.anywhere() } else { None }
@@ -157,22 +158,22 @@ pub fn salvage(block: BlockId, row: &BlockRow, facts: &Facts, seed: u64) -> Opti
 /// Returns the replicas that must be read and found good before a surplus one is removed.
 ///
 /// Returns `None` if the surplus replica is not live and at least two live replicas remain.
-pub fn to_verify(row: &BlockRow, facts: &Facts, surplus: BlockLocation) -> Option<Vec<BlockLocation>> {
+pub fn to_verify(row: &BlockRow, facts: &ClusterFacts, surplus: BlockLocation) -> Option<Vec<BlockLocation>> {
     let stays = |location: &&BlockLocation| **location != surplus && facts.live(location).is_some();
     let staying: Vec<BlockLocation> = row.replicas.iter().filter(stays).copied().collect();
     (facts.live(&surplus).is_some() || staying.len() < 2).then_some(staying)
 }
 
 /// Returns the number of distinct hosts. Replicas on one host fail together, so they count once.
-fn hosts<'a>(members: impl Iterator<Item = &'a Member>) -> usize {
+fn hosts<'a>(members: impl Iterator<Item = &'a VolumeFacts>) -> usize {
     members.map(|member| member.candidate.host.as_str()).collect::<BTreeSet<_>>().len()
 }
 
 /// Chooses the target of one more copy of a block.
 struct CopyPlanner<'a> {
     row: &'a BlockRow,
-    facts: &'a Facts,
-    counted: &'a [&'a Member],
+    facts: &'a ClusterFacts,
+    counted: &'a [&'a VolumeFacts],
     purpose: Purpose,
     seed: u64,
 }
@@ -196,21 +197,23 @@ impl CopyPlanner<'_> {
             return None;
         }
         let elsewhere =
-            |member: &Member| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
+            |member: &VolumeFacts| member.liveness == Liveness::Alive && !used.contains(member.candidate.rack.as_str());
         let scope = SampleScope::OutsideRacks(used.clone());
         let sampled = self.facts.sample(self.medium(), &scope, self.seed, |volume| self.fits(volume));
         sampled.map(|volume| volume.location).or_else(|| self.search(&elsewhere)).map(|target| self.copy_to(target))
     }
 
     /// Ranks all eligible volumes and returns the best.
-    fn search(&self, is_eligible: &dyn Fn(&Member) -> bool) -> Option<BlockLocation> {
+    fn search(&self, is_eligible: &dyn Fn(&VolumeFacts) -> bool) -> Option<BlockLocation> {
         let Self { row, facts, purpose, seed, .. } = *self;
         if facts.room_summary(purpose).largest < row.length {
             return None;
         }
-        let may_hold = |member: &&Member| is_eligible(member) && self.fits(&member.candidate);
-        let with_room =
-            |member: &Member| Candidate { free: facts.room(&member.candidate, purpose), ..member.candidate.clone() };
+        let may_hold = |member: &&VolumeFacts| is_eligible(member) && self.fits(&member.candidate);
+        let with_room = |member: &VolumeFacts| Candidate {
+            free: facts.room(&member.candidate, purpose),
+            ..member.candidate.clone()
+        };
         let mut candidates: Vec<Candidate> = facts.members.values().filter(may_hold).map(with_room).collect();
         let medium = self.medium();
         if candidates.iter().any(|candidate| candidate.has_medium(medium)) {
@@ -252,7 +255,13 @@ fn make_room(row: &BlockRow) -> Option<RepairStep> {
 }
 
 /// Chooses a damaged, lost or surplus replica to remove from a block that has enough copies on `live`.
-fn plan_cleanup(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, seed: u64) -> Option<RepairStep> {
+fn plan_cleanup(
+    row: &BlockRow,
+    facts: &ClusterFacts,
+    live: &[&VolumeFacts],
+    wanted: usize,
+    seed: u64,
+) -> Option<RepairStep> {
     if let Some(replica) = row.bad.first() {
         return Some(RepairStep::DropBad { replica: *replica });
     }
@@ -268,7 +277,7 @@ fn plan_cleanup(row: &BlockRow, facts: &Facts, live: &[&Member], wanted: usize, 
     }
     let medium = facts.goal(row).stage.medium;
     let before = availability::margin(row, facts);
-    let is_dispensable = |member: &&&Member| {
+    let is_dispensable = |member: &&&VolumeFacts| {
         let mut after = row.clone();
         after.replicas.retain(|location| *location != member.candidate.location);
         availability::keeps_margin(&after, before, facts)

@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use types::storage_class::Medium;
 
 use crate::model::{BlockLocation, SpreadRule};
-use crate::planning::facts::Facts;
+use crate::planning::facts::ClusterFacts;
 use crate::planning::placement::{self, Candidate, Neighbour};
 use crate::planning::sampler::SampleScope;
 
 /// Returns `want` acceptable volumes that are alive and in service, best first, or `None` if only the exact search can decide.
 pub fn sample(
-    facts: &Facts,
+    facts: &ClusterFacts,
     (want, medium): (usize, Option<Medium>),
     writer_host: Option<&str>,
     rule: SpreadRule,

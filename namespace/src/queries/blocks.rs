@@ -84,7 +84,7 @@ pub fn block(view: &impl View, block: BlockId) -> Result<Option<BlockRow>, ViewE
 }
 
 /// Returns whether this inode number has ever been allocated.
-pub fn was_handed_out(view: &impl View, inode: InodeId) -> Result<bool, ViewError> {
+pub fn was_allocated(view: &impl View, inode: InodeId) -> Result<bool, ViewError> {
     Ok(view.system()?.is_some_and(|system| inode < system.next_inode))
 }
 

@@ -3,8 +3,8 @@
 use types::ByteSize;
 
 use crate::model::limits::MAX_RECLASSIFIED;
-use crate::model::{BlockRow, BlockState, InodeBody, QueryError, Rows, View, Where, key};
-use crate::rules::access::Caller;
+use crate::model::{BlockRow, BlockState, InodeBody, PathRef, QueryError, Rows, View, key};
+use crate::rules::access::AccessContext;
 use crate::rules::{classes, resolve};
 
 /// One page of the committed extents of a file.
@@ -17,7 +17,12 @@ pub struct FileBlocks {
 }
 
 /// Returns the blocks of a file from an offset on. It needs the same rights as `stat`.
-pub fn file_blocks(view: &impl View, caller: Caller<'_>, place: &Where, offset: u64) -> Result<FileBlocks, QueryError> {
+pub fn file_blocks(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    place: &PathRef,
+    offset: u64,
+) -> Result<FileBlocks, QueryError> {
     let (_, row) = resolve::find_inode(view, caller, place)?;
     if !matches!(row.body, InodeBody::File(_)) {
         return Err(resolve::not_a_file(place, &row)?.into());

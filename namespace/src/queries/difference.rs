@@ -12,10 +12,10 @@ use types::{InodeId, SnapshotId, Timestamp};
 
 use crate::model::key::KeyRange;
 use crate::model::{
-    Attributes, EntryRef, InodeBody, InodeRow, Outcome, QueryError, Rows, View, ViewError, Where, inode_state, key,
+    Attributes, EntryRef, InodeBody, InodeRow, Outcome, PathRef, QueryError, Rows, View, ViewError, inode_state, key,
 };
 use crate::queries::files;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::delegations;
 use crate::rules::snapshots::past::PRESENT;
 use crate::rules::snapshots::view::SnapshotView;
@@ -67,7 +67,7 @@ pub struct DifferencePage {
 /// Returns one page of the changes from one snapshot to another, or to the present. Requires the owner of the directory.
 pub fn difference(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     directory: InodeId,
     snapshots: (SnapshotId, Option<SnapshotId>),
     after: &[u8],
@@ -78,7 +78,7 @@ pub fn difference(
 /// Returns a page as [`difference`] does. A file is also modified if it has become a version, or if its lock has changed.
 pub fn difference_with_versions(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     directory: InodeId,
     snapshots: (SnapshotId, Option<SnapshotId>),
     after: &[u8],
@@ -88,14 +88,14 @@ pub fn difference_with_versions(
 
 fn compare(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     directory: InodeId,
     (from, to): (SnapshotId, Option<SnapshotId>),
     after: &[u8],
     with_versions: bool,
 ) -> Result<DifferencePage, QueryError> {
     snapshots::require(view, directory, from)?;
-    SnapshotDirectory::of_owner(view, caller, &Where { base: directory, path: Vec::new() })?;
+    SnapshotDirectory::of_owner(view, caller, &PathRef { base: directory, path: Vec::new() })?;
     let before = SnapshotView::open(view, caller, directory, from)?;
     let comparison = match to {
         Some(to) => {
@@ -164,7 +164,7 @@ pub(super) fn changed_keys(
 }
 
 struct Comparison<'a, V> {
-    caller: Caller<'a>,
+    caller: AccessContext<'a>,
     with_versions: bool,
     before: SnapshotView<'a, V>,
     after: SnapshotView<'a, V>,

@@ -8,10 +8,10 @@ use crate::model::inode_state;
 use crate::model::key::{self, KeyRange};
 use crate::model::stripe;
 use crate::model::{
-    Attributes, BlockRow, Error, ExtentRow, FileBody, FileData, InodeBody, InodeRow, LocatedBlock, QueryError, Right,
-    Rows, View, ViewError, Where, codec, path,
+    Attributes, BlockRow, Error, ExtentRow, FileBody, FileData, InodeBody, InodeRow, LocatedExtentRow, PathRef,
+    QueryError, Right, Rows, View, ViewError, codec, path,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::home::InodeLocation;
 use crate::rules::{protection, resolve, xattr};
 
@@ -26,7 +26,7 @@ const EXTENT_PAGE: usize = 256;
 
 /// One page of a directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listing {
+pub struct DirectoryListingPage {
     /// The names with their attributes, in byte order.
     pub entries: Vec<(Vec<u8>, Attributes)>,
     /// Whether names follow after the last one.
@@ -37,7 +37,7 @@ pub struct Listing {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OpenedFile {
     pub attributes: Attributes,
-    pub content: Content,
+    pub content: OpenedContent,
     /// The number of content changes since the file was created.
     pub changes: u64,
     /// The number of these changes that were not appends; `None` if it is not known.
@@ -46,12 +46,12 @@ pub struct OpenedFile {
 
 /// The inline bytes or block locations of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Content {
+pub enum OpenedContent {
     /// The whole content, regardless of the requested range.
     Inline(Vec<u8>),
     /// The extents that hold bytes of the range, in order.
     Blocks {
-        blocks: Vec<LocatedBlock>,
+        blocks: Vec<LocatedExtentRow>,
         /// The offset up to which the list is complete. Gaps before it are holes.
         known_to: u64,
     },
@@ -59,14 +59,14 @@ pub enum Content {
 
 /// Returns the attributes of an inode. The caller needs search permission on its ancestors. An unnamed file is found by
 /// inode number.
-pub fn stat(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Attributes, QueryError> {
+pub fn stat(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Attributes, QueryError> {
     let row = find(view, caller, place)?;
     Ok(attributes(view, &row)?)
 }
 
 /// Fails unless the caller may watch an inode. A directory needs read permission, because its changes reveal names.
-pub fn may_watch(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Result<(), QueryError> {
-    let place = Where { base: inode, path: Vec::new() };
+pub fn may_watch(view: &impl View, caller: AccessContext<'_>, inode: InodeId) -> Result<(), QueryError> {
+    let place = PathRef { base: inode, path: Vec::new() };
     let row = find(view, caller, &place)?;
     if row.body == InodeBody::Directory {
         caller.check(&row, Right::Read, || path::show(&place))?;
@@ -75,7 +75,7 @@ pub fn may_watch(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Result
 }
 
 /// Fails unless the caller has all permissions in `mask`, as in access(2). A mask of 0 only checks for existence.
-pub fn access(view: &impl View, caller: Caller<'_>, place: &Where, mask: u32) -> Result<(), QueryError> {
+pub fn access(view: &impl View, caller: AccessContext<'_>, place: &PathRef, mask: u32) -> Result<(), QueryError> {
     let row = find(view, caller, place)?;
     caller.check_access(&row, mask, || path::show(place))?;
     if mask & Right::Write.bit() != 0 { protection::check_writable(&row, place) } else { Ok(()) }
@@ -84,11 +84,11 @@ pub fn access(view: &impl View, caller: Caller<'_>, place: &Where, mask: u32) ->
 /// Returns at most `limit` entries of a directory that follow the name `after`, in byte order.
 pub fn list(
     view: &impl View,
-    caller: Caller<'_>,
-    place: &Where,
+    caller: AccessContext<'_>,
+    place: &PathRef,
     after: &[u8],
     limit: usize,
-) -> Result<Listing, QueryError> {
+) -> Result<DirectoryListingPage, QueryError> {
     list_for(view, caller, place, after, limit, false)
 }
 
@@ -96,12 +96,12 @@ pub fn list(
 /// itself, or exposes only the names.
 pub fn list_for(
     view: &impl View,
-    caller: Caller<'_>,
-    place: &Where,
+    caller: AccessContext<'_>,
+    place: &PathRef,
     after: &[u8],
     limit: usize,
     client_checks_search: bool,
-) -> Result<Listing, QueryError> {
+) -> Result<DirectoryListingPage, QueryError> {
     let row = find(view, caller, place)?;
     if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
@@ -124,7 +124,7 @@ pub fn list_for(
         Ok((key::name_of(&key)?.to_vec(), attributes(view, &row)?))
     };
     let entries = rows.into_iter().map(entry).collect::<Result<_, ViewError>>()?;
-    Ok(Listing { entries, more })
+    Ok(DirectoryListingPage { entries, more })
 }
 
 /// Returns a file with the locations of the bytes `[offset, offset + length)`.
@@ -132,8 +132,8 @@ pub fn list_for(
 /// At most [`MAX_LOCATED`] extents are returned. A reader queries again from where they end.
 pub fn open(
     view: &impl View,
-    caller: Caller<'_>,
-    place: &Where,
+    caller: AccessContext<'_>,
+    place: &PathRef,
     offset: u64,
     length: u64,
 ) -> Result<OpenedFile, QueryError> {
@@ -143,8 +143,8 @@ pub fn open(
 /// Opens a file as [`open`] does. The superuser also finds a removed file by its inode, as long as it can be restored.
 pub fn open_even_if_removed(
     view: &impl View,
-    caller: Caller<'_>,
-    place: &Where,
+    caller: AccessContext<'_>,
+    place: &PathRef,
     offset: u64,
     length: u64,
 ) -> Result<OpenedFile, QueryError> {
@@ -177,19 +177,23 @@ pub(crate) fn content(
     inode: InodeId,
     file: &FileBody,
     (offset, length): (u64, u64),
-) -> Result<Content, ViewError> {
+) -> Result<OpenedContent, ViewError> {
     Ok(match &file.data {
-        FileData::Inline { content, .. } => Content::Inline(content.clone()),
+        FileData::Inline { content, .. } => OpenedContent::Inline(content.clone()),
         FileData::Blocks { .. } => {
             let end = offset.saturating_add(length).min(file.length.get());
             let (blocks, known_to) = located(view, inode, (offset, end), MAX_LOCATED)?;
-            Content::Blocks { blocks, known_to }
+            OpenedContent::Blocks { blocks, known_to }
         }
     })
 }
 
 /// Resolves a regular file, and checks that the caller may read it.
-fn find_file(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<(InodeRow, Attributes), QueryError> {
+fn find_file(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    place: &PathRef,
+) -> Result<(InodeRow, Attributes), QueryError> {
     let row = find(view, caller, place)?;
     let attributes = attributes(view, &row)?;
     if !matches!(row.body, InodeBody::File(_)) {
@@ -200,13 +204,13 @@ fn find_file(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<(Ino
 }
 
 /// Returns the names of the extended attributes that are visible to the caller, in byte order.
-pub fn xattr_names(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Vec<Vec<u8>>, QueryError> {
+pub fn xattr_names(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Vec<Vec<u8>>, QueryError> {
     let row = find(view, caller, place)?;
     Ok(xattr::names(caller, &row))
 }
 
 /// Returns the value of an extended attribute.
-pub fn xattr(view: &impl View, caller: Caller<'_>, place: &Where, name: &[u8]) -> Result<Vec<u8>, QueryError> {
+pub fn xattr(view: &impl View, caller: AccessContext<'_>, place: &PathRef, name: &[u8]) -> Result<Vec<u8>, QueryError> {
     let row = find(view, caller, place)?;
     xattr::get(view, caller, &row, name, || path::show(place))
 }
@@ -226,8 +230,8 @@ pub struct ExtentMap {
 /// Returns at most `limit` data ranges of a file, starting at `offset`. The gaps are holes.
 pub fn extents(
     view: &impl View,
-    caller: Caller<'_>,
-    place: &Where,
+    caller: AccessContext<'_>,
+    place: &PathRef,
     offset: u64,
     limit: usize,
 ) -> Result<ExtentMap, QueryError> {
@@ -240,7 +244,7 @@ pub fn extents(
         FileData::Inline { .. } => (Vec::new(), 0),
         FileData::Blocks { extents, .. } => {
             let (found, _) = located(view, row.inode, (offset, length), limit + 1)?;
-            let range = |block: LocatedBlock| {
+            let range = |block: LocatedExtentRow| {
                 let start = block.offset.max(offset);
                 (start, ByteSize::new(block.offset + block.length.get() - start))
             };
@@ -258,7 +262,7 @@ fn located(
     inode: InodeId,
     (from, end): (u64, u64),
     limit: usize,
-) -> Result<(Vec<LocatedBlock>, u64), ViewError> {
+) -> Result<(Vec<LocatedExtentRow>, u64), ViewError> {
     let mut range = KeyRange { from: key::extent(inode, from), to: key::extent(inode, end) };
     // The preceding extent may reach into the range.
     if let Some((key, _)) = view.last(&key::extent(inode, 0), &range.from)? {
@@ -292,7 +296,7 @@ fn located(
                 Some(id) => decoders[&id].clone(),
                 None => Vec::new(),
             };
-            found.push(LocatedBlock { block, offset, length, block_offset, row, decoders });
+            found.push(LocatedExtentRow { block, offset, length, block_offset, row, decoders });
         }
         if !more {
             return Ok((found, end));
@@ -310,7 +314,7 @@ pub fn parent(view: &impl View, inode: InodeId) -> Result<Option<(InodeId, Vec<u
     Ok(resolve::first_slot(view, inode)?.map(|slot| (slot.directory, slot.name)))
 }
 
-pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<InodeRow, QueryError> {
+pub(crate) fn find(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<InodeRow, QueryError> {
     let row = resolve::find_inode(view, caller, place).map(|(_, row)| row);
     if matches!(row, Err(QueryError::Refused(Error::NotFound { .. }))) && view.system()?.is_none() {
         return Err(Error::NotFormatted.into());

@@ -8,7 +8,7 @@ use types::{InodeId, SnapshotId, Timestamp, VersionId};
 use crate::model::{Attributes, FileVersion, Outcome, QueryError, Rows, SnapshotError, VersionRow, View, key};
 use crate::queries::difference::{PAGE, changed_keys};
 use crate::queries::files;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::snapshots;
 use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::versions::import::BucketDirectory;
@@ -59,7 +59,7 @@ pub struct HistoryPage {
 /// Returns one page of the history of a bucket in a snapshot. Requires the owner of the bucket.
 pub fn history(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
     bucket: InodeId,
     selection: &HistorySelection,
@@ -129,7 +129,7 @@ impl<V: View> HistoryReader<'_, V> {
         let mut version = FileVersion { id, is_null, lock: ObjectLock::default() };
         let state = match history.row::<VersionRow>(&key::version(bucket, key, id))? {
             None => {
-                let current = self.bucket.versions_of(&self.past, Caller::SYSTEM, key)?.current;
+                let current = self.bucket.versions_of(&self.past, AccessContext::SYSTEM, key)?.current;
                 if current.and_then(|(_, row)| row.version).is_some_and(|current| current.id == id) {
                     return Ok(None);
                 }
@@ -137,7 +137,8 @@ impl<V: View> HistoryReader<'_, V> {
             }
             Some(VersionRow { inode: None, since, uid, .. }) => HistoryState::Marker { since, uid },
             Some(VersionRow { since, .. }) => {
-                let found = self.bucket.versions_of(self.present, Caller::SYSTEM, key)?.find(self.present, id)?;
+                let found =
+                    self.bucket.versions_of(self.present, AccessContext::SYSTEM, key)?.find(self.present, id)?;
                 let Some((_, row)) = found.and_then(|found| found.file) else { return Ok(None) };
                 version.lock = row.version.as_ref().map(|version| version.lock).unwrap_or_default();
                 HistoryState::Noncurrent { since, attributes: Box::new(files::attributes(self.present, &row)?) }

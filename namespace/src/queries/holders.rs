@@ -6,7 +6,7 @@ use types::{BlockId, InodeId, SNAPSHOT_DIRECTORY, SnapshotId};
 
 use crate::model::{PreservedRow, QueryError, Rows, View, ViewError, codec, key};
 use crate::queries::snapshots::path_in_snapshot;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::resolve;
 use crate::rules::snapshots::view::SnapshotView;
 use crate::rules::snapshots::{self, preserve};
@@ -47,8 +47,8 @@ pub fn paths_in_snapshots(
 
 fn path(view: &impl View, (directory, snapshot): (InodeId, SnapshotId), file: InodeId) -> Result<Vec<u8>, QueryError> {
     let name = snapshots::require(view, directory, snapshot)?.snapshot.name;
-    let past = SnapshotView::open(view, Caller::SYSTEM, directory, snapshot)?;
-    let inside = path_in_snapshot(&past, Caller::SYSTEM, file)?;
+    let past = SnapshotView::open(view, AccessContext::SYSTEM, directory, snapshot)?;
+    let inside = path_in_snapshot(&past, AccessContext::SYSTEM, file)?;
     let top = resolve::path_to(view, directory)?.unwrap_or_default();
     let parts = [
         top.strip_suffix(b"/").unwrap_or(&top),

@@ -8,7 +8,7 @@ use crate::rules::identities;
 
 /// The identity that a public key authenticates.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Identity {
+pub enum ResolvedIdentity {
     Node {
         name: String,
         /// The id of its datanode, once that has registered.
@@ -32,32 +32,36 @@ pub enum Identity {
 }
 
 /// Looks up a public key, in two to four reads.
-pub fn identity(view: &impl View, public: &PublicKey, now: Timestamp) -> Result<Identity, ViewError> {
+pub fn identity(view: &impl View, public: &PublicKey, now: Timestamp) -> Result<ResolvedIdentity, ViewError> {
     Ok(match view.row(&key::identity(public))? {
-        None => Identity::Unknown,
+        None => ResolvedIdentity::Unknown,
         Some(KeyHolder::Node { name }) => match view.row::<NodeKeyRow>(&key::node_key(&name))? {
-            Some(row) if row.key == *public => Identity::Node { name, datanode: row.datanode },
-            Some(_) | None => Identity::Revoked,
+            Some(row) if row.key == *public => ResolvedIdentity::Node { name, datanode: row.datanode },
+            Some(_) | None => ResolvedIdentity::Revoked,
         },
         Some(KeyHolder::Invitation { name }) => match view.row::<InvitationRow>(&key::invitation(&name))? {
-            Some(row) if row.key == *public && !identities::is_expired(&row, now) => Identity::Invitation { name },
-            Some(_) | None => Identity::Expired,
+            Some(row) if row.key == *public && !identities::is_expired(&row, now) => {
+                ResolvedIdentity::Invitation { name }
+            }
+            Some(_) | None => ResolvedIdentity::Expired,
         },
         Some(KeyHolder::AccessKey { .. }) => user(view, public)?,
     })
 }
 
-fn user(view: &impl View, public: &PublicKey) -> Result<Identity, ViewError> {
-    let Some((access_key, row)) = identities::access_key_with(view, public)? else { return Ok(Identity::Revoked) };
+fn user(view: &impl View, public: &PublicKey) -> Result<ResolvedIdentity, ViewError> {
+    let Some((access_key, row)) = identities::access_key_with(view, public)? else {
+        return Ok(ResolvedIdentity::Revoked);
+    };
     let principal = match row.user {
         None => row.principal,
         Some(name) => match view.require::<UserRow>(&key::user(&name))? {
-            UserRow { disabled: true, .. } => return Ok(Identity::Revoked),
+            UserRow { disabled: true, .. } => return Ok(ResolvedIdentity::Revoked),
             row => row.principal,
         },
     };
     let acts_for = row.key_pair.map(|pair| pair.acts_for).unwrap_or_default();
-    Ok(Identity::User { access_key, principal, acts_for })
+    Ok(ResolvedIdentity::User { access_key, principal, acts_for })
 }
 
 /// A node with a key.

@@ -8,8 +8,8 @@ use crate::model::{
     AccessKeyRow, Attributes, BucketRow, BucketSetting, DirectoryRow, Error, InodeBody, InodeRow, ObjectVersion,
     QueryError, Right, Rows, UserRow, View, ViewError, codec, key,
 };
-use crate::queries::files::{self, Content, MAX_PAGE, OpenedFile};
-use crate::rules::access::{self, Caller};
+use crate::queries::files::{self, MAX_PAGE, OpenedContent, OpenedFile};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::versions::lifecycle::BucketRules;
 use crate::rules::versions::{self, KeyVersions};
@@ -32,7 +32,7 @@ pub struct OpenedObject {
 
 /// An access key with its effective principal.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FoundKey {
+pub struct ResolvedAccessKey {
     pub row: AccessKeyRow,
     /// Whether the key's user is disabled, in which case the key must be rejected.
     pub disabled: bool,
@@ -40,7 +40,7 @@ pub struct FoundKey {
 
 /// A bucket with the attributes of its directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bucket {
+pub struct BucketSummary {
     pub name: String,
     pub created: Timestamp,
     pub attributes: Attributes,
@@ -55,7 +55,7 @@ pub struct Bucket {
 /// part list is included only with `with_parts`.
 pub fn open_key(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     bucket: &str,
     key: &[u8],
     offset: u64,
@@ -81,7 +81,7 @@ pub struct OpenedVersion {
 /// Returns a version of an object as [`open_key`] does, or else the latest one.
 pub fn open_version(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     (bucket, key): (&str, &[u8]),
     version: Option<VersionId>,
     range: (u64, u64),
@@ -113,7 +113,7 @@ pub fn open_version(
 
 fn open_row(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     key: &ObjectKey,
     row: &InodeRow,
     (offset, length): (u64, u64),
@@ -122,8 +122,8 @@ fn open_row(
     caller.check(row, Right::Read, || key.show())?;
     let attributes = files::attributes(view, row)?;
     let (content, changes) = match &row.body {
-        InodeBody::Directory | InodeBody::Special(_) => (Content::Inline(Vec::new()), 0),
-        InodeBody::Symlink(link) => (Content::Inline(link.target.clone()), 0),
+        InodeBody::Directory | InodeBody::Special(_) => (OpenedContent::Inline(Vec::new()), 0),
+        InodeBody::Symlink(link) => (OpenedContent::Inline(link.target.clone()), 0),
         InodeBody::File(file) => (files::content(view, row.inode, file, (offset, length))?, file.changes),
     };
     let opened = OpenedFile { attributes, content, changes, rewrites: None };
@@ -136,7 +136,7 @@ fn open_row(
 }
 
 /// Returns a bucket. Fails if it does not exist or the caller cannot reach it.
-pub fn bucket(view: &impl View, caller: Caller<'_>, name: &str) -> Result<Bucket, QueryError> {
+pub fn bucket(view: &impl View, caller: AccessContext<'_>, name: &str) -> Result<BucketSummary, QueryError> {
     let row = bucket::open(view, caller, name)?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
     let mut bucket = describe_bucket(view, name.to_owned(), row)?;
@@ -150,7 +150,7 @@ pub fn bucket(view: &impl View, caller: Caller<'_>, name: &str) -> Result<Bucket
 }
 
 /// Returns at most `limit` buckets that follow `after`, sorted by name.
-pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket>, ViewError> {
+pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<BucketSummary>, ViewError> {
     let mut range = key::buckets().after(key::bucket(after));
     let mut buckets = Vec::new();
     // An empty result ends a listing, so a page that has only buckets of removed trees is skipped.
@@ -168,16 +168,23 @@ pub fn buckets(view: &impl View, after: &str, limit: usize) -> Result<Vec<Bucket
     Ok(buckets)
 }
 
-fn describe_bucket(view: &impl View, name: String, row: BucketRow) -> Result<Bucket, ViewError> {
+fn describe_bucket(view: &impl View, name: String, row: BucketRow) -> Result<BucketSummary, ViewError> {
     let directory: DirectoryRow = view.require(&key::directory(row.inode))?;
     let (entry, _) = access::directory_entry(view, row.inode)?;
     let attributes = entry.attributes(Some(&directory));
     let versioning = directory.protection().versioning;
-    Ok(Bucket { name, created: row.created, attributes, settings: Vec::new(), versioning, lifecycle: Vec::new() })
+    Ok(BucketSummary {
+        name,
+        created: row.created,
+        attributes,
+        settings: Vec::new(),
+        versioning,
+        lifecycle: Vec::new(),
+    })
 }
 
 /// Returns an access key. Requires the superuser.
-pub fn access_key(view: &impl View, caller: Caller<'_>, id: &str) -> Result<FoundKey, QueryError> {
+pub fn access_key(view: &impl View, caller: AccessContext<'_>, id: &str) -> Result<ResolvedAccessKey, QueryError> {
     access_keys::check_rights(caller, id)?;
     let row: Option<AccessKeyRow> = view.row(&key::access_key(id))?;
     let row = row.ok_or_else(|| Error::NotFound { place: format!("access key {id}") })?;
@@ -185,7 +192,7 @@ pub fn access_key(view: &impl View, caller: Caller<'_>, id: &str) -> Result<Foun
 }
 
 /// Applies the current principal and state of the key's user (invariant 3 of module `users`).
-fn resolve_user(view: &impl View, mut row: AccessKeyRow) -> Result<FoundKey, ViewError> {
+fn resolve_user(view: &impl View, mut row: AccessKeyRow) -> Result<ResolvedAccessKey, ViewError> {
     let user: Option<UserRow> = match &row.user {
         Some(name) => Some(view.require(&key::user(name))?),
         None => None,
@@ -194,7 +201,7 @@ fn resolve_user(view: &impl View, mut row: AccessKeyRow) -> Result<FoundKey, Vie
     if let Some(user) = user {
         row.principal = user.principal;
     }
-    Ok(FoundKey { row, disabled })
+    Ok(ResolvedAccessKey { row, disabled })
 }
 
 /// Returns a user. This needs no permission.
@@ -210,10 +217,10 @@ pub fn users(view: &impl View, after: &str, limit: usize) -> Result<Vec<(String,
 /// Returns at most `limit` access keys that follow `after`, sorted by id. Requires the superuser.
 pub fn access_keys(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     after: &str,
     limit: usize,
-) -> Result<Vec<(String, FoundKey)>, QueryError> {
+) -> Result<Vec<(String, ResolvedAccessKey)>, QueryError> {
     access_keys::check_rights(caller, after)?;
     let rows = view.page(&key::access_keys().after(key::access_key(after)), limit.min(MAX_PAGE))?;
     let rows = rows

@@ -20,21 +20,21 @@ pub use crate::model::rows::nodes;
 pub use crate::rules::classes::latest_commit;
 pub use blocks::{
     all_extents, block, blocks, due_deletes, extents_of_file, garbage_pending, next_volume_with_removals,
-    protected_data, removals, removals_with_lengths, was_handed_out,
+    protected_data, removals, removals_with_lengths, was_allocated,
 };
 pub use classes::{FileBlocks, file_blocks};
 pub use cluster::{cluster, draining_volumes, level, supergroup, time, token_keys, totals};
 pub use difference::{ChangedEntry, DifferencePage, EntryChange, RenamedEntry, difference, difference_with_versions};
 pub use files::{
-    Content, ExtentMap, Listing, MAX_LOCATED, MAX_PAGE, OpenedFile, access, extents, list, list_for, may_watch, open,
-    open_even_if_removed, parent, path, stat, xattr, xattr_names,
+    DirectoryListingPage, ExtentMap, MAX_LOCATED, MAX_PAGE, OpenedContent, OpenedFile, access, extents, list, list_for,
+    may_watch, open, open_even_if_removed, parent, path, stat, xattr, xattr_names,
 };
 pub use history::{HistoryItem, HistoryPage, HistorySelection, HistoryState, history};
 pub use holders::paths_in_snapshots;
-pub use identities::{Identity, KeyedNode, identity, keyed_nodes};
+pub use identities::{KeyedNode, ResolvedIdentity, identity, keyed_nodes};
 pub use keys::{
-    Bucket, FoundKey, OpenedObject, OpenedVersion, access_key, access_keys, bucket, buckets, open_key, open_version,
-    user, users,
+    BucketSummary, OpenedObject, OpenedVersion, ResolvedAccessKey, access_key, access_keys, bucket, buckets, open_key,
+    open_version, user, users,
 };
 pub use sessions::{
     SessionSummary, UnclosedFile, client_of, holder, known_result, lock_holder, open_files, owner_of, recovering,
@@ -46,7 +46,7 @@ pub use snapshots::{
 };
 pub use trash::{TrashItem, coded_trash_correction, trash, trash_is_due, trash_usage};
 pub use uploads::{
-    AbandonedUpload, MAX_UPLOADS, Part, Parts, Upload, UploadItem, UploadPage, UploadQuery, abandoned_uploads, parts,
-    upload_bytes, uploads,
+    AbandonedUpload, MAX_UPLOADS, PartSummary, UploadItem, UploadPage, UploadPartPage, UploadQuery, UploadSummary,
+    abandoned_uploads, parts, upload_bytes, uploads,
 };
 pub use writers::{LeasedFile, WrittenFile, is_named_writer, leased_files, stat_with_writers, written_file};

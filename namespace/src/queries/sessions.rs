@@ -4,11 +4,11 @@ use types::{BlockId, ByteSize, InodeId, SessionId, Timestamp};
 
 use crate::model::identity::SessionOwner;
 use crate::model::{
-    BlockRow, Error, FileData, HeldLock, JournalRow, LeaseRow, LockOwner, LockRequest, Origin, QueryError, Reply, Rows,
-    View, ViewError, Where, key,
+    BlockRow, CommandOrigin, Error, FileData, HeldLock, JournalRow, LeaseRow, LockOwner, LockRequest, PathRef,
+    QueryError, Reply, Rows, View, ViewError, key,
 };
 use crate::queries::files;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::home::InodeLocation;
 use crate::rules::locks::LockTable;
 use crate::rules::{journals, results};
@@ -16,12 +16,12 @@ use crate::rules::{journals, results};
 /// Returns the lowest lock of another owner that conflicts with `request`, or `None` if there is no conflict.
 pub fn lock_holder(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     session: SessionId,
     inode: InodeId,
     request: &LockRequest,
 ) -> Result<Option<HeldLock>, QueryError> {
-    files::find(view, caller, &Where { base: inode, path: Vec::new() })?;
+    files::find(view, caller, &PathRef { base: inode, path: Vec::new() })?;
     let owner = LockOwner { session, owner: request.owner };
     let Some(kind) = request.kind else { return Ok(None) };
     let table = LockTable::load(view, inode, request.family)?;
@@ -97,7 +97,7 @@ pub fn recovering(view: &impl View, after: Option<InodeId>, limit: usize) -> Res
     for inode in open_files(view, LeaseRow::RECOVERY, after, limit)? {
         let lease: LeaseRow = view.require(&key::lease(inode))?;
         let Some(number) = lease.block else { continue };
-        let row = match files::find(view, Caller::SYSTEM, &Where { base: inode, path: Vec::new() }) {
+        let row = match files::find(view, AccessContext::SYSTEM, &PathRef { base: inode, path: Vec::new() }) {
             Ok(row) => row,
             Err(QueryError::Refused(_)) => match InodeLocation::of(view, inode)? {
                 Some((InodeLocation::Entry(slot), row)) if crate::rules::trash::holds(view, slot.directory)? => row,
@@ -155,12 +155,12 @@ pub fn writer(view: &impl View, inode: InodeId) -> Result<Option<SessionId>, Vie
 }
 
 /// Like [`writer`], but resolves a path first.
-pub fn holder(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Option<SessionId>, QueryError> {
+pub fn holder(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<Option<SessionId>, QueryError> {
     let row = files::find(view, caller, place)?;
     Ok(writer(view, row.inode)?)
 }
 
 /// Returns the stored result of an operation, if its session still has it.
-pub fn known_result(view: &impl View, origin: Origin) -> Result<Option<Result<Reply, Error>>, ViewError> {
+pub fn known_result(view: &impl View, origin: CommandOrigin) -> Result<Option<Result<Reply, Error>>, ViewError> {
     results::known_result(view, origin)
 }

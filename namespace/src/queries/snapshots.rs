@@ -4,11 +4,11 @@ use types::{InodeId, SnapshotId, Timestamp};
 
 use crate::model::snapshot::SnapshotTotals;
 use crate::model::{
-    Attributes, BlockRow, PreservedRow, QueryError, Right, Rows, SnapshotSettings, TreeSnapshot, View, ViewError,
-    Where, codec, key, path, rows,
+    Attributes, BlockRow, PathRef, PreservedRow, QueryError, Right, Rows, SnapshotSettings, TreeSnapshot, View,
+    ViewError, codec, key, path, rows,
 };
 use crate::queries::files;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::resolve;
 use crate::rules::snapshots::release::HeirFinder;
 use crate::rules::snapshots::view::SnapshotView;
@@ -35,8 +35,8 @@ pub struct SnapshotDirectory {
 /// Returns a directory with all of its snapshots, or with the one of a name. Returns `None` if it does not allow snapshots.
 pub fn snapshot_directory(
     view: &impl View,
-    caller: Caller<'_>,
-    place: &Where,
+    caller: AccessContext<'_>,
+    place: &PathRef,
     name: Option<&str>,
 ) -> Result<Option<SnapshotDirectory>, QueryError> {
     let row = snapshots::find_directory(view, caller, place)?;
@@ -60,14 +60,14 @@ pub fn snapshot_directory(
 /// begins. Each has only the newest snapshot that a mirror has taken.
 pub fn snapshot_directories(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     after: InodeId,
 ) -> Result<(Vec<SnapshotDirectory>, Option<InodeId>), ViewError> {
     let page = view.page(&key::all_snapshot_settings().after(key::snapshot_settings(after)), DIRECTORY_PAGE)?;
     let mut found = Vec::new();
     let mut last = None;
     for (key, value) in &page {
-        let place = Where { base: *last.insert(key::owner_of(key)?), path: Vec::new() };
+        let place = PathRef { base: *last.insert(key::owner_of(key)?), path: Vec::new() };
         let name = codec::decode::<SnapshotSettings>(key, value)?.mirrored.unwrap_or_default();
         match snapshot_directory(view, caller, &place, Some(&name)) {
             Ok(directory) => found.extend(directory),
@@ -112,7 +112,7 @@ pub struct SnapshotSpace {
 /// Returns the space of the next page of a snapshot. `after` is empty for the first page.
 pub fn snapshot_space(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
     after: &[u8],
 ) -> Result<SnapshotSpace, QueryError> {
@@ -142,10 +142,10 @@ pub fn snapshot_space(
 /// Returns the path of an inode in a snapshot, relative to its directory.
 pub fn path_in_snapshot<V: View>(
     view: &SnapshotView<'_, V>,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     inode: InodeId,
 ) -> Result<Vec<u8>, QueryError> {
-    let (slot, _) = resolve::find(view, caller, &Where { base: inode, path: Vec::new() })?;
+    let (slot, _) = resolve::find(view, caller, &PathRef { base: inode, path: Vec::new() })?;
     Ok(if slot.is_root() { Vec::new() } else { view.relative_path(&slot)? })
 }
 
@@ -161,11 +161,11 @@ pub struct InodeNames {
 /// Returns the names of an inode in a snapshot, except for the first `skip`.
 pub fn names_in_snapshot<V: View>(
     view: &SnapshotView<'_, V>,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     inode: InodeId,
     skip: u32,
 ) -> Result<InodeNames, QueryError> {
-    let (slot, row) = resolve::find(view, caller, &Where { base: inode, path: Vec::new() })?;
+    let (slot, row) = resolve::find(view, caller, &PathRef { base: inode, path: Vec::new() })?;
     let candidates = if row.names.is_some() { rows::names_of(view, inode)? } else { vec![slot] };
     let mut found = InodeNames { names: Vec::new(), total: 0 };
     for slot in candidates {

@@ -11,7 +11,7 @@ use crate::model::{
     ViewError, codec, key,
 };
 use crate::queries::files::{self, MAX_PAGE};
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::trash;
 
 /// A restorable item in the trash.
@@ -27,7 +27,7 @@ pub struct TrashItem {
 /// users. Only the superuser can list the items of other users.
 pub fn trash(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     uid: Option<u32>,
     after: Option<(u32, TrashId)>,
     limit: usize,

@@ -4,7 +4,7 @@ use types::storage_class::ClassId;
 use types::{ByteSize, InodeId, Timestamp};
 
 use crate::model::{PartRow, QueryError, Right, Rows, UploadName, UploadRow, View, ViewError, codec, key};
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::{bucket, resolve, upload};
 
 /// The maximum number of uploads and prefixes, or of parts, in one page.
@@ -36,13 +36,13 @@ pub struct UploadPage {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum UploadItem {
-    Upload(Upload),
+    Upload(UploadSummary),
     Prefix(Vec<u8>),
 }
 
 /// A multipart upload in progress.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Upload {
+pub struct UploadSummary {
     pub key: Vec<u8>,
     pub id: InodeId,
     pub initiated: Timestamp,
@@ -57,15 +57,15 @@ pub struct Upload {
 
 /// An upload with one page of its parts.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Parts {
-    pub upload: Upload,
+pub struct UploadPartPage {
+    pub upload: UploadSummary,
     /// The parts, sorted by number.
-    pub parts: Vec<Part>,
+    pub parts: Vec<PartSummary>,
     pub more: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Part {
+pub struct PartSummary {
     pub number: u16,
     pub inode: InodeId,
     pub length: ByteSize,
@@ -77,7 +77,7 @@ pub struct Part {
 /// Returns one page of the uploads of a bucket.
 pub fn uploads(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     bucket: &str,
     query: &UploadQuery<'_>,
 ) -> Result<UploadPage, QueryError> {
@@ -151,19 +151,19 @@ fn common_prefix<'k>(name: &'k [u8], query: &UploadQuery<'_>) -> Option<&'k [u8]
     Some(&name[..prefix.len() + at + delimiter.len()])
 }
 
-fn upload_of(name: &[u8], id: InodeId, row: UploadRow) -> Upload {
+fn upload_of(name: &[u8], id: InodeId, row: UploadRow) -> UploadSummary {
     let UploadRow { initiated, uid, gid, properties, class } = row;
-    Upload { key: name.to_vec(), id, initiated, uid, gid, properties, class }
+    UploadSummary { key: name.to_vec(), id, initiated, uid, gid, properties, class }
 }
 
 /// Returns an upload and at most `limit` of its parts with numbers greater than `after`.
 pub fn parts(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     name: &UploadName,
     after: u16,
     limit: usize,
-) -> Result<Parts, QueryError> {
+) -> Result<UploadPartPage, QueryError> {
     let (bucket, key, row) = upload::find(view, caller, name)?;
     upload::check_list_parts(view, caller, &bucket, &key, &row)?;
     let limit = limit.min(MAX_UPLOADS);
@@ -181,10 +181,10 @@ pub fn parts(
     let part = |(row_key, value): (Vec<u8>, Vec<u8>)| {
         let (_, number) = key::part_of(&row_key)?;
         let PartRow { inode, length, modified, etag, properties, .. } = codec::decode(&row_key, &value)?;
-        Ok(Part { number, inode, length, modified, etag, properties })
+        Ok(PartSummary { number, inode, length, modified, etag, properties })
     };
     let parts = rows.into_iter().map(part).collect::<Result<_, ViewError>>()?;
-    Ok(Parts { upload: upload_of(&name.key, name.id, row), parts, more })
+    Ok(UploadPartPage { upload: upload_of(&name.key, name.id, row), parts, more })
 }
 
 /// The identity of an upload for the leader to expire.

@@ -2,9 +2,9 @@
 
 use types::{InodeId, SessionId};
 
-use crate::model::{Attributes, Error, LeaseGrant, LeaseRow, QueryError, Rows, View, ViewError, Where, codec, key};
+use crate::model::{Attributes, Error, LeaseGrant, LeaseRow, PathRef, QueryError, Rows, View, ViewError, codec, key};
 use crate::queries::files;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::{named_writers, open_for_writing, quota, resolve};
 
 /// A file of a named writer.
@@ -22,11 +22,11 @@ pub struct WrittenFile {
 /// With `for_block`, the quotas above the file must also have room for a full block.
 pub fn written_file(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     (writer, inode): (&str, InodeId),
     for_block: bool,
 ) -> Result<WrittenFile, QueryError> {
-    let (slot, row) = resolve::find(view, Caller::SYSTEM, &Where { base: inode, path: Vec::new() })?;
+    let (slot, row) = resolve::find(view, AccessContext::SYSTEM, &PathRef { base: inode, path: Vec::new() })?;
     let session = named_writers::session_of(view, caller.uid(), writer)?;
     let lease = view.lease(inode)?.filter(|lease| session.is_some() && lease.writer == session);
     let lease = lease.ok_or(Error::LeaseLost { inode })?;
@@ -38,7 +38,11 @@ pub fn written_file(
 }
 
 /// Returns attributes whose field `writing` covers every way in which a file is open for writing, and not only a lease.
-pub fn stat_with_writers(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<Attributes, QueryError> {
+pub fn stat_with_writers(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    place: &PathRef,
+) -> Result<Attributes, QueryError> {
     let row = files::find(view, caller, place)?;
     let writing = open_for_writing::by(view, &row)?.is_some();
     Ok(Attributes { writing, ..files::attributes(view, &row)? })
@@ -62,7 +66,7 @@ pub struct LeasedFile {
 /// Returns at most `limit` files under a lease that follow the inode `after`. Requires the superuser.
 pub fn leased_files(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     after: InodeId,
     limit: usize,
 ) -> Result<Vec<LeasedFile>, QueryError> {

@@ -11,8 +11,8 @@ use types::acl::Permissions;
 
 use crate::model::limits::MAX_CHECKED;
 use crate::model::{
-    AncestryProperty, AttrChange, DirectoryRow, Error, InodeBody, InodeRow, Outcome, Ownership, Principal, Right, Rows,
-    View, ViewError, holds_for_ancestry, key,
+    AncestryProperty, AttrChange, DirectoryRow, Error, InodeBody, InodeRow, Outcome, OwnerAndMode, Principal, Right,
+    Rows, View, ViewError, holds_for_ancestry, key,
 };
 use crate::rules::acl;
 
@@ -25,20 +25,20 @@ const GROUP_EXECUTE: u32 = 0o010;
 
 /// The principal of a request, with the supergroup that its permissions depend on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Caller<'a> {
+pub struct AccessContext<'a> {
     principal: Option<&'a Principal>,
     supergroup: Option<u32>,
 }
 
 /// Builds a caller for a cluster without a supergroup.
 #[cfg(test)]
-impl<'a> From<Option<&'a Principal>> for Caller<'a> {
+impl<'a> From<Option<&'a Principal>> for AccessContext<'a> {
     fn from(principal: Option<&'a Principal>) -> Self {
         Self::new(principal, None)
     }
 }
 
-impl<'a> Caller<'a> {
+impl<'a> AccessContext<'a> {
     /// The system, which is a superuser.
     pub const SYSTEM: Self = Self::new(None, None);
 
@@ -249,10 +249,10 @@ impl<'a> Caller<'a> {
 
     /// Returns the ownership of a new inode before inheritance from its directory. A superuser gets the requested one.
     /// Other callers get their own uid, and the requested group only if they belong to it.
-    pub(crate) fn ownership(self, requested: Ownership) -> Ownership {
+    pub(crate) fn ownership(self, requested: OwnerAndMode) -> OwnerAndMode {
         match self.unprivileged() {
-            Some(principal) if principal.is_in(requested.gid) => Ownership { uid: principal.uid, ..requested },
-            Some(principal) => Ownership { uid: principal.uid, gid: principal.gid, ..requested },
+            Some(principal) if principal.is_in(requested.gid) => OwnerAndMode { uid: principal.uid, ..requested },
+            Some(principal) => OwnerAndMode { uid: principal.uid, gid: principal.gid, ..requested },
             None => requested,
         }
     }

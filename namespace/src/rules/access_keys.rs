@@ -2,7 +2,7 @@
 
 use crate::model::limits::MAX_ACTS_FOR;
 use crate::model::{AccessKeyRow, Error};
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 
 /// The allowed length of an id, in bytes. AWS uses 16 to 128, but imported ids can be shorter.
 const ID_LENGTH: std::ops::RangeInclusive<usize> = 3..=128;
@@ -27,6 +27,6 @@ pub(crate) fn check(id: &str, row: &AccessKeyRow) -> Result<(), Error> {
 
 /// Fails unless the caller is a superuser. This also applies to reading, because a sealed secret and its sealing key
 /// suffice to impersonate the user.
-pub(crate) fn check_rights(caller: Caller<'_>, id: &str) -> Result<(), Error> {
+pub(crate) fn check_rights(caller: AccessContext<'_>, id: &str) -> Result<(), Error> {
     caller.check_superuser(|| format!("access key {id}"))
 }

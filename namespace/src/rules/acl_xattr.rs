@@ -3,7 +3,7 @@
 use types::acl::{ACCESS_ACL, Acl, DEFAULT_ACL};
 
 use crate::model::{Error, InodeBody, InodeRow, XattrMode, path};
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::acl::{self, PERMISSIONS};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,7 +71,7 @@ pub(crate) fn check_presence(
 /// Sets a list from an attribute value, or removes it if the value has no entries. Only the owner may do so. An access
 /// list also updates the mode, and clears setgid if the caller could not set it.
 pub(crate) fn set(
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     row: &mut InodeRow,
     kind: AclKind,
     value: &[u8],
@@ -99,7 +99,7 @@ pub(crate) fn set(
 
 /// Removes a list if it exists. The mode is unchanged.
 pub(crate) fn remove(
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     row: &mut InodeRow,
     kind: AclKind,
     place: impl Fn() -> String,

@@ -13,10 +13,10 @@ use types::{ClusterLevel, InodeId, Path, PathError};
 
 use crate::model::limits::MAX_XATTR_VALUE;
 use crate::model::{
-    Attribute, BucketRow, Condition, DirectoryRow, EntryRef, Error, InodeBody, InodeRow, Outcome, Right, Rows, View,
-    ViewError, Where, XattrMode, codec, key,
+    Attribute, BucketRow, DirectoryRow, EntryRef, Error, InodeBody, InodeRow, ObjectCondition, Outcome, PathRef, Right,
+    Rows, View, ViewError, XattrMode, codec, key,
 };
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::transaction::Transaction;
 use crate::rules::{resolve, tree, xattr};
 
@@ -104,13 +104,13 @@ impl ObjectKey {
         text
     }
 
-    pub(crate) fn place(&self, bucket: &BucketRow) -> Where {
-        Where { base: bucket.inode, path: self.path.to_bytes() }
+    pub(crate) fn place(&self, bucket: &BucketRow) -> PathRef {
+        PathRef { base: bucket.inode, path: self.path.to_bytes() }
     }
 }
 
 /// Returns a bucket. Fails if it does not exist or the caller cannot search the path to it.
-pub(crate) fn open(view: &impl View, caller: Caller<'_>, name: &str) -> Outcome<BucketRow> {
+pub(crate) fn open(view: &impl View, caller: AccessContext<'_>, name: &str) -> Outcome<BucketRow> {
     let bucket = find(view, name)?.ok_or_else(|| Error::NoSuchBucket { bucket: name.to_owned() })?;
     caller.check_ancestors(view, bucket.inode)?;
     Ok(bucket)
@@ -125,7 +125,7 @@ pub(crate) fn find(view: &impl View, name: &str) -> Result<Option<BucketRow>, Vi
 /// Returns the entry and inode of the object at a key, if there is one.
 pub(crate) fn lookup(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
 ) -> Outcome<Option<(EntryRef, InodeRow)>> {
@@ -216,15 +216,15 @@ pub(crate) fn describe<V: View>(
 
 /// Fails unless `condition` holds for the object `found`. A condition that needs an object fails with `NotFound` if
 /// there is none.
-pub(crate) fn check(condition: Option<&Condition>, found: Option<&InodeRow>, key: &ObjectKey) -> Outcome<()> {
+pub(crate) fn check(condition: Option<&ObjectCondition>, found: Option<&InodeRow>, key: &ObjectKey) -> Outcome<()> {
     let failed = || Error::PreconditionFailed { place: key.show() };
     match (condition, found) {
-        (None, _) | (Some(Condition::Absent), None) | (Some(Condition::Exists), Some(_)) => Ok(()),
-        (Some(Condition::Absent), Some(_)) => Err(failed().into()),
-        (Some(Condition::Exists | Condition::Matches { .. }), None) => {
+        (None, _) | (Some(ObjectCondition::Absent), None) | (Some(ObjectCondition::Exists), Some(_)) => Ok(()),
+        (Some(ObjectCondition::Absent), Some(_)) => Err(failed().into()),
+        (Some(ObjectCondition::Exists | ObjectCondition::Matches { .. }), None) => {
             Err(Error::NotFound { place: key.show() }.into())
         }
-        (Some(Condition::Matches { etags }), Some(row)) => {
+        (Some(ObjectCondition::Matches { etags }), Some(row)) => {
             if etags.contains(&etag(row)?) {
                 Ok(())
             } else {
@@ -315,7 +315,7 @@ impl DirectoryRow {
 fn remove_directory<V: View>(txn: &mut Transaction<'_, V>, directory: InodeId) -> Outcome<()> {
     let row: DirectoryRow = txn.rows.require(&key::directory(directory))?;
     let (entry, _) = access::directory_entry(&txn.rows, directory)?;
-    let place = Where { base: directory, path: Vec::new() };
+    let place = PathRef { base: directory, path: Vec::new() };
     let slot = EntryRef { directory: row.parent, name: row.name };
     tree::check_remove(txn, &place, &slot, &entry)?;
     tree::detach(txn, &place, &slot, &entry, false)
@@ -344,7 +344,7 @@ pub(crate) fn prune<V: View>(txn: &mut Transaction<'_, V>, top: InodeId, directo
         }
         let slot = EntryRef { directory: row.parent, name: row.name };
         let (entry, _) = access::directory_entry(&txn.rows, at)?;
-        let place = Where { base: at, path: Vec::new() };
+        let place = PathRef { base: at, path: Vec::new() };
         if tree::check_remove(txn, &place, &slot, &entry).is_err() {
             break;
         }

@@ -16,8 +16,8 @@ use types::{ByteSize, InodeId};
 
 use crate::model::limits::{MAX_EXTENTS, MAX_FILE, MAX_INLINE};
 use crate::model::{
-    ContentTerms, Error, FileBody, FileData, InodeBody, InodeRow, LeaseRow, Outcome, Reply, Right, Rows, UsageChange,
-    View, Where, key, path,
+    ContentTerms, Error, FileBody, FileData, InodeBody, InodeRow, LeaseRow, Outcome, PathRef, Reply, Right, Rows,
+    UsageChange, View, key, path,
 };
 use crate::rules::extents::Splice;
 use crate::rules::home::InodeLocation;
@@ -44,7 +44,7 @@ pub(crate) struct ContentEditor {
 impl ContentEditor {
     /// Loads a file that the caller may change. The lease holder may change it too, unless a block is open. A named
     /// writer needs the lease, and no other permission.
-    pub(crate) fn to_change<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
+    pub(crate) fn to_change<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
         let content = Self::find(txn, place)?;
         if txn.gateway.is_some() {
             let inode = content.row.inode;
@@ -72,7 +72,7 @@ impl ContentEditor {
     }
 
     /// Loads a file whose extents are to be shared. Fails if the caller cannot read it or a block is open.
-    pub(crate) fn to_share<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
+    pub(crate) fn to_share<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
         let content = Self::find(txn, place)?;
         txn.caller.check(&content.row, Right::Read, || path::show(place))?;
         let lease = content.lease(txn)?;
@@ -84,7 +84,7 @@ impl ContentEditor {
         InodeLocation::of(view, inode)?.map(|(home, row)| Self::new(home, row)).transpose()
     }
 
-    fn find<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Self> {
+    fn find<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<Self> {
         let (home, row) = resolve::find_inode(&txn.rows, txn.caller, place)?;
         if !matches!(row.body, InodeBody::File(_)) {
             return Err(resolve::not_a_file(place, &row)?.into());

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use types::{ClusterLevel, InodeId, SessionId};
 
 use crate::model::{
-    Delegation, DirectoryRow, EntryRow, InodeBody, InodeRow, Page, Row, Rows, View, ViewError, Write, codec, key,
+    Delegation, DirectoryRow, EntryRow, InodeBody, InodeRow, Page, Row, RowWrite, Rows, View, ViewError, codec, key,
 };
 use crate::rules::{delegations, journals};
 
@@ -44,7 +44,7 @@ impl<'a, V: View> DelegationGuard<'a, V> {
     }
 
     /// Returns the delegations that must end before the result of the operation counts.
-    pub fn conflicts(self, session: Option<SessionId>, writes: &[Write]) -> Result<Vec<Delegation>, ViewError> {
+    pub fn conflicts(self, session: Option<SessionId>, writes: &[RowWrite]) -> Result<Vec<Delegation>, ViewError> {
         let mut found = self
             .read
             .map_or_else(|| Ok(BTreeSet::new()), |read| directory_conflicts(self.view, read.into_inner(), writes))?;
@@ -52,7 +52,7 @@ impl<'a, V: View> DelegationGuard<'a, V> {
             found.extend(journals::of_files(self.view, &files.borrow())?);
         }
         found.retain(|delegation| Some(delegation.session) != session);
-        for Write { key, value } in writes.iter().filter(|_| self.files.is_some()) {
+        for RowWrite { key, value } in writes.iter().filter(|_| self.files.is_some()) {
             if key.first() == Some(&b'=') && value.is_some() {
                 found.extend(journals::below(self.view, key::owner_of(key)?)?);
             }
@@ -81,7 +81,7 @@ impl<'a, V: View> DelegationGuard<'a, V> {
 fn directory_conflicts(
     view: &impl View,
     mut directories: BTreeSet<InodeId>,
-    writes: &[Write],
+    writes: &[RowWrite],
 ) -> Result<BTreeSet<Delegation>, ViewError> {
     let mut found = BTreeSet::new();
     for write in writes {
@@ -97,7 +97,7 @@ fn directory_conflicts(
 }
 
 /// Returns the directory for whose whole tree a write matters (invariant 2).
-fn changed_tree(before: &impl View, Write { key, value }: &Write) -> Result<Option<InodeId>, ViewError> {
+fn changed_tree(before: &impl View, RowWrite { key, value }: &RowWrite) -> Result<Option<InodeId>, ViewError> {
     match (key.first(), value) {
         (Some(b'n'), _) => {
             let Some(EntryRow::Inode(old @ InodeRow { body: InodeBody::Directory, .. })) = before.row(key)? else {

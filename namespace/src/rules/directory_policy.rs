@@ -7,10 +7,10 @@
 use types::InodeId;
 
 use crate::model::{
-    DirectoryPolicy, EffectivePolicy, Error, InheritedPolicy, InodeBody, IntendedPath, Outcome, QueryError, Right,
-    Rows, View, ViewError, Where,
+    DirectoryPolicy, EffectivePolicy, Error, InheritedPolicy, InodeBody, IntendedPath, Outcome, PathRef, QueryError,
+    Right, Rows, View, ViewError,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::resolve;
 
@@ -32,7 +32,7 @@ pub(crate) fn nearest(view: &impl View, directory: InodeId) -> Result<InheritedP
 }
 
 /// Returns the policy for new files in a directory, with the paths that it is inherited from.
-pub fn in_force(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<EffectivePolicy, QueryError> {
+pub fn in_force(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Result<EffectivePolicy, QueryError> {
     let (_, row) = resolve::find(view, caller, place)?;
     if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
@@ -50,7 +50,11 @@ pub fn in_force(view: &impl View, caller: Caller<'_>, place: &Where) -> Result<E
 ///
 /// If the caller cannot reach the path, returns the empty policy, and the command that creates the file reports the
 /// error. The only refusal is for a symbolic link in the path, so that the client can follow it.
-pub fn of_new_file(view: &impl View, caller: Caller<'_>, target: &IntendedPath) -> Result<DirectoryPolicy, QueryError> {
+pub fn of_new_file(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    target: &IntendedPath,
+) -> Result<DirectoryPolicy, QueryError> {
     if view.system()?.is_none_or(|system| system.policies.is_none()) {
         return Ok(DirectoryPolicy::default());
     }
@@ -64,7 +68,7 @@ pub fn of_new_file(view: &impl View, caller: Caller<'_>, target: &IntendedPath) 
 }
 
 /// Returns the deepest existing directory on the path to `target`.
-fn directory_of(view: &impl View, caller: Caller<'_>, target: &IntendedPath) -> Outcome<InodeId> {
+fn directory_of(view: &impl View, caller: AccessContext<'_>, target: &IntendedPath) -> Outcome<InodeId> {
     let (mut directory, path) = match target {
         IntendedPath::Place(place) => (resolve::base_directory(view, caller, place.base)?, resolve::parse(place)?),
         IntendedPath::Key { bucket, key } => {

@@ -12,11 +12,11 @@
 use types::JobId;
 
 use crate::model::limits::{MAX_JOB_TEXT, MAX_JOBS, MAX_JOBS_KEPT};
-use crate::model::{Error, JobPlan, JobRow, JobState, Numbered, Outcome, Rows, View, ViewError, codec, key};
+use crate::model::{Error, JobEntry, JobPlan, JobRow, JobState, Outcome, Rows, View, ViewError, codec, key};
 use crate::rules::transaction::Transaction;
 
 /// Returns all stored jobs, oldest first. There are at most `MAX_JOBS + MAX_JOBS_KEPT`, plus one for each datanode.
-pub fn all(view: &impl View) -> Result<Vec<Numbered>, ViewError> {
+pub fn all(view: &impl View) -> Result<Vec<JobEntry>, ViewError> {
     /// The number of rows in one read.
     const PAGE: usize = 256;
     let mut range = key::jobs();
@@ -34,7 +34,7 @@ pub fn all(view: &impl View) -> Result<Vec<Numbered>, ViewError> {
 }
 
 /// Returns the jobs that are running or paused, oldest first.
-pub fn under_way(view: &impl View) -> Result<Vec<Numbered>, ViewError> {
+pub fn active(view: &impl View) -> Result<Vec<JobEntry>, ViewError> {
     let mut jobs = all(view)?;
     jobs.retain(|(_, row)| !row.state.has_ended());
     Ok(jobs)
@@ -91,15 +91,15 @@ pub(crate) fn end<V: View>(txn: &mut Transaction<'_, V>, job: JobId, row: &JobRo
 }
 
 /// Returns the active jobs that conflict with `plan`.
-pub(crate) fn conflicting<V: View>(txn: &Transaction<'_, V>, plan: &JobPlan) -> Result<Vec<Numbered>, ViewError> {
-    let mut jobs = under_way(&txn.rows)?;
+pub(crate) fn conflicting<V: View>(txn: &Transaction<'_, V>, plan: &JobPlan) -> Result<Vec<JobEntry>, ViewError> {
+    let mut jobs = active(&txn.rows)?;
     jobs.retain(|(_, row)| row.plan.conflicts_with(plan));
     Ok(jobs)
 }
 
 /// Fails if the maximum number of jobs is active.
 pub(crate) fn check_room<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
-    if under_way(&txn.rows)?.len() < MAX_JOBS {
+    if active(&txn.rows)?.len() < MAX_JOBS {
         return Ok(());
     }
     Err(Error::TooManyJobs { limit: u32::try_from(MAX_JOBS).expect("it is small") }.into())

@@ -3,7 +3,7 @@
 use types::InodeId;
 
 use crate::model::{BucketRow, InodeBody, InodeRow, Outcome, Right, Rows, View};
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::bucket::ObjectKey;
 
 /// The last existing directory on the path of a key.
@@ -19,7 +19,12 @@ pub(crate) struct KeyEnd {
 
 impl KeyEnd {
     /// Follows a key through directories that the caller must be allowed to search.
-    pub(crate) fn find(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &ObjectKey) -> Outcome<Self> {
+    pub(crate) fn find(
+        view: &impl View,
+        caller: AccessContext<'_>,
+        bucket: &BucketRow,
+        key: &ObjectKey,
+    ) -> Outcome<Self> {
         let names = key.path.names();
         let mut directory = bucket.inode;
         let mut depth = 0;
@@ -37,7 +42,7 @@ impl KeyEnd {
     }
 
     /// Refuses as [`Self::check_change`] does, but not the owner of the directory, who could grant itself that right.
-    pub(crate) fn check_transfer(&self, view: &impl View, caller: Caller<'_>, key: &ObjectKey) -> Outcome<()> {
+    pub(crate) fn check_transfer(&self, view: &impl View, caller: AccessContext<'_>, key: &ObjectKey) -> Outcome<()> {
         match caller.owns(&access::directory_entry(view, self.directory)?.0) {
             true => Ok(()),
             false => self.check_change(view, caller, key),
@@ -45,7 +50,7 @@ impl KeyEnd {
     }
 
     /// Refuses unless the caller may remove the entry, or add one if there is none.
-    pub(crate) fn check_change(&self, view: &impl View, caller: Caller<'_>, key: &ObjectKey) -> Outcome<()> {
+    pub(crate) fn check_change(&self, view: &impl View, caller: AccessContext<'_>, key: &ObjectKey) -> Outcome<()> {
         let parent = || key.show_names(self.depth);
         match &self.entry {
             Some(row) => caller.check_remove(view, self.directory, row, parent, || key.show()),

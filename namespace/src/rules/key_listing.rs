@@ -14,7 +14,7 @@ use types::{InodeId, VersionId};
 
 use crate::model::key::{self, KeyRange};
 use crate::model::{Attributes, DirectoryRow, InodeBody, InodeRow, Outcome, QueryError, Right, Rows, View};
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::bucket;
 
 /// The maximum number of keys and prefixes in one page.
@@ -78,7 +78,12 @@ impl KeyItem {
 }
 
 /// Returns one page of the keys of a bucket.
-pub fn list(view: &impl View, caller: Caller<'_>, bucket: &str, query: &KeyQuery<'_>) -> Result<KeyPage, QueryError> {
+pub fn list(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    bucket: &str,
+    query: &KeyQuery<'_>,
+) -> Result<KeyPage, QueryError> {
     let bucket = bucket::open(view, caller, bucket)?;
     let max = query.max.min(MAX_KEYS);
     let empty = KeyPage { items: Vec::new(), resume: None };
@@ -131,7 +136,7 @@ struct ListingFrame {
 
 struct KeyWalk<'a, V> {
     view: &'a V,
-    caller: Caller<'a>,
+    caller: AccessContext<'a>,
     query: &'a KeyQuery<'a>,
     /// The path of the top frame. It is empty or ends with a slash.
     path: Vec<u8>,

@@ -5,8 +5,8 @@
 use types::{InodeId, SNAPSHOT_DIRECTORY, Timestamp};
 
 use crate::model::{
-    BucketRow, DirectoryRow, EntryRow, FileData, InodeBody, InodeRow, Outcome, Rows, SnapshotError, SnapshotSettings,
-    VersionError, View, ViewError, Where, codec, key, path,
+    BucketRow, DirectoryRow, EntryRow, FileData, InodeBody, InodeRow, Outcome, PathRef, Rows, SnapshotError,
+    SnapshotSettings, VersionError, View, ViewError, codec, key, path,
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::resolve;
@@ -57,7 +57,7 @@ pub(crate) fn check_writes<V: View>(txn: &Transaction<'_, V>) -> Outcome<()> {
 }
 
 /// Refuses to open a version for writing.
-pub(crate) fn check_writable(row: &InodeRow, place: &Where) -> Outcome<()> {
+pub(crate) fn check_writable(row: &InodeRow, place: &PathRef) -> Outcome<()> {
     match row.version {
         Some(_) => Err(VersionError::Immutable { place: path::show(place) }.into()),
         None => Ok(()),
@@ -89,7 +89,7 @@ fn is_same_version(old: &InodeRow, new: &InodeRow) -> bool {
 }
 
 /// Refuses to remove a directory that has snapshots or versioning, or contains one that has. The error names one of them.
-pub(crate) fn check_removal(view: &impl View, place: &Where, top: InodeId) -> Outcome<()> {
+pub(crate) fn check_removal(view: &impl View, place: &PathRef, top: InodeId) -> Outcome<()> {
     if view.directory(top)?.is_none_or(|row| row.protection().guarded == 0) {
         return Ok(());
     }

@@ -8,7 +8,7 @@ use types::{BlockId, ClusterLevel, StorageId};
 
 use crate::model::codec::{self, EMPTY};
 use crate::model::system::IndexCoverage;
-use crate::model::{BlockRow, Overlay, Rows, View, ViewError, Write, key, rows};
+use crate::model::{BlockRow, Overlay, RowWrite, Rows, View, ViewError, key, rows};
 use crate::rules::transaction::Transaction;
 use crate::rules::volume_owners;
 
@@ -62,7 +62,7 @@ pub(crate) fn extend<V: View>(txn: &mut Transaction<'_, V>, limit: usize) -> Res
 
 #[derive(Default)]
 struct IndexChanges {
-    replicas: Vec<Write>,
+    replicas: Vec<RowWrite>,
     bytes: BTreeMap<StorageId, i64>,
 }
 
@@ -74,7 +74,7 @@ impl IndexChanges {
                 *self.bytes.entry(storage).or_default() += sign * row.committed_bytes().cast_signed();
                 if other.is_none_or(|other| other.volumes().all(|volume| volume != storage)) {
                     let value = (sign > 0).then(|| EMPTY.to_vec());
-                    self.replicas.push(Write { key: key::indexed_replica(storage, block), value });
+                    self.replicas.push(RowWrite { key: key::indexed_replica(storage, block), value });
                 }
             }
         }

@@ -3,23 +3,23 @@
 use types::{InodeId, Path};
 
 use crate::model::{
-    AncestryProperty, EntryRef, Error, InodeBody, InodeRow, Outcome, QueryError, Right, Rows, View, ViewError, Where,
+    AncestryProperty, EntryRef, Error, InodeBody, InodeRow, Outcome, PathRef, QueryError, Right, Rows, View, ViewError,
     holds_for_ancestry, key, path, rows,
 };
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::home::InodeLocation;
 
-pub(crate) fn parse(place: &Where) -> Outcome<Path> {
+pub(crate) fn parse(place: &PathRef) -> Outcome<Path> {
     Path::parse(&place.path).map_err(|reason| Error::path(&place.path, &reason).into())
 }
 
 /// Returns the number of components in a path.
-pub(crate) fn count(place: &Where) -> Outcome<usize> {
+pub(crate) fn count(place: &PathRef) -> Outcome<usize> {
     Ok(parse(place)?.names().len())
 }
 
 /// Formats the parent directory of `place` for error messages.
-pub(crate) fn show_parent(place: &Where, slot: &EntryRef) -> String {
+pub(crate) fn show_parent(place: &PathRef, slot: &EntryRef) -> String {
     match Path::parse(&place.path) {
         Ok(path) if !path.is_root() => path::show_names(place.base, &path, path.names().len() - 1),
         _ => slot.directory.to_string(),
@@ -27,7 +27,7 @@ pub(crate) fn show_parent(place: &Where, slot: &EntryRef) -> String {
 }
 
 /// Resolves a path to a slot, which may be empty. Every parent must exist and be searchable by the caller.
-pub(crate) fn slot(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<EntryRef> {
+pub(crate) fn slot(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<EntryRef> {
     let path = parse(place)?;
     let Some(name) = path.last() else { return slot_of_inode(view, caller, place.base) };
     let mut directory = base_directory(view, caller, place.base)?;
@@ -47,7 +47,7 @@ pub(crate) fn slot(view: &impl View, caller: Caller<'_>, place: &Where) -> Outco
 }
 
 /// Returns the error for a path whose first `names` components lead to `row`, which is not a directory.
-pub(crate) fn not_a_directory(place: &Where, names: usize, row: &InodeRow) -> Error {
+pub(crate) fn not_a_directory(place: &PathRef, names: usize, row: &InodeRow) -> Error {
     if let InodeBody::Symlink(link) = &row.body {
         let names = u32::try_from(names).expect("a path has few names");
         return Error::SymlinkOnTheWay { place: place.clone(), names, target: link.target.clone() };
@@ -57,7 +57,7 @@ pub(crate) fn not_a_directory(place: &Where, names: usize, row: &InodeRow) -> Er
 }
 
 /// Returns the error for accessing the content of an inode that is not a regular file.
-pub(crate) fn not_a_file(place: &Where, row: &InodeRow) -> Outcome<Error> {
+pub(crate) fn not_a_file(place: &PathRef, row: &InodeRow) -> Outcome<Error> {
     Ok(match &row.body {
         InodeBody::Directory => Error::IsDirectory { place: path::show(place) },
         InodeBody::Symlink(_) => not_a_directory(place, count(place)?, row),
@@ -66,7 +66,7 @@ pub(crate) fn not_a_file(place: &Where, row: &InodeRow) -> Outcome<Error> {
 }
 
 /// Resolves a path to its entry and inode. Fails with `NotFound` if it does not exist.
-pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<(EntryRef, InodeRow)> {
+pub(crate) fn find(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<(EntryRef, InodeRow)> {
     let slot = slot(view, caller, place)?;
     let Some(row) = view.entry(slot.directory, &slot.name)? else {
         return Err(Error::NotFound { place: path::show(place) }.into());
@@ -79,7 +79,11 @@ pub(crate) fn find(view: &impl View, caller: Caller<'_>, place: &Where) -> Outco
 }
 
 /// Resolves a path to an inode and its location. An inode number also finds unnamed files.
-pub(crate) fn find_inode(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<(InodeLocation, InodeRow)> {
+pub(crate) fn find_inode(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    place: &PathRef,
+) -> Outcome<(InodeLocation, InodeRow)> {
     match find(view, caller, place) {
         Err(QueryError::Refused(Error::NotFound { place: display })) => {
             let shared = if place.path.is_empty() { view.shared(place.base)? } else { None };
@@ -99,7 +103,7 @@ pub(crate) fn find_inode(view: &impl View, caller: Caller<'_>, place: &Where) ->
 }
 
 /// Returns `base` if it is a directory in the tree, and the caller can search it and its ancestors.
-pub(crate) fn base_directory(view: &impl View, caller: Caller<'_>, base: InodeId) -> Outcome<InodeId> {
+pub(crate) fn base_directory(view: &impl View, caller: AccessContext<'_>, base: InodeId) -> Outcome<InodeId> {
     if base == InodeId::ROOT || is_attached(view, base)? {
         caller.check_ancestors(view, base)?;
         return Ok(base);
@@ -107,7 +111,7 @@ pub(crate) fn base_directory(view: &impl View, caller: Caller<'_>, base: InodeId
     let place = base.to_string();
     let exists = match view.shared(base)?.is_some_and(|row| row.links() == 0) {
         true => Ok(()),
-        false => slot_of_inode(view, Caller::SYSTEM, base).map(drop),
+        false => slot_of_inode(view, AccessContext::SYSTEM, base).map(drop),
     };
     Err(match exists {
         Ok(()) => Error::NotDirectory { place }.into(),
@@ -123,7 +127,7 @@ pub(crate) fn first_slot(view: &impl View, inode: InodeId) -> Result<Option<Entr
     })
 }
 
-fn slot_of_inode(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Outcome<EntryRef> {
+fn slot_of_inode(view: &impl View, caller: AccessContext<'_>, inode: InodeId) -> Outcome<EntryRef> {
     if inode == InodeId::ROOT {
         return Ok(EntryRef::root());
     }
@@ -158,7 +162,7 @@ pub(crate) fn path_of(view: &impl View, directory: InodeId) -> Result<String, Vi
 
 /// Returns one current path of an inode, or `None` if it has no name in the tree.
 pub(crate) fn path_to(view: &impl View, inode: InodeId) -> Result<Option<Vec<u8>>, ViewError> {
-    let slot = match slot_of_inode(view, Caller::SYSTEM, inode) {
+    let slot = match slot_of_inode(view, AccessContext::SYSTEM, inode) {
         Ok(slot) => slot,
         Err(QueryError::Refused(_)) => return Ok(None),
         Err(QueryError::View(error)) => return Err(error),

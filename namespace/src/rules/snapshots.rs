@@ -20,10 +20,10 @@ use types::{InodeId, Name, SNAPSHOT_DIRECTORY, SnapshotId};
 use crate::model::key::KeyRange;
 use crate::model::limits::MAX_SNAPSHOTS;
 use crate::model::{
-    GarbageRow, InodeBody, InodeRow, Outcome, Rows, SnapshotError, SnapshotOrigin, SnapshotRow, SnapshotSchedule,
-    SnapshotSettings, TreeSnapshot, View, ViewError, Where, codec, key, path,
+    GarbageRow, InodeBody, InodeRow, Outcome, PathRef, Rows, SnapshotError, SnapshotOrigin, SnapshotRow,
+    SnapshotSchedule, SnapshotSettings, TreeSnapshot, View, ViewError, codec, key, path,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::transaction::Transaction;
 use crate::rules::{accounting, garbage, resolve};
 
@@ -43,7 +43,7 @@ pub(crate) enum SnapshotCause {
 }
 
 /// Returns the directory at a place.
-pub(crate) fn find_directory(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<InodeRow> {
+pub(crate) fn find_directory(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<InodeRow> {
     let (_, row) = resolve::find(view, caller, place)?;
     if row.body != InodeBody::Directory {
         return Err(resolve::not_a_directory(place, resolve::count(place)?, &row).into());
@@ -53,7 +53,7 @@ pub(crate) fn find_directory(view: &impl View, caller: Caller<'_>, place: &Where
 
 impl SnapshotDirectory {
     /// Finds a directory whose snapshots the caller manages: its own, or any for the superuser.
-    pub(crate) fn of_owner(view: &impl View, caller: Caller<'_>, place: &Where) -> Outcome<Self> {
+    pub(crate) fn of_owner(view: &impl View, caller: AccessContext<'_>, place: &PathRef) -> Outcome<Self> {
         let row = find_directory(view, caller, place)?;
         let place = path::show(place);
         let Some(settings) = view.row(&key::snapshot_settings(row.inode))? else {
@@ -68,7 +68,7 @@ impl SnapshotDirectory {
     }
 
     /// Returns a snapshot that the caller may delete or rename.
-    pub(crate) fn changeable(&self, view: &impl View, caller: Caller<'_>, name: &str) -> Outcome<SnapshotRow> {
+    pub(crate) fn changeable(&self, view: &impl View, caller: AccessContext<'_>, name: &str) -> Outcome<SnapshotRow> {
         let Some(row) = named(view, self.row.inode, name)? else {
             return Err(SnapshotError::NotFound { place: self.place.clone(), name: name.to_owned() }.into());
         };
@@ -170,14 +170,14 @@ impl SnapshotDirectory {
 }
 
 /// Splits a path of the form `DIR/.snapshot/NAME/REST` into the snapshot and a place that is relative to its directory.
-pub(crate) fn split_path(view: &impl View, place: &Where) -> Outcome<Option<(SnapshotId, Where)>> {
+pub(crate) fn split_path(view: &impl View, place: &PathRef) -> Outcome<Option<(SnapshotId, PathRef)>> {
     let path = resolve::parse(place)?;
     let names: Vec<&[u8]> = path.names().iter().map(Name::as_bytes).collect();
     for (at, pair) in names.windows(2).enumerate().filter(|(_, pair)| pair[0] == SNAPSHOT_DIRECTORY.as_bytes()) {
-        let above = Where { base: place.base, path: names[..at].join(&b'/') };
-        let directory = find_directory(view, Caller::SYSTEM, &above)?.inode;
+        let above = PathRef { base: place.base, path: names[..at].join(&b'/') };
+        let directory = find_directory(view, AccessContext::SYSTEM, &above)?.inode;
         if let Some(id) = id_of(view, directory, &String::from_utf8_lossy(pair[1]))? {
-            return Ok(Some((id, Where { base: directory, path: names[at + 2..].join(&b'/') })));
+            return Ok(Some((id, PathRef { base: directory, path: names[at + 2..].join(&b'/') })));
         }
     }
     Ok(None)

@@ -3,10 +3,10 @@
 use types::{InodeId, SnapshotId};
 
 use crate::model::{
-    BlockState, BucketRow, Error, ExtentRow, FileData, InodeBody, InodeRow, Outcome, Right, Rows, Source, View, Where,
-    path,
+    BlockState, BucketRow, Error, ExtentRow, FileData, InodeBody, InodeRow, Outcome, PathRef, Right, Rows,
+    SourceObjectRef, View, path,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::view::SnapshotView;
@@ -26,7 +26,7 @@ pub(crate) struct SourceObject {
 /// Returns a range of an object, if the object is still the one that the caller has seen and none of it is being written.
 pub(crate) fn of_object<V: View>(
     txn: &Transaction<'_, V>,
-    source: &Source,
+    source: &SourceObjectRef,
     range: (u64, u64),
 ) -> Outcome<SourceObject> {
     let bucket = bucket::open(&txn.rows, txn.caller, &source.bucket)?;
@@ -43,9 +43,9 @@ pub(crate) fn of_object<V: View>(
 
 fn read_object(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     bucket: &BucketRow,
-    source: &Source,
+    source: &SourceObjectRef,
     range: (u64, u64),
 ) -> Outcome<SourceObject> {
     let key = ObjectKey::parse(&source.bucket, &source.key)?;
@@ -74,7 +74,7 @@ fn read_object(
 /// Returns an inode if it is the object at a key or one of its noncurrent versions.
 fn find_object(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     inode: InodeId,
@@ -92,9 +92,9 @@ fn find_object(
 /// Opens a snapshot and returns a file in it that the caller may read.
 pub(crate) fn of_snapshot<'a, V: View>(
     view: &'a V,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     (directory, snapshot): (InodeId, SnapshotId),
-    place: &Where,
+    place: &PathRef,
 ) -> Outcome<(SnapshotView<'a, V>, InodeRow)> {
     let view = SnapshotView::open(view, caller, directory, snapshot)?;
     let (_, row) = resolve::find(&view, caller, place)?;

@@ -9,9 +9,10 @@ use crate::model::codec::{self, EMPTY};
 use crate::model::limits::FIRST_DATANODE;
 use crate::model::{
     Applied, BlockLocation, BlockRow, DeletedReplica, DirectoryRow, Effect, Error, InodeRow, LeaseGrant, LeaseRow,
-    LinkRow, Outcome, Overlay, Principal, RemovalRow, Reply, Rows, SystemRow, UsageChange, View, ViewError, Write, key,
+    LinkRow, Outcome, Overlay, Principal, RemovalRow, Reply, RowWrite, Rows, SystemRow, UsageChange, View, ViewError,
+    key,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 
 /// The state with the pending writes of one command, and the effects that it leaves for the leader.
 pub(crate) struct Transaction<'a, V> {
@@ -25,7 +26,7 @@ pub(crate) struct Transaction<'a, V> {
     /// The session that has sent the command, if `session` is that of a named writer.
     pub(crate) gateway: Option<SessionId>,
     /// The caller whose permissions apply.
-    pub(crate) caller: Caller<'a>,
+    pub(crate) caller: AccessContext<'a>,
     /// The number of the next new inode, if a client has chosen it.
     pub(crate) reserved_inode: Option<InodeId>,
     /// Exempts the command from the immutability of versions. Only module `versions` sets it, after its own checks.
@@ -45,7 +46,7 @@ pub(crate) struct Transaction<'a, V> {
 /// The changes of a nested transaction, which succeeds or fails independently.
 pub(crate) struct NestedChanges {
     system: SystemRow,
-    writes: Vec<Write>,
+    writes: Vec<RowWrite>,
     released: BTreeMap<BlockId, Timestamp>,
     effects: Vec<Effect>,
 }
@@ -91,7 +92,7 @@ impl<'a, V: View> Transaction<'a, V> {
             rows: Overlay::new(view),
             now,
             reserved_inode: None,
-            caller: Caller::new(principal, system.supergroup),
+            caller: AccessContext::new(principal, system.supergroup),
             system,
             session,
             gateway: None,

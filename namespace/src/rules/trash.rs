@@ -16,8 +16,8 @@ use types::{InodeId, MAX_PATH, Timestamp, TrashId};
 
 use crate::model::limits::MAX_STEP;
 use crate::model::{
-    DirectoryRow, EntryRef, Error, InodeBody, InodeRow, Outcome, Ownership, Page, Rows, SOFT_DELETED_UID, TrashRow,
-    View, ViewError, Where, key, path, rows,
+    DirectoryRow, EntryRef, Error, InodeBody, InodeRow, Outcome, OwnerAndMode, Page, PathRef, Rows, SOFT_DELETED_UID,
+    TrashRow, View, ViewError, key, path, rows,
 };
 use crate::rules::transaction::Transaction;
 use crate::rules::{protection, resolve, tree};
@@ -36,7 +36,7 @@ fn ensure_directory<V: View>(txn: &mut Transaction<'_, V>) -> Result<InodeId, Vi
         return Ok(top);
     }
     let slot = EntryRef { directory: InodeId::NONE, name: TRASH_NAME.to_vec() };
-    Ok(tree::add_directory(txn, &slot, Ownership { uid: 0, gid: 0, mode: TRASH_MODE, umask: None })?.inode)
+    Ok(tree::add_directory(txn, &slot, OwnerAndMode { uid: 0, gid: 0, mode: TRASH_MODE, umask: None })?.inode)
 }
 
 fn slot_of(top: InodeId, item: TrashId) -> EntryRef {
@@ -78,7 +78,7 @@ pub(crate) fn put<V: View>(
 /// or hard-linked is unlinked as usual.
 pub(crate) fn soft_delete<V: View>(
     txn: &mut Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     slot: &EntryRef,
     row: InodeRow,
     recursive: bool,
@@ -124,7 +124,7 @@ fn put_for<V: View>(
 }
 
 /// Returns the absolute path of a slot, or its name relative to its directory if that path is too long.
-fn original_path(view: &impl View, slot: &EntryRef) -> Result<Where, ViewError> {
+fn original_path(view: &impl View, slot: &EntryRef) -> Result<PathRef, ViewError> {
     let mut names = vec![slot.name.clone()];
     let mut length = slot.name.len() + 1;
     let mut at = slot.directory;
@@ -132,27 +132,27 @@ fn original_path(view: &impl View, slot: &EntryRef) -> Result<Where, ViewError> 
         let row: DirectoryRow = view.require(&key::directory(at))?;
         length += row.name.len() + 1;
         if length > MAX_PATH {
-            return Ok(Where { base: slot.directory, path: slot.name.clone() });
+            return Ok(PathRef { base: slot.directory, path: slot.name.clone() });
         }
         names.push(row.name);
         at = row.parent;
     }
     let path = names.iter().rev().flat_map(|name| [b"/", name.as_slice()].concat()).collect();
-    Ok(Where { base: InodeId::ROOT, path })
+    Ok(PathRef { base: InodeId::ROOT, path })
 }
 
 /// Restores an item to `to`, or to its original path. Fails if the destination exists.
 pub(crate) fn restore<V: View>(
     txn: &mut Transaction<'_, V>,
     (uid, item): (u32, TrashId),
-    to: Option<&Where>,
+    to: Option<&PathRef>,
     parents: bool,
 ) -> Outcome<InodeRow> {
     check_owner(txn, uid)?;
     let (from, mut row, record) = find(txn, uid, item)?;
     let place = to.unwrap_or(&record.from);
     let slot = if parents {
-        let owner = txn.caller.ownership(Ownership { uid: row.uid, gid: row.gid, mode: 0, umask: None });
+        let owner = txn.caller.ownership(OwnerAndMode { uid: row.uid, gid: row.gid, mode: 0, umask: None });
         tree::slot_with_parents(txn, place, (owner.uid, owner.gid))?
     } else {
         resolve::slot(&txn.rows, txn.caller, place)?

@@ -3,8 +3,8 @@
 use types::{ByteSize, InodeId, Timestamp};
 
 use crate::model::{
-    Destination, DirectoryRow, EntryRef, Error, FileBody, FileData, GarbageRow, InodeBody, InodeRow, Layout, Outcome,
-    Ownership, Right, Rows, Usage, UsageChange, View, ViewError, Where, key, limits, path,
+    DirectoryRow, EntryRef, Error, FileBody, FileData, FileDestination, FileLayout, GarbageRow, InodeBody, InodeRow,
+    Outcome, OwnerAndMode, PathRef, Right, Rows, Usage, UsageChange, View, ViewError, key, limits, path,
 };
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::home::InodeLocation;
@@ -16,15 +16,15 @@ const PARENT_MODE: u32 = 0o777;
 const PARENT_UMASK: u32 = 0o022;
 
 /// Returns the ownership of automatically created parents.
-pub(crate) const fn parent((uid, gid): (u32, u32)) -> Ownership {
-    Ownership { uid, gid, mode: PARENT_MODE, umask: Some(PARENT_UMASK) }
+pub(crate) const fn parent((uid, gid): (u32, u32)) -> OwnerAndMode {
+    OwnerAndMode { uid, gid, mode: PARENT_MODE, umask: Some(PARENT_UMASK) }
 }
 
 /// Creates a directory in an empty slot.
 pub(crate) fn add_directory<V: View>(
     txn: &mut Transaction<'_, V>,
     slot: &EntryRef,
-    ownership: Ownership,
+    ownership: OwnerAndMode,
 ) -> Result<InodeRow, ViewError> {
     let inode = txn.next_inode();
     let mut row = InodeRow::new(inode, ownership, txn.now, InodeBody::Directory);
@@ -53,7 +53,7 @@ pub(crate) fn add_directory<V: View>(
 /// Resolves a path to a slot, and creates missing parents with the caller's permissions.
 pub(crate) fn slot_with_parents<V: View>(
     txn: &mut Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     owner: (u32, u32),
 ) -> Outcome<EntryRef> {
     let path = resolve::parse(place)?;
@@ -80,7 +80,7 @@ pub(crate) fn slot_with_parents<V: View>(
 /// write permission on the directory, not on the file.
 pub(crate) fn place_file<V: View>(
     txn: &mut Transaction<'_, V>,
-    destination: &Destination,
+    destination: &FileDestination,
     row: &mut InodeRow,
 ) -> Outcome<EntryRef> {
     let place = &destination.place;
@@ -96,7 +96,7 @@ pub(crate) fn place_file<V: View>(
 /// Links a new file into a slot, replacing an existing file if `overwrite` is set. `place` is the path for errors.
 pub(crate) fn place_in_slot<V: View>(
     txn: &mut Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     overwrite: bool,
     slot: &EntryRef,
     row: &mut InodeRow,
@@ -126,7 +126,7 @@ pub(crate) fn place_in_slot<V: View>(
 /// Links a new non-directory inode at a path, which must not exist.
 pub(crate) fn add_non_directory<V: View>(
     txn: &mut Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     row: &mut InodeRow,
 ) -> Outcome<()> {
     let slot = empty_slot(txn, place)?;
@@ -138,7 +138,7 @@ pub(crate) fn add_non_directory<V: View>(
 }
 
 /// Creates a hard link. The counting directory of the inode does not change.
-pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &Where) -> Outcome<InodeRow> {
+pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &PathRef, to: &PathRef) -> Outcome<InodeRow> {
     let (slot, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
     if row.body == InodeBody::Directory {
         return Err(Error::LinkDirectory { place: path::show(from) }.into());
@@ -151,7 +151,7 @@ pub(crate) fn add_name<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: 
 }
 
 /// Resolves a path that must not exist, and checks that the caller may create it.
-fn empty_slot<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<EntryRef> {
+fn empty_slot<V: View>(txn: &Transaction<'_, V>, place: &PathRef) -> Outcome<EntryRef> {
     let slot = resolve::slot(&txn.rows, txn.caller, place)?;
     if txn.rows.entry(slot.directory, &slot.name)?.is_some() {
         return Err(Error::Exists { place: path::show(place) }.into());
@@ -161,14 +161,14 @@ fn empty_slot<V: View>(txn: &Transaction<'_, V>, place: &Where) -> Outcome<Entry
 }
 
 /// Fails unless the caller may create an entry in a slot.
-pub(crate) fn check_add<V: View>(txn: &Transaction<'_, V>, place: &Where, slot: &EntryRef) -> Outcome<()> {
+pub(crate) fn check_add<V: View>(txn: &Transaction<'_, V>, place: &PathRef, slot: &EntryRef) -> Outcome<()> {
     txn.caller.check_add(&txn.rows, slot.directory, || resolve::show_parent(place, slot))
 }
 
 /// Fails unless the caller may remove the entry in a slot.
 pub(crate) fn check_remove<V: View>(
     txn: &Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     slot: &EntryRef,
     row: &InodeRow,
 ) -> Outcome<()> {
@@ -178,7 +178,7 @@ pub(crate) fn check_remove<V: View>(
 }
 
 /// Fails if another session is writing or recovering the file. As in HDFS, the file of a named writer can be replaced.
-fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &Where, row: &InodeRow) -> Outcome<()> {
+fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
     let writing = matches!(&row.body, InodeBody::File(file) if file.writing);
     let lease = if writing { txn.rows.lease(row.inode)? } else { None };
     match lease {
@@ -196,7 +196,7 @@ fn check_not_written_by_another<V: View>(txn: &Transaction<'_, V>, place: &Where
 /// Removes an entry from the tree in O(depth). A subtree is left to garbage collection.
 pub(crate) fn detach<V: View>(
     txn: &mut Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     slot: &EntryRef,
     row: &InodeRow,
     recursive: bool,
@@ -226,7 +226,12 @@ pub(crate) fn detach<V: View>(
 }
 
 /// Moves an entry in O(depth). The rows of its subtree do not change.
-pub(crate) fn rename<V: View>(txn: &mut Transaction<'_, V>, from: &Where, to: &Where, overwrite: bool) -> Outcome<()> {
+pub(crate) fn rename<V: View>(
+    txn: &mut Transaction<'_, V>,
+    from: &PathRef,
+    to: &PathRef,
+    overwrite: bool,
+) -> Outcome<()> {
     let (old, mut row) = resolve::find(&txn.rows, txn.caller, from)?;
     let new = resolve::slot(&txn.rows, txn.caller, to)?;
     if old.is_root() || new.is_root() {
@@ -283,7 +288,7 @@ pub(crate) fn relocate<V: View>(
 }
 
 /// Atomically swaps two entries.
-pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, second: &Where) -> Outcome<()> {
+pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &PathRef, second: &PathRef) -> Outcome<()> {
     let (first_slot, mut first_row) = resolve::find(&txn.rows, txn.caller, first)?;
     let (second_slot, mut second_row) = resolve::find(&txn.rows, txn.caller, second)?;
     if first_slot.is_root() || second_slot.is_root() {
@@ -321,7 +326,7 @@ pub(crate) fn exchange<V: View>(txn: &mut Transaction<'_, V>, first: &Where, sec
 }
 
 /// Fails if `row` is a directory that the caller cannot write. Moving it to another parent changes its `..`.
-pub(crate) fn check_reparent<V: View>(txn: &Transaction<'_, V>, place: &Where, row: &InodeRow) -> Outcome<()> {
+pub(crate) fn check_reparent<V: View>(txn: &Transaction<'_, V>, place: &PathRef, row: &InodeRow) -> Outcome<()> {
     if row.body == InodeBody::Directory {
         txn.caller.check(row, Right::Write, || path::show(place))?;
     }
@@ -357,7 +362,7 @@ fn put_at<V: View>(
 /// non-directory.
 fn replace_by_move<V: View>(
     txn: &mut Transaction<'_, V>,
-    to: &Where,
+    to: &PathRef,
     slot: &EntryRef,
     target: &InodeRow,
     moves_directory: bool,
@@ -376,8 +381,8 @@ fn replace_by_move<V: View>(
 
 /// The parameters for the row of a new file.
 pub(crate) struct NewFileSpec {
-    pub(crate) ownership: Ownership,
-    pub(crate) layout: Layout,
+    pub(crate) ownership: OwnerAndMode,
+    pub(crate) layout: FileLayout,
     pub(crate) mtime: Timestamp,
     pub(crate) writing: bool,
     pub(crate) length: ByteSize,

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use types::{InodeId, Timestamp};
 
-use crate::model::{EntryRef, ExpiredFile, InodeBody, InodeRow, Outcome, Rows, View, ViewError, Where, key};
+use crate::model::{EntryRef, ExpiredFile, InodeBody, InodeRow, Outcome, PathRef, Rows, View, ViewError, key};
 use crate::rules::transaction::Transaction;
 use crate::rules::{bucket, resolve, standby, tree};
 
 /// An incremental scan for expired files. It can be dropped and restarted at any time.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Walk {
+pub struct TtlWalk {
     /// The TTL directory that is being scanned, or was scanned last.
     top: Option<InodeId>,
     ttl: Duration,
@@ -26,22 +26,22 @@ pub struct Walk {
 
 /// The result of one step of a walk.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Step {
+pub struct TtlScanStep {
     pub aged: Vec<ExpiredFile>,
     /// Whether the walk is complete.
-    pub over: bool,
+    pub is_done: bool,
 }
 
-impl Walk {
+impl TtlWalk {
     /// Scans about `budget` more entries. A file that is missed because of concurrent changes is found by the next
     /// walk.
-    pub fn step(&mut self, view: &impl View, now: Timestamp, budget: usize) -> Result<Step, ViewError> {
-        let mut step = Step::default();
+    pub fn step(&mut self, view: &impl View, now: Timestamp, budget: usize) -> Result<TtlScanStep, ViewError> {
+        let mut step = TtlScanStep::default();
         let mut budget = budget.max(1);
         while budget > 0 {
             let Some((directory, after)) = self.pending.pop() else {
                 if !self.next_ttl_directory(view)? {
-                    step.over = true;
+                    step.is_done = true;
                     break;
                 }
                 budget -= 1;
@@ -143,7 +143,7 @@ pub(crate) fn remove<V: View>(txn: &mut Transaction<'_, V>, aged: &ExpiredFile) 
     if !is_expired(&row, ttl, txn.now) || standby::contains(&txn.rows, top)? {
         return Ok(());
     }
-    let place = Where { base: slot.directory, path: slot.name.clone() };
+    let place = PathRef { base: slot.directory, path: slot.name.clone() };
     tree::detach(txn, &place, &slot, &row, false)?;
     bucket::prune(txn, top, slot.directory)
 }

@@ -14,7 +14,7 @@ use crate::model::{
     BlockRequirements, BucketRow, Error, ExtentRow, GarbageRow, InodeBody, InodeRow, Outcome, PartRow, QueryError,
     QuotaKind, Rows, UploadName, UploadRow, View, ViewError, codec, key,
 };
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_end::KeyEnd;
 use crate::rules::transaction::Transaction;
@@ -30,7 +30,7 @@ const PAGE: usize = 1000;
 /// Returns an upload with its bucket and key. Fails if it does not exist or the caller cannot reach the bucket.
 pub(crate) fn find(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     name: &UploadName,
 ) -> Outcome<(BucketRow, ObjectKey, UploadRow)> {
     let bucket = bucket::open(view, caller, &name.bucket)?;
@@ -41,7 +41,12 @@ pub(crate) fn find(
 }
 
 /// Fails unless the caller may put an object at the key, as far as that can be checked beforehand.
-pub(crate) fn check_put(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &ObjectKey) -> Outcome<()> {
+pub(crate) fn check_put(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    bucket: &BucketRow,
+    key: &ObjectKey,
+) -> Outcome<()> {
     if key.is_directory {
         return Err(Error::IsDirectory { place: key.show() }.into());
     }
@@ -58,7 +63,7 @@ pub(crate) fn check_put(view: &impl View, caller: Caller<'_>, bucket: &BucketRow
 /// Fails unless the caller created the upload, owns the bucket, or is a superuser.
 pub(crate) fn check_manage(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     upload: &UploadRow,
@@ -73,7 +78,7 @@ pub(crate) fn check_manage(
 /// Like [`check_manage`], but also admits callers who may put an object at the key.
 pub(crate) fn check_list_parts(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     bucket: &BucketRow,
     key: &ObjectKey,
     upload: &UploadRow,

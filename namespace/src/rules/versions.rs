@@ -21,7 +21,7 @@ use types::{InodeId, VersionId};
 use crate::model::{
     BucketRow, EntryRef, InodeRow, ObjectVersion, Outcome, Rows, VersionError, VersionRow, View, ViewError, codec, key,
 };
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_end::KeyEnd;
 
@@ -50,7 +50,12 @@ pub(crate) struct KeyVersions {
 }
 
 impl KeyVersions {
-    pub(crate) fn load(view: &impl View, caller: Caller<'_>, bucket: &BucketRow, key: &ObjectKey) -> Outcome<Self> {
+    pub(crate) fn load(
+        view: &impl View,
+        caller: AccessContext<'_>,
+        bucket: &BucketRow,
+        key: &ObjectKey,
+    ) -> Outcome<Self> {
         let all = Self::without_history(view, caller, bucket, key)?;
         Ok(Self { null: view.row(&key::null_version(bucket.inode, &all.key))?, ..all })
     }
@@ -58,7 +63,7 @@ impl KeyVersions {
     /// Loads a key of a bucket that has never had versioning.
     pub(crate) fn without_history(
         view: &impl View,
-        caller: Caller<'_>,
+        caller: AccessContext<'_>,
         bucket: &BucketRow,
         key: &ObjectKey,
     ) -> Outcome<Self> {
@@ -151,7 +156,12 @@ fn describe(view: &impl View, row: &InodeRow, id: VersionId, is_latest: bool) ->
 }
 
 /// Refuses everybody but the owner of a bucket and the superuser.
-pub(crate) fn check_bucket_owner(view: &impl View, caller: Caller<'_>, bucket: InodeId, name: &str) -> Outcome<()> {
+pub(crate) fn check_bucket_owner(
+    view: &impl View,
+    caller: AccessContext<'_>,
+    bucket: InodeId,
+    name: &str,
+) -> Outcome<()> {
     let (directory, _) = access::directory_entry(view, bucket)?;
     Ok(caller.check_owner(&directory, || format!("bucket {name}"))?)
 }
@@ -159,7 +169,7 @@ pub(crate) fn check_bucket_owner(view: &impl View, caller: Caller<'_>, bucket: I
 /// Refuses a noncurrent version to everybody but its owner and the bucket's, since the directories that protected it may be gone.
 pub(crate) fn check_access(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     found: &StoredVersion,
     bucket: InodeId,
     key: &ObjectKey,
@@ -173,7 +183,7 @@ pub(crate) fn check_access(
 /// Refuses the permanent deletion of a version unless the caller owns it or the bucket, and may also delete its key.
 pub(crate) fn check_purge(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     found: &StoredVersion,
     bucket: &BucketRow,
     key: &ObjectKey,

@@ -4,12 +4,14 @@ use std::collections::BTreeSet;
 
 use types::NodeId;
 
-use crate::model::{NodeRow, Overlay, Rows, View, ViewError, Write, codec, key, rows};
+use crate::model::{NodeRow, Overlay, RowWrite, Rows, View, ViewError, codec, key, rows};
 use crate::rules::transaction::Transaction;
 
 /// Returns the rows for the volumes of a datanode.
-pub(crate) fn rows_of(node: &NodeRow) -> impl Iterator<Item = Write> {
-    node.storages.iter().map(|storage| Write { key: key::volume_owner(*storage), value: Some(codec::encode(&node.id)) })
+pub(crate) fn rows_of(node: &NodeRow) -> impl Iterator<Item = RowWrite> {
+    node.storages
+        .iter()
+        .map(|storage| RowWrite { key: key::volume_owner(*storage), value: Some(codec::encode(&node.id)) })
 }
 
 /// Adds the changes that follow from the rows of datanodes in an overlay.
@@ -19,7 +21,7 @@ pub(super) fn follow_writes<V: View>(rows: &mut Overlay<'_, V>) -> Result<(), Vi
     for (key, value) in rows.writes_of(b'N') {
         let old: Option<NodeRow> = rows.base().row(key)?;
         let new: Option<NodeRow> = value.map(|value| codec::decode(key, value)).transpose()?;
-        removed.extend(old.iter().flat_map(rows_of).map(|row| Write { value: None, ..row }));
+        removed.extend(old.iter().flat_map(rows_of).map(|row| RowWrite { value: None, ..row }));
         added.extend(new.iter().flat_map(rows_of));
     }
     // In this order, a volume that stays keeps its row.

@@ -7,8 +7,8 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, SessionId};
 use crate::model::limits::{MAX_FILE, MAX_REPLICATION};
 use crate::model::{
     BlockDone, BlockLocation, BlockRow, BlockState, DeletedReplica, Effect, Error, ExtentRow, FileBody, FileData,
-    Holder, InodeRow, LeaseRow, NewBlock, Outcome, Rows, UnderReplicatedBlock, UsageChange, View, ViewError, Where,
-    key, path, rows,
+    InodeRow, LeaseRow, NewBlock, ObservedLeaseHolder, Outcome, PathRef, Rows, UnderReplicatedBlock, UsageChange, View,
+    ViewError, key, path, rows,
 };
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
@@ -448,9 +448,9 @@ pub(crate) fn revoke_lease<V: View>(txn: &mut Transaction<'_, V>, inode: InodeId
 /// Fails unless the soft limit of the current lease holder has passed.
 pub(crate) fn check_soft_limit<V: View>(
     txn: &Transaction<'_, V>,
-    place: &Where,
+    place: &PathRef,
     lease: &LeaseRow,
-    holder: Option<Holder>,
+    holder: Option<ObservedLeaseHolder>,
 ) -> Outcome<()> {
     let soft_limit = holder.filter(|holder| holder.session == lease.owner()).map(|holder| holder.soft_limit);
     match soft_limit {

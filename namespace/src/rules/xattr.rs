@@ -9,7 +9,7 @@ use crate::model::{
     DirectoryRow, Error, InodeBody, InodeRow, Outcome, Right, Rows, View, ViewError, Xattr, XattrMode, XattrRow, key,
     path,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::acl_xattr::{self, AclKind};
 use crate::rules::home::InodeLocation;
 use crate::rules::transaction::Transaction;
@@ -161,7 +161,7 @@ pub(crate) fn save<V: View>(
 }
 
 /// Returns the sorted attribute names that are visible to the caller.
-pub(crate) fn names(caller: Caller<'_>, row: &InodeRow) -> Vec<Vec<u8>> {
+pub(crate) fn names(caller: AccessContext<'_>, row: &InodeRow) -> Vec<Vec<u8>> {
     let all = row.xattrs.iter().flatten().map(|xattr| &xattr.name);
     let visible = all.filter(|name| {
         namespace_of(name) != Ok(XattrNamespace::Trusted) || caller.check_superuser(String::new).is_ok()
@@ -173,7 +173,7 @@ pub(crate) fn names(caller: Caller<'_>, row: &InodeRow) -> Vec<Vec<u8>> {
 
 pub(crate) fn get(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     row: &InodeRow,
     name: &[u8],
     place: impl Fn() -> String,
@@ -202,7 +202,12 @@ fn read_long_value(view: &impl View, row: &InodeRow, name: &[u8]) -> Result<Vec<
     Ok(view.require::<XattrRow>(&key::xattr(row.inode, name))?.value)
 }
 
-fn check_change(caller: Caller<'_>, row: &InodeRow, name: &[u8], place: &impl Fn() -> String) -> Result<(), Error> {
+fn check_change(
+    caller: AccessContext<'_>,
+    row: &InodeRow,
+    name: &[u8],
+    place: &impl Fn() -> String,
+) -> Result<(), Error> {
     match namespace_of(name)? {
         XattrNamespace::User if !matches!(row.body, InodeBody::File(_) | InodeBody::Directory) => {
             Err(Error::UserXattr { place: place() })

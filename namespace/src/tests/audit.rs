@@ -16,8 +16,8 @@ use crate::model::audit::AuditClass;
 use crate::model::background_task::BackgroundTask;
 use crate::model::identity::PublicKey;
 use crate::model::{
-    AccessKeyRow, AuditSubject, AuditedOperation, BucketSetting, CallId, DirectorySetting, JobOrder, Kind, LockChange,
-    LockFamily, LockRange, LockRequest, NodeRow, Policy, Quota, Service, UserOrder,
+    AccessKeyRow, AuditSubject, AuditedOperation, BucketSetting, CallId, DirectorySetting, InodeKind, JobOrder,
+    LockChange, LockFamily, LockRange, LockRequest, NodeRow, Policy, Quota, ServiceState, UserOrder,
 };
 
 const INODE: InodeId = InodeId::new(42);
@@ -59,11 +59,11 @@ fn open(write: bool, create: bool) -> OpenHandle {
     OpenHandle { place: at("/f"), rights: HandleRights { read: true, write }, create, is_writer: None }
 }
 
-fn complete(publish: Option<Destination>) -> Complete {
+fn complete(publish: Option<FileDestination>) -> Complete {
     Complete { inode: INODE, last: None, min_replicas: 1, publish, mtime: None }
 }
 
-fn create(destination: Option<Destination>) -> Create {
+fn create(destination: Option<FileDestination>) -> Create {
     Create { destination, ownership: OWNER, layout: LAYOUT, targets: Vec::new() }
 }
 
@@ -71,7 +71,7 @@ fn publication() -> Publication {
     Publication {
         bucket: text("b"),
         key: b"k".to_vec(),
-        content: Content::Directory { ownership: OWNER },
+        content: PublishedContent::Directory { ownership: OWNER },
         etag: None,
         properties: Vec::new(),
         attributes: Vec::new(),
@@ -177,7 +177,7 @@ fn changes() -> Vec<(Command, &'static str)> {
         (SetTtl { place: at("/d"), ttl_nanos: None }.into(), "SetTtl /d"),
         (Link { from: at("/f"), to: at("/g") }.into(), "Link /f, /g"),
         (Symlink { place: at("/l"), target: Vec::new(), ownership: OWNER }.into(), "Symlink /l"),
-        (Mknod { place: at("/p"), kind: Kind::Fifo, ownership: OWNER, device: 0 }.into(), "Mknod /p"),
+        (Mknod { place: at("/p"), kind: InodeKind::Fifo, ownership: OWNER, device: 0 }.into(), "Mknod /p"),
         (Append { place: at("/f"), holder: None }.into(), "Append /f"),
         (RecordCall { call: CallId { client: [1; 16], number: 2 }, until: Timestamp::EPOCH }.into(), "RecordCall"),
         (AcceptJournalLoss { place: at("/f") }.into(), "AcceptJournalLoss /f"),
@@ -249,7 +249,7 @@ fn changes() -> Vec<(Command, &'static str)> {
         (SetSupergroup { gid: Some(5) }.into(), "SetSupergroup \"5\""),
         (SetSupergroup { gid: None }.into(), "SetSupergroup \"none\""),
         (
-            SetService { node: NODE, service: Service::Decommissioning, only_if: None, by: None }.into(),
+            SetService { node: NODE, service: ServiceState::Decommissioning, only_if: None, by: None }.into(),
             "SetService \"node_100\"",
         ),
     ]
@@ -282,7 +282,7 @@ fn steps() -> Vec<(Command, &'static str)> {
         (NextGeneration { inode: INODE, block, generation, survivors: Vec::new() }.into(), "NextGeneration ino_42"),
         (AbandonBlock { inode: INODE, block }.into(), "AbandonBlock ino_42"),
         (Abandon { inode: INODE }.into(), "Abandon ino_42"),
-        (SetLock { inode: INODE, wish: lock, wait: false }.into(), "SetLock ino_42"),
+        (SetLock { inode: INODE, request: lock, wait: false }.into(), "SetLock ino_42"),
         (ReleaseLocks { inode: INODE, owner: 5 }.into(), "ReleaseLocks ino_42"),
         (CloseHandles { closed: Vec::new() }.into(), "CloseHandles"),
         (NoteReads { reads: Vec::new() }.into(), "NoteReads"),

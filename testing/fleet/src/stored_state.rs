@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result};
 use namespace::memory::MemoryView;
 use namespace::row::BlockLocation;
 use namespace::synthetic::SyntheticState;
-use namespace::view::{Row, Write};
+use namespace::view::{Row, RowWrite};
 use rand_chacha::rand_core::RngCore;
 use rocksdb::{
     BlockBasedIndexType, BlockBasedOptions, DB, DBCompressionType, IngestExternalFileOptions, IteratorMode, Options,
@@ -40,7 +40,7 @@ pub(crate) fn generate(
     let mut names = MemoryView::new();
     for row in old.iterator(IteratorMode::Start) {
         let (key, value) = row?;
-        names.store(vec![Write { key: key.into(), value: Some(value.into()) }]);
+        names.store(vec![RowWrite { key: key.into(), value: Some(value.into()) }]);
     }
     drop(old);
     // In an empty database, the files go to the last level and need no compaction.

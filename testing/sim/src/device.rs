@@ -1,6 +1,6 @@
 //! The simulated log disk of a member. A crash keeps an arbitrary prefix of the unsynced writes.
 
-use consensus::{Append, Contents, LogError, LogStore};
+use consensus::{LogAppend, LogContents, LogError, LogStore};
 use nonpoison::{Mutex, MutexGuard};
 use raft::eraftpb::{Entry, HardState};
 
@@ -118,9 +118,9 @@ impl LogDevice {
 }
 
 impl LogStore for LogDevice {
-    fn contents(&self) -> Result<Contents, LogError> {
+    fn contents(&self) -> Result<LogContents, LogError> {
         let synced = &self.inner().synced;
-        Ok(Contents { hard_state: synced.hard_state.clone(), truncated: synced.truncated, last: synced.last() })
+        Ok(LogContents { hard_state: synced.hard_state.clone(), truncated: synced.truncated, last: synced.last() })
     }
 
     /// Reads durable entries only. The core must serve the others from its cache.
@@ -140,7 +140,7 @@ impl LogStore for LogDevice {
         Ok(entries)
     }
 
-    fn append(&self, append: &Append) -> Result<u64, LogError> {
+    fn append(&self, append: &LogAppend) -> Result<u64, LogError> {
         self.write(LogDeviceRecord::Append { entries: append.entries.clone(), hard_state: append.hard_state.clone() });
         self.sync();
         Ok(0)

@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use consensus::{Change, Committed, Core, LogStore, Manifest, Merged, Output, Progressed, Settings, Snapshots, Write};
+use consensus::{
+    Committed, Core, CoreOutput, CoreSettings, LogStore, LogWrite, LogWriteBatch, Manifest, MembershipChange,
+    Snapshots, StageProgress,
+};
 use namespace::query;
 use types::Timestamp;
 
@@ -24,7 +27,7 @@ pub(crate) struct SimRead {
     pub(crate) min_index: u64,
 }
 
-pub(crate) type MemberOutput = Output<SimCall, SimRead>;
+pub(crate) type MemberOutput = CoreOutput<SimCall, SimRead>;
 
 /// An input for the Raft thread.
 #[derive(Debug)]
@@ -32,12 +35,12 @@ pub(crate) enum RaftThreadInput {
     NetworkMessage(SimAddress, Box<NetworkMessage>),
     Fetched { at: (u64, u64), succeeded: bool },
     Transfer,
-    Change(Change),
+    Change(MembershipChange),
 }
 
 #[derive(Debug)]
 pub(crate) enum SimLogTask {
-    Write(Write),
+    Write(LogWrite),
     Truncate { index: u64, term: u64 },
     Barrier,
 }
@@ -45,7 +48,7 @@ pub(crate) enum SimLogTask {
 /// The batch that the log thread is processing.
 #[derive(Debug)]
 pub(crate) struct LogJob {
-    pub(crate) merged: Merged,
+    pub(crate) merged: LogWriteBatch,
     pub(crate) truncate: Option<(u64, u64)>,
     pub(crate) barrier: bool,
 }
@@ -70,7 +73,7 @@ pub(crate) struct Installation {
 #[derive(Debug)]
 pub(crate) struct MemberProcess {
     pub(crate) core: Core<SimCall, SimRead>,
-    pub(crate) progressed: Progressed,
+    pub(crate) progressed: StageProgress,
     pub(crate) exports: Arc<SimExports>,
     pub(crate) inbox: VecDeque<RaftThreadInput>,
     /// The time of the next turn of the Raft thread.
@@ -92,7 +95,7 @@ impl MemberProcess {
         if self.log_queue.is_empty() {
             return None;
         }
-        let mut job = LogJob { merged: Merged::default(), truncate: None, barrier: false };
+        let mut job = LogJob { merged: LogWriteBatch::default(), truncate: None, barrier: false };
         while let Some(task) = self.log_queue.pop_front() {
             match task {
                 SimLogTask::Write(write) => job.merged.add(write),
@@ -194,7 +197,7 @@ impl SimMember {
         }
         let exports = Arc::new(SimExports::default());
         exports.set_time(now, plan.snapshot_expiry);
-        let settings = Settings {
+        let settings = CoreSettings {
             node: self.id,
             tick: plan.tick,
             truncate_entries: plan.truncate_entries,
@@ -208,11 +211,11 @@ impl SimMember {
         let applied = self.store.applied().index;
         self.running = Some(MemberProcess {
             core,
-            progressed: Progressed {
+            progressed: StageProgress {
                 applied,
                 persisted: applied,
                 formatted: self.formatted(),
-                ..Progressed::default()
+                ..StageProgress::default()
             },
             exports,
             inbox: VecDeque::new(),

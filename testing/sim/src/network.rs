@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use consensus::Refusal;
-use namespace::command::{Origin, Reply, Request};
+use consensus::RaftRefusal;
+use namespace::command::{CommandOrigin, Reply, Request};
 use raft::eraftpb::Message;
 
 use crate::plan::SimPlan;
@@ -16,7 +16,7 @@ pub(crate) struct SimCall {
     /// The client, or `None` for the leader's own proposals.
     pub(crate) client: Option<u64>,
     pub(crate) token: u64,
-    pub(crate) origin: Option<Origin>,
+    pub(crate) origin: Option<CommandOrigin>,
 }
 
 #[derive(Debug, Clone)]
@@ -28,7 +28,7 @@ pub(crate) enum SimReply {
     Read,
     /// A refusal, with the leader that the member knows, or 0.
     Refused {
-        refusal: Refusal,
+        refusal: RaftRefusal,
         leader: u64,
     },
 }

@@ -1,17 +1,17 @@
 //! Generates random client operations. They use few names, so that clients conflict often.
 
 use namespace::command::{
-    AbandonBlock, AddBlock, AttrChange, BlockDone, Command, Complete, Create, Delete, Destination, Exchange, Layout,
-    Mkdir, NewBlock, Ownership, PutInline, RemoveXattr, Rename, RestoreTrash, SetAttr, SetXattr, Trash, Where,
-    XattrMode,
+    AbandonBlock, AddBlock, AttrChange, BlockDone, Command, Complete, Create, Delete, Exchange, FileDestination,
+    FileLayout, Mkdir, NewBlock, OwnerAndMode, PathRef, PutInline, RemoveXattr, Rename, RestoreTrash, SetAttr,
+    SetXattr, Trash, XattrMode,
 };
 use namespace::row::BlockLocation;
 use types::{ByteSize, InodeId, NodeId, StorageId, TrashId};
 
 use crate::seeded_rng::SeededRng;
 
-const OWNER: Ownership = Ownership { uid: 1000, gid: 100, mode: 0o755, umask: None };
-const LAYOUT: Layout = Layout { replication: 2, block_size: ByteSize::new(1 << 20), spread: None, class: None };
+const OWNER: OwnerAndMode = OwnerAndMode { uid: 1000, gid: 100, mode: 0o755, umask: None };
+const LAYOUT: FileLayout = FileLayout { replication: 2, block_size: ByteSize::new(1 << 20), spread: None, class: None };
 /// The retention time of the trash in nanoseconds.
 const KEEP_NANOS: u64 = 300_000_000;
 const NAMES: [&str; 6] = ["a", "b", "c", "d", "e", "f"];
@@ -23,14 +23,14 @@ pub(crate) struct SimOpenFile {
     pub(crate) block: Option<NewBlock>,
 }
 
-fn path(rng: &mut SeededRng) -> Where {
+fn path(rng: &mut SeededRng) -> PathRef {
     let depth = rng.between(1, 4);
     let names: Vec<&str> = (0..depth).map(|_| rng.one_of(&NAMES)).collect();
-    Where { base: InodeId::ROOT, path: format!("/{}", names.join("/")).into_bytes() }
+    PathRef { base: InodeId::ROOT, path: format!("/{}", names.join("/")).into_bytes() }
 }
 
-fn destination(rng: &mut SeededRng) -> Destination {
-    Destination { place: path(rng), overwrite: rng.happens(600_000), parents: rng.happens(500_000) }
+fn destination(rng: &mut SeededRng) -> FileDestination {
+    FileDestination { place: path(rng), overwrite: rng.happens(600_000), parents: rng.happens(500_000) }
 }
 
 fn targets(rng: &mut SeededRng) -> Vec<BlockLocation> {

@@ -16,8 +16,8 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use consensus::Group;
-use namespace::command::{Origin, Reply, Request};
-use namespace::log::Batch;
+use namespace::command::{CommandOrigin, Reply, Request};
+use namespace::log::LogEntryBatch;
 use namespace::{invariants, query};
 use raft::eraftpb::{Entry, EntryType};
 use types::{Sequence, SessionId};
@@ -136,7 +136,7 @@ impl RaftOracle {
         assert_eq!(at, self.committed.len() + 1, "committed with a hole");
         assert!(self.may_commit(entry, holds), "{at} is committed, and not on most disks of {:?}", self.group());
         if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
-            let batch = Batch::decode(&entry.data).expect("a member made it");
+            let batch = LogEntryBatch::decode(&entry.data).expect("a member made it");
             batch.requests.iter().for_each(|request| self.apply(at as u64, request));
         }
         self.committed.push(CommittedDigest { term: digest.0, data: digest.1, state: self.state.hash() });
@@ -158,7 +158,7 @@ impl RaftOracle {
     fn apply(&mut self, index: u64, request: &Request) {
         let applied = namespace::apply(&self.state, request).expect("the state is readable");
         self.commands += 1;
-        if let Some(Origin { session, sequence }) = request.origin {
+        if let Some(CommandOrigin { session, sequence }) = request.origin {
             if let Some((_, first)) = self.answers.get(&(session, sequence)) {
                 self.repeated += 1;
                 assert!(applied.writes.is_empty(), "{sequence} of {session} is applied twice");
@@ -188,10 +188,10 @@ impl RaftOracle {
     }
 
     /// Checks that a reply to a client is committed and equals earlier replies (invariants 3 and 6).
-    pub(crate) fn check_reply(&mut self, origin: Option<Origin>, applied: u64, outcome: &Outcome) {
+    pub(crate) fn check_reply(&mut self, origin: Option<CommandOrigin>, applied: u64, outcome: &Outcome) {
         assert!(applied <= self.committed(), "answered before it was committed");
         self.answered = self.answered.max(applied);
-        if let Some(Origin { session, sequence }) = origin {
+        if let Some(CommandOrigin { session, sequence }) = origin {
             let known = self.answers.get(&(session, sequence));
             let (index, first) = known.expect("answered, and never applied");
             assert!(*index <= applied, "answered at {applied}, applied at {index}");

@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 
 use consensus::{AppliedState, Group, Manifest, ManifestFile};
 use namespace::memory::MemoryView;
-use namespace::view::{Page, View, ViewError, Write};
+use namespace::view::{Page, RowWrite, View, ViewError};
 
 /// The number of rows in one snapshot file.
 const FILE_ROWS: usize = 60;
@@ -24,8 +24,8 @@ fn hash_of(key: &[u8], value: &[u8]) -> u64 {
 }
 
 impl HashedState {
-    pub(crate) fn store(&mut self, writes: Vec<Write>) {
-        for Write { key, value } in &writes {
+    pub(crate) fn store(&mut self, writes: Vec<RowWrite>) {
+        for RowWrite { key, value } in &writes {
             if let Some(old) = self.rows.rows().get(key) {
                 self.hash ^= hash_of(key, old);
             }
@@ -33,7 +33,7 @@ impl HashedState {
                 self.hash ^= hash_of(key, new);
             }
             // Store each write separately, because a key may occur twice.
-            self.rows.store(vec![Write { key: key.clone(), value: value.clone() }]);
+            self.rows.store(vec![RowWrite { key: key.clone(), value: value.clone() }]);
         }
     }
 
@@ -76,7 +76,7 @@ impl HashedState {
             };
             while let Some(key) = part() {
                 let value = part().expect("a value follows its key");
-                state.store(vec![Write { key, value: Some(value) }]);
+                state.store(vec![RowWrite { key, value: Some(value) }]);
             }
         }
         state
@@ -150,7 +150,7 @@ impl SimSnapshot {
 /// A batch that is in memory only.
 #[derive(Debug, Clone)]
 struct UnflushedBatch {
-    writes: Vec<Write>,
+    writes: Vec<RowWrite>,
     applied: AppliedState,
 }
 
@@ -185,7 +185,7 @@ impl StateStore {
     }
 
     /// Applies the writes and the applied index atomically.
-    pub(crate) fn commit(&mut self, writes: Vec<Write>, applied: AppliedState) {
+    pub(crate) fn commit(&mut self, writes: Vec<RowWrite>, applied: AppliedState) {
         self.state.store(writes.clone());
         self.applied = applied.clone();
         self.unflushed.push_back(UnflushedBatch { writes, applied });

@@ -31,7 +31,7 @@ use types::journal::MAX_PER_SESSION;
 use types::{Code, ErrorClass, InodeId, SessionId, Timestamp};
 
 use crate::actor::{Actor, WriteOrigin};
-use crate::cache::{AttributeCache, Ticket};
+use crate::cache::{AttributeCache, CacheTicket};
 use crate::error::{Cause, Error};
 use crate::losses::Losses;
 use crate::memory::MemoryBudget;
@@ -205,7 +205,7 @@ impl BufferedFile {
     }
 
     /// Returns the attributes that the cluster has, with the ticket of their request, unless some data is not stored.
-    pub fn stored_attributes(&self) -> Option<(Attributes, Ticket)> {
+    pub fn stored_attributes(&self) -> Option<(Attributes, CacheTicket)> {
         let state = self.lock();
         let is_stored = !state.is_dirty() && state.failed.is_none();
         state.attributes_ticket.filter(|_| is_stored).map(|ticket| (state.attributes.clone(), ticket))

@@ -10,7 +10,7 @@ use types::{Code, Timestamp};
 use super::BufferedFile;
 use crate::actor::Actor;
 use crate::boxed;
-use crate::cache::Ticket;
+use crate::cache::CacheTicket;
 use crate::dirty;
 use crate::error::{Cause, Error};
 use crate::state::BlockMap;
@@ -20,7 +20,7 @@ const MAX_READ_ATTEMPTS: usize = 4;
 
 impl BufferedFile {
     /// Records the result of an `open`: the ticket of the attributes, and the block map if it was fetched.
-    pub fn opened(&self, reader: Option<FileReader>, ticket: Ticket) {
+    pub fn opened(&self, reader: Option<FileReader>, ticket: CacheTicket) {
         let mut state = self.lock();
         state.attributes_ticket = state.attributes_ticket.max(Some(ticket));
         let Some(reader) = reader else { return };

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tls::PeerWatch;
 use tokio::time::Instant;
-use transfer::{ASKED_AFTER, Read, ReadError, Reader};
+use transfer::{PROBE_AFTER, Read, ReadError, ReadMachine};
 use types::{BlockOffset, ByteSize, Code};
 
 use crate::blocks::datanode::{DataConnection, DatanodePool, LinkError, ReadLoadGuard, ReadSizeClass};
@@ -105,7 +105,7 @@ fn request(block: &LocatedExtent, replica: &ReplicaSource, range: ReadRange) -> 
 #[derive(Debug)]
 pub(super) struct BlockRead {
     connection: DataConnection,
-    reader: Reader,
+    reader: ReadMachine,
     load: ReadLoadGuard,
     limits: ReplicaWaitLimits,
     pub(super) replica: ReplicaSource,
@@ -171,10 +171,10 @@ async fn send_request(
     replica: &ReplicaSource,
     request: Read,
     limits: ReplicaWaitLimits,
-) -> Result<(DataConnection, Reader), ReplicaError> {
+) -> Result<(DataConnection, ReadMachine), ReplicaError> {
     let mut connection = pool.connection(&replica.hop).await?;
     loop {
-        let mut reader = Reader::new(request.clone());
+        let mut reader = ReadMachine::new(request.clone());
         let exchange = async {
             connection.send(&reader.request().to_frame()).await?;
             connection.frame().await
@@ -206,7 +206,7 @@ async fn with_limits<T>(
 ) -> Result<T, LinkError> {
     let started = Instant::now();
     let host_is_gone = async {
-        PeerWatch::new(limits.watched?, ASKED_AFTER).gone(Some(started)).await;
+        PeerWatch::new(limits.watched?, PROBE_AFTER).gone(Some(started)).await;
         Some(Duration::from_secs(started.elapsed().as_secs()))
     };
     tokio::select! {

@@ -13,7 +13,7 @@ use proto::v1::reply::Result as Reply;
 use tokio::sync::{mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, info};
-use transfer::{Failed, Level};
+use transfer::{DurabilityLevel, Failed};
 use types::journal::{MAX_LENGTH, PREAMBLE, RecordHeader, is_valid_range};
 use types::{BlockId, Code, InodeId, NodeId, SessionId, Timestamp};
 
@@ -122,7 +122,7 @@ async fn open_on(client: &Client, inode: InodeId, exclude: &[NodeId]) -> Result<
     let settings = PipelineSettings {
         inode,
         session,
-        level: Level::Close,
+        level: DurabilityLevel::Close,
         block_size: capacity,
         replicas: file.replication.into(),
         min_replicas: client.defaults().min_replicas.min(file.replication).max(1).into(),

@@ -17,7 +17,7 @@ use tokio_util::io::poll_read_buf;
 use tracing::{info, warn};
 use transfer::frame::MAX_DATA;
 use transfer::machine::{WriterInput as Input, WriterOutput as Output};
-use transfer::{ASKED_AFTER, Control, Failed, Frame, Hop, Level, SlowHop, Writer, WriterOptions};
+use transfer::{Control, DurabilityLevel, Failed, Frame, Hop, PROBE_AFTER, SlowHop, WriteMachine, WriterOptions};
 use types::{BlockId, ByteSize, Code, ErrorKind as Kind, GenStamp, InodeId, NodeId, SessionId, StorageId};
 
 use crate::blocks::datanode::{DataConnection, LinkError};
@@ -40,7 +40,7 @@ const LAST_HOP_PAUSE: Duration = Duration::from_millis(500);
 pub(super) struct PipelineSettings {
     pub(super) inode: InodeId,
     pub(super) session: SessionId,
-    pub(super) level: Level,
+    pub(super) level: DurabilityLevel,
     pub(super) block_size: ByteSize,
     pub(super) replicas: usize,
     pub(super) min_replicas: usize,
@@ -83,7 +83,7 @@ pub(super) struct Pipeline {
     settings: PipelineSettings,
     block: BlockId,
     hops: Vec<Hop>,
-    machine: Writer,
+    machine: WriteMachine,
     started: Instant,
     connection: Option<DataConnection>,
     /// Whether the connection is from the pool and has not answered yet. The datanode may have closed it while it was idle.
@@ -128,14 +128,14 @@ impl Pipeline {
         let early_packet = settings.single_generation;
         let options = WriterOptions {
             packet,
-            least,
+            min_hops: least,
             slow_hop_after,
             slow_before,
             early_packet,
             keeps_last_hop: !settings.single_generation,
             ..defaults
         };
-        let machine = Writer::new(options, (generation, token), targets.clone(), client.0.buffers.clone());
+        let machine = WriteMachine::new(options, (generation, token), targets.clone(), client.0.buffers.clone());
         let mut pipeline = Self {
             client,
             memory,
@@ -359,7 +359,7 @@ impl Pipeline {
         for output in self.machine.handle(self.started.elapsed(), input) {
             match output {
                 Output::Connect(hop) => {
-                    self.first = Some(PeerWatch::new(hop.address, ASKED_AFTER));
+                    self.first = Some(PeerWatch::new(hop.address, PROBE_AFTER));
                     let client = self.client.clone();
                     // Only the first setup may be repeated: if that fails, another block can take the bytes.
                     let may_reuse = !self.ready && !self.reconnected;

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use proto::v1;
 use tokio::time::Instant;
 use tracing::info;
-use transfer::Level;
+use transfer::DurabilityLevel;
 use transfer::frame::MAX_DATA;
 use transfer::message::MAX_BLOCK;
 use types::{ByteSize, Code, NodeId, Rejection};
@@ -54,7 +54,7 @@ pub(crate) async fn store(
     client: &Client,
     data: Vec<Bytes>,
     copies: Copies,
-    level: Level,
+    level: DurabilityLevel,
 ) -> Result<StoredBlock, Fault> {
     let length = data.iter().map(|piece| piece.len() as u64).sum::<u64>();
     if !(1..=MAX_BLOCK.get()).contains(&length) {
@@ -113,7 +113,7 @@ pub(crate) async fn probe(client: &Client, node: NodeId, others: &[NodeId]) -> R
     let settings = PipelineSettings {
         inode,
         session,
-        level: Level::Close,
+        level: DurabilityLevel::Close,
         block_size: MAX_BLOCK,
         replicas: 1,
         min_replicas: 1,

@@ -1,12 +1,12 @@
 //! Three cores whose time stands still, so that no heartbeat is sent.
 
-use namespace::command::{Noop, Origin, SetSupergroup};
+use namespace::command::{CommandOrigin, Noop, SetSupergroup};
 use raft::eraftpb::Message;
 use types::{Sequence, SessionId, Timestamp};
 
 use super::*;
 use crate::core::tests::CoreFixture;
-use crate::{Output, Proposal};
+use crate::{CoreOutput, Proposal};
 
 /// Members 1 to 3, of which the first leads.
 struct Trio(Vec<CoreFixture>);
@@ -36,9 +36,9 @@ impl Trio {
     }
 
     /// Commits a command, and returns the number of messages.
-    fn commit(&mut self, origin: Option<Origin>, command: Command) -> usize {
+    fn commit(&mut self, origin: Option<CommandOrigin>, command: Command) -> usize {
         let request = Request { time: Timestamp::from_nanos(1), origin, command, principal: None, relay: None };
-        self.0[0].core.take(Proposal { requests: vec![request], ticket: 1 });
+        self.0[0].core.submit(Proposal { requests: vec![request], ticket: 1 });
         self.settle()
     }
 
@@ -52,20 +52,20 @@ fn run_threads(member: &mut CoreFixture) -> Vec<Message> {
     member.turn();
     let mut progressed = member.progressed;
     let applied = member.extract(|output| match output {
-        Output::Apply(entries) => Some(entries.drain(..).map(|committed| committed.entry.index).collect()),
+        CoreOutput::Apply(entries) => Some(entries.drain(..).map(|committed| committed.entry.index).collect()),
         _ => None,
     });
     progressed.applied = applied.last().copied().unwrap_or(progressed.applied);
     progressed.written = member.core.last_submitted;
     member.progressed = progressed;
     member.extract(|output| match output {
-        Output::Send(messages) => Some(std::mem::take(messages)),
-        Output::Write(write) => Some(std::mem::take(&mut write.messages)),
+        CoreOutput::Send(messages) => Some(std::mem::take(messages)),
+        CoreOutput::Write(write) => Some(std::mem::take(&mut write.messages)),
         _ => None,
     })
 }
 
-const CLIENT: Option<Origin> = Some(Origin { session: SessionId::new(1), sequence: Sequence::new(1) });
+const CLIENT: Option<CommandOrigin> = Some(CommandOrigin { session: SessionId::new(1), sequence: Sequence::new(1) });
 
 #[test]
 fn commit_takes_four_messages() {

@@ -7,16 +7,16 @@ use raft::eraftpb::{EntryType, Message};
 use types::DiskId;
 
 use super::*;
-use crate::group::Member;
+use crate::group::GroupMember;
 use crate::lease::ELECTION_TICKS;
 use crate::tests::{FixedLog, NoSnapshots};
-use crate::{AppliedState, LogStore, Output, Progressed, Refusal, Settings};
+use crate::{AppliedState, CoreOutput, CoreSettings, LogStore, RaftRefusal, StageProgress};
 
 const TICK: Duration = Duration::from_millis(50);
 
 struct TestMember {
     core: Core<u64, u64>,
-    progressed: Progressed,
+    progressed: StageProgress,
     /// The index of the last entry that was output to be applied.
     committed: u64,
     group: Group,
@@ -29,13 +29,13 @@ struct TestRaftGroup {
     /// The members that do not apply entries.
     slow: Vec<u64>,
     now: Duration,
-    replies: Vec<(u64, Result<(), Refusal>)>,
+    replies: Vec<(u64, Result<(), RaftRefusal>)>,
     /// The type of each entry that member 1 has applied, and whether it was empty.
     kinds: Vec<(EntryType, bool)>,
 }
 
-fn member(node: u64) -> Member {
-    Member { node, address: format!("127.0.0.1:{node}"), disk: Some(DiskId::from_bytes([node as u8; 16])) }
+fn member(node: u64) -> GroupMember {
+    GroupMember { node, address: format!("127.0.0.1:{node}"), disk: Some(DiskId::from_bytes([node as u8; 16])) }
 }
 
 impl TestRaftGroup {
@@ -55,13 +55,14 @@ impl TestRaftGroup {
     }
 
     fn join(&mut self, node: u64, founders: &Group) {
-        let settings = Settings { node, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed: node };
+        let settings =
+            CoreSettings { node, tick: TICK, truncate_entries: u64::MAX / 2, log_keep: u64::MAX, seed: node };
         let applied = AppliedState::new(founders.clone());
         let log: Arc<dyn LogStore> = Arc::new(FixedLog::default());
         let core = Core::new(settings, self.now, &applied, &log, Arc::new(NoSnapshots)).expect("starts");
         self.nodes.insert(
             node,
-            TestMember { core, progressed: Progressed::default(), committed: 0, group: founders.clone() },
+            TestMember { core, progressed: StageProgress::default(), committed: 0, group: founders.clone() },
         );
     }
 
@@ -93,12 +94,12 @@ impl TestRaftGroup {
                 node.core.take_outputs(&mut outputs);
                 for output in outputs {
                     match output {
-                        Output::Send(sent) => messages.extend(sent),
-                        Output::Write(write) => {
+                        CoreOutput::Send(sent) => messages.extend(sent),
+                        CoreOutput::Write(write) => {
                             node.progressed.written = write.number;
                             messages.extend(write.messages);
                         }
-                        Output::Apply(entries) => {
+                        CoreOutput::Apply(entries) => {
                             for committed in entries {
                                 node.committed = committed.entry.index;
                                 let kind = committed.entry.get_entry_type();
@@ -111,8 +112,8 @@ impl TestRaftGroup {
                                 self.replies.extend(committed.waiters.iter().map(|waiter| (waiter.ticket, Ok(()))));
                             }
                         }
-                        Output::Refused(ticket, refusal) => self.replies.push((ticket, Err(refusal))),
-                        Output::Truncatable(_) | Output::Truncate { .. } => {}
+                        CoreOutput::Refused(ticket, refusal) => self.replies.push((ticket, Err(refusal))),
+                        CoreOutput::Truncatable(_) | CoreOutput::Truncate { .. } => {}
                         other => panic!("node {id}: {other:?}"),
                     }
                 }
@@ -130,7 +131,7 @@ impl TestRaftGroup {
         panic!("not within 2000 ticks");
     }
 
-    fn change(&mut self, change: &Change, ticket: u64) -> Result<(), ChangeError> {
+    fn change(&mut self, change: &MembershipChange, ticket: u64) -> Result<(), ChangeError> {
         let leader = self.leader().expect("a leader");
         let now = self.now;
         self.nodes.get_mut(&leader).expect("the member exists").core.change(now, change, || ticket)
@@ -149,7 +150,7 @@ fn added_member_is_promoted_after_catching_up() {
     let founders = Group::founding([1, 2, 3].map(member).to_vec());
     cluster.cut_off = vec![4];
     cluster.join(4, &founders);
-    assert_eq!(cluster.change(&Change::Add(member(4)), 7), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 7), Ok(()));
     cluster.until(|cluster| cluster.replies.contains(&(7, Ok(()))));
     (0..50).for_each(|_| cluster.tick());
     assert_eq!(cluster.nodes[&1].group.learners, [4], "it has not got the log");
@@ -157,9 +158,9 @@ fn added_member_is_promoted_after_catching_up() {
     cluster.cut_off.clear();
     cluster.until(|cluster| cluster.all_vote(&[1, 2, 3, 4]));
     // Adding the same member again is harmless, but its id cannot be used with another directory.
-    assert_eq!(cluster.change(&Change::Add(member(4)), 8), Ok(()));
-    let other = Member { disk: Some(DiskId::from_bytes([99; 16])), ..member(4) };
-    assert_eq!(cluster.change(&Change::Add(other), 9), Err(ChangeError::Taken(4)));
+    assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 8), Ok(()));
+    let other = GroupMember { disk: Some(DiskId::from_bytes([99; 16])), ..member(4) };
+    assert_eq!(cluster.change(&MembershipChange::Add(other), 9), Err(ChangeError::Taken(4)));
     cluster.until(|cluster| cluster.replies.contains(&(8, Ok(()))));
 }
 
@@ -169,7 +170,7 @@ fn probed_learner_with_full_log_is_promoted() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let founders = Group::founding([1, 2, 3].map(member).to_vec());
     cluster.join(4, &founders);
-    assert_eq!(cluster.change(&Change::Add(member(4)), 7), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 7), Ok(()));
     let leader = cluster.leader().expect("a leader");
     for _ in 0..100 {
         cluster.tick();
@@ -188,15 +189,15 @@ fn dead_member_is_removed_and_its_id_is_not_reused() {
     let dead = cluster.leader().expect("a leader") % 3 + 1;
     cluster.cut_off = vec![dead];
     (0..2 * ALIVE_TICKS).for_each(|_| cluster.tick());
-    assert_eq!(cluster.change(&Change::Remove(dead), 7), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Remove(dead), 7), Ok(()));
     let remaining: Vec<u64> = (1..=3).filter(|node| *node != dead).collect();
     cluster.until(|cluster| cluster.all_vote(&remaining));
     assert_eq!(cluster.nodes[&remaining[0]].group.removed, [dead]);
     assert_eq!(cluster.nodes[&remaining[0]].group.member(dead), None);
-    assert_eq!(cluster.change(&Change::Add(member(dead)), 8), Err(ChangeError::Removed(dead)));
-    assert_eq!(cluster.change(&Change::Remove(dead), 8), Err(ChangeError::Stranger(dead)));
+    assert_eq!(cluster.change(&MembershipChange::Add(member(dead)), 8), Err(ChangeError::Removed(dead)));
+    assert_eq!(cluster.change(&MembershipChange::Remove(dead), 8), Err(ChangeError::Stranger(dead)));
     let leader = cluster.leader().expect("a leader");
-    assert_eq!(cluster.change(&Change::Remove(leader), 8), Err(ChangeError::Leads(leader)));
+    assert_eq!(cluster.change(&MembershipChange::Remove(leader), 8), Err(ChangeError::Leads(leader)));
 }
 
 /// The remaining live voters must form a majority.
@@ -211,7 +212,7 @@ fn change_that_would_lose_quorum_is_refused() {
     let mut voters = vec![leader, dead];
     voters.sort_unstable();
     let refused = ChangeError::NoQuorum { voters, live: vec![leader], needed: 2 };
-    assert_eq!(cluster.change(&Change::Remove(live), 7), Err(refused));
+    assert_eq!(cluster.change(&MembershipChange::Remove(live), 7), Err(refused));
     assert!(cluster.all_vote(&[1, 2, 3]), "nothing has happened");
 }
 
@@ -219,11 +220,11 @@ fn change_that_would_lose_quorum_is_refused() {
 #[test]
 fn concurrent_change_is_refused() {
     let mut cluster = TestRaftGroup::start(&[1]);
-    assert_eq!(cluster.change(&Change::Add(member(2)), 7), Ok(()));
-    assert_eq!(cluster.change(&Change::Add(member(3)), 8), Err(ChangeError::Pending));
+    assert_eq!(cluster.change(&MembershipChange::Add(member(2)), 7), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Add(member(3)), 8), Err(ChangeError::Pending));
     // Bypass the check, like a leader that does not know of the first change.
     let core = &mut cluster.nodes.get_mut(&1).expect("the member exists").core;
-    let second = Group::of(&[1]).propose(1, &Change::Add(member(3))).expect("legal by itself");
+    let second = Group::of(&[1]).propose(1, &MembershipChange::Add(member(3))).expect("legal by itself");
     core.node.propose_conf_change(Vec::new(), second).expect("taken");
     let index = core.node.raft.raft_log.last_index();
     let term = core.node.raft.term;
@@ -231,7 +232,7 @@ fn concurrent_change_is_refused() {
     core.waiting.push_back(PendingEntry { index, term, waiters, requests: 0, change: true });
     cluster.kinds.clear();
     cluster.until(|cluster| cluster.replies.len() == 2);
-    assert_eq!(cluster.replies, [(8, Err(Refusal::Busy)), (7, Ok(()))]);
+    assert_eq!(cluster.replies, [(8, Err(RaftRefusal::Busy)), (7, Ok(()))]);
     assert_eq!(cluster.kinds, [(EntryType::EntryConfChangeV2, false), (EntryType::EntryNormal, true)]);
     assert_eq!(cluster.nodes[&1].group.learners, [2]);
 }
@@ -243,7 +244,7 @@ fn empty_entry_that_leaves_joint_consensus_is_applied() {
     let leader = cluster.leader().expect("a leader");
     cluster.kinds.clear();
     let removed = leader % 3 + 1;
-    assert_eq!(cluster.change(&Change::Remove(removed), 7), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Remove(removed), 7), Ok(()));
     let remaining: Vec<u64> = (1..=3).filter(|node| *node != removed).collect();
     cluster.until(|cluster| cluster.all_vote(&remaining));
     if removed != 1 {
@@ -258,7 +259,7 @@ fn stalled_member_gives_up_and_avoids_leadership() {
     let mut cluster = TestRaftGroup::start(&[1, 2, 3]);
     let stalled = cluster.leader().expect("a leader");
     let now = cluster.now;
-    cluster.nodes.get_mut(&stalled).expect("the member exists").core.stalled(now, true);
+    cluster.nodes.get_mut(&stalled).expect("the member exists").core.set_stalled(now, true);
     cluster.until(|cluster| cluster.leader().is_some_and(|leader| leader != stalled));
     // Isolate the leader. Of the two remaining members, only the healthy one campaigns.
     for _ in 0..3 {
@@ -278,7 +279,7 @@ fn with_slow_target() -> (TestRaftGroup, u64, u64) {
     let leader = cluster.leader().expect("a leader");
     let target = (1..=3).rfind(|node| *node != leader).expect("there are others");
     cluster.slow = vec![target];
-    assert_eq!(cluster.change(&Change::Record(vec![(1, "elsewhere".to_owned())]), 7), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Record(vec![(1, "elsewhere".to_owned())]), 7), Ok(()));
     cluster.until(|cluster| {
         cluster.replies.contains(&(7, Ok(()))) && cluster.nodes[&target].committed == cluster.nodes[&leader].committed
     });
@@ -315,7 +316,7 @@ fn unsuccessful_transfer_times_out() {
     (0..4 * ELECTION_TICKS).for_each(|_| cluster.tick());
     assert_eq!(cluster.leader(), Some(leader));
     let other = 6 - leader - target;
-    assert_eq!(cluster.change(&Change::Remove(other), 8), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Remove(other), 8), Ok(()));
 }
 
 /// The commit index in a heartbeat never exceeds what the member has acknowledged.
@@ -338,7 +339,7 @@ fn loss_of_acknowledged_entries_is_detected() {
     core.step(cluster.now, heartbeat(9));
     let mut outputs = Vec::new();
     core.take_outputs(&mut outputs);
-    assert!(matches!(outputs[..], [Output::Lost { last: 0, acknowledged: 9 }]), "{outputs:?}");
+    assert!(matches!(outputs[..], [CoreOutput::Lost { last: 0, acknowledged: 9 }]), "{outputs:?}");
 }
 
 #[test]
@@ -349,7 +350,7 @@ fn members_await_apply_during_a_change() {
     let awaiting = |cluster: &TestRaftGroup| cluster.nodes.values().filter(|node| node.core.awaits_apply()).count();
     assert_eq!(awaiting(&cluster), 0);
     cluster.slow = vec![1, 2, 3];
-    assert_eq!(cluster.change(&Change::Add(member(4)), 7), Ok(()));
+    assert_eq!(cluster.change(&MembershipChange::Add(member(4)), 7), Ok(()));
     cluster.tick();
     assert_eq!(awaiting(&cluster), 3);
     cluster.slow.clear();

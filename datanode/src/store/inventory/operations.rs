@@ -12,7 +12,7 @@ use crate::identity::VolumeUsage;
 use crate::replica::{FINAL, ReplicaFileState, ReplicaLayout, directory_path, final_path, parse_name};
 use crate::store::StoreError;
 use crate::store::error::during;
-use crate::store::inventory::{ATTEMPTS, BucketCount, BucketState, BucketSummary};
+use crate::store::inventory::{ATTEMPTS, BucketCount, BucketState, InventoryBucket};
 use crate::store::volume::Volume;
 
 impl Volume {
@@ -26,7 +26,7 @@ impl Volume {
     pub(crate) fn bucket_usages(&self) -> Vec<Option<VolumeUsage>> {
         let sums = self.inventory.sums();
         let usage_of = |state: &BucketState| {
-            let BucketSummary { replicas, bytes, .. } = state.sum;
+            let InventoryBucket { replicas, bytes, .. } = state.sum;
             state.counted.then_some(VolumeUsage { replicas: replicas.max(0) as u64, bytes: bytes.max(0) as u64 })
         };
         sums.buckets.iter().map(usage_of).collect()
@@ -172,8 +172,8 @@ impl Volume {
     fn sum_up(
         &self,
         bucket: Bucket,
-    ) -> Result<(BucketSummary, Vec<(BlockId, GenStamp, String)>, Vec<(BlockId, GenStamp)>), StoreError> {
-        let mut sum = BucketSummary::default();
+    ) -> Result<(InventoryBucket, Vec<(BlockId, GenStamp, String)>, Vec<(BlockId, GenStamp)>), StoreError> {
+        let mut sum = InventoryBucket::default();
         let mut bad = Vec::new();
         let mut outdated = Vec::new();
         let mut last: Option<(BlockId, GenStamp)> = None;

@@ -32,7 +32,13 @@ impl VolumeFixture {
         append_words(block, 0, &data, &mut words);
         let whole = Packet { words: words.into(), ..packet(0, &data, Flags::FINISH) };
         self.volume
-            .begin(&BeginWrite { block, generation: FIRST, level: Level::Close, max_length: MAX, resume: None })
+            .begin(&BeginWrite {
+                block,
+                generation: FIRST,
+                level: DurabilityLevel::Close,
+                max_length: MAX,
+                resume: None,
+            })
             .expect("begins");
         self.volume.append(block, FIRST, &[whole]).expect("stores");
     }

@@ -20,7 +20,7 @@ fn begin(volume: &Volume) {
     let generation = GenStamp::FIRST;
     let resume = None;
     volume
-        .begin(&BeginWrite { block: block(), generation, level: Level::Close, max_length: MAX, resume })
+        .begin(&BeginWrite { block: block(), generation, level: DurabilityLevel::Close, max_length: MAX, resume })
         .expect("begins");
 }
 
@@ -66,5 +66,5 @@ fn full_disk_fails_a_direct_write_and_keeps_earlier_ones() {
     assert_eq!(error.code(), types::Code::NoSpace);
     let offered = volume.offer(block(), GenStamp::new(2)).expect("offers");
     let length = ByteSize::new(MIN_LENGTH as u64);
-    assert_eq!(offered, ReplicaOffer { length, intact: true, reaches_sync_mark: false, has_all_syncs: false });
+    assert_eq!(offered, TakeoverOffer { length, intact: true, reaches_sync_mark: false, has_all_syncs: false });
 }

@@ -47,7 +47,7 @@ impl RecordedVolume {
     }
 
     /// Writes a replica at `level`, and returns the directories that were synced, relative to the volume.
-    fn finish(&self, number: u32, level: Level) -> Vec<String> {
+    fn finish(&self, number: u32, level: DurabilityLevel) -> Vec<String> {
         let block = numbered(number);
         let begin = BeginWrite { block, generation: GenStamp::FIRST, level, max_length: MAX, resume: None };
         self.volume.begin(&begin).expect("begins");
@@ -73,8 +73,8 @@ const ALL: [&str; 3] = ["final", "final/12", "final/12/34"];
 #[test]
 fn ancestor_directories_are_synced_once() {
     let fixture = RecordedVolume::new();
-    assert_eq!(fixture.finish(1, Level::Close), ALL);
-    assert_eq!(fixture.finish(2, Level::Close), ["final/12/34"], "the names above are on disk");
+    assert_eq!(fixture.finish(1, DurabilityLevel::Close), ALL);
+    assert_eq!(fixture.finish(2, DurabilityLevel::Close), ["final/12/34"], "the names above are on disk");
 }
 
 /// Another thread may have created the directories without syncing them yet. A crash must not lose them.
@@ -82,20 +82,20 @@ fn ancestor_directories_are_synced_once() {
 fn existing_directory_is_not_assumed_durable() {
     let fixture = RecordedVolume::new();
     fs::create_dir_all(final_directory(fixture.directory.path(), numbered(0))).expect("makes");
-    assert_eq!(fixture.finish(1, Level::Close), ALL);
+    assert_eq!(fixture.finish(1, DurabilityLevel::Close), ALL);
 }
 
 #[test]
 fn first_durable_write_syncs_unsynced_directories() {
     let fixture = RecordedVolume::new();
-    assert_eq!(fixture.finish(1, Level::Memory), [""; 0]);
-    assert_eq!(fixture.finish(2, Level::Close), ALL);
+    assert_eq!(fixture.finish(1, DurabilityLevel::Memory), [""; 0]);
+    assert_eq!(fixture.finish(2, DurabilityLevel::Close), ALL);
 }
 
 #[test]
 fn directories_are_synced_again_after_restart() {
     let fixture = RecordedVolume::new();
-    fixture.finish(1, Level::Memory);
+    fixture.finish(1, DurabilityLevel::Memory);
     let fixture = fixture.restart();
     fixture.volume.sync_final(numbered(1), GenStamp::FIRST).expect("syncs");
     assert_eq!(fixture.take_synced(), ALL, "a replica that an earlier process may have left in memory");
@@ -104,7 +104,7 @@ fn directories_are_synced_again_after_restart() {
 #[test]
 fn recreated_directory_is_synced_again() {
     let fixture = RecordedVolume::new();
-    fixture.finish(1, Level::Close);
+    fixture.finish(1, DurabilityLevel::Close);
     fs::remove_dir_all(fixture.directory.path().join(FINAL).join("12")).expect("removes");
-    assert_eq!(fixture.finish(2, Level::Close), ALL);
+    assert_eq!(fixture.finish(2, DurabilityLevel::Close), ALL);
 }

@@ -19,7 +19,8 @@ fn block_of(inode: u64) -> BlockId {
 
 fn store_whole(volume: &Volume, inode: u64, bytes: &[u8]) {
     let block = block_of(inode);
-    let begin = BeginWrite { block, generation: GenStamp::FIRST, level: Level::Close, max_length: MAX, resume: None };
+    let begin =
+        BeginWrite { block, generation: GenStamp::FIRST, level: DurabilityLevel::Close, max_length: MAX, resume: None };
     volume.begin(&begin).expect("begins");
     let mut words = Vec::new();
     append_words(block, 0, bytes, &mut words);

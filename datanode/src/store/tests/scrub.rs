@@ -13,7 +13,7 @@ fn complete() -> VolumeFixture {
     let generation = GenStamp::FIRST;
     fixture
         .volume
-        .begin(&BeginWrite { block, generation, level: Level::Close, max_length, resume: None })
+        .begin(&BeginWrite { block, generation, level: DurabilityLevel::Close, max_length, resume: None })
         .expect("begins");
     let bytes = content(LENGTH);
     fixture.append(1, packet(0, &bytes[..1 << 20], Flags::NONE)).expect("stores");

@@ -6,7 +6,7 @@ const RECOVERY: GenStamp = GenStamp::new(5);
 
 impl VolumeFixture {
     fn offer(&self) -> Result<(u64, bool), StoreError> {
-        let ReplicaOffer { length, intact, .. } = self.volume.offer(block(), RECOVERY)?;
+        let TakeoverOffer { length, intact, .. } = self.volume.offer(block(), RECOVERY)?;
         Ok((length.get(), intact))
     }
 

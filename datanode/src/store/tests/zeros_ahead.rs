@@ -58,7 +58,7 @@ fn file_grows_once_for_each_mebibyte() {
     let fixture = VolumeFixture::with_zeros_ahead();
     let generation = GenStamp::FIRST;
     let max_length = ByteSize::mib(8);
-    let begin = BeginWrite { block: block(), generation, level: Level::Close, max_length, resume: None };
+    let begin = BeginWrite { block: block(), generation, level: DurabilityLevel::Close, max_length, resume: None };
     fixture.volume.begin(&begin).expect("begins");
     let step = 60_000;
     let bytes = content(48 * 60_000);
@@ -164,7 +164,7 @@ fn syncs_succeed_without_space_for_zeros() {
     let block = block();
     let generation = GenStamp::FIRST;
     volume
-        .begin(&BeginWrite { block, generation, level: Level::Close, max_length: MAX, resume: None })
+        .begin(&BeginWrite { block, generation, level: DurabilityLevel::Close, max_length: MAX, resume: None })
         .expect("begins");
     sync_in_steps(&volume, LENGTH);
     assert_eq!(data_size(&writing_path(disk.0.path(), block, generation)), LENGTH as u64);

@@ -54,11 +54,11 @@ fn watched(inodes: &[InodeId]) -> CacheState {
     state
 }
 
-fn now(state: &CacheState) -> Ticket {
-    Ticket(state.clock)
+fn now(state: &CacheState) -> CacheTicket {
+    CacheTicket(state.clock)
 }
 
-fn grant(state: &mut CacheState, ticket: Ticket, slot: &DentryKey, attributes: &Attributes) -> (bool, bool) {
+fn grant(state: &mut CacheState, ticket: CacheTicket, slot: &DentryKey, attributes: &Attributes) -> (bool, bool) {
     state.grant(ticket, slot, attributes, Instant::now())
 }
 

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use client::User;
 use client::objects::{Found, Objects};
-use http_listener::Peer;
+use http_listener::HttpPeer;
 use s3s::access::{S3Access, S3AccessContext};
 use s3s::dto::{
     CopyObjectInput, CopySource, PostObjectInput, PutObjectTaggingInput, RenameObjectInput, UploadPartCopyInput,
@@ -401,7 +401,7 @@ impl S3Authorizer {
             Some(access_key) => Some(self.identities.find(&access_key).await?),
             None => None,
         };
-        let peer = context.extensions_mut().get::<Peer>().copied();
+        let peer = context.extensions_mut().get::<HttpPeer>().copied();
         let details = context.extensions_mut().get::<RequestDetails>().cloned().unwrap_or_default();
         details.record(context.s3_op().name(), identity.as_ref().map(|identity| identity.user.uid), context.s3_path());
         let mut facts = facts(context, peer.ok_or_else(|| S3Error::new(S3ErrorCode::InternalError))?);
@@ -456,7 +456,7 @@ fn modifiers(context: &S3AccessContext<'_>, facts: &RequestFacts) -> ActionModif
     }
 }
 
-fn facts(context: &S3AccessContext<'_>, peer: Peer) -> RequestFacts {
+fn facts(context: &S3AccessContext<'_>, peer: HttpPeer) -> RequestFacts {
     let query = context.uri().query().unwrap_or_default().as_bytes();
     let query = form_urlencoded::parse(query).into_owned().collect();
     let is_condition_header = |name: &str| {

@@ -144,14 +144,14 @@ mod tests {
     use futures::{StreamExt as _, stream};
     use http::StatusCode;
     use http_body_util::{Empty, StreamBody};
-    use http_listener::Limits;
+    use http_listener::HttpLimits;
     use hyper::body::Incoming;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio_util::sync::CancellationToken;
 
     use super::*;
 
-    const LIMITS: Limits = Limits {
+    const LIMITS: HttpLimits = HttpLimits {
         connections: 1,
         connections_per_address: 1,
         header_timeout: Duration::from_secs(60),
@@ -236,7 +236,8 @@ mod tests {
             response
         };
         let peer = ([192, 0, 2, 1], 1).into();
-        let serving = tokio::spawn(http_listener::converse(server, peer, LIMITS, CancellationToken::new(), handler));
+        let serving =
+            tokio::spawn(http_listener::serve_connection(server, peer, LIMITS, CancellationToken::new(), handler));
         for request in requests {
             client.write_all(request).await.expect("it is read");
         }

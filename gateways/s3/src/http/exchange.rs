@@ -8,7 +8,7 @@ use std::time::{Instant, SystemTime, UNIX_EPOCH};
 use bytes::Bytes;
 use http::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_RANGE, HOST, REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderName, Method, Request, Response, StatusCode};
-use http_listener::Peer;
+use http_listener::HttpPeer;
 use hyper::body::{Frame, SizeHint};
 use s3s::{Body, StdError};
 
@@ -37,7 +37,7 @@ pub(crate) struct RequestTracker {
 }
 
 impl RequestTracker {
-    pub(crate) fn begin<B>(recorder: Arc<RequestRecorder>, request: &Request<B>, peer: Peer, id: &str) -> Self {
+    pub(crate) fn begin<B>(recorder: Arc<RequestRecorder>, request: &Request<B>, peer: HttpPeer, id: &str) -> Self {
         recorder.metrics.in_flight.inc();
         let headers = request.headers();
         let (signature, authentication) = signature_kind(request);
@@ -305,7 +305,7 @@ mod tests {
     #[test]
     fn completed_and_aborted_requests_are_recorded() {
         let recorder = Arc::new(RequestRecorder { metrics: S3Metrics::new(), log: None });
-        let peer = Peer { address: ([192, 0, 2, 1], 1).into(), tls: None };
+        let peer = HttpPeer { address: ([192, 0, 2, 1], 1).into(), tls: None };
         let request = Request::builder().uri("/b/k").body(()).expect("valid");
         let completed = RequestTracker::begin(Arc::clone(&recorder), &request, peer, "1");
         "GetObject".clone_into(&mut completed.details().lock().operation);

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use http_listener::Connections;
+use http_listener::HttpConnectionMetrics;
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -29,7 +29,7 @@ pub(crate) struct S3Metrics {
     pub(crate) received: Counter,
     pub(crate) sent: Counter,
     pub(crate) in_flight: Gauge,
-    pub(crate) connections: Connections,
+    pub(crate) connections: HttpConnectionMetrics,
     pub(crate) unlogged: Counter,
 }
 
@@ -48,7 +48,7 @@ impl S3Metrics {
             received: Counter::default(),
             sent: Counter::default(),
             in_flight: Gauge::default(),
-            connections: Connections::default(),
+            connections: HttpConnectionMetrics::default(),
             unlogged: Counter::default(),
         };
         let registry = &mut metrics.registry;

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use http::header::{CONTENT_RANGE, CONTENT_TYPE};
 use http::{HeaderValue, Method, Request, Response, StatusCode};
-use http_listener::{Pace, Paced, Peer, ServerCertificate};
+use http_listener::{HttpPeer, MinBodyRate, PacedBody, ServerCertificate};
 use hyper::body::Incoming;
 use s3s::auth::S3Auth as _;
 use s3s::service::S3Service;
@@ -29,7 +29,7 @@ use crate::protocol::event_hold;
 use crate::protocol::failure::{self, respond};
 use crate::protocol::form;
 use crate::protocol::xml;
-use crate::settings::Settings;
+use crate::settings::S3Settings;
 
 /// The path of the health check. It cannot collide with a bucket, whose name never starts with `-`.
 const HEALTH_PATH: &str = "/-/health";
@@ -40,14 +40,14 @@ const REQUEST_ID: &str = "x-amz-request-id";
 const METHODS: [Method; 5] = [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE];
 
 /// A request whose body has a minimum rate, and is drained if it is not read.
-type PacedRequest = Request<DrainableBody<Paced<Incoming>>>;
+type PacedRequest = Request<DrainableBody<PacedBody<Incoming>>>;
 
 pub(crate) struct S3Server {
     pub(crate) service: S3Service,
     pub(crate) preflight: CorsHandler,
     pub(crate) identities: Identities,
     pub(crate) recorder: Arc<RequestRecorder>,
-    pub(crate) settings: Settings,
+    pub(crate) settings: S3Settings,
     pub(crate) requests: AtomicU64,
     pub(crate) id_prefix: u32,
 }
@@ -66,17 +66,17 @@ impl S3Server {
             let server = Arc::clone(&server);
             async move { server.handle(request, peer).await }
         };
-        http_listener::Server { listener, certificate, limits, counted }.run(stop, handler).await;
+        http_listener::HttpListener { listener, certificate, limits, metrics: counted }.run(stop, handler).await;
     }
 
-    async fn handle(&self, request: Request<Incoming>, peer: Peer) -> Response<TrackedBody> {
+    async fn handle(&self, request: Request<Incoming>, peer: HttpPeer) -> Response<TrackedBody> {
         let number = self.requests.fetch_add(1, Ordering::Relaxed);
         let id = format!("{:08X}{number:08X}", self.id_prefix);
         let tracker = RequestTracker::begin(Arc::clone(&self.recorder), &request, peer, &id);
         let path = request.uri().path().to_owned();
-        let pace = Pace { rate: self.settings.min_body_rate.get(), patience: self.settings.body_patience };
+        let pace = MinBodyRate { rate: self.settings.min_body_rate.get(), grace: self.settings.body_patience };
         let received = self.recorder.metrics.received.clone();
-        let (request, drainer) = drain::make_drainable(request.map(|body| Paced::new(body, pace, received)));
+        let (request, drainer) = drain::make_drainable(request.map(|body| PacedBody::new(body, pace, received)));
         let mut response = self.respond_to(request, peer, &tracker, &id).await;
         if response.status().is_server_error() && drainer.is_broken() {
             // `s3s` reports every failure to read an XML body as an internal error.
@@ -93,7 +93,7 @@ impl S3Server {
     async fn respond_to(
         &self,
         request: PacedRequest,
-        peer: Peer,
+        peer: HttpPeer,
         tracker: &RequestTracker,
         id: &str,
     ) -> Response<Body> {
@@ -119,11 +119,11 @@ impl S3Server {
     }
 
     /// Returns whether the connection uses TLS or the client may use plain HTTP.
-    fn allows_transport(&self, peer: Peer) -> bool {
+    fn allows_transport(&self, peer: HttpPeer) -> bool {
         peer.tls.is_some() || peer.is_on_this_machine() || self.settings.plain_from.contains(peer.address.ip())
     }
 
-    fn tls_required_error(&self, peer: Peer) -> S3Error {
+    fn tls_required_error(&self, peer: HttpPeer) -> S3Error {
         let from = peer.address.ip().to_canonical();
         let message = match &self.settings.tls {
             Some(_) => format!("This gateway requires TLS for requests from {from}: use https://"),
@@ -134,7 +134,7 @@ impl S3Server {
 
     /// Allows access to the metrics from this host, from `metrics_from`, or with an access key. Metrics reveal
     /// activity, so they are not public by default.
-    async fn authorize_metrics(&self, request: &PacedRequest, peer: Peer) -> S3Result<()> {
+    async fn authorize_metrics(&self, request: &PacedRequest, peer: HttpPeer) -> S3Result<()> {
         if self.settings.public_metrics || peer.is_trusted(request, &self.settings.metrics_from) {
             return Ok(());
         }
@@ -153,7 +153,7 @@ impl S3Server {
     async fn serve_request(
         &self,
         request: PacedRequest,
-        peer: Peer,
+        peer: HttpPeer,
         tracker: &RequestTracker,
         id: &str,
     ) -> Response<Body> {
@@ -180,7 +180,7 @@ impl S3Server {
     async fn call(
         &self,
         mut head: http::request::Parts,
-        body: DrainableBody<Paced<Incoming>>,
+        body: DrainableBody<PacedBody<Incoming>>,
     ) -> Result<Response<Body>, s3s::HttpError> {
         let query = head.uri.query();
         let checked = signature::check(&mut head.headers)

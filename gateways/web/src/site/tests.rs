@@ -17,7 +17,7 @@ fn site() -> Arc<Site> {
     // Nothing listens on port 1.
     let op_timeout = Duration::from_millis(20);
     let config = Config { namenodes: vec!["127.0.0.1:1".to_owned()], op_timeout, ..Config::default() };
-    let cluster = Cluster::watch(config.clone(), CancellationToken::new());
+    let cluster = ClusterMonitor::watch(config.clone(), CancellationToken::new());
     Site::new(config, cluster, sealing, Duration::from_secs(60))
 }
 

@@ -1,8 +1,7 @@
 //! The controller of the CSI driver, with its volumes in `/csi/volumes`, and a client for three of its methods.
 
 use anyhow::{Result, bail, ensure};
-use integration_tests::Cluster;
-use integration_tests::GatewayProcess;
+use integration_tests::{GatewayProcess, TestCluster};
 use tonic::client::Grpc;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Request};
@@ -30,7 +29,7 @@ pub(super) struct CsiDriver {
 }
 
 impl CsiDriver {
-    pub(super) async fn start(cluster: &Cluster) -> Result<Self> {
+    pub(super) async fn start(cluster: &TestCluster) -> Result<Self> {
         let socket = cluster.root().join("csi.sock");
         let server =
             GatewayProcess::start(cluster.command().args(["csi", "--controller", "/csi", "--endpoint"]).arg(&socket))?;
@@ -39,7 +38,7 @@ impl CsiDriver {
     }
 
     /// Runs steps such as `CreateVolume v; fs ls /; CreateSnapshot v s`, and returns the status of the last.
-    pub(super) async fn run(&self, cluster: &Cluster, steps: &str) -> Result<Code> {
+    pub(super) async fn run(&self, cluster: &TestCluster, steps: &str) -> Result<Code> {
         let mut status = Code::Ok;
         for step in steps.split("; ") {
             ensure!(status == Code::Ok, "the step before {step:?} ended with {status:?}");

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use client::{Client, Config, Reason, User};
-use integration_tests::{Cluster, Mounted, binary, host_address, http, skipped};
+use integration_tests::{TestCluster, TestMount, binary, host_address, http, skipped};
 use rustix::process::Uid;
 use serde_json::Value;
 
@@ -23,14 +23,14 @@ const PYTHON_PRELUDE: &str = "import ashlar, fsspec; fs = fsspec.filesystem('ash
 
 pub(super) struct Interfaces {
     // The clients come first, because fields are dropped in order.
-    mount: Mounted,
+    mount: TestMount,
     csi: CsiDriver,
     program: SharedBinary,
     python: Option<PythonPackage>,
     s3_root: S3Session,
     s3_daemon: S3Session,
     hdfs: SocketAddr,
-    pub(super) cluster: Cluster,
+    pub(super) cluster: TestCluster,
 }
 
 impl Interfaces {
@@ -38,13 +38,13 @@ impl Interfaces {
         let s3: SocketAddr = format!("{}:9000", host_address(141)).parse()?;
         let hdfs: SocketAddr = format!("{}:9820", host_address(141)).parse()?;
         let options = options().set("s3", format!("s3.listen={s3}")).set("hdfs", format!("hdfs.listen={hdfs}"));
-        let mut cluster = Cluster::start(options).await?;
+        let mut cluster = TestCluster::start(options).await?;
         let s3_root = S3Session::of_user(&cluster, s3, Actor::Root as u32)?;
         let s3_daemon = S3Session::of_user(&cluster, s3, Actor::Daemon as u32)?;
         cluster.spawn("s3")?;
         cluster.spawn("hdfs")?;
         Ok(Self {
-            mount: Mounted::start(&cluster, &["-o", "allow_other"])?,
+            mount: TestMount::start(&cluster, &["-o", "allow_other"])?,
             csi: CsiDriver::start(&cluster).await?,
             program: SharedBinary::new()?,
             python: PythonPackage::install(&cluster.root().join("site"))?,
@@ -130,7 +130,7 @@ fn mismatch<T: PartialEq + Debug>(interface: &str, found: T, expected: T) -> Opt
 }
 
 /// Returns the reason and the errno of the row's call, or `None` if it succeeds.
-pub(super) async fn library(cluster: &Cluster, row: &Row) -> Result<Option<(Option<Reason>, i32)>> {
+pub(super) async fn library(cluster: &TestCluster, row: &Row) -> Result<Option<(Option<Reason>, i32)>> {
     let uid = row.actor as u32;
     let config = Config { user: User { uid, gid: uid, groups: Vec::new() }, ..cluster.client_config()? };
     let call = row.library.0;
@@ -181,7 +181,7 @@ impl PythonPackage {
         Ok(Some(Self { interpreter, site: site.to_owned() }))
     }
 
-    fn command(&self, cluster: &Cluster, actor: Actor) -> Command {
+    fn command(&self, cluster: &TestCluster, actor: Actor) -> Command {
         let mut command = cluster.command_of(&self.interpreter);
         let id = (actor as u32).to_string();
         command.env("PYTHONPATH", &self.site).env("ASHLAR_CLIENT__USER__UID", &id).env("ASHLAR_CLIENT__USER__GID", &id);

@@ -4,8 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::os::unix::net::UnixStream;
 
 use anyhow::Result;
-use integration_tests::GatewayProcess;
-use integration_tests::{Cluster, DEADLINE};
+use integration_tests::{DEADLINE, GatewayProcess, TestCluster};
 
 use crate::storage_classes::run;
 
@@ -22,7 +21,7 @@ pub(super) struct NbdDisk {
 
 impl NbdDisk {
     /// Serves the file of `PATH` or `PATH; COMMAND`, and runs the command once the client knows the size.
-    pub(super) fn open(cluster: &Cluster, steps: &str) -> Result<Self> {
+    pub(super) fn open(cluster: &TestCluster, steps: &str) -> Result<Self> {
         let mut steps = steps.split("; ");
         let path = steps.next().unwrap_or_default();
         let socket = cluster.root().join(format!("nbd{}", path.replace('/', "-")));

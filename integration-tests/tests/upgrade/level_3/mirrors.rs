@@ -3,16 +3,16 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use integration_tests::{Cluster, Options, Release, binary, until};
+use integration_tests::{ClusterOptions, Release, TestCluster, binary, until};
 
 use super::stored_causes;
 use crate::archive::Archive;
 use crate::inventory::ClusterObserver;
 
 /// Starts the second cluster of the archive. It stays at its level.
-async fn start_standby(first: &Cluster) -> Result<Cluster> {
+async fn start_standby(first: &TestCluster) -> Result<TestCluster> {
     let directory = first.root().join("standby");
-    let mut standby = Cluster::prepared(Options::default(), |root| Ok(fs::rename(directory, root)?))?;
+    let mut standby = TestCluster::prepared(ClusterOptions::default(), |root| Ok(fs::rename(directory, root)?))?;
     standby.spawn("nn9")?;
     standby.spawn("dn9")?;
     let observer = ClusterObserver::new(&standby, binary());

@@ -39,7 +39,7 @@ async fn stripes_of_0_3_are_decoded_and_retired() -> Result<()> {
         }
         read_coded_files(&ClusterObserver::new(&cluster, binary())).with_context(|| format!("without {stopped:?}"))?;
         stopped.iter().try_for_each(|name| cluster.spawn(name))?;
-        until("all replicas are back", async || Ok(cluster.is_whole())).await?;
+        until("all replicas are back", async || Ok(cluster.passes_fsck())).await?;
     }
 
     let observer = ClusterObserver::new(&cluster, binary());

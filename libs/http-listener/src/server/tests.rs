@@ -11,7 +11,7 @@ use tokio_rustls::TlsConnector;
 use super::*;
 use crate::TlsSettings;
 
-const LIMITS: Limits = Limits {
+const LIMITS: HttpLimits = HttpLimits {
     connections: 8,
     connections_per_address: 8,
     header_timeout: Duration::from_secs(5),
@@ -40,9 +40,9 @@ async fn handler_sees_whether_the_client_uses_tls() {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let address = listener.local_addr().expect("bound");
     let certificate = Some(ServerCertificate::open(&settings).expect("usable"));
-    let server = Server { listener, certificate, limits: LIMITS, counted: Connections::default() };
+    let server = HttpListener { listener, certificate, limits: LIMITS, metrics: HttpConnectionMetrics::default() };
     let stop = CancellationToken::new();
-    let handler = |_: Request<Incoming>, peer: Peer| async move {
+    let handler = |_: Request<Incoming>, peer: HttpPeer| async move {
         let version = peer.tls.map_or("no TLS", |tls| tls.version);
         Response::new(Full::new(Bytes::from(format!("{version}."))))
     };

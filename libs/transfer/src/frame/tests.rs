@@ -5,7 +5,7 @@ use types::{BlockId, ByteSize, ClusterId, Code, GenStamp, InodeId, NodeId, Stora
 
 use super::*;
 use crate::message::{Ack, Alive, Hello, HelloAck};
-use crate::{Failed, Hop, Level, OpenLocal, OpenedLocal, Read, ReadReply, Resume, Setup};
+use crate::{DurabilityLevel, Failed, Hop, OpenLocal, OpenedLocal, Read, ReadReply, Resume, Setup};
 
 fn block() -> BlockId {
     BlockId::new(InodeId::new(0x102), 3)
@@ -51,7 +51,7 @@ fn controls() -> Vec<Control> {
             generation: GenStamp::new(4),
             storage: storage(1),
             downstream: vec![hop],
-            level: Level::Close,
+            level: DurabilityLevel::Close,
             max_length: ByteSize::mib(128),
             resume: Some(Resume { from_generation: GenStamp::new(3), offset: BlockOffset::new(100) }),
             token: Token::from_bytes(b"token"),
@@ -145,9 +145,9 @@ const GOLDEN_PACKET: &str =
 #[test]
 fn pieces_are_stable() {
     let Packet { offset, words, data, .. } = packet();
-    let bytes = [&Piece::head(offset, data.len())[..], &words, &data].concat();
+    let bytes = [&ReadPiece::head(offset, data.len())[..], &words, &data].concat();
     assert_eq!(hex(&bytes), GOLDEN_PIECE);
-    assert_eq!(decode_all(&bytes), Ok(Some(Frame::Piece(Piece { offset, words, data }))));
+    assert_eq!(decode_all(&bytes), Ok(Some(Frame::Piece(ReadPiece { offset, words, data }))));
 }
 
 const GOLDEN_PIECE: &str = "417302031d000000e06e317b14c9a9f80020000000000000090000000000000069a284e3313233343536373839";
@@ -177,7 +177,7 @@ fn damaged_frame_reports_its_cause() {
     assert_eq!(with(0, b'X'), FrameError::Magic { found: *b"Xs" });
     assert_eq!(with(2, 9), FrameError::Version { found: 9 });
     assert_eq!(with(7, 1), FrameError::DamagedHeader);
-    assert_eq!(with(HEADER + 8, 1), FrameError::DamagedHead { kind: Kind::Packet });
+    assert_eq!(with(HEADER + 8, 1), FrameError::DamagedHead { kind: FrameKind::Packet });
 }
 
 #[test]
@@ -191,12 +191,12 @@ fn invalid_frame_reports_its_cause() {
         decode_all(&bytes).expect_err("must be refused")
     };
     assert_eq!(with(3, 0), FrameError::Kind { found: 0 });
-    assert_eq!(with(7, 1), FrameError::Length { kind: Kind::Packet, length: (1 << 24) + 37 });
-    assert_eq!(with(HEADER + 8, 1), FrameError::Unaligned { kind: Kind::Packet, offset: 8193 });
-    assert_eq!(with(HEADER + 15, 0xff), FrameError::Overflow { kind: Kind::Packet });
-    assert_eq!(with(HEADER + 16, 10), FrameError::Data { kind: Kind::Packet, data: 10, body: 37 });
+    assert_eq!(with(7, 1), FrameError::Length { kind: FrameKind::Packet, length: (1 << 24) + 37 });
+    assert_eq!(with(HEADER + 8, 1), FrameError::Unaligned { kind: FrameKind::Packet, offset: 8193 });
+    assert_eq!(with(HEADER + 15, 0xff), FrameError::Overflow { kind: FrameKind::Packet });
+    assert_eq!(with(HEADER + 16, 10), FrameError::Data { kind: FrameKind::Packet, data: 10, body: 37 });
     assert_eq!(with(HEADER + 20, 8), FrameError::Flags { found: 8 });
-    assert_eq!(with(HEADER + 21, 1), FrameError::Reserved { kind: Kind::Packet });
+    assert_eq!(with(HEADER + 21, 1), FrameError::Reserved { kind: FrameKind::Packet });
 }
 
 /// Recomputes the checksums of a frame whose body has a head of `head` bytes.
@@ -222,7 +222,7 @@ fn sealed(kind: u8, body: &[u8]) -> Vec<u8> {
 #[test]
 fn every_flipped_bit_is_detected() {
     let packet = packet();
-    let piece = [&Piece::head(packet.offset, packet.data.len())[..], &packet.words, &packet.data].concat();
+    let piece = [&ReadPiece::head(packet.offset, packet.data.len())[..], &packet.words, &packet.data].concat();
     let frames = controls().into_iter().map(|control| control.to_frame().to_vec()).chain([wire(&packet), piece]);
     for good in frames {
         for bit in 0..8 * good.len() {
@@ -287,7 +287,7 @@ proptest! {
 #[test]
 fn header_locates_the_data() {
     for length in [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, MAX_DATA - CHUNK + 1, MAX_DATA] {
-        let head = Piece::head(BlockOffset::new(0), length);
+        let head = ReadPiece::head(BlockOffset::new(0), length);
         let header = Header::decode(head.first_chunk().expect("a header")).expect("valid");
         assert_eq!(header.data_offset(), header.length - length);
     }

@@ -4,7 +4,7 @@ use types::token::Token;
 use types::{BlockOffset, GenStamp, InodeId, NodeId};
 
 use super::*;
-use crate::{Hop, Level};
+use crate::{DurabilityLevel, Hop};
 
 const NOW: Duration = Duration::from_secs(100);
 
@@ -16,7 +16,7 @@ fn storage(number: u8) -> StorageId {
     StorageId::from_bytes([number; 16])
 }
 
-fn relay(has_downstream: bool, start: Extent) -> Relay {
+fn relay(has_downstream: bool, start: Extent) -> RelayMachine {
     let address = std::net::SocketAddr::from(([127, 0, 0, 1], 9000));
     let hop = Hop { node: NodeId::new(2), storage: storage(2), address, key: None, peer_token: None };
     let setup = Setup {
@@ -24,12 +24,12 @@ fn relay(has_downstream: bool, start: Extent) -> Relay {
         generation: GenStamp::FIRST,
         storage: storage(1),
         downstream: if has_downstream { vec![hop] } else { vec![] },
-        level: Level::Close,
+        level: DurabilityLevel::Close,
         max_length: ByteSize::new(5 * CHUNK as u64),
         resume: None,
         token: Token::default(),
     };
-    Relay::new(&setup, start)
+    RelayMachine::new(&setup, start)
 }
 
 fn content(length: usize) -> Vec<u8> {
@@ -55,7 +55,7 @@ fn alive(store_times: &[u32]) -> RelayOutput {
     RelayOutput::Reply(Control::Alive(Alive { store_times: store_times.to_vec() }))
 }
 
-fn refused(relay: &mut Relay, packet: Packet) -> Code {
+fn refused(relay: &mut RelayMachine, packet: Packet) -> Code {
     let out = relay.handle(NOW, RelayInput::Packet(packet));
     let [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped] = &out[..] else {
         panic!("refused, not {out:?}");
@@ -76,7 +76,7 @@ fn ack_waits_for_local_and_downstream_store() {
         let out = relay.handle(NOW, RelayInput::Packet(packet.clone()));
         assert_eq!(out, [RelayOutput::Forward(packet.clone()), RelayOutput::Store(packet.clone())]);
     }
-    assert_eq!(relay.handle(NOW, RelayInput::Below(ack(1, 8199))), []);
+    assert_eq!(relay.handle(NOW, RelayInput::Downstream(ack(1, 8199))), []);
     assert_eq!(relay.handle(NOW, RelayInput::Stored { sequence: 1 }), []);
     let whole = extent(8199, Some(&bytes[2 * CHUNK..]));
     assert_eq!(
@@ -142,13 +142,13 @@ fn failure_identifies_faulty_hop() {
     let local = RelayInput::StoreFailed { code: Code::NoSpace, reason: io() };
     assert_eq!(open().handle(NOW, local), failure(storage(1), Code::NoSpace, "disk gone"));
     assert_eq!(
-        open().handle(NOW, RelayInput::BelowLost { code: Code::Io, reason: io() }),
+        open().handle(NOW, RelayInput::DownstreamLost { code: Code::Io, reason: io() }),
         failure(storage(2), Code::Io, "disk gone")
     );
     let third = Failed::new(storage(3), Code::Io, "deep down");
-    let out = open().handle(NOW, RelayInput::Below(Control::Failed(third)));
+    let out = open().handle(NOW, RelayInput::Downstream(Control::Failed(third)));
     assert_eq!(out, failure(storage(3), Code::Io, "deep down"));
-    let out = open().handle(NOW, RelayInput::Below(ack(1, 1)));
+    let out = open().handle(NOW, RelayInput::Downstream(ack(1, 1)));
     assert!(
         matches!(&out[..], [RelayOutput::Reply(Control::Failed(failed)), RelayOutput::Stopped] if failed.storage == storage(2))
     );
@@ -182,13 +182,13 @@ fn report_has_local_and_downstream_store_times() {
         relay.handle(at(start), RelayInput::Packet(packet(sequence, offset, Flags::NONE, data)));
         if sequence < 2 {
             relay.handle(at(start + 300), RelayInput::Stored { sequence });
-            let out = relay.handle(at(start + 350), RelayInput::Below(ack(sequence, offset + CHUNK as u64)));
+            let out = relay.handle(at(start + 350), RelayInput::Downstream(ack(sequence, offset + CHUNK as u64)));
             assert!(matches!(&out[..], [RelayOutput::Acked(_), RelayOutput::Reply(Control::Ack(_))]));
         }
     }
     for downstream in [[5000, 70], [4000, 90]] {
         let report = Control::Alive(Alive { store_times: downstream.to_vec() });
-        assert_eq!(relay.handle(at(900), RelayInput::Below(report)), []);
+        assert_eq!(relay.handle(at(900), RelayInput::Downstream(report)), []);
     }
     assert_eq!(relay.deadline(), Some(at(1000)));
     assert_eq!(relay.handle(at(1000), RelayInput::Tick), [alive(&[300_000, 5000, 90])]);
@@ -200,20 +200,20 @@ fn report_has_local_and_downstream_store_times() {
 fn oversized_downstream_report_is_truncated() {
     let mut relay = relay(true, Extent::default());
     relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
-    relay.handle(NOW, RelayInput::Below(Control::Alive(Alive { store_times: vec![1; 9999] })));
+    relay.handle(NOW, RelayInput::Downstream(Control::Alive(Alive { store_times: vec![1; 9999] })));
     let Some(RelayOutput::Reply(Control::Alive(Alive { store_times }))) =
         relay.handle(NOW + ALIVE_EVERY, RelayInput::Tick).pop()
     else {
         panic!("it is alive");
     };
-    assert_eq!(store_times.len(), MAX_CHAIN);
+    assert_eq!(store_times.len(), MAX_HOPS);
 }
 
 #[test]
 fn slow_hop_reports_for_idle_hops_below() {
     let mut relay = relay(true, Extent::default());
     relay.handle(NOW, RelayInput::Packet(packet(0, 0, Flags::NONE, &content(CHUNK))));
-    relay.handle(NOW + Duration::from_millis(7), RelayInput::Below(ack(0, CHUNK as u64)));
+    relay.handle(NOW + Duration::from_millis(7), RelayInput::Downstream(ack(0, CHUNK as u64)));
     assert_eq!(relay.handle(NOW + ALIVE_EVERY, RelayInput::Tick), [alive(&[1_000_000, 7000])]);
     assert_eq!(relay.handle(NOW + 2 * ALIVE_EVERY, RelayInput::Tick), [alive(&[2_000_000, 7000])]);
 }

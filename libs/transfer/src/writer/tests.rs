@@ -22,19 +22,19 @@ fn token(generation: u64) -> Token {
     Token::from_bytes(&generation.to_le_bytes())
 }
 
-fn writer() -> Writer {
+fn writer() -> WriteMachine {
     let options = WriterOptions {
         block: block(),
-        level: Level::Close,
+        level: DurabilityLevel::Close,
         max_length: ByteSize::mib(1),
         packet: 2 * CHUNK,
-        least: 2,
+        min_hops: 2,
         slow_hop_after: Duration::from_secs(10),
         slow_before: None,
         early_packet: false,
         keeps_last_hop: false,
     };
-    Writer::new(options, (GenStamp::new(1), token(1)), vec![hop(1), hop(2), hop(3)], Buffers::new(2 * CHUNK, 4))
+    WriteMachine::new(options, (GenStamp::new(1), token(1)), vec![hop(1), hop(2), hop(3)], Buffers::new(2 * CHUNK, 4))
 }
 
 fn setup(generation: u64, hops: &[u8], resume: Option<Resume>) -> WriterOutput {
@@ -43,7 +43,7 @@ fn setup(generation: u64, hops: &[u8], resume: Option<Resume>) -> WriterOutput {
         generation: GenStamp::new(generation),
         storage: storage(hops[0]),
         downstream: hops[1..].iter().map(|number| hop(*number)).collect(),
-        level: Level::Close,
+        level: DurabilityLevel::Close,
         max_length: ByteSize::mib(1),
         resume,
         token: token(generation),
@@ -74,7 +74,7 @@ fn write(bytes: &[u8]) -> WriterInput {
 }
 
 /// Returns a writer whose pipeline is ready.
-fn streaming() -> Writer {
+fn streaming() -> WriteMachine {
     let mut writer = writer();
     assert_eq!(writer.handle(NOW, WriterInput::Start), [WriterOutput::Connect(hop(1))]);
     assert_eq!(writer.handle(NOW, WriterInput::Connected), [setup(1, &[1, 2, 3], None)]);

@@ -2,8 +2,8 @@
 
 use namespace::Effect;
 use namespace::command::{
-    Destination, ExpireSession, Format, Layout, OpenSession, Origin, Ownership, PutInline, ReleaseLocks, Reply,
-    SetLock, Where,
+    CommandOrigin, ExpireSession, FileDestination, FileLayout, Format, OpenSession, OwnerAndMode, PathRef, PutInline,
+    ReleaseLocks, Reply, SetLock,
 };
 use namespace::lock::LockRange;
 use namespace::memory::MemoryView;
@@ -11,7 +11,7 @@ use types::{ByteSize, ClusterId, Sequence, Timestamp};
 
 use super::*;
 
-type Proposed = (Request, Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>);
+type Proposed = (Request, Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>);
 
 /// The label of a completed wait, and its outcome.
 type EndedWait = (u32, String);
@@ -21,7 +21,7 @@ type EndedWait = (u32, String);
 struct ProposalLog(Arc<Mutex<Vec<Proposed>>>);
 
 impl Propose for ProposalLog {
-    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, Refusal>) + Send>) {
+    fn propose(&self, request: Request, on_complete: Box<dyn FnOnce(Result<ProposalResults, RaftRefusal>) + Send>) {
         self.0.lock().push((request, on_complete));
     }
 }
@@ -58,11 +58,11 @@ impl Fixture {
             }
         }
         for path in ["/2", "/3"] {
-            let place = Where { base: InodeId::ROOT, path: path.as_bytes().to_vec() };
+            let place = PathRef { base: InodeId::ROOT, path: path.as_bytes().to_vec() };
             let put = Command::PutInline(PutInline {
-                destination: Destination { place, overwrite: false, parents: false },
-                ownership: Ownership { uid: 0, gid: 0, mode: 0o600, umask: None },
-                layout: Layout { replication: 1, block_size: ByteSize::new(4096), spread: None, class: None },
+                destination: FileDestination { place, overwrite: false, parents: false },
+                ownership: OwnerAndMode { uid: 0, gid: 0, mode: 0o600, umask: None },
+                layout: FileLayout { replication: 1, block_size: ByteSize::new(4096), spread: None, class: None },
                 content: Vec::new(),
                 mtime: None,
             });
@@ -74,7 +74,7 @@ impl Fixture {
     fn apply(&mut self, session: Option<SessionId>, command: Command) -> Result<Reply, namespace::Error> {
         let rows = u64::try_from(self.state.rows().len()).expect("few");
         let sequence = Sequence::new(rows * 1000 + 1);
-        let origin = session.map(|session| Origin { session, sequence });
+        let origin = session.map(|session| CommandOrigin { session, sequence });
         self.run(&Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None })
     }
 
@@ -90,7 +90,7 @@ impl Fixture {
     }
 
     fn set(&mut self, session: SessionId, inode: u64, lock: LockRequest) {
-        self.apply(Some(session), Command::SetLock(SetLock { inode: InodeId::new(inode), wish: lock, wait: false }))
+        self.apply(Some(session), Command::SetLock(SetLock { inode: InodeId::new(inode), request: lock, wait: false }))
             .expect("free");
     }
 
@@ -98,7 +98,7 @@ impl Fixture {
     fn acquire(&self, name: u32, (session, stream): (SessionId, u64), inode: u64, lock: LockRequest) {
         let inode = InodeId::new(inode);
         let kind = lock.kind.expect("a lock");
-        let origin = Some(Origin { session, sequence: Sequence::new(0) });
+        let origin = Some(CommandOrigin { session, sequence: Sequence::new(0) });
         let request =
             Request { time: Timestamp::EPOCH, origin, command: command(inode, lock), principal: None, relay: None };
         let ended = self.ended.0.clone();

@@ -5,11 +5,11 @@ use super::*;
 const DIRECTORY: InodeId = InodeId::new(7);
 
 fn name(text: &str) -> InodeChange {
-    InodeChange { inode: DIRECTORY, what: ChangeKind::Name(text.as_bytes().to_vec()) }
+    InodeChange { inode: DIRECTORY, kind: ChangeKind::Name(text.as_bytes().to_vec()) }
 }
 
 fn attributes(inode: u64) -> InodeChange {
-    InodeChange { inode: InodeId::new(inode), what: ChangeKind::Attributes }
+    InodeChange { inode: InodeId::new(inode), kind: ChangeKind::Attributes }
 }
 
 fn stream(watches: &Watches, number: u64, session: u64) {

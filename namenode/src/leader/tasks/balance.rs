@@ -17,7 +17,7 @@ mod planner;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use namespace::balance::{self, Move};
+use namespace::balance::{self, BalanceMove};
 use namespace::command::{AddReplica, Command, MoveReplica};
 use namespace::job::{self, JobPlan, JobRow, JobState};
 use namespace::query;
@@ -71,7 +71,7 @@ struct RunningBalance {
     participants: BTreeSet<StorageId>,
     /// The time of the facts with which they were last compared.
     compared_at: Timestamp,
-    in_flight: BTreeMap<BlockId, Move>,
+    in_flight: BTreeMap<BlockId, BalanceMove>,
     columns: ColumnMoves,
     /// Set when the job has ended: whether it failed, and its result message.
     ended: Option<(bool, String)>,
@@ -91,7 +91,7 @@ struct MoveCounts {
 }
 
 impl MoveCounts {
-    const fn add(&mut self, step: &Move, succeeded: bool) {
+    const fn add(&mut self, step: &BalanceMove, succeeded: bool) {
         if succeeded {
             self.done += step.length.get();
             self.completed += 1;
@@ -106,7 +106,7 @@ impl MoveCounts {
 enum BalancePhase {
     Planning(Box<MovePlanner>),
     Moving {
-        moves: VecDeque<Move>,
+        moves: VecDeque<BalanceMove>,
     },
     /// No move is left among the participating volumes, but these datanodes may still join.
     Waiting {
@@ -145,7 +145,7 @@ impl Balance {
     }
 
     /// Drops the balance if its job is no longer active. Moves in flight still complete.
-    pub(super) fn forget_ended(&mut self, jobs: &[job::Numbered]) {
+    pub(super) fn forget_ended(&mut self, jobs: &[job::JobEntry]) {
         self.running.take_if(|running| jobs.iter().all(|(job, _)| *job != running.job));
     }
 
@@ -161,7 +161,7 @@ impl Balance {
             let generation = *generation;
             let target = *target;
             let row = query::block(&ctx.store.state().snapshot(), block)?;
-            let can_drop_source = row.is_some_and(|row| balance::may_give_up(&row, *source, target, &facts));
+            let can_drop_source = row.is_some_and(|row| balance::may_remove_source(&row, *source, target, &facts));
             commands.push(if ctx.may_delete() && can_drop_source {
                 Command::MoveReplica(MoveReplica { block, generation, source: *source, target })
             } else {
@@ -400,7 +400,7 @@ impl RunningBalance {
 }
 
 /// Orders the target of a move to copy the replica.
-fn begin_move(ctx: &LeaderContext, bandwidth: ByteSize, step: &Move, sources: &[BlockLocation]) {
+fn begin_move(ctx: &LeaderContext, bandwidth: ByteSize, step: &BalanceMove, sources: &[BlockLocation]) {
     let task = v1::CopyReplica {
         storage: step.target.storage.as_bytes().to_vec(),
         block: Some(step.block.into()),

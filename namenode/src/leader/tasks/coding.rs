@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use namespace::candidates::WorkCandidates;
 use namespace::command::{CommitStripes, PauseTask, TrimStripe};
 use namespace::query;
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::row::{BlockLocation, BlockRow, BlockState};
 use namespace::stripe::{CAUCHY_MATRIX, Column, Stripe, parity_length};
 use namespace::stripes::{self, StripePlan, StripeStep};
@@ -180,7 +180,7 @@ impl Coding {
     }
 
     /// Continues the pass by one page unless enough stripes are planned. Returns whether it did.
-    fn scan(&mut self, ctx: &LeaderContext, facts: &Facts) -> Result<bool, ViewError> {
+    fn scan(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) -> Result<bool, ViewError> {
         let Some(pass) = self.pass.as_mut().filter(|pass| !pass.is_complete() && self.planned.len() < MAX_RUNNING)
         else {
             return Ok(false);
@@ -191,7 +191,7 @@ impl Coding {
     }
 
     /// Begins planned stripes while there is room. Returns whether it has stopped only for lack of time.
-    fn begin_planned(&mut self, ctx: &LeaderContext, facts: &Facts) -> Result<bool, ViewError> {
+    fn begin_planned(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) -> Result<bool, ViewError> {
         let started = Instant::now();
         while self.running.len() < most_running(facts)
             && let Some((plan, replacement)) = self.planned.pop_front()
@@ -206,7 +206,12 @@ impl Coding {
         Ok(false)
     }
 
-    fn take_results(&mut self, ctx: &LeaderContext, events: &mut RoundEvents, facts: &Facts) -> Result<(), ViewError> {
+    fn take_results(
+        &mut self,
+        ctx: &LeaderContext,
+        events: &mut RoundEvents,
+        facts: &ClusterFacts,
+    ) -> Result<(), ViewError> {
         for result in events.stripes.extract_if(.., |result| self.running.contains_key(&result.stripe())) {
             let id = result.stripe();
             if self.running[&id].worker.storage == result.replica.storage {
@@ -230,7 +235,7 @@ impl Coding {
         ctx: &LeaderContext,
         plan: &StripePlan,
         replacement: Option<ReplacementId>,
-        facts: &Facts,
+        facts: &ClusterFacts,
     ) -> Result<bool, ViewError> {
         let retiring = replacement.and_then(|id| self.replacements.get(&id)).map_or(&[][..], Replacement::retiring);
         let Some(mut columns) = data_columns(&ctx.store.state().snapshot(), plan, retiring, facts)? else {
@@ -268,7 +273,7 @@ impl Coding {
     }
 
     /// Orders the check after the encoding, and commits the stripe after the check.
-    fn advance(&mut self, ctx: &LeaderContext, result: StripeResult, facts: &Facts) -> Result<(), ViewError> {
+    fn advance(&mut self, ctx: &LeaderContext, result: StripeResult, facts: &ClusterFacts) -> Result<(), ViewError> {
         let id = result.stripe();
         let Some(conversion) = self.running.get_mut(&id) else {
             return Ok(());
@@ -356,7 +361,7 @@ impl Coding {
     fn end_replacements(
         &mut self,
         ctx: &LeaderContext,
-        facts: &Facts,
+        facts: &ClusterFacts,
         events: &mut RoundEvents,
     ) -> Result<(), ViewError> {
         if !self.poll.is_due(POLL_INTERVAL) {
@@ -384,7 +389,7 @@ impl Coding {
         Ok(())
     }
 
-    fn expire(&mut self, ctx: &LeaderContext, facts: &Facts) {
+    fn expire(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) {
         let now = Instant::now();
         let is_over = |conversion: &Conversion| now >= conversion.deadline || facts.live(&conversion.worker).is_none();
         let over: Vec<StripeId> =
@@ -422,7 +427,7 @@ fn data_columns(
     state: &impl View,
     plan: &StripePlan,
     retiring: &[StripeId],
-    facts: &Facts,
+    facts: &ClusterFacts,
 ) -> Result<Option<Vec<Column>>, ViewError> {
     let mut columns = Vec::new();
     for (home, members) in plan.homes.iter().zip(&plan.members) {
@@ -442,7 +447,7 @@ fn data_columns(
 }
 
 /// Returns the number of stripes that are encoded or checked at a time.
-pub(super) fn most_running(facts: &Facts) -> usize {
+pub(super) fn most_running(facts: &ClusterFacts) -> usize {
     (facts.members.len() / VOLUMES_PER_STRIPE).clamp(MIN_RUNNING, MAX_RUNNING)
 }
 

@@ -19,10 +19,10 @@ use namespace::candidates::WorkCandidates;
 use namespace::command::{BlockDone, Command, JoinExtents, NewBlock};
 use namespace::compaction::ExtentRun;
 use namespace::margin::{self, Margin};
-use namespace::repair::{Facts, Liveness, Purpose};
-use namespace::row::{Attributes, BlockLocation, BlockRow, BlockState, Kind};
+use namespace::repair::{ClusterFacts, Liveness, Purpose};
+use namespace::row::{Attributes, BlockLocation, BlockRow, BlockState, InodeKind};
 use namespace::view::{View, ViewError};
-use namespace::{Caller, QueryError, availability, query};
+use namespace::{AccessContext, QueryError, availability, query};
 use proto::v1;
 use tracing::{debug, error, info, warn};
 use types::{BlockId, GenStamp, StorageId};
@@ -184,18 +184,18 @@ impl Compaction {
         }
         let quiet_time = ctx.settings.compaction.compaction_interval.saturating_mul(QUIET_INTERVALS);
         let is_busy = wall_clock().since(file.ctime) < quiet_time;
-        run.that_fits(file.block_size).filter(|run| !(is_busy && run.is_mostly_remnants()))
+        run.truncated_to(file.block_size).filter(|run| !(is_busy && run.is_mostly_remnants()))
     }
 
     /// Allocates a block for a run and orders its targets to gather it. A run that is skipped is found again by a later
     /// pass.
     fn begin_join(&mut self, ctx: &LeaderContext, kind: RunKind, run: ExtentRun) -> Result<(), ViewError> {
-        let place = namespace::command::Where { base: run.inode, path: Vec::new() };
+        let place = namespace::command::PathRef { base: run.inode, path: Vec::new() };
         let guard = ctx.store.state();
         let state = guard.snapshot();
-        let file = match query::stat(&state, Caller::SYSTEM, &place) {
+        let file = match query::stat(&state, AccessContext::SYSTEM, &place) {
             // A writer with a lease keeps all others from changing the file.
-            Ok(file) if file.kind == Kind::File && !file.writing => file,
+            Ok(file) if file.kind == InodeKind::File && !file.writing => file,
             Ok(_) | Err(QueryError::Refused(_)) => return Ok(()),
             Err(QueryError::View(error)) => return Err(error),
         };
@@ -274,7 +274,7 @@ fn targets(
     ctx: &LeaderContext,
     (kind, run): (RunKind, &ExtentRun),
     (file, sources): (&Attributes, &[BlockRow]),
-    facts: &Facts,
+    facts: &ClusterFacts,
 ) -> Option<Vec<BlockLocation>> {
     let mut row = BlockRow {
         spread: file.spread,
@@ -308,7 +308,12 @@ fn targets(
 type Pieces = (Vec<v1::GatherPiece>, Vec<BlockRow>);
 
 /// Returns the pieces of a run with their sources, or `None` if any piece is unreadable.
-fn pieces(ctx: &LeaderContext, state: &impl View, run: &ExtentRun, facts: &Facts) -> Result<Option<Pieces>, ViewError> {
+fn pieces(
+    ctx: &LeaderContext,
+    state: &impl View,
+    run: &ExtentRun,
+    facts: &ClusterFacts,
+) -> Result<Option<Pieces>, ViewError> {
     let mut rows = Vec::with_capacity(run.pieces.len());
     let mut pieces = Vec::with_capacity(run.pieces.len());
     for piece in &run.pieces {

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use namespace::backup::BackupsRow;
 use namespace::query;
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::view::ViewError;
 use types::StorageId;
 
@@ -98,7 +98,7 @@ fn limit_for_volume(pending: usize, volumes: usize) -> usize {
 }
 
 /// Returns the bytes that a volume must free so that writers do not run out of space before the next deletions.
-fn lacking_space(facts: &Facts, storage: StorageId, block_size: u64) -> u64 {
+fn lacking_space(facts: &ClusterFacts, storage: StorageId, block_size: u64) -> u64 {
     let Some(volume) = facts.members.get(&storage).map(|member| &member.candidate) else { return 0 };
     let reserve = facts.reserves.get(&storage).copied().unwrap_or(0);
     block_size.saturating_mul(2).saturating_add(reserve).saturating_sub(volume.free.get())

@@ -13,9 +13,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use namespace::command::{AddReplica, Command, DropUnlisted, OrphanReplica};
-use namespace::inventory::{self, Difference, ExpectedReplica, Page, Verdict};
+use namespace::inventory::{self, Difference, ExpectedReplica, InventorySlice, InventoryVerdict};
 use namespace::query;
-use namespace::repair::{self, Facts, Urgency};
+use namespace::repair::{self, ClusterFacts, Urgency};
 use namespace::replica_index::BlockCursor;
 use namespace::restore;
 use namespace::row::{BlockLocation, BlockRow};
@@ -200,7 +200,7 @@ impl LeaderTask for InventoryComparison {
 
 impl InventoryComparison {
     /// Advances the comparison by one step.
-    fn compare(&mut self, ctx: &LeaderContext, facts: &Facts) -> Result<(), ViewError> {
+    fn compare(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) -> Result<(), ViewError> {
         match &mut self.step {
             ComparisonPhase::Idle { ready } => {
                 let now = Instant::now();
@@ -273,13 +273,15 @@ impl InventoryComparison {
         ctx: &LeaderContext,
         location: BlockLocation,
         delta: &ReplicaChange,
-        facts: &Facts,
+        facts: &ClusterFacts,
         orphans: &mut OrphanActions,
     ) -> Result<(), ViewError> {
         let difference = match delta {
             ReplicaChange::Stored(stored) => Difference::Unexpected(*stored),
             ReplicaChange::Deleted { block, .. } => Difference::Missing(*block),
-            ReplicaChange::Left { block, generation } => Difference::Left { block: *block, generation: *generation },
+            ReplicaChange::Left { block, generation } => {
+                Difference::Abandoned { block: *block, generation: *generation }
+            }
             ReplicaChange::BucketMismatch(bucket) => {
                 let waiting = DifferingBucket { replicas: PAGE as u64, difference: None };
                 self.waiting.entry((location.storage, *bucket)).or_insert(waiting);
@@ -296,8 +298,8 @@ impl InventoryComparison {
         &mut self,
         ctx: &LeaderContext,
         key: InventoryBucket,
-        page: &Page,
-        facts: &Facts,
+        page: &InventorySlice,
+        facts: &ClusterFacts,
         orphans: &mut OrphanActions,
     ) -> Result<(), ViewError> {
         let ComparisonPhase::BucketListings(listing) = &mut self.step else { return Ok(()) };
@@ -330,7 +332,7 @@ impl InventoryComparison {
 fn collect(
     ctx: &LeaderContext,
     waiting: &mut BTreeMap<InventoryBucket, DifferingBucket>,
-    facts: &Facts,
+    facts: &ClusterFacts,
 ) -> Result<ComparisonPhase, ViewError> {
     let mut expected = BTreeMap::new();
     let mut room = MAX_COLLECTED;
@@ -348,7 +350,7 @@ fn collect(
 }
 
 /// Returns the cheaper of the two cursors that cover the blocks of some volumes.
-fn cursor_over(ctx: &LeaderContext, volumes: Vec<StorageId>, facts: &Facts) -> Result<BlockCursor, ViewError> {
+fn cursor_over(ctx: &LeaderContext, volumes: Vec<StorageId>, facts: &ClusterFacts) -> Result<BlockCursor, ViewError> {
     match volumes.len() * INDEX_COST > facts.members.len() {
         true => Ok(BlockCursor::all()),
         false => BlockCursor::on_volumes(&*ctx.store, volumes),
@@ -373,13 +375,13 @@ fn decide(
     ctx: &LeaderContext,
     location: BlockLocation,
     difference: &Difference,
-    facts: &Facts,
+    facts: &ClusterFacts,
     orphans: &mut OrphanActions,
 ) -> Result<bool, ViewError> {
     let block = match difference {
-        Difference::Missing(block) | Difference::Unexpected(Stored { block, .. }) | Difference::Left { block, .. } => {
-            *block
-        }
+        Difference::Missing(block)
+        | Difference::Unexpected(Stored { block, .. })
+        | Difference::Abandoned { block, .. } => *block,
     };
     if ctx.status.orders.is_copying(block) {
         if let Difference::Unexpected(stored) = difference {
@@ -393,37 +395,43 @@ fn decide(
     let expected = match &row {
         Some(row) if restore::is_restored(&state, row)? => ExpectedReplica::Restored(row),
         Some(row) => ExpectedReplica::Row(row),
-        None if query::was_handed_out(&state, block.inode())? => ExpectedReplica::Removed,
-        None => ExpectedReplica::NeverHandedOut,
+        None if query::was_allocated(&state, block.inode())? => ExpectedReplica::Removed,
+        None => ExpectedReplica::NeverAllocated,
     };
     match (inventory::judge(expected, location.storage, difference, facts), &row, difference) {
-        (Verdict::Leave, None, Difference::Unexpected(_)) => {
+        (InventoryVerdict::Leave, None, Difference::Unexpected(_)) => {
             let (_, foreign) = orphans.foreign.entry(location.storage).or_insert((block, 0));
             *foreign += 1;
             return Ok(false);
         }
-        (Verdict::Leave, ..) => return Ok(false),
+        (InventoryVerdict::Leave, ..) => return Ok(false),
         // The bucket is not settled: it is listed again at the next comparison.
-        (Verdict::Wait, ..) => return Ok(true),
-        (Verdict::Check { generation, length }, ..) => {
+        (InventoryVerdict::Wait, ..) => return Ok(true),
+        (InventoryVerdict::Check { generation, length }, ..) => {
             info!(%block, storage = %location.storage, "replica differs from its metadata; verification ordered");
             orphans.deferred |= !ctx.status.orders.check(location, block, generation, length);
         }
         // After a restore, the operator judges the loss in safe mode. Readers verify the replica, and so does repair before it relies on it.
-        (Verdict::Adopt, Some(row), _) if ctx.safe_mode || ctx.status.restore.is_reconciling() => {
+        (InventoryVerdict::Adopt, Some(row), _) if ctx.safe_mode || ctx.status.restore.is_reconciling() => {
             orphans.adoptions.push(AddReplica { block, generation: row.generation, location }.into());
         }
-        (Verdict::Adopt, Some(row), _) if !ctx.may_copy(adoption_urgency(row, facts)) => orphans.deferred = true,
-        (Verdict::Adopt, Some(row), _) => {
+        (InventoryVerdict::Adopt, Some(row), _) if !ctx.may_copy(adoption_urgency(row, facts)) => {
+            orphans.deferred = true
+        }
+        (InventoryVerdict::Adopt, Some(row), _) => {
             info!(%block, storage = %location.storage, "adopting an orphan replica");
             adopt(ctx, block, row, location, facts);
         }
-        (Verdict::Drop, _, Difference::Unexpected(Stored { generation, .. }) | Difference::Left { generation, .. }) => {
+        (
+            InventoryVerdict::Drop,
+            _,
+            Difference::Unexpected(Stored { generation, .. }) | Difference::Abandoned { generation, .. },
+        ) => {
             debug!(%block, %generation, storage = %location.storage, "replica is not needed");
             let (_, replicas) = orphans.drops.entry(location.storage).or_insert_with(|| (location, Vec::new()));
             replicas.push(OrphanReplica { block, generation: *generation });
         }
-        (Verdict::Adopt, None, _) | (Verdict::Drop, _, Difference::Missing(_)) => {
+        (InventoryVerdict::Adopt, None, _) | (InventoryVerdict::Drop, _, Difference::Missing(_)) => {
             unreachable!("a drop needs a stored replica, and an adoption needs a block row")
         }
     }
@@ -446,13 +454,13 @@ fn drop_orphans(ctx: &LeaderContext, drops: BTreeMap<StorageId, (BlockLocation, 
 }
 
 /// Adopts an orphan replica through a copy order to its own volume: the datanode verifies it, and the result lists it.
-fn adopt(ctx: &LeaderContext, block: BlockId, row: &BlockRow, location: BlockLocation, facts: &Facts) {
+fn adopt(ctx: &LeaderContext, block: BlockId, row: &BlockRow, location: BlockLocation, facts: &ClusterFacts) {
     let urgency = adoption_urgency(row, facts);
     let others: Vec<BlockLocation> =
         row.replicas.iter().filter(|other| facts.members.contains_key(&other.storage)).copied().collect();
     order_copy(ctx, &CopyOrder { block, row, sources: &others, target: location, urgency, rate: 0, reads: 1 }, facts);
 }
 
-fn adoption_urgency(row: &BlockRow, facts: &Facts) -> Urgency {
+fn adoption_urgency(row: &BlockRow, facts: &ClusterFacts) -> Urgency {
     Urgency { tidying: false, live: repair::health(row, facts).live, racks: 0 }
 }

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use namespace::command::{Command, Job};
-use namespace::job::{self, JobOrder, JobPlan, JobRow, Numbered};
+use namespace::job::{self, JobEntry, JobOrder, JobPlan, JobRow};
 use namespace::query;
-use namespace::repair::drain::Tally;
+use namespace::repair::drain::DrainTally;
 use namespace::view::ViewError;
 use tracing::{debug, info};
 use types::{ByteSize, ClusterLevel, JobId, NodeId};
@@ -68,7 +68,7 @@ impl JobRunner {
 
     /// Polls every active job, and stores its progress or result.
     fn poll_jobs(&mut self, ctx: &LeaderContext) -> Result<(), ViewError> {
-        let active = job::under_way(&ctx.store.state().snapshot())?;
+        let active = job::active(&ctx.store.state().snapshot())?;
         self.history.retain(|job, _| active.iter().any(|(id, _)| id == job));
         ctx.status.jobs.entries().retain(|job, _| active.iter().any(|(id, _)| id == job));
         self.balance.forget_ended(&active);
@@ -135,7 +135,7 @@ impl JobRunner {
 }
 
 /// Cancels the scrub passes that belong to no job. Datanodes at the first cluster level do not support this order.
-fn end_cancelled_scrubs(ctx: &LeaderContext, active: &[Numbered]) -> Result<(), ViewError> {
+fn end_cancelled_scrubs(ctx: &LeaderContext, active: &[JobEntry]) -> Result<(), ViewError> {
     if query::level(&ctx.store.state().snapshot())? == ClusterLevel::FIRST {
         return Ok(());
     }
@@ -167,7 +167,7 @@ fn eta(progress: &JobProgress, initial_done: u64, elapsed: Duration) -> Option<D
 }
 
 /// Returns the progress of a decommission, in blocks.
-fn drain_progress(row: &JobRow, tally: Option<Tally>) -> JobProgress {
+fn drain_progress(row: &JobRow, tally: Option<DrainTally>) -> JobProgress {
     let Some(tally) = tally else {
         let note = "the leader has not scanned all blocks yet".to_owned();
         return JobProgress { done: row.done, total: row.total, note, eta: None };
@@ -246,16 +246,16 @@ mod tests {
     fn decommission_progress_counts_remaining_blocks() {
         let unknown = drain_progress(&leaving(2, 9), None);
         assert_eq!((unknown.done, unknown.total), (2, 9), "stored progress applies until the first scan");
-        let tally = Tally { waiting: 5, no_target: 2, ..Tally::default() };
+        let tally = DrainTally { waiting: 5, no_target: 2, ..DrainTally::default() };
         let begun = drain_progress(&leaving(0, 0), Some(tally));
         assert_eq!((begun.done, begun.total), (0, 7));
         assert!(begun.note.starts_with("5 to be copied; 2 stuck: no other datanode"), "{}", begun.note);
-        let later = drain_progress(&leaving(3, 9), Some(Tally { written: 1, ..Tally::default() }));
+        let later = drain_progress(&leaving(3, 9), Some(DrainTally { written: 1, ..DrainTally::default() }));
         assert_eq!(
             (later.done, later.total, later.note.as_str()),
             (8, 9, "1 being written, or allocated for a writer")
         );
-        let ended = drain_progress(&leaving(3, 9), Some(Tally::default()));
+        let ended = drain_progress(&leaving(3, 9), Some(DrainTally::default()));
         assert_eq!((ended.done, ended.total), (9, 9));
     }
 

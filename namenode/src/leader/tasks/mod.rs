@@ -32,7 +32,7 @@ use namespace::view::ViewError;
 
 use super::context::LeaderContext;
 use super::events::RoundEvents;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 
 /// The interval at which tasks check conditions that no event announces, such as timeouts.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -109,7 +109,7 @@ impl Lane {
     }
 
     /// Returns the tasks of a term that begins `now`.
-    pub(super) fn tasks(self, now: Instant, settings: &Settings) -> Vec<NamedTask> {
+    pub(super) fn tasks(self, now: Instant, settings: &NamenodeSettings) -> Vec<NamedTask> {
         let poll = IntervalTimer(now);
         match self {
             Self::Urgent => vec![

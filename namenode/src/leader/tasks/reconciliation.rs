@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use namespace::command::{AdoptStripe, Command, ReconcileVolumes};
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::row::BlockLocation;
 use namespace::view::{View, ViewError};
 use namespace::{margin, query, restore};
@@ -143,7 +143,7 @@ fn load(ctx: &LeaderContext) -> Result<(), ViewError> {
 }
 
 /// Returns the unreconciled volumes that are running or may be about to. Dead and hung ones are reconciled when they return.
-fn pending_volumes(ctx: &LeaderContext, facts: &Facts) -> BTreeMap<StorageId, BlockLocation> {
+fn pending_volumes(ctx: &LeaderContext, facts: &ClusterFacts) -> BTreeMap<StorageId, BlockLocation> {
     let is_pending = |location: &BlockLocation| {
         ctx.status.restore.is_unreconciled(location.storage)
             && facts.live(location).is_some()

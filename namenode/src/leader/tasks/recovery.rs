@@ -17,7 +17,7 @@ use namespace::Error;
 use namespace::command::{BeginRecovery, BlockDone, Command, CommitRecovery, ReplayJournal, Reply};
 use namespace::journal::JournalRow;
 use namespace::query::{self, UnclosedFile};
-use namespace::recovery::{self, Bounds, Ending, Offer};
+use namespace::recovery::{self, RecoveryBounds, RecoveryDecision, ReplicaOffer};
 use namespace::repair::Liveness;
 use namespace::row::BlockLocation;
 use namespace::view::ViewError;
@@ -50,7 +50,7 @@ pub(super) struct Recovery {
 #[derive(Debug)]
 struct RecoveryAttempt {
     generation: GenStamp,
-    bounds: Bounds,
+    bounds: RecoveryBounds,
     kept_inline: ByteSize,
     journal: Option<JournalRow>,
     /// The records of a journal, from the first replica that has ended.
@@ -64,8 +64,8 @@ struct RecoveryAttempt {
 
 #[derive(Debug)]
 enum RecoveryPhase {
-    Offering(Vec<Offer>),
-    Ending(Ending, Vec<StorageId>),
+    Offering(Vec<ReplicaOffer>),
+    Ending(RecoveryDecision, Vec<StorageId>),
     /// The attempt has failed. A new one starts after a delay.
     Failed,
 }
@@ -186,7 +186,7 @@ impl Recovery {
         }
         let attempt = RecoveryAttempt {
             generation,
-            bounds: Bounds { visible: row.length, block_size, only_visible },
+            bounds: RecoveryBounds { visible: row.length, block_size, only_visible },
             kept_inline,
             journal,
             tail: JournalTail::default(),
@@ -254,10 +254,10 @@ impl RecoveryAttempt {
         match &self.phase {
             RecoveryPhase::Offering(offers) => match self.ending(offers) {
                 // A datanode that is silent but not dead may have the data that the others lack.
-                Some(Ending { survivors, .. }) if survivors.is_empty() && is_any_alive(ctx, &self.silent) => {
+                Some(RecoveryDecision { survivors, .. }) if survivors.is_empty() && is_any_alive(ctx, &self.silent) => {
                     RecoveryAction::Wait
                 }
-                Some(Ending { length, survivors }) if survivors.is_empty() || length <= self.kept_inline => {
+                Some(RecoveryDecision { length, survivors }) if survivors.is_empty() || length <= self.kept_inline => {
                     commit(length, Vec::new())
                 }
                 Some(ending) => {
@@ -283,7 +283,7 @@ impl RecoveryAttempt {
         }
     }
 
-    fn ending(&self, offers: &[Offer]) -> Option<Ending> {
+    fn ending(&self, offers: &[ReplicaOffer]) -> Option<RecoveryDecision> {
         match self.journal {
             Some(journal) => recovery::journal_ending(offers, self.bounds, journal.accepts_loss),
             None => recovery::ending(offers, self.bounds),
@@ -301,7 +301,7 @@ impl RecoveryAttempt {
         ReplayJournal { recovered, records, mtime, grace_nanos }.into()
     }
 
-    fn order_end(&mut self, ctx: &LeaderContext, block: BlockId, ending: Ending) {
+    fn order_end(&mut self, ctx: &LeaderContext, block: BlockId, ending: RecoveryDecision) {
         ctx.status.orders.withdraw(block);
         let survives = |location: &&BlockLocation| ending.survivors.contains(&location.storage);
         for location in self.replicas.iter().filter(survives) {
@@ -330,7 +330,7 @@ impl RecoveryAttempt {
             (Ok(StepOutcome::Offered(offered)), RecoveryPhase::Offering(offers)) => {
                 let RecoveryOffer { length, intact, reaches_sync_mark, has_all_syncs } = offered;
                 debug!(%block, %storage, %length, intact, "replica offered for recovery");
-                offers.push(Offer { storage, length, intact, reaches_sync_mark, has_all_syncs });
+                offers.push(ReplicaOffer { storage, length, intact, reaches_sync_mark, has_all_syncs });
             }
             (Ok(StepOutcome::Ended(length, tail)), RecoveryPhase::Ending(ending, ended))
                 if length == ending.length && tail.is_some() == self.journal.is_some() =>
@@ -377,7 +377,7 @@ mod tests {
     fn attempt() -> RecoveryAttempt {
         RecoveryAttempt {
             generation: GenStamp::new(5),
-            bounds: Bounds { visible: ByteSize::ZERO, block_size: ByteSize::mib(1), only_visible: false },
+            bounds: RecoveryBounds { visible: ByteSize::ZERO, block_size: ByteSize::mib(1), only_visible: false },
             kept_inline: ByteSize::ZERO,
             journal: None,
             tail: JournalTail::default(),
@@ -417,7 +417,7 @@ mod tests {
         let RecoveryPhase::Offering(offers) = &attempt.phase else { panic!("{:?}", attempt.phase) };
         assert_eq!(
             offers,
-            &[Offer {
+            &[ReplicaOffer {
                 storage: storage(1),
                 length: ByteSize::new(7),
                 intact: true,
@@ -428,8 +428,10 @@ mod tests {
         assert!(attempt.silent.is_empty());
 
         attempt.silent = BTreeSet::from([storage(1)]);
-        attempt.phase =
-            RecoveryPhase::Ending(Ending { length: ByteSize::new(7), survivors: vec![storage(1)] }, Vec::new());
+        attempt.phase = RecoveryPhase::Ending(
+            RecoveryDecision { length: ByteSize::new(7), survivors: vec![storage(1)] },
+            Vec::new(),
+        );
         assert!(!attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(8), None))));
         assert!(attempt.record_result(&replica(1, 5), Ok(StepOutcome::Ended(ByteSize::new(7), None))));
         assert!(matches!(&attempt.phase, RecoveryPhase::Ending(_, ended) if ended == &[storage(1)]));

@@ -21,7 +21,7 @@ use std::time::Instant;
 
 use namespace::command::{Command, SetService};
 use namespace::replica_index::BlockCursor;
-use namespace::row::Service;
+use namespace::row::ServiceState;
 use namespace::view::{View, ViewError};
 use tracing::{debug, info};
 use types::{NodeId, StorageId};
@@ -239,7 +239,7 @@ fn end_maintenance(ctx: &LeaderContext) -> BTreeSet<NodeId> {
     let (leaving, expired) = ctx.datanodes.services();
     let end = |(node, service)| {
         info!(%node, "datanode maintenance ended");
-        Command::SetService(SetService { node, service: Service::InService, only_if: Some(service), by: None })
+        Command::SetService(SetService { node, service: ServiceState::InService, only_if: Some(service), by: None })
     };
     for outcome in ctx.propose(expired.into_iter().map(end).collect()) {
         if let Err(error) = outcome {
@@ -253,8 +253,8 @@ fn end_maintenance(ctx: &LeaderContext) -> BTreeSet<NodeId> {
 fn release(ctx: &LeaderContext, nodes: Vec<NodeId>) {
     let leave = |node| {
         info!(%node, "datanode drained");
-        let only_if = Some(Service::Decommissioning);
-        Command::SetService(SetService { node, service: Service::Decommissioned, only_if, by: None })
+        let only_if = Some(ServiceState::Decommissioning);
+        Command::SetService(SetService { node, service: ServiceState::Decommissioned, only_if, by: None })
     };
     for outcome in ctx.propose(nodes.into_iter().map(leave).collect()) {
         if let Err(error) = outcome {

@@ -1,7 +1,7 @@
 //! Expires sessions that have been inactive for their full timeout under this leader (invariant 4), and leases past
 //! their hard limit.
 
-use namespace::command::{Command, ExpireSession, Holder, RecoverLease, Where};
+use namespace::command::{Command, ExpireSession, ObservedLeaseHolder, PathRef, RecoverLease};
 use namespace::query;
 use namespace::view::ViewError;
 use tracing::{debug, info};
@@ -84,9 +84,9 @@ fn end_leases(ctx: &LeaderContext, mut leases: Vec<(SessionId, InodeId)>) {
     let soft_limit = wall_clock();
     let end = |(session, inode)| {
         Command::RecoverLease(RecoverLease {
-            place: Where { base: inode, path: Vec::new() },
+            place: PathRef { base: inode, path: Vec::new() },
             force: false,
-            holder: Some(Holder { session, soft_limit }),
+            holder: Some(ObservedLeaseHolder { session, soft_limit }),
         })
     };
     for outcome in ctx.propose(leases.into_iter().map(end).collect()) {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
 use namespace::query;
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::row::BlockLocation;
 use namespace::stripe::{ProtectedData, Stripe};
 use namespace::stripes::Erasures;
@@ -79,7 +79,7 @@ impl StripeScrub {
         Ok(self.queued.is_empty() && !self.is_scanned)
     }
 
-    fn begin(&mut self, ctx: &LeaderContext, stripe: &Stripe, facts: &Facts) {
+    fn begin(&mut self, ctx: &LeaderContext, stripe: &Stripe, facts: &ClusterFacts) {
         let (live, dead) = stripe.live_and_dead_bytes();
         let erasures = Erasures::of(stripe, facts);
         let checker = checker(stripe);

@@ -2,7 +2,7 @@
 
 use namespace::command::{Command, EmptyTrash, ExpireTrash, Reply};
 use namespace::view::ViewError;
-use namespace::{Caller, QueryError, SOFT_DELETED_UID, query};
+use namespace::{AccessContext, QueryError, SOFT_DELETED_UID, query};
 
 use super::{BackgroundTask, IntervalTimer, LeaderTask, NextStep, POLL_INTERVAL};
 use crate::clock::wall_clock;
@@ -51,12 +51,17 @@ fn purge_soft_deleted(ctx: &LeaderContext) -> Result<(), ViewError> {
     let time = time(&ctx.store.state().snapshot())?;
     // Items are listed in order of removal.
     let expired = |limit| -> Result<Vec<Command>, ViewError> {
-        let items =
-            match query::trash(&ctx.store.state().snapshot(), Caller::SYSTEM, Some(SOFT_DELETED_UID), None, limit) {
-                Ok((items, _)) => items,
-                Err(QueryError::View(error)) => return Err(error),
-                Err(QueryError::Refused(_)) => Vec::new(),
-            };
+        let items = match query::trash(
+            &ctx.store.state().snapshot(),
+            AccessContext::SYSTEM,
+            Some(SOFT_DELETED_UID),
+            None,
+            limit,
+        ) {
+            Ok((items, _)) => items,
+            Err(QueryError::View(error)) => return Err(error),
+            Err(QueryError::Refused(_)) => Vec::new(),
+        };
         let expired = items.into_iter().take_while(|item| item.row.removed.saturating_add(grace) <= time);
         Ok(expired.map(|item| EmptyTrash { uid: SOFT_DELETED_UID, item: Some(item.item), limit: 1 }.into()).collect())
     };

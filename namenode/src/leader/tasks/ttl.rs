@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use namespace::Error;
 use namespace::command::RemoveAged;
-use namespace::ttl::Walk;
+use namespace::ttl::TtlWalk;
 use namespace::view::ViewError;
 use tracing::{debug, info};
 
@@ -31,7 +31,7 @@ pub(super) struct TtlExpiry {
 
 struct RunningWalk {
     started: Instant,
-    walk: Walk,
+    walk: TtlWalk,
     removed: usize,
 }
 
@@ -54,7 +54,7 @@ impl LeaderTask for TtlExpiry {
         }
         let now = Instant::now();
         if self.running.is_none() && now >= self.due {
-            self.running = Some(RunningWalk { started: now, walk: Walk::default(), removed: 0 });
+            self.running = Some(RunningWalk { started: now, walk: TtlWalk::default(), removed: 0 });
         }
         let Some(running) = &mut self.running else { return Ok(NextStep::Wait) };
         let step = running.walk.step(&ctx.store.state().snapshot(), wall_clock(), PAGE)?;
@@ -63,7 +63,7 @@ impl LeaderTask for TtlExpiry {
             ctx.status.counters.done(BackgroundTask::Ttl, step.aged.len());
             self.waiting = remove(ctx, RemoveAged { aged: step.aged });
         }
-        if step.over {
+        if step.is_done {
             let took = running.started.elapsed();
             if running.removed > 0 {
                 info!(count = running.removed, ?took, "expired entries removed");

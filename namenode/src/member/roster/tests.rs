@@ -1,5 +1,5 @@
 use super::*;
-use crate::state::raft::Member;
+use crate::state::raft::GroupMember;
 
 const CLUSTER: ClusterId = ClusterId::from_bytes([1; 16]);
 
@@ -14,8 +14,11 @@ fn address(port: u16) -> NodeAddress {
 /// Returns the roster of member 1 of three. Member 3 has a recorded address that differs from the configured one, and
 /// node 9 was removed.
 fn roster() -> Roster {
-    let member =
-        |node: u8, address: &str| Member { node: u64::from(node), address: address.to_owned(), disk: Some(disk(node)) };
+    let member = |node: u8, address: &str| GroupMember {
+        node: u64::from(node),
+        address: address.to_owned(),
+        disk: Some(disk(node)),
+    };
     let mut group = Group::founding(vec![member(1, "127.0.0.1:1"), member(2, ""), member(3, "127.0.0.1:33")]);
     group.removed = vec![9];
     let local = LocalMember { cluster: CLUSTER, node: 1, disk: Some(disk(1)), instance: 7, address: address(1) };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use namespace::identity::PublicKey;
-use namespace::query::{self, Identity};
+use namespace::query::{self, ResolvedIdentity};
 use namespace::view::ViewError;
 use tonic::Status;
 use tracing::warn;
@@ -14,7 +14,7 @@ use crate::clock::wall_clock;
 use crate::rpc::access::users::UserKey;
 
 impl AccessControl {
-    fn identity(&self, key: &PublicKey) -> Result<Identity, ViewError> {
+    fn identity(&self, key: &PublicKey) -> Result<ResolvedIdentity, ViewError> {
         query::identity(&*self.store, key, wall_clock())
     }
 
@@ -23,18 +23,20 @@ impl AccessControl {
     }
 
     /// Accepts or refuses a client's key during the handshake, before any request is read.
-    pub(in crate::rpc) fn check_key(&self, key: tls::PublicKey) -> Result<(), tls::Refusal> {
+    pub(in crate::rpc) fn check_key(&self, key: tls::PublicKey) -> Result<(), tls::KeyRefusal> {
         if self.is_cluster_key(key) {
             return Ok(());
         }
         match self.identity(&to_state_key(key)) {
-            Ok(Identity::Node { .. } | Identity::User { .. } | Identity::Invitation { .. }) => Ok(()),
-            Ok(Identity::Expired) => Err(tls::Refusal::Expired),
-            Ok(Identity::Revoked) => Err(tls::Refusal::Revoked),
-            Ok(Identity::Unknown) => Err(tls::Refusal::Unknown),
+            Ok(ResolvedIdentity::Node { .. } | ResolvedIdentity::User { .. } | ResolvedIdentity::Invitation { .. }) => {
+                Ok(())
+            }
+            Ok(ResolvedIdentity::Expired) => Err(tls::KeyRefusal::Expired),
+            Ok(ResolvedIdentity::Revoked) => Err(tls::KeyRefusal::Revoked),
+            Ok(ResolvedIdentity::Unknown) => Err(tls::KeyRefusal::Unknown),
             Err(error) => {
                 warn!(%key, %error, "cannot look up a key");
-                Err(tls::Refusal::Unknown)
+                Err(tls::KeyRefusal::Unknown)
             }
         }
     }
@@ -50,17 +52,19 @@ impl AccessControl {
     fn resolve_key(&self, public: PublicKey) -> Result<Requester, Status> {
         let deny = |reason: &str| Err(Status::permission_denied(reason));
         match self.identity(&public).map_err(|error| Status::internal(error.to_string()))? {
-            Identity::Node { name, datanode } => Ok(Requester::Datanode { name: name.into(), node: datanode }),
-            Identity::User { access_key, principal, acts_for } => {
+            ResolvedIdentity::Node { name, datanode } => Ok(Requester::Datanode { name: name.into(), node: datanode }),
+            ResolvedIdentity::User { access_key, principal, acts_for } => {
                 let key =
                     Some(UserKey { id: access_key.as_str().into(), public, acts_for, supergroup: self.supergroup()? });
                 let name = Some(format!("the key {access_key}"));
                 Ok(Requester::User(Arc::new(AuthenticatedUser { principal, name, key })))
             }
-            Identity::Invitation { name } => Ok(Requester::Invited { name: name.into(), invitation: public }),
-            Identity::Expired => deny("the invitation has expired; create another with ashlar admin invite"),
-            Identity::Revoked => deny("the key of this client has been revoked; an administrator can create another"),
-            Identity::Unknown => deny("the cluster does not know the key of this client"),
+            ResolvedIdentity::Invitation { name } => Ok(Requester::Invited { name: name.into(), invitation: public }),
+            ResolvedIdentity::Expired => deny("the invitation has expired; create another with ashlar admin invite"),
+            ResolvedIdentity::Revoked => {
+                deny("the key of this client has been revoked; an administrator can create another")
+            }
+            ResolvedIdentity::Unknown => deny("the cluster does not know the key of this client"),
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use nonpoison::{Mutex, MutexGuard};
 use proto::v1;
-use tls::{Accepted, PublicKey};
+use tls::{AcceptedStream, PublicKey};
 
 use super::{AccessControl, Requester};
 
@@ -45,7 +45,7 @@ impl OldKey {
 
 impl AccessControl {
     /// Records a connection on which either side authenticated with the old key.
-    pub(in crate::rpc) fn track_old_key(&self, host: IpAddr, stream: &Accepted) -> Option<ConnectionGuard> {
+    pub(in crate::rpc) fn track_old_key(&self, host: IpAddr, stream: &AcceptedStream) -> Option<ConnectionGuard> {
         let old = self.old_key.as_ref()?;
         let client = stream.client_key()?;
         if client != old.public && stream.server_key() != Some(old.public) {

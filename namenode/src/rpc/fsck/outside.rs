@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use namespace::fsck::{FindingKind, PathFinding};
 use namespace::query;
-use namespace::repair::{self, Facts};
+use namespace::repair::{self, ClusterFacts};
 use namespace::row::{BlockRow, BlockState};
 use namespace::stripe::ProtectedData;
 use namespace::stripes::Erasures;
@@ -29,7 +29,7 @@ pub(super) struct OutsideBlocks {
 impl OutsideBlocks {
     /// Records findings of the walk over the tree.
     pub(super) fn note(&mut self, found: &[PathFinding]) {
-        self.reported.extend(found.iter().filter_map(|finding| match &finding.what {
+        self.reported.extend(found.iter().filter_map(|finding| match &finding.kind {
             FindingKind::Block { block, health, .. } if health.missing() => Some(*block),
             FindingKind::Block { .. } | FindingKind::Broken(_) => None,
         }));
@@ -39,7 +39,7 @@ impl OutsideBlocks {
     pub(super) fn step(
         &mut self,
         state: &impl View,
-        facts: &Facts,
+        facts: &ClusterFacts,
         rows: usize,
         found: &mut Vec<PathFinding>,
     ) -> Result<bool, ViewError> {
@@ -57,7 +57,7 @@ impl OutsideBlocks {
     }
 
     /// Returns the findings for the blocks of snapshots, once the scan has ended or has collected enough of them for a search.
-    fn name_preserved(&mut self, state: &impl View, facts: &Facts) -> Result<Vec<PathFinding>, ViewError> {
+    fn name_preserved(&mut self, state: &impl View, facts: &ClusterFacts) -> Result<Vec<PathFinding>, ViewError> {
         if self.after.is_some() && self.preserved.len() < MAX_PRESERVED {
             return Ok(Vec::new());
         }
@@ -70,16 +70,16 @@ impl OutsideBlocks {
     }
 }
 
-fn finding(path: Vec<u8>, (block, row): (BlockId, BlockRow), facts: &Facts) -> PathFinding {
+fn finding(path: Vec<u8>, (block, row): (BlockId, BlockRow), facts: &ClusterFacts) -> PathFinding {
     let health = repair::health(&row, facts);
     PathFinding {
         path,
         inode: block.inode(),
-        what: FindingKind::Block { offset: 0, length: row.length, block, row, health },
+        kind: FindingKind::Block { offset: 0, length: row.length, block, row, health },
     }
 }
 
-fn missing(data: ProtectedData, facts: &Facts) -> Vec<(BlockId, BlockRow)> {
+fn missing(data: ProtectedData, facts: &ClusterFacts) -> Vec<(BlockId, BlockRow)> {
     match data {
         ProtectedData::Block(block, row)
             if row.state == BlockState::Committed && repair::health(&row, facts).missing() =>
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn blocks_beyond_the_limit_are_named_by_a_second_search() {
         let mut outside = OutsideBlocks::default();
-        let facts = Facts::default();
+        let facts = ClusterFacts::default();
         let mut searches = Vec::new();
         for number in 0..=MAX_PRESERVED {
             let block = BlockId::new(InodeId::ROOT, number as u32);

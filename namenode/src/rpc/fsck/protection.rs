@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use namespace::availability;
 use namespace::fsck::{FindingKind, PathFinding};
 use namespace::margin::Margin;
-use namespace::repair::{self, Facts};
+use namespace::repair::{self, ClusterFacts};
 use namespace::row::{BlockRow, BlockState};
 use namespace::stripe::Stripe;
 use namespace::stripes::{self, Erasures};
@@ -27,19 +27,19 @@ pub(super) struct BlockProtection {
 
 pub(super) struct ProtectionCache<'a, V> {
     state: &'a V,
-    facts: &'a Facts,
+    facts: &'a ClusterFacts,
     cached: BTreeMap<StripeId, (BlockProtection, Erasures)>,
     /// The stripes whose other blocks were returned by [`Self::unreferenced`].
     visited: BTreeSet<StripeId>,
 }
 
 impl<'a, V: View> ProtectionCache<'a, V> {
-    pub(super) const fn new(state: &'a V, facts: &'a Facts) -> Self {
+    pub(super) const fn new(state: &'a V, facts: &'a ClusterFacts) -> Self {
         Self { state, facts, cached: BTreeMap::new(), visited: BTreeSet::new() }
     }
 
     pub(super) fn of(&mut self, finding: &PathFinding) -> Result<Option<BlockProtection>, ViewError> {
-        let FindingKind::Block { block, row, .. } = &finding.what else { return Ok(None) };
+        let FindingKind::Block { block, row, .. } = &finding.kind else { return Ok(None) };
         let margin = availability::margin(row, self.facts);
         match row.stripe {
             _ if row.state != BlockState::Committed || is_unreferenced(*block, row) => Ok(None),
@@ -80,7 +80,7 @@ impl<'a, V: View> ProtectionCache<'a, V> {
 
     /// Returns the parity and the dead members of the stripe of a finding, once for each stripe. No file leads to them.
     pub(super) fn unreferenced(&mut self, finding: &PathFinding) -> Result<Vec<PathFinding>, ViewError> {
-        let FindingKind::Block { row: BlockRow { stripe: Some(id), .. }, .. } = finding.what else {
+        let FindingKind::Block { row: BlockRow { stripe: Some(id), .. }, .. } = finding.kind else {
             return Ok(Vec::new());
         };
         let stripe = if self.visited.insert(id) { Stripe::load(self.state, id)? } else { None };
@@ -90,7 +90,7 @@ impl<'a, V: View> ProtectionCache<'a, V> {
             let path = [format!("({role} of {id}, which protects ").as_bytes(), &finding.path, b")"].concat();
             let health = repair::health(row, self.facts);
             let what = FindingKind::Block { offset: 0, length: row.length, block: *block, row: row.clone(), health };
-            PathFinding { path, inode: block.inode(), what }
+            PathFinding { path, inode: block.inode(), kind: what }
         });
         Ok(findings.collect())
     }

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, unbounded};
 use namespace::fsck::{FsckProgress, PathFinding};
-use namespace::repair::{Facts, Liveness};
+use namespace::repair::{ClusterFacts, Liveness};
 use namespace::row::{BlockLocation, BlockRow};
 use tonic::Status;
 use types::{BlockId, ErrorKind};
@@ -64,7 +64,7 @@ impl BlockVerifier {
     pub(super) fn begin(
         &mut self,
         service: &ServiceContext,
-        facts: &Facts,
+        facts: &ClusterFacts,
         block: BlockId,
         row: BlockRow,
         finding: PathFinding,

@@ -4,7 +4,7 @@ use namespace::audit::AuditedOperation;
 use proto::v1::op::Kind;
 
 use crate::queries::ClientQuery;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::wire::{self, ClientRequest, RequestRefusal};
 
 /// An operation whose fields are valid.
@@ -16,7 +16,7 @@ pub(super) enum DecodedOp {
 }
 
 impl DecodedOp {
-    pub(super) fn new(kind: Option<Kind>, settings: &Settings) -> Result<Self, RequestRefusal> {
+    pub(super) fn new(kind: Option<Kind>, settings: &NamenodeSettings) -> Result<Self, RequestRefusal> {
         match kind {
             Some(kind) if ClientQuery::accepts(&kind) => Ok(Self::Query(ClientQuery::read(kind)?)),
             other => wire::request(other, settings).map(Self::Request),
@@ -48,7 +48,7 @@ mod tests {
             prost::encoding::encode_key(field, prost::encoding::WireType::LengthDelimited, &mut empty);
             empty.push(0);
             let Ok(v1::Op { kind: Some(kind), .. }) = prost::Message::decode(empty.as_slice()) else { continue };
-            if let Err(refused) = DecodedOp::new(Some(kind), &Settings::default()) {
+            if let Err(refused) = DecodedOp::new(Some(kind), &NamenodeSettings::default()) {
                 assert!(!refused.message.contains("is not served"), "field {field}: {}", refused.message);
             }
             kinds += 1;
@@ -62,7 +62,7 @@ mod tests {
         for kind in
             [Kind::Stat(v1::Stat { place: None, with_writers: false }), Kind::Access(v1::Access { place, mask: 8 })]
         {
-            let refused = DecodedOp::new(Some(kind), &Settings::default()).expect_err("an invalid query");
+            let refused = DecodedOp::new(Some(kind), &NamenodeSettings::default()).expect_err("an invalid query");
             assert_eq!(refused.class.code(), Code::InvalidArgument);
         }
     }

@@ -1,6 +1,6 @@
 //! Handles the delegations that a stream requests, and those that block its operations.
 
-use namespace::command::Origin;
+use namespace::command::CommandOrigin;
 use namespace::delegation::Delegation;
 use namespace::{Error, query};
 use proto::v1;
@@ -20,7 +20,7 @@ impl ClientStream {
     }
 
     /// Refuses a write journal for a file that another client has just needed. A retry gets the stored result.
-    pub(super) fn check_not_recalled(&self, file: InodeId, origin: Origin) -> Result<(), RequestRefusal> {
+    pub(super) fn check_not_recalled(&self, file: InodeId, origin: CommandOrigin) -> Result<(), RequestRefusal> {
         if !self.service.leader.recalls.is_paused(file, origin.session, self.service.clients.sessions.clock.now())
             || matches!(query::known_result(&*self.service.state.store, origin), Ok(Some(_)))
         {

@@ -12,7 +12,7 @@ use types::Code;
 use super::{ClientStream, StreamCompletion, StreamEnd, UnansweredOperation};
 use crate::audit::AuditRecord;
 use crate::rpc::jobs::NOT_FINALIZED;
-use crate::state::raft::{ProposalResults, Refusal};
+use crate::state::raft::{ProposalResults, RaftRefusal};
 use crate::wire;
 
 /// The size limit of a batch of replies, well below the maximum message size.
@@ -75,13 +75,13 @@ impl ClientStream {
             | StreamCompletion::ReadsRefused { tags, refusal } => {
                 self.service.metrics.refuse(refusal, tags.len());
                 let (code, message) = match refusal {
-                    Refusal::NotLeader if self.reads_only => {
+                    RaftRefusal::NotLeader if self.reads_only => {
                         (Code::NotLeader, "this namenode cannot determine how stale its state is; try another namenode")
                     }
-                    Refusal::NotLeader => return Err(StreamEnd::NotLeader),
-                    Refusal::Busy => (Code::Busy, "too many requests in progress; retry in a moment"),
-                    Refusal::Unknown => (Code::Unknown, "the leader changed; retry with the same sequence number"),
-                    Refusal::NotFinalized => (Code::NotSupported, NOT_FINALIZED),
+                    RaftRefusal::NotLeader => return Err(StreamEnd::NotLeader),
+                    RaftRefusal::Busy => (Code::Busy, "too many requests in progress; retry in a moment"),
+                    RaftRefusal::Unknown => (Code::Unknown, "the leader changed; retry with the same sequence number"),
+                    RaftRefusal::NotFinalized => (Code::NotSupported, NOT_FINALIZED),
                 };
                 let applied = self.service.state.progress.applied.get();
                 for tag in tags {

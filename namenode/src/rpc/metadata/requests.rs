@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use namespace::command::{
-    AddBlock, AllocateBlocks, Append, CloseSession, Command, Create, DeferredCommand, Delegate, Holder, NextGeneration,
-    OpenJournal, OpenSession, Origin, PathCheck, Principal, RecoverLease, Request, Where,
+    AddBlock, AllocateBlocks, Append, CloseSession, Command, CommandOrigin, Create, DeferredCommand, Delegate,
+    NextGeneration, ObservedLeaseHolder, OpenJournal, OpenSession, PathCheck, PathRef, Principal, RecoverLease,
+    Request,
 };
 use namespace::directory_policy::{self, DirectoryPolicy};
 use namespace::lock::{LockKind, LockOwner, LockRequest};
 use namespace::relay;
-use namespace::{Caller, Error, QueryError, class, query};
+use namespace::{AccessContext, Error, QueryError, class, query};
 use proto::v1::op::Kind;
 use proto::{SAFE_MODE, v1};
 use tracing::warn;
@@ -27,7 +28,7 @@ use crate::leader::LeaderEvent;
 use crate::queries::ClientQuery;
 use crate::readers::QueryResults;
 use crate::rpc::jobs::NOT_FINALIZED;
-use crate::settings::Settings;
+use crate::settings::NamenodeSettings;
 use crate::wire::{self, ClientRequest, RequestRefusal, TargetConstraints};
 
 /// The operations of a batch, grouped by how they are served.
@@ -110,7 +111,12 @@ impl ClientStream {
         self.reply(batch.replies).await
     }
 
-    fn decode(&mut self, tag: u64, kind: Option<Kind>, settings: &Settings) -> Result<DecodedOp, RequestRefusal> {
+    fn decode(
+        &mut self,
+        tag: u64,
+        kind: Option<Kind>,
+        settings: &NamenodeSettings,
+    ) -> Result<DecodedOp, RequestRefusal> {
         let Some(Kind::CommitDeferred(deferred)) = kind else { return DecodedOp::new(kind, settings) };
         let authorize = |claimed| self.resolve_principal(claimed)?.ok_or_else(|| self.no_principal());
         let (command, changes) = wire::commit_deferred(deferred, settings, authorize)?;
@@ -136,7 +142,7 @@ impl ClientStream {
         // An invalid principal is reported when the operation itself is checked.
         let Ok(Some(principal)) = self.resolve_principal(claimed.cloned()) else { return Ok(None) };
         let store = &*self.service.state.store;
-        let caller = Caller::of_query(store, Some(&principal)).map_err(QueryError::View);
+        let caller = AccessContext::of_query(store, Some(&principal)).map_err(QueryError::View);
         match caller.and_then(|caller| directory_policy::of_new_file(store, caller, &path)) {
             Ok(policy) => Ok(Some(policy)),
             // The command for an unnamed file does not resolve the intended path, so only this check can report the
@@ -275,7 +281,7 @@ impl ClientStream {
                         return Err(refused(Code::NotSupported, NOT_FINALIZED));
                     }
                 }
-                let origin = Origin { session, sequence: Sequence::new(sequence) };
+                let origin = CommandOrigin { session, sequence: Sequence::new(sequence) };
                 match command {
                     Command::Delegate(Delegate { directory, .. }) => self.check_uncontended(directory, session)?,
                     Command::OpenJournal(OpenJournal { inode, .. }) => self.check_not_recalled(inode, origin)?,
@@ -328,7 +334,7 @@ impl ClientStream {
         principal: Principal,
     ) -> Result<(), RequestRefusal> {
         let session = self.require_session()?;
-        let origin = Some(Origin { session, sequence: Sequence::new(0) });
+        let origin = Some(CommandOrigin { session, sequence: Sequence::new(0) });
         let principal = Some(principal);
         let request =
             Request { time: wall_clock(), origin, command: locks::command(inode, lock), principal, relay: None };
@@ -376,10 +382,10 @@ impl ClientStream {
     }
 
     /// Returns the session that holds the lease of a file, and the time until which the lease cannot be taken from it.
-    fn holder(&self, place: &Where, time: Timestamp) -> Option<Holder> {
+    fn holder(&self, place: &PathRef, time: Timestamp) -> Option<ObservedLeaseHolder> {
         let state = &*self.service.state.store;
         // The command will not have an earlier time than this: the clock of this machine may be behind that of the cluster.
-        let found = query::holder(state, Caller::SYSTEM, place)
+        let found = query::holder(state, AccessContext::SYSTEM, place)
             .and_then(|session| Ok((session, query::time(state)?.max(time))));
         let (session, now) = match found {
             Ok((session, now)) => (session?, now),
@@ -398,7 +404,7 @@ impl ClientStream {
             .sessions
             .lease_soft_limit
             .saturating_sub(self.service.clients.sessions.silence(session));
-        Some(Holder { session, soft_limit: now.saturating_add(remaining) })
+        Some(ObservedLeaseHolder { session, soft_limit: now.saturating_add(remaining) })
     }
 
     /// Places the blocks that a command allocates, and stores their targets in it.
@@ -419,8 +425,8 @@ impl ClientStream {
             }
             Command::AddBlock(AddBlock { inode, targets, .. })
             | Command::OpenJournal(OpenJournal { inode, targets }) => {
-                let place = Where { base: *inode, path: Vec::new() };
-                match query::stat(&*self.service.state.store, Caller::SYSTEM, &place) {
+                let place = PathRef { base: *inode, path: Vec::new() };
+                match query::stat(&*self.service.state.store, AccessContext::SYSTEM, &place) {
                     Ok(row) => {
                         spread = row.spread;
                         class = row.class;

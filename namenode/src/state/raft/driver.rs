@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use consensus::{AppliedState, Change, Core, LogStore, Manifest, Output, Progressed, Proposal};
+use consensus::{AppliedState, Core, CoreOutput, LogStore, Manifest, MembershipChange, Proposal, StageProgress};
 use crossbeam_channel::RecvTimeoutError;
 use namespace::command::{Command, Format, Request, SetLevel};
 use protobuf::Message as _;
@@ -58,7 +58,7 @@ pub(super) struct RaftDriver {
     /// The applied index that the core was last given.
     applied: u64,
     /// A buffer for outputs, empty between iterations and kept to reuse its allocation.
-    outputs: Vec<Output<ProposalCallback, ReadCallback>>,
+    outputs: Vec<CoreOutput<ProposalCallback, ReadCallback>>,
 }
 
 /// The clock of the core, which counts from the start of the driver.
@@ -91,7 +91,7 @@ impl RaftDriver {
         channels: DriverChannels,
         progress: Arc<RaftProgress>,
     ) -> Result<Self, RaftError> {
-        let settings = consensus::Settings {
+        let settings = consensus::CoreSettings {
             node: membership.node,
             tick: membership.tick,
             truncate_entries: membership.truncate_entries,
@@ -173,7 +173,7 @@ impl RaftDriver {
                 let now = self.clock.now();
                 messages.iter().for_each(|bytes| self.step(now, bytes));
             }
-            RaftInput::Proposal(proposal) => self.core.take(proposal),
+            RaftInput::Proposal(proposal) => self.core.submit(proposal),
             RaftInput::Read(callback) => self.core.read(callback),
             RaftInput::Unreachable(node) => self.core.unreachable(node),
             RaftInput::Fetched { index, term, complete } => self.core.fetched((index, term), complete),
@@ -181,7 +181,7 @@ impl RaftDriver {
             RaftInput::Change(change, callback) => self.change(&change, callback),
             RaftInput::Truncate => {
                 let roster = &self.channels.roster;
-                self.core.cut(self.progressed(), |node| roster.persisted(node));
+                self.core.truncate_now(self.progressed(), |node| roster.persisted(node));
             }
             RaftInput::Wake => {}
             RaftInput::Transfer(to) => self.core.transfer(self.clock.now(), to),
@@ -197,7 +197,7 @@ impl RaftDriver {
         }
     }
 
-    fn change(&mut self, change: &Change, callback: ChangeCallback) {
+    fn change(&mut self, change: &MembershipChange, callback: ChangeCallback) {
         let now = self.clock.now();
         let mut callback = Some(callback);
         let proposed = self.core.change(now, change, || {
@@ -209,9 +209,9 @@ impl RaftDriver {
         }
     }
 
-    fn progressed(&self) -> Progressed {
+    fn progressed(&self) -> StageProgress {
         let progress = &self.progress;
-        Progressed {
+        StageProgress {
             written: progress.written.get(),
             applied: progress.applied.get(),
             persisted: progress.persisted.get(),
@@ -225,7 +225,7 @@ impl RaftDriver {
         self.applied = progressed.applied;
         let now = self.clock.now();
         let roster = &self.channels.roster;
-        self.core.stalled(now, self.channels.disk.stalled());
+        self.core.set_stalled(now, self.channels.disk.stalled());
         if now >= self.next_address_check {
             self.next_address_check = now + ADDRESS_CHECK_INTERVAL;
             self.core.record(now, roster.unrecorded());
@@ -245,7 +245,7 @@ impl RaftDriver {
         let requests =
             commands.into_iter().map(|command| Request { time, origin: None, command, principal: None, relay: None });
         info!(%cluster, "formatting the namespace");
-        self.core.take(Proposal { requests: requests.collect(), ticket: Box::new(|_| {}) });
+        self.core.submit(Proposal { requests: requests.collect(), ticket: Box::new(|_| {}) });
     }
 
     /// Dispatches all outputs in order (invariant 4 of the core).
@@ -264,27 +264,27 @@ impl RaftDriver {
         Ok(())
     }
 
-    fn dispatch(&mut self, output: Output<ProposalCallback, ReadCallback>) -> Result<(), String> {
+    fn dispatch(&mut self, output: CoreOutput<ProposalCallback, ReadCallback>) -> Result<(), String> {
         match output {
-            Output::Send(messages) => self.channels.outbox.send(messages),
-            Output::Write(write) => self.send_to_log(LogTask::Write(write))?,
-            Output::Truncate { index, term } => self.send_to_log(LogTask::Truncate { index, term })?,
-            Output::Apply(entries) => self.send_to_apply(ApplyTask::Entries(entries))?,
-            Output::Fetch { from, manifest } => {
+            CoreOutput::Send(messages) => self.channels.outbox.send(messages),
+            CoreOutput::Write(write) => self.send_to_log(LogTask::Write(write))?,
+            CoreOutput::Truncate { index, term } => self.send_to_log(LogTask::Truncate { index, term })?,
+            CoreOutput::Apply(entries) => self.send_to_apply(ApplyTask::Entries(entries))?,
+            CoreOutput::Fetch { from, manifest } => {
                 drop(self.channels.fetches.send_replace(Some(SnapshotFetch { from, manifest })))
             }
-            Output::Install(manifest) => self.install(manifest)?,
-            Output::Lost { last, acknowledged } => {
+            CoreOutput::Install(manifest) => self.install(manifest)?,
+            CoreOutput::Lost { last, acknowledged } => {
                 let text = format!(
                     "its log ends at {last}, and it has acknowledged {acknowledged}: acknowledged entries are lost"
                 );
                 self.channels.quarantine.enter(&text);
                 return Err(text);
             }
-            Output::Truncatable(index) => self.progress.truncatable.raise(index),
-            Output::Refused(callback, refusal) => callback(Err(refusal)),
-            Output::Readable(callback, applied) => callback(Ok(applied)),
-            Output::ReadRefused(callback, refusal) => callback(Err(refusal)),
+            CoreOutput::Truncatable(index) => self.progress.truncatable.raise(index),
+            CoreOutput::Refused(callback, refusal) => callback(Err(refusal)),
+            CoreOutput::Readable(callback, applied) => callback(Ok(applied)),
+            CoreOutput::ReadRefused(callback, refusal) => callback(Err(refusal)),
         }
         Ok(())
     }

@@ -6,7 +6,7 @@
 
 use std::path::Path;
 
-use consensus::{Append, Contents, LogError, LogStore};
+use consensus::{LogAppend, LogContents, LogError, LogStore};
 use nonpoison::{Mutex, MutexGuard};
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::{Command, Config, Engine, LogBatch, MessageExt, ReadableSize, RecoveryMode};
@@ -80,7 +80,7 @@ impl EngineLog {
 }
 
 impl LogStore for EngineLog {
-    fn contents(&self) -> Result<Contents, LogError> {
+    fn contents(&self) -> Result<LogContents, LogError> {
         let hard_state: Option<HardState> = self.engine.get_message(GROUP, HARD_STATE).map_err(failed("read"))?;
         let truncated = self.truncated()?;
         let last = match (self.engine.first_index(GROUP), self.engine.last_index(GROUP)) {
@@ -105,7 +105,7 @@ impl LogStore for EngineLog {
             let found = format!("term {}, last entry {last} of term {last_term}", hard_state.term);
             return Err(LogError::Damaged(format!("it has {found}, and was known to have {mark:?}")));
         }
-        Ok(Contents { hard_state, truncated, last })
+        Ok(LogContents { hard_state, truncated, last })
     }
 
     fn entries(&self, low: u64, high: u64, budget: u64) -> Result<Vec<Entry>, LogError> {
@@ -117,7 +117,7 @@ impl LogStore for EngineLog {
         Ok(entries)
     }
 
-    fn append(&self, append: &Append) -> Result<u64, LogError> {
+    fn append(&self, append: &LogAppend) -> Result<u64, LogError> {
         let mut batch = LogBatch::with_capacity(2);
         batch.add_entries::<EntryCodec>(GROUP, &append.entries).map_err(failed("store the entries"))?;
         if let Some(hard_state) = &append.hard_state {
@@ -178,7 +178,7 @@ mod tests {
 
     fn append(log: &EngineLog, entries: &[Entry]) {
         let hard_state = HardState { term: 3, vote: 2, ..HardState::default() };
-        log.append(&Append { entries: entries.to_vec(), hard_state: Some(hard_state) }).expect("stored");
+        log.append(&LogAppend { entries: entries.to_vec(), hard_state: Some(hard_state) }).expect("stored");
     }
 
     fn log_file(dir: &Path) -> PathBuf {
@@ -190,7 +190,7 @@ mod tests {
     fn entries_and_vote_survive_a_restart() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let log = EngineLog::open(dir.path()).expect("opens");
-        assert_eq!(log.contents(), Ok(Contents::default()));
+        assert_eq!(log.contents(), Ok(LogContents::default()));
         append(&log, &[entry(1, 1, "a"), entry(2, 1, "b"), entry(3, 1, "c")]);
         // A new leader's entries replace the log from their first index on.
         append(&log, &[entry(2, 3, "B")]);
@@ -224,7 +224,7 @@ mod tests {
         let contents = log.contents().expect("intact");
         assert_eq!((contents.truncated, contents.last), ((index, 4), index), "at {index}");
         assert_eq!((contents.hard_state.term, contents.hard_state.vote, contents.hard_state.commit), (4, 0, index));
-        log.append(&Append { entries: vec![entry(index + 1, 4, "new")], hard_state: None }).expect("stored");
+        log.append(&LogAppend { entries: vec![entry(index + 1, 4, "new")], hard_state: None }).expect("stored");
         drop(log);
         let log = EngineLog::open(dir.path()).expect("opens");
         assert_eq!(log.contents().map(|contents| contents.last), Ok(index + 1));
@@ -240,7 +240,7 @@ mod tests {
         append(&log, &[entry(1, 1, "a")]);
         fs::rename(&path, &moved).expect("renamed");
         fs::create_dir(&path).expect("created");
-        let refused = log.append(&Append { entries: vec![entry(2, 1, "b")], hard_state: None });
+        let refused = log.append(&LogAppend { entries: vec![entry(2, 1, "b")], hard_state: None });
         let reason = refused.expect_err("it would be lost").to_string();
         assert!(reason.contains("was deleted, moved or unmounted"), "{reason}");
     }

@@ -15,7 +15,7 @@ impl StateObserver for NoopObserver {
     fn classes_changed(&mut self, _: namespace::class::ClassTable) {}
     fn nodes_changed(&mut self, _: Vec<NodeRow>, _: Vec<namespace::query::KeyedNode>, _: BTreeSet<StorageId>) {}
     fn keys_changed(&mut self, _: Vec<namespace::token_key::TokenKey>) {}
-    fn stored(&mut self, _: &[Write]) -> Result<(), ViewError> {
+    fn stored(&mut self, _: &[RowWrite]) -> Result<(), ViewError> {
         Ok(())
     }
     fn garbage_added(&mut self) {}
@@ -89,7 +89,7 @@ impl RaftFixture {
         Ok(Self { raft, progress })
     }
 
-    fn propose(&self, commands: usize) -> Result<ProposalResults, Refusal> {
+    fn propose(&self, commands: usize) -> Result<ProposalResults, RaftRefusal> {
         let (sender, receiver) = mpsc::channel();
         let request =
             Request { time: wall_clock(), origin: None, command: Command::Noop(Noop), principal: None, relay: None };
@@ -97,7 +97,7 @@ impl RaftFixture {
         receiver.recv_timeout(TIMEOUT).expect("every proposal is answered")
     }
 
-    fn read(&self) -> Result<u64, Refusal> {
+    fn read(&self) -> Result<u64, RaftRefusal> {
         let (sender, receiver) = mpsc::channel();
         self.raft.handle().read(Box::new(move |result| sender.send(result).expect("awaited")));
         receiver.recv_timeout(TIMEOUT).expect("every read is answered")
@@ -202,7 +202,7 @@ fn log_shorter_than_the_state_is_refused() {
     std::fs::remove_dir_all(dir.path().join("log")).expect("removed");
     assert!(matches!(
         RaftFixture::start(dir.path(), vec![1]),
-        Err(RaftError::Start(StartError::LogShort { last: 0, .. }))
+        Err(RaftError::Start(CoreStartError::LogShort { last: 0, .. }))
     ));
 }
 
@@ -212,8 +212,8 @@ fn follower_refuses_proposals_and_reads() {
     use protobuf::Message as _;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let member = RaftFixture::start(dir.path(), vec![1, 2, 3]).expect("starts");
-    assert_eq!(member.propose(1).expect_err("there is no leader"), Refusal::NotLeader);
-    assert_eq!(member.read(), Err(Refusal::NotLeader));
+    assert_eq!(member.propose(1).expect_err("there is no leader"), RaftRefusal::NotLeader);
+    assert_eq!(member.read(), Err(RaftRefusal::NotLeader));
     let forwarded = ::raft::eraftpb::Message {
         msg_type: ::raft::eraftpb::MessageType::MsgPropose,
         from: 2,
@@ -222,7 +222,7 @@ fn follower_refuses_proposals_and_reads() {
     };
     let messages = vec![forwarded.write_to_bytes().expect("encodes"), vec![0xff; 9]];
     member.raft.handle().messages(messages).expect("room");
-    assert_eq!(member.propose(1).expect_err("there is no leader"), Refusal::NotLeader);
+    assert_eq!(member.propose(1).expect_err("there is no leader"), RaftRefusal::NotLeader);
     assert_eq!(member.progress.applied.get(), 0);
     member.raft.stop();
     let others = RaftFixture::start(dir.path(), vec![1]);

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use consensus::{LogStore, Merged, Write};
+use consensus::{LogStore, LogWrite, LogWriteBatch};
 use crossbeam_channel::Sender as SignalSender;
 
 use super::watchdog::DiskActivity;
@@ -19,7 +19,7 @@ pub(super) const QUEUE_CAPACITY: usize = 1024;
 const MERGE_BYTES: usize = 16 << 20;
 
 pub(super) enum LogTask {
-    Write(Write),
+    Write(LogWrite),
     Truncate {
         index: u64,
         term: u64,
@@ -42,7 +42,7 @@ impl LogWriter {
     pub(super) fn run(self) -> Result<(), String> {
         while let Ok(task) = self.tasks.recv() {
             let mut task = Some(task);
-            let mut merged = Merged::default();
+            let mut merged = LogWriteBatch::default();
             let mut truncate = None;
             let mut barrier = None;
             while let Some(next) = task {
@@ -74,7 +74,7 @@ impl LogWriter {
         Ok(())
     }
 
-    fn write(&self, merged: Merged) {
+    fn write(&self, merged: LogWriteBatch) {
         if merged.number == 0 {
             return;
         }

@@ -7,8 +7,8 @@ fn open(dir: &Path) -> StateStore {
     StateStore::open(dir, ByteSize::mib(8)).expect("opens")
 }
 
-fn put(key: &[u8], value: &[u8]) -> Write {
-    Write { key: key.to_vec(), value: Some(value.to_vec()) }
+fn put(key: &[u8], value: &[u8]) -> RowWrite {
+    RowWrite { key: key.to_vec(), value: Some(value.to_vec()) }
 }
 
 fn at(index: u64) -> AppliedState {
@@ -56,7 +56,7 @@ fn snapshot_ignores_later_commits() {
     store.commit(&[put(b"a", b"1"), put(b"b", b"1")], &at(1)).expect("stored");
     let state = store.state();
     let before = state.snapshot();
-    store.commit(&[put(b"a", b"2"), Write { key: b"b".to_vec(), value: None }], &at(2)).expect("stored");
+    store.commit(&[put(b"a", b"2"), RowWrite { key: b"b".to_vec(), value: None }], &at(2)).expect("stored");
     assert_eq!(before.get(b"a"), Ok(Some(b"1".to_vec())));
     assert_eq!(before.scan(b"a", b"c", 9).map(|rows| rows.len()), Ok(2));
     assert_eq!(store.scan(b"a", b"c", 9), Ok(vec![(b"a".to_vec(), b"2".to_vec())]));
@@ -70,7 +70,7 @@ fn last_row_of_a_range_is_found_on_disk_and_in_memory() {
     let store = open(dir.path());
     store.commit(&[put(b"a", b"1"), put(b"b", b"1"), put(b"d", b"1")], &at(1)).expect("stored");
     store.flush().expect("flushed");
-    store.commit(&[put(b"c", b"2"), Write { key: b"b".to_vec(), value: None }], &at(2)).expect("stored");
+    store.commit(&[put(b"c", b"2"), RowWrite { key: b"b".to_vec(), value: None }], &at(2)).expect("stored");
     let state = store.state();
     let snapshot = state.snapshot();
     for (from, to, last) in [("a", "d", Some("c")), ("a", "c", Some("a")), ("b", "c", None), ("d", "e", Some("d"))] {
@@ -87,7 +87,7 @@ fn last_row_of_a_range_is_found_on_disk_and_in_memory() {
 fn damaged_file_is_an_error_and_not_a_short_listing() {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let store = open(dir.path());
-    let rows: Vec<Write> = (0..20_000_u32).map(|n| put(&n.to_be_bytes(), &n.to_le_bytes().repeat(9))).collect();
+    let rows: Vec<RowWrite> = (0..20_000_u32).map(|n| put(&n.to_be_bytes(), &n.to_le_bytes().repeat(9))).collect();
     store.commit(&rows, &at(1)).expect("stored");
     store.flush().expect("flushed");
     drop(store);

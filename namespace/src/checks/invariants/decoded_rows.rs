@@ -7,7 +7,7 @@ use types::{BlockId, InodeId, NodeId, SessionId, StorageId, TrashId};
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKeyRow, PublicKey, SessionOwner};
 use crate::model::{
     AccessKeyRow, BlockRow, DelegationRow, DirectoryRow, EntryRow, ExtentRow, GarbageRow, HandlesRow, HolderRow,
-    InodeRow, Kind, LeaseRow, LinkRow, LockFamily, LockOwner, LocksRow, MemoryView, NodeRow, PartRow, ResultRow,
+    InodeKind, InodeRow, LeaseRow, LinkRow, LockFamily, LockOwner, LocksRow, MemoryView, NodeRow, PartRow, ResultRow,
     SessionRow, SystemRow, TokenKey, TokenKeysRow, TrashRow, UploadRow, UserRow, XattrRow, codec, key,
 };
 
@@ -28,7 +28,7 @@ pub(super) struct DecodedRows {
     pub(super) open_files: BTreeSet<(SessionId, InodeId)>,
     pub(super) pending: BTreeSet<(SessionId, BlockId)>,
     pub(super) allowances: BTreeMap<SessionId, u32>,
-    pub(super) garbage: BTreeMap<InodeId, Kind>,
+    pub(super) garbage: BTreeMap<InodeId, InodeKind>,
     pub(super) removals: BTreeSet<(StorageId, BlockId)>,
     /// Blocks with a second removal, scheduled after a replica was found on a disk. Only deleted blocks may have one.
     pub(super) removed_twice: BTreeSet<BlockId>,

@@ -21,7 +21,7 @@ subject! {
         ("{inode} has no name yet"), remedy ("specify where to publish it, or abandon it");
     /// The first `names` names of `place` lead to a symbolic link, which the caller may follow.
     SymlinkOnTheWay = 50 {
-        0 place: Where,
+        0 place: PathRef,
         1 names: u32,
         #[cbor(with = "minicbor::bytes")]
         2 target: Vec<u8>,
@@ -36,7 +36,7 @@ subject! {
         ("the limit of {limit} hard links is reached"), remedy ("copy the file");
     LinkDirectory = 54 { 0 place: String } => Code::NotPermitted, at place,
         ("operation not permitted: a directory cannot have hard links"), remedy ("create a symbolic link to it");
-    BadKind = 55 { 0 kind: Kind } => Code::InvalidArgument,
+    BadKind = 55 { 0 kind: InodeKind } => Code::InvalidArgument,
         ("cannot create a {kind:?} with this operation"),
         remedy ("specify a fifo, a socket, or a device with its number");
     NoSuchTrash = 105 { 0 uid: u32, 1 item: TrashId } => Code::NotFound,

@@ -3,7 +3,7 @@
 use types::StorageId;
 use types::storage_class::Medium;
 
-use super::{Plan, Volume};
+use super::{BalancePlanner, BalancedVolume};
 
 /// The bytes that a volume must and may give or take.
 struct Contribution {
@@ -12,14 +12,14 @@ struct Contribution {
     most: u64,
 }
 
-impl Plan {
+impl BalancePlanner {
     /// Completes the plan as if any byte could move anywhere within its medium. Returns the bytes that this adds.
     pub fn estimate_rest(&mut self) -> u64 {
         Medium::ALL.into_iter().map(|medium| self.estimate_medium(medium)).sum()
     }
 
     fn estimate_medium(&mut self, medium: Medium) -> u64 {
-        let contribution = |volume: &Volume, distance: u64, most: u64| {
+        let contribution = |volume: &BalancedVolume, distance: u64, most: u64| {
             let tolerance = (volume.capacity / 1000).saturating_mul(self.threshold_permille.into());
             Contribution { storage: volume.location.storage, least: distance.saturating_sub(tolerance).min(most), most }
         };

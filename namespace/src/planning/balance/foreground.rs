@@ -1,6 +1,6 @@
 //! Throttles a balance on a datanode while client requests there are much slower than usual.
 //!
-//! 1. The share of the bandwidth never falls below [`LEAST`], so a balance finishes under any client load.
+//! 1. The share of the bandwidth never falls below [`MIN_SHARE`], so a balance finishes under any client load.
 //! 2. The share is halved for each sample with slow requests, and grows by a tenth of the bandwidth for every other
 //!    sample.
 //! 3. The baseline latency falls within seconds but rises only over minutes. A slowdown caused by the balance thus
@@ -9,9 +9,9 @@
 use std::time::Duration;
 
 /// The full bandwidth, in thousandths.
-pub const WHOLE: u32 = 1000;
+pub const FULL_SHARE: u32 = 1000;
 /// The minimum share, in thousandths (invariant 1).
-pub const LEAST: u32 = 100;
+pub const MIN_SHARE: u32 = 100;
 const SHARE_STEP: u32 = 100;
 /// The multiple of the baseline latency above which requests count as slow.
 const SLOWDOWN_FACTOR: u32 = 3;
@@ -42,12 +42,12 @@ impl ClientLoad {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ClientIoKind {
     Reads,
     Writes,
 }
 
-impl Kind {
+impl ClientIoKind {
     pub const fn name(self) -> &'static str {
         match self {
             Self::Reads => "reads",
@@ -59,36 +59,36 @@ impl Kind {
 /// The observation that caused a balance to be throttled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ThrottleReason {
-    pub kind: Kind,
-    pub takes: Duration,
-    pub usually: Duration,
+    pub kind: ClientIoKind,
+    pub latency: Duration,
+    pub baseline: Duration,
 }
 
 /// The balance throttle of one datanode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Foreground {
+pub struct BalanceThrottle {
     reads: Option<Duration>,
     writes: Option<Duration>,
     share: u32,
     /// The most recent observation that reduced the share.
-    why: Option<ThrottleReason>,
+    reason: Option<ThrottleReason>,
 }
 
-impl Default for Foreground {
+impl Default for BalanceThrottle {
     fn default() -> Self {
-        Self { reads: None, writes: None, share: WHOLE, why: None }
+        Self { reads: None, writes: None, share: FULL_SHARE, reason: None }
     }
 }
 
-impl Foreground {
+impl BalanceThrottle {
     /// Updates the share with the client requests since the previous sample.
-    pub fn look(&mut self, reads: ClientLoad, writes: ClientLoad) {
-        let reads = detect_slowdown(Kind::Reads, &mut self.reads, reads);
-        let writes = detect_slowdown(Kind::Writes, &mut self.writes, writes);
+    pub fn observe(&mut self, reads: ClientLoad, writes: ClientLoad) {
+        let reads = detect_slowdown(ClientIoKind::Reads, &mut self.reads, reads);
+        let writes = detect_slowdown(ClientIoKind::Writes, &mut self.writes, writes);
         // Multiplicative decrease and additive increase (invariants 1 and 2).
         match reads.or(writes) {
-            Some(reason) => (self.share, self.why) = ((self.share / 2).max(LEAST), Some(reason)),
-            None => self.share = (self.share + SHARE_STEP).min(WHOLE),
+            Some(reason) => (self.share, self.reason) = ((self.share / 2).max(MIN_SHARE), Some(reason)),
+            None => self.share = (self.share + SHARE_STEP).min(FULL_SHARE),
         }
     }
 
@@ -98,13 +98,17 @@ impl Foreground {
     }
 
     /// Returns the latest reason for throttling, or `None` at the full share.
-    pub fn why(&self) -> Option<ThrottleReason> {
-        self.why.filter(|_| self.share < WHOLE)
+    pub fn reason(&self) -> Option<ThrottleReason> {
+        self.reason.filter(|_| self.share < FULL_SHARE)
     }
 }
 
 /// Compares a sample with the baseline latency, and updates the baseline.
-fn detect_slowdown(kind: Kind, baseline_slot: &mut Option<Duration>, served: ClientLoad) -> Option<ThrottleReason> {
+fn detect_slowdown(
+    kind: ClientIoKind,
+    baseline_slot: &mut Option<Duration>,
+    served: ClientLoad,
+) -> Option<ThrottleReason> {
     let takes = served.mean()?;
     let usually = *baseline_slot.get_or_insert(takes);
     // The baseline rises slowly and falls quickly (invariant 3).
@@ -114,8 +118,8 @@ fn detect_slowdown(kind: Kind, baseline_slot: &mut Option<Duration>, served: Cli
     });
     (takes > usually.saturating_mul(SLOWDOWN_FACTOR) && takes > usually + MIN_SLOWDOWN).then_some(ThrottleReason {
         kind,
-        takes,
-        usually,
+        latency: takes,
+        baseline: usually,
     })
 }
 
@@ -134,63 +138,64 @@ mod tests {
     /// Checks invariants 1 and 2.
     #[test]
     fn share_shrinks_under_slow_requests_and_recovers() {
-        let mut node = Foreground::default();
-        node.look(served(5), NONE);
-        assert_eq!((node.share(), node.why()), (WHOLE, None));
+        let mut node = BalanceThrottle::default();
+        node.observe(served(5), NONE);
+        assert_eq!((node.share(), node.reason()), (FULL_SHARE, None));
         let slower = [(); 5].map(|()| {
-            node.look(served(40), NONE);
+            node.observe(served(40), NONE);
             node.share()
         });
         assert_eq!(slower, [500, 250, 125, 100, 100]);
-        let reason = node.why().expect("it is held back");
-        assert_eq!((reason.kind, reason.takes), (Kind::Reads, Duration::from_millis(40)));
-        assert!(reason.usually < Duration::from_millis(6), "{reason:?}");
-        node.look(served(5), NONE);
-        assert_eq!((node.share(), node.why()), (200, Some(reason)), "the last reason is kept");
-        (0..8).for_each(|_| node.look(NONE, NONE));
-        assert_eq!((node.share(), node.why()), (WHOLE, None), "an idle datanode is not throttled");
+        let reason = node.reason().expect("it is held back");
+        assert_eq!((reason.kind, reason.latency), (ClientIoKind::Reads, Duration::from_millis(40)));
+        assert!(reason.baseline < Duration::from_millis(6), "{reason:?}");
+        node.observe(served(5), NONE);
+        assert_eq!((node.share(), node.reason()), (200, Some(reason)), "the last reason is kept");
+        (0..8).for_each(|_| node.observe(NONE, NONE));
+        assert_eq!((node.share(), node.reason()), (FULL_SHARE, None), "an idle datanode is not throttled");
     }
 
     #[test]
     fn small_samples_and_small_slowdowns_do_not_throttle() {
-        let mut node = Foreground::default();
-        node.look(served(1), served(1));
-        node.look(served(14), served(14));
-        node.look(ClientLoad { requests: MIN_REQUESTS - 1, took: Duration::from_secs(9) }, NONE);
-        assert_eq!(node.share(), WHOLE);
-        node.look(NONE, served(40));
-        assert_eq!(node.why().map(|why| why.kind), Some(Kind::Writes));
+        let mut node = BalanceThrottle::default();
+        node.observe(served(1), served(1));
+        node.observe(served(14), served(14));
+        node.observe(ClientLoad { requests: MIN_REQUESTS - 1, took: Duration::from_secs(9) }, NONE);
+        assert_eq!(node.share(), FULL_SHARE);
+        node.observe(NONE, served(40));
+        assert_eq!(node.reason().map(|why| why.kind), Some(ClientIoKind::Writes));
     }
 
     /// Checks invariant 3.
     #[test]
     fn permanently_slower_disk_becomes_the_baseline() {
-        let mut node = Foreground::default();
-        node.look(served(5), NONE);
-        let minutes = |node: &mut Foreground, minutes: u32| (0..60 * minutes).for_each(|_| node.look(served(40), NONE));
+        let mut node = BalanceThrottle::default();
+        node.observe(served(5), NONE);
+        let minutes =
+            |node: &mut BalanceThrottle, minutes: u32| (0..60 * minutes).for_each(|_| node.observe(served(40), NONE));
         minutes(&mut node, 1);
-        assert_eq!(node.share(), LEAST, "that may be the balance itself");
+        assert_eq!(node.share(), MIN_SHARE, "that may be the balance itself");
         minutes(&mut node, 10);
-        assert_eq!(node.share(), WHOLE);
-        (0..30).for_each(|_| node.look(served(5), NONE));
-        node.look(served(40), NONE);
-        assert_eq!(node.share(), WHOLE / 2, "the baseline falls quickly");
+        assert_eq!(node.share(), FULL_SHARE);
+        (0..30).for_each(|_| node.observe(served(5), NONE));
+        node.observe(served(40), NONE);
+        assert_eq!(node.share(), FULL_SHARE / 2, "the baseline falls quickly");
     }
 
     proptest! {
         /// Checks invariants 1 and 2 for arbitrary samples.
         #[test]
         fn share_stays_within_bounds(samples in prop::collection::vec(any::<(u64, u64, u64, u64)>(), 0..200)) {
-            let mut node = Foreground::default();
+            let mut node = BalanceThrottle::default();
             for (requests, took, writes, wrote) in samples {
                 let before = node.share();
                 let of = |requests, nanos| ClientLoad { requests, took: Duration::from_nanos(nanos) };
-                node.look(of(requests, took), of(writes, wrote));
-                prop_assert!((LEAST..=WHOLE).contains(&node.share()));
-                let halved = (before / 2).max(LEAST);
-                let grown = (before + SHARE_STEP).min(WHOLE);
+                node.observe(of(requests, took), of(writes, wrote));
+                prop_assert!((MIN_SHARE..=FULL_SHARE).contains(&node.share()));
+                let halved = (before / 2).max(MIN_SHARE);
+                let grown = (before + SHARE_STEP).min(FULL_SHARE);
                 prop_assert!(node.share() == halved || node.share() == grown, "{} after {}", node.share(), before);
-                prop_assert_eq!(node.why().is_none(), node.share() == WHOLE);
+                prop_assert_eq!(node.reason().is_none(), node.share() == FULL_SHARE);
             }
         }
     }

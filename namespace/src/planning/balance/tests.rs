@@ -15,7 +15,7 @@ fn block(number: u32) -> BlockId {
 }
 
 /// Returns volume `id` on host `id`, in one of two racks.
-fn member(id: u8, free: u64) -> Member {
+fn member(id: u8, free: u64) -> VolumeFacts {
     let candidate = Candidate {
         location: location(id),
         host: format!("dn{id}"),
@@ -25,12 +25,12 @@ fn member(id: u8, free: u64) -> Member {
         free: ByteSize::new(free),
         writers: 0,
     };
-    Member { candidate, liveness: Liveness::Alive }
+    VolumeFacts { candidate, liveness: Liveness::Alive }
 }
 
-fn facts(members: impl IntoIterator<Item = Member>) -> Facts {
+fn facts(members: impl IntoIterator<Item = VolumeFacts>) -> ClusterFacts {
     let members = members.into_iter().map(|member| (member.candidate.location.storage, member)).collect();
-    Facts { members, ..Facts::default() }
+    ClusterFacts { members, ..ClusterFacts::default() }
 }
 
 fn row(replicas: &[u8], length: u64) -> BlockRow {
@@ -58,13 +58,13 @@ fn row(replicas: &[u8], length: u64) -> BlockRow {
 
 fn used(rows: &[BlockRow]) -> BTreeMap<StorageId, u64> {
     let mut used = BTreeMap::new();
-    rows.iter().for_each(|row| weigh(row, &mut used));
+    rows.iter().for_each(|row| add_block_usage(row, &mut used));
     used
 }
 
 /// Runs one planning pass over all blocks. Returns the moves with their row indexes, and the plan.
-fn plan(rows: &[BlockRow], facts: &Facts, threshold: u32) -> (Vec<(usize, Move)>, Plan) {
-    let mut plan = Plan::new(facts, &used(rows), threshold);
+fn plan(rows: &[BlockRow], facts: &ClusterFacts, threshold: u32) -> (Vec<(usize, BalanceMove)>, BalancePlanner) {
+    let mut plan = BalancePlanner::new(facts, &used(rows), threshold);
     let moves = rows
         .iter()
         .enumerate()
@@ -86,7 +86,7 @@ fn volumes_on_one_disk_share_its_free_space() {
 
 #[test]
 fn temporarily_unavailable_nodes_are_awaited() {
-    let with = |id, liveness| Member { liveness, ..member(id, 500) };
+    let with = |id, liveness| VolumeFacts { liveness, ..member(id, 500) };
     let mut unreported = member(3, 0);
     unreported.candidate.capacity = ByteSize::ZERO;
     let dead = with(5, Liveness::Dead);
@@ -98,7 +98,7 @@ fn temporarily_unavailable_nodes_are_awaited() {
     assert_eq!(awaited(&facts), BTreeSet::from([node(3), node(4)]));
 }
 
-fn apply_moves(rows: &mut [BlockRow], moves: &[(usize, Move)]) {
+fn apply_moves(rows: &mut [BlockRow], moves: &[(usize, BalanceMove)]) {
     for (at, step) in moves {
         rows[*at].replicas.retain(|location| *location != step.source);
         rows[*at].replicas.push(step.target);
@@ -133,7 +133,8 @@ fn only_healthy_blocks_move() {
     let all = facts((1..=4).map(|id| member(id, 400)));
     let full: Vec<BlockRow> = (0..60).map(|_| row(&[1, 2, 3], 10)).collect();
     let used = used(&full);
-    let considered = |row: &BlockRow, facts: &Facts| Plan::new(facts, &used, 50).consider(block(0), row, facts);
+    let considered =
+        |row: &BlockRow, facts: &ClusterFacts| BalancePlanner::new(facts, &used, 50).consider(block(0), row, facts);
     let good = row(&[1, 2, 3], 10);
     assert!(considered(&good, &all).is_some());
     let short = BlockRow { wanted: 4, ..good.clone() };
@@ -161,40 +162,40 @@ fn only_healthy_blocks_move() {
 fn source_is_kept_if_another_replica_is_lost() {
     let mut facts = facts((1..=4).map(|id| member(id, 400)));
     let copied = row(&[1, 2, 3], 10);
-    assert!(may_give_up(&copied, location(1).storage, location(4), &facts));
+    assert!(may_remove_source(&copied, location(1).storage, location(4), &facts));
     facts.members.get_mut(&location(2).storage).expect("exists").liveness = Liveness::Dead;
-    assert!(!may_give_up(&copied, location(1).storage, location(4), &facts));
+    assert!(!may_remove_source(&copied, location(1).storage, location(4), &facts));
 }
 
 #[test]
 fn suspect_replica_does_not_cover_rack_of_source() {
     let mut facts = facts((1..=4).map(|id| member(id, 400)));
-    let may_move = |facts: &Facts| respects_placement(&row(&[1, 2, 3], 10), location(1), location(4), facts);
+    let may_move = |facts: &ClusterFacts| respects_placement(&row(&[1, 2, 3], 10), location(1), location(4), facts);
     assert!(may_move(&facts));
     facts.members.get_mut(&location(3).storage).expect("exists").liveness = Liveness::Suspect;
     assert!(!may_move(&facts));
 }
 
 /// Generates up to eight volumes on six hosts, some unavailable, and blocks with replicas on distinct hosts.
-fn case() -> impl Strategy<Value = (Facts, Vec<BlockRow>)> {
+fn case() -> impl Strategy<Value = (ClusterFacts, Vec<BlockRow>)> {
     let liveness = prop_oneof![6 => Just(Liveness::Alive), 1 => Just(Liveness::Suspect), 1 => Just(Liveness::Dead)];
     let members = prop::collection::vec((0_u8..6, 0_u8..3, 0..CAPACITY, liveness, 0_u8..10), 2..8);
     let blocks = prop::collection::vec((prop::collection::vec(0_u8..8, 1..4), 1_u64..40), 0..80);
     (members, blocks).prop_map(|(members, blocks)| {
         let mut standings = BTreeMap::new();
-        let members: Vec<Member> = (0..)
+        let members: Vec<VolumeFacts> = (0..)
             .zip(&members)
             .map(|(id, (host, rack, free, liveness, standing))| {
                 if *standing == 0 {
                     standings.insert(location(id).node, Availability::Draining);
                 }
-                let Member { candidate, .. } = member(id, *free);
+                let VolumeFacts { candidate, .. } = member(id, *free);
                 let candidate = Candidate { host: format!("dn{host}"), rack: format!("/r{rack}"), ..candidate };
-                Member { candidate, liveness: *liveness }
+                VolumeFacts { candidate, liveness: *liveness }
             })
             .collect();
         let count = members.len();
-        let facts = Facts { standings, ..facts(members) };
+        let facts = ClusterFacts { standings, ..facts(members) };
         let host = |id: &u8| facts.members[&location(*id).storage].candidate.host.clone();
         let rows = blocks.into_iter().map(|(ids, length)| {
             let mut hosts = BTreeSet::new();
@@ -216,7 +217,7 @@ proptest! {
         let (moves, _) = plan(&rows, &facts, threshold);
         for (at, step) in &moves {
             prop_assert!(is_sound(step, &rows[*at], &facts));
-            prop_assert!(may_give_up(&rows[*at], step.source.storage, step.target, &facts), "invariant 1");
+            prop_assert!(may_remove_source(&rows[*at], step.source.storage, step.target, &facts), "invariant 1");
         }
         apply_moves(&mut rows, &moves);
         for (before, after) in before.iter().zip(&rows) {
@@ -233,7 +234,7 @@ proptest! {
     fn balancing_ends_and_moves_no_byte_twice((facts, mut rows) in case(), threshold in 1_u32..200) {
         let start = rows.clone();
         let imbalance = |rows: &[BlockRow]| -> u64 {
-            Plan::new(&facts, &used(rows), threshold).volumes().map(|volume| volume.used.abs_diff(volume.share)).sum()
+            BalancePlanner::new(&facts, &used(rows), threshold).volumes().map(|volume| volume.used.abs_diff(volume.share)).sum()
         };
         let mut taken: BTreeMap<StorageId, u64> = BTreeMap::new();
         let mut rounds = 0;
@@ -265,7 +266,7 @@ fn estimate_matches_plan_of_small_blocks() {
     let facts = facts((1..=5).map(|id| member(id, CAPACITY)));
     let rows: Vec<_> = (0..2000).map(|index| row(&[1 + (index % 4) as u8], 1)).collect();
     for threshold in [10, 50, 200, 500] {
-        let mut estimate = Plan::new(&facts, &used(&rows), threshold);
+        let mut estimate = BalancePlanner::new(&facts, &used(&rows), threshold);
         assert_eq!(estimate.estimate_rest(), plan(&rows, &facts, threshold).0.len() as u64, "{threshold}");
         assert!(estimate.is_even());
     }

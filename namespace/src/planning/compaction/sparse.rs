@@ -6,7 +6,7 @@
 use types::checksum::CHUNK;
 use types::{BlockOffset, ByteSize, InodeId};
 
-use super::{ExtentRun, LONGEST};
+use super::{ExtentRun, MAX_RUN_BYTES};
 use crate::model::limits::MAX_JOINED;
 use crate::model::{BlockRow, JoinedExtent};
 
@@ -35,7 +35,9 @@ impl SparsePlanner {
     /// Adds an extent, and returns the run that is complete before it. A run may be longer than a block: see [`ExtentRun::split_off`].
     pub fn next(&mut self, inode: InodeId, extent: JoinedExtent) -> Option<ExtentRun> {
         let is_complete = |run: &mut ExtentRun| {
-            run.inode != inode || run.pieces.len() == MAX_JOINED || self.bytes + extent.length.get() > LONGEST.get()
+            run.inode != inode
+                || run.pieces.len() == MAX_JOINED
+                || self.bytes + extent.length.get() > MAX_RUN_BYTES.get()
         };
         let complete = self.run.take_if(is_complete);
         self.bytes = extent.length.get() + if self.run.is_some() { self.bytes } else { 0 };
@@ -52,7 +54,7 @@ impl SparsePlanner {
 impl ExtentRun {
     /// Shortens the run to what one block of a file holds, and returns the rest.
     pub fn split_off(&mut self, block_size: ByteSize) -> Option<Self> {
-        let mut room = block_size.min(LONGEST).get();
+        let mut room = block_size.min(MAX_RUN_BYTES).get();
         let first_excess = self.pieces.iter().position(|piece| {
             let fits = piece.length.get() <= room;
             room -= if fits { piece.length.get() } else { 0 };

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use types::storage_class::Medium;
 use types::{ByteSize, NodeId, StorageId};
 
-use super::{Availability, Facts, Liveness, Member, Purpose};
+use super::{Availability, ClusterFacts, Liveness, Purpose, VolumeFacts};
 use crate::model::SpreadRule;
 use crate::planning::placement::{Candidate, Neighbour};
 use crate::planning::sampler::{SampleScope, VolumeSampler};
@@ -18,7 +18,7 @@ const MAX_RANKED: usize = 64;
 /// One value for all volumes, and one for each medium.
 type ByMedium<T> = [OnceLock<T>; Medium::ALL.len() + 1];
 
-/// The cache of [`Facts::frozen`].
+/// The cache of [`ClusterFacts::frozen`].
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct VolumeSummaries {
     samplers: ByMedium<VolumeSampler>,
@@ -48,7 +48,7 @@ fn slot(medium: Option<Medium>) -> usize {
     medium.map_or(0, |medium| medium as usize + 1)
 }
 
-impl Facts {
+impl ClusterFacts {
     /// Returns facts that cache their summaries, and whose planners sample large clusters. They must be frozen again after a change.
     #[must_use]
     pub fn frozen(self) -> Self {
@@ -86,7 +86,7 @@ impl Facts {
     }
 
     pub(in crate::planning) fn room_summary(&self, purpose: Purpose) -> RoomSummary {
-        let is_target = |member: &&Member| {
+        let is_target = |member: &&VolumeFacts| {
             member.liveness <= Liveness::Held && self.availability(member.candidate.location) == Availability::InService
         };
         let rooms = self.members.values().filter(is_target).map(|member| self.room(&member.candidate, purpose));
@@ -98,7 +98,7 @@ impl Facts {
     }
 
     /// Returns any volume of a datanode that has not failed.
-    pub(in crate::planning) fn volume_of_node(&self, node: NodeId) -> Option<&Member> {
+    pub(in crate::planning) fn volume_of_node(&self, node: NodeId) -> Option<&VolumeFacts> {
         let index =
             || self.members.iter().map(|(storage, member)| (member.candidate.location.node, *storage)).collect();
         self.members.get(self.summary(|summaries| &summaries.volume_of_node, index).get(&node)?)

@@ -4,7 +4,7 @@ use types::{InodeId, NodeId};
 use super::*;
 use crate::model::BlockLocation;
 use crate::planning::placement::Candidate;
-use crate::planning::repair::{Liveness, Member};
+use crate::planning::repair::{Liveness, VolumeFacts};
 
 const HERE: StorageId = StorageId::from_bytes([1; 16]);
 
@@ -49,7 +49,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
 }
 
 /// Returns facts in which storages 1 to 5 have the given liveness.
-fn facts(liveness: [Liveness; 5]) -> Facts {
+fn facts(liveness: [Liveness; 5]) -> ClusterFacts {
     let member = |(id, liveness): (u8, Liveness)| {
         let candidate = Candidate {
             location: location(id),
@@ -60,14 +60,14 @@ fn facts(liveness: [Liveness; 5]) -> Facts {
             free: ByteSize::new(500),
             writers: 0,
         };
-        (location(id).storage, Member { candidate, liveness })
+        (location(id).storage, VolumeFacts { candidate, liveness })
     };
-    Facts { members: (1..=5).zip(liveness).map(member).collect(), ..Facts::default() }
+    ClusterFacts { members: (1..=5).zip(liveness).map(member).collect(), ..ClusterFacts::default() }
 }
 
 const ALIVE: [Liveness; 5] = [Liveness::Alive; 5];
 
-fn unexpected(row: Option<&BlockRow>, stored: Stored) -> Verdict {
+fn unexpected(row: Option<&BlockRow>, stored: Stored) -> InventoryVerdict {
     judge(known(row), HERE, &Difference::Unexpected(stored), &facts(ALIVE))
 }
 
@@ -84,15 +84,16 @@ fn page_reports_missing_replicas_only_in_its_range() {
         (block(4), kept(1, 5)),
         (block(9), kept(1, 5)),
     ]);
-    let page = Page { after: Some(block(1)), stored: vec![stored(3, 2, 7), stored(4, 1, 6)], until: Some(block(5)) };
+    let page =
+        InventorySlice { after: Some(block(1)), stored: vec![stored(3, 2, 7), stored(4, 1, 6)], until: Some(block(5)) };
     assert_eq!(
         compare(&expected, &page),
         [Difference::Unexpected(stored(4, 1, 6)), Difference::Missing(block(2))],
         "block 1 is before the page and block 9 behind it"
     );
-    let last = Page { after: Some(block(5)), stored: vec![], until: None };
+    let last = InventorySlice { after: Some(block(5)), stored: vec![], until: None };
     assert_eq!(compare(&expected, &last), [Difference::Missing(block(9))]);
-    let nothing = Page { after: Some(block(5)), stored: vec![], until: Some(block(1)) };
+    let nothing = InventorySlice { after: Some(block(5)), stored: vec![], until: Some(block(1)) };
     assert_eq!(compare(&expected, &nothing), [], "a page that covers nothing proves nothing");
 }
 
@@ -100,46 +101,66 @@ fn page_reports_missing_replicas_only_in_its_range() {
 fn unlisted_replica_of_a_restored_block_is_adopted() {
     let row = row(&[2, 3, 4], &[], &[]);
     let verdict = |known, stored| judge(known, HERE, &Difference::Unexpected(stored), &facts(ALIVE));
-    assert_eq!(verdict(ExpectedReplica::Row(&row), stored(1, 2, 10)), Verdict::Drop);
-    assert_eq!(verdict(ExpectedReplica::Restored(&row), stored(1, 2, 10)), Verdict::Adopt);
-    assert_eq!(verdict(ExpectedReplica::Restored(&row), stored(1, 1, 7)), Verdict::Drop, "an older generation");
+    assert_eq!(verdict(ExpectedReplica::Row(&row), stored(1, 2, 10)), InventoryVerdict::Drop);
+    assert_eq!(verdict(ExpectedReplica::Restored(&row), stored(1, 2, 10)), InventoryVerdict::Adopt);
+    assert_eq!(
+        verdict(ExpectedReplica::Restored(&row), stored(1, 1, 7)),
+        InventoryVerdict::Drop,
+        "an older generation"
+    );
 }
 
 #[test]
 fn missing_listed_replica_is_rechecked() {
-    let check = Verdict::Check { generation: GenStamp::new(2), length: ByteSize::new(10) };
+    let check = InventoryVerdict::Check { generation: GenStamp::new(2), length: ByteSize::new(10) };
     let missing = |row: Option<&BlockRow>| judge(known(row), HERE, &Difference::Missing(block(1)), &facts(ALIVE));
     assert_eq!(missing(Some(&row(&[1, 2, 3], &[], &[]))), check);
-    assert_eq!(missing(Some(&row(&[2, 3], &[], &[1]))), Verdict::Wait, "already abandoned");
-    assert_eq!(missing(Some(&row(&[2, 3], &[1], &[]))), Verdict::Wait, "it is known to be bad");
-    assert_eq!(missing(None), Verdict::Leave, "the file was removed meanwhile");
+    assert_eq!(missing(Some(&row(&[2, 3], &[], &[1]))), InventoryVerdict::Wait, "already abandoned");
+    assert_eq!(missing(Some(&row(&[2, 3], &[1], &[]))), InventoryVerdict::Wait, "it is known to be bad");
+    assert_eq!(missing(None), InventoryVerdict::Leave, "the file was removed meanwhile");
     assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 2, 9)), check, "it is too short");
     assert_eq!(unexpected(Some(&row(&[1, 2, 3], &[], &[])), stored(1, 1, 10)), check, "it is stale");
 }
 
 #[test]
 fn orphan_is_adopted_if_needed_and_otherwise_dropped() {
-    assert_eq!(unexpected(None, stored(1, 1, 1)), Verdict::Drop);
-    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 2, 10)), Verdict::Drop);
-    assert_eq!(unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 2, 10)), Verdict::Adopt);
-    assert_eq!(unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 1, 10)), Verdict::Wait, "not while one is short");
-    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 1, 10)), Verdict::Drop, "stale after weeks");
-    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 3, 10)), Verdict::Wait, "from the future");
-    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[1])), stored(1, 1, 10)), Verdict::Wait, "already being deleted");
+    assert_eq!(unexpected(None, stored(1, 1, 1)), InventoryVerdict::Drop);
+    assert_eq!(unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 2, 10)), InventoryVerdict::Drop);
+    assert_eq!(unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 2, 10)), InventoryVerdict::Adopt);
+    assert_eq!(
+        unexpected(Some(&row(&[2, 3], &[], &[])), stored(1, 1, 10)),
+        InventoryVerdict::Wait,
+        "not while one is short"
+    );
+    assert_eq!(
+        unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 1, 10)),
+        InventoryVerdict::Drop,
+        "stale after weeks"
+    );
+    assert_eq!(
+        unexpected(Some(&row(&[2, 3, 4], &[], &[])), stored(1, 3, 10)),
+        InventoryVerdict::Wait,
+        "from the future"
+    );
+    assert_eq!(
+        unexpected(Some(&row(&[2, 3, 4], &[], &[1])), stored(1, 1, 10)),
+        InventoryVerdict::Wait,
+        "already being deleted"
+    );
     assert_eq!(
         unexpected(Some(&row(&[2, 3, 4], &[1], &[])), stored(1, 1, 10)),
-        Verdict::Leave,
+        InventoryVerdict::Leave,
         "repair handles damaged replicas"
     );
     let writing = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
-    assert_eq!(unexpected(Some(&writing), stored(1, 1, 10)), Verdict::Wait);
+    assert_eq!(unexpected(Some(&writing), stored(1, 1, 10)), InventoryVerdict::Wait);
 }
 
 /// Checks invariant 4.
 #[test]
 fn replica_of_unallocated_inode_is_left_alone() {
     for difference in [Difference::Unexpected(stored(1, 1, 1)), Difference::Missing(block(1))] {
-        assert_eq!(judge(ExpectedReplica::NeverHandedOut, HERE, &difference, &facts(ALIVE)), Verdict::Leave);
+        assert_eq!(judge(ExpectedReplica::NeverAllocated, HERE, &difference, &facts(ALIVE)), InventoryVerdict::Leave);
     }
 }
 
@@ -171,20 +192,20 @@ proptest! {
         }).count();
         let listed = [&row.replicas, &row.bad, &row.leaving].iter().any(|list| is_in(list, HERE));
         match verdict {
-            Verdict::Drop => {
+            InventoryVerdict::Drop => {
                 prop_assert!(!listed && row.state == BlockState::Committed);
                 prop_assert!(good_elsewhere >= usize::from(row.wanted).max(1));
                 prop_assert!(found.generation <= row.generation);
             }
-            Verdict::Adopt => {
+            InventoryVerdict::Adopt => {
                 let alive = row.replicas.iter().filter(|at| facts.members[&at.storage].liveness == Liveness::Alive);
                 prop_assert!(!listed && alive.count() < usize::from(row.wanted));
                 prop_assert_eq!((found.generation, found.length), (row.generation, row.length));
             }
-            Verdict::Check { .. } => prop_assert!(is_in(&row.replicas, HERE)),
+            InventoryVerdict::Check { .. } => prop_assert!(is_in(&row.replicas, HERE)),
             // A replica elsewhere may change this without a change on either side of the comparison.
-            Verdict::Wait => prop_assert!(!is_in(&row.replicas, HERE) || row.state != BlockState::Committed),
-            Verdict::Leave => prop_assert!(is_in(&row.replicas, HERE) || is_in(&row.bad, HERE)),
+            InventoryVerdict::Wait => prop_assert!(!is_in(&row.replicas, HERE) || row.state != BlockState::Committed),
+            InventoryVerdict::Leave => prop_assert!(is_in(&row.replicas, HERE) || is_in(&row.bad, HERE)),
         }
     }
 
@@ -208,7 +229,7 @@ proptest! {
             let (page, left) = rest.split_at(size.min(rest.len()));
             let last = page.last().map(|stored| stored.block);
             let until = if left.is_empty() { None } else { last };
-            paged.extend(compare(&expected, &Page { after, stored: page.to_vec(), until }));
+            paged.extend(compare(&expected, &InventorySlice { after, stored: page.to_vec(), until }));
             after = last;
             rest = left;
             if rest.is_empty() {
@@ -231,34 +252,34 @@ proptest! {
         let order = |difference: &Difference| match difference {
             Difference::Missing(block) => (*block, 0),
             Difference::Unexpected(stored) => (stored.block, 1),
-            Difference::Left { block, .. } => (*block, 2),
+            Difference::Abandoned { block, .. } => (*block, 2),
         };
         paged.sort_by_key(order);
         prop_assert_eq!(paged, reference);
     }
 }
 
-fn abandoned(known: ExpectedReplica<'_>, generation: u64, facts: &Facts) -> Verdict {
-    judge(known, HERE, &Difference::Left { block: block(1), generation: GenStamp::new(generation) }, facts)
+fn abandoned(known: ExpectedReplica<'_>, generation: u64, facts: &ClusterFacts) -> InventoryVerdict {
+    judge(known, HERE, &Difference::Abandoned { block: block(1), generation: GenStamp::new(generation) }, facts)
 }
 
 #[test]
 fn abandoned_replica_is_dropped_once_unneeded() {
     let facts = facts(ALIVE);
-    assert_eq!(abandoned(ExpectedReplica::Removed, 2, &facts), Verdict::Drop);
-    assert_eq!(abandoned(ExpectedReplica::NeverHandedOut, 2, &facts), Verdict::Leave);
-    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 2, &facts), Verdict::Drop);
+    assert_eq!(abandoned(ExpectedReplica::Removed, 2, &facts), InventoryVerdict::Drop);
+    assert_eq!(abandoned(ExpectedReplica::NeverAllocated, 2, &facts), InventoryVerdict::Leave);
+    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 2, &facts), InventoryVerdict::Drop);
     // Open blocks and listed replicas are kept (invariant 1).
     let written = BlockRow { state: BlockState::Writing, ..row(&[2, 3, 4], &[], &[]) };
-    assert_eq!(abandoned(ExpectedReplica::Row(&written), 2, &facts), Verdict::Wait);
+    assert_eq!(abandoned(ExpectedReplica::Row(&written), 2, &facts), InventoryVerdict::Wait);
     for listed in [row(&[1, 2, 3], &[], &[]), row(&[2, 3, 4], &[1], &[]), row(&[2, 3, 4], &[], &[1])] {
-        assert_eq!(abandoned(ExpectedReplica::Row(&listed), 1, &facts), Verdict::Wait, "{listed:?}");
+        assert_eq!(abandoned(ExpectedReplica::Row(&listed), 1, &facts), InventoryVerdict::Wait, "{listed:?}");
     }
     // Replicas of under-replicated blocks are kept (invariant 2).
-    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3], &[], &[])), 2, &facts), Verdict::Wait);
+    assert_eq!(abandoned(ExpectedReplica::Row(&row(&[2, 3], &[], &[])), 2, &facts), InventoryVerdict::Wait);
     assert_eq!(
         abandoned(ExpectedReplica::Row(&row(&[2, 3, 4], &[], &[])), 3, &facts),
-        Verdict::Wait,
+        InventoryVerdict::Wait,
         "unknown generation"
     );
 }

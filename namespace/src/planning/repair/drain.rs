@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{BlockId, NodeId, StorageId};
 
 use crate::model::{BlockLocation, BlockRow, BlockState};
-use crate::planning::repair::{self, Availability, Facts, Liveness};
+use crate::planning::repair::{self, Availability, ClusterFacts, Liveness};
 
 /// The reason why a block still needs a draining datanode. Reasons that resolve by themselves sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,7 +23,7 @@ pub enum DrainReason {
 }
 
 /// Returns why a block still needs its replicas on draining datanodes, or `None` if it has enough others.
-pub fn hold(block: BlockId, row: &BlockRow, facts: &Facts) -> Option<DrainReason> {
+pub fn hold(block: BlockId, row: &BlockRow, facts: &ClusterFacts) -> Option<DrainReason> {
     if row.state != BlockState::Committed {
         return Some(DrainReason::Written);
     }
@@ -39,7 +39,7 @@ pub fn hold(block: BlockId, row: &BlockRow, facts: &Facts) -> Option<DrainReason
 
 /// The drain counters of one datanode or volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Tally {
+pub struct DrainTally {
     /// The number of its good replicas, including those being written.
     pub replicas: u64,
     /// The number of blocks whose only readable good replica it holds.
@@ -52,7 +52,7 @@ pub struct Tally {
     pub no_source: u64,
 }
 
-impl Tally {
+impl DrainTally {
     fn count(&mut self, reason: DrainReason) {
         match reason {
             DrainReason::Written => self.written += 1,
@@ -69,7 +69,7 @@ impl Tally {
 }
 
 /// The maximum number of blocking blocks that are listed for each draining datanode.
-pub const NAMED: usize = 20;
+pub const MAX_LISTED_BLOCKERS: usize = 20;
 
 /// A block that delays a drain. Those that need an operator sort first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -80,17 +80,17 @@ pub struct DrainBlocker {
 
 /// The counters of all datanodes, and a sample of the blocks that delay drains.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Counts {
-    pub tallies: BTreeMap<NodeId, Tally>,
+pub struct DrainCounts {
+    pub tallies: BTreeMap<NodeId, DrainTally>,
     /// The counters of draining volumes.
-    pub volumes: BTreeMap<StorageId, Tally>,
-    /// The first [`NAMED`] blockers of each draining datanode.
+    pub volumes: BTreeMap<StorageId, DrainTally>,
+    /// The first [`MAX_LISTED_BLOCKERS`] blockers of each draining datanode.
     pub held: BTreeMap<NodeId, BTreeSet<DrainBlocker>>,
 }
 
-impl Counts {
+impl DrainCounts {
     /// Counts one block for all nodes that have a replica of it.
-    pub fn add(&mut self, block: BlockId, row: &BlockRow, facts: &Facts) {
+    pub fn add(&mut self, block: BlockId, row: &BlockRow, facts: &ClusterFacts) {
         if row.state == BlockState::Committed
             && let Some(last) = sole_holder(row, facts)
         {
@@ -104,7 +104,7 @@ impl Counts {
         &mut self,
         block: BlockId,
         row: &BlockRow,
-        facts: &Facts,
+        facts: &ClusterFacts,
         hold: impl Fn() -> Option<DrainReason>,
     ) {
         let mut held = None;
@@ -123,7 +123,7 @@ impl Counts {
             tally.count(hold);
             let listed = self.held.entry(location.node).or_default();
             listed.insert(DrainBlocker { hold: Reverse(hold), block });
-            if listed.len() > NAMED {
+            if listed.len() > MAX_LISTED_BLOCKERS {
                 listed.pop_last();
             }
         }
@@ -131,7 +131,7 @@ impl Counts {
 }
 
 /// Returns whether `node` has a good replica of the block, and no other datanode has a readable one.
-pub fn depends_on(row: &BlockRow, facts: &Facts, node: NodeId) -> bool {
+pub fn depends_on(row: &BlockRow, facts: &ClusterFacts, node: NodeId) -> bool {
     let is_elsewhere = |location: &BlockLocation| location.node != node && facts.live(location).is_some();
     row.state != BlockState::Pending
         && row.replicas.iter().any(|location| location.node == node)
@@ -139,7 +139,7 @@ pub fn depends_on(row: &BlockRow, facts: &Facts, node: NodeId) -> bool {
 }
 
 /// Returns the datanode that holds all readable good replicas, if there is exactly one.
-fn sole_holder(row: &BlockRow, facts: &Facts) -> Option<NodeId> {
+fn sole_holder(row: &BlockRow, facts: &ClusterFacts) -> Option<NodeId> {
     let mut live = row.replicas.iter().filter(|location| facts.live(location).is_some());
     let node = live.next()?.node;
     live.all(|other| other.node == node).then_some(node)
@@ -158,7 +158,7 @@ pub struct DrainExplanation {
 }
 
 /// Explains why a block delays the drain of `node`. Returns `None` if it does not.
-pub fn explain(block: BlockId, row: &BlockRow, facts: &Facts, node: NodeId) -> Option<DrainExplanation> {
+pub fn explain(block: BlockId, row: &BlockRow, facts: &ClusterFacts, node: NodeId) -> Option<DrainExplanation> {
     if facts.standing(node) != Availability::Draining || row.replicas.iter().all(|location| location.node != node) {
         return None;
     }
@@ -174,7 +174,7 @@ pub fn explain(block: BlockId, row: &BlockRow, facts: &Facts, node: NodeId) -> O
 }
 
 /// Returns whether a volume could take a copy if it had enough free space.
-fn lacks_room(row: &BlockRow, facts: &Facts) -> bool {
+fn lacks_room(row: &BlockRow, facts: &ClusterFacts) -> bool {
     facts.members.values().any(|member| {
         member.liveness <= Liveness::Held && member.candidate.free < row.length && facts.admits(&member.candidate, row)
     })

@@ -22,7 +22,7 @@ pub struct Stability {
 
 /// The remaining time of a hold, and the number of returns that caused it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Held {
+pub struct HoldDown {
     pub left: Duration,
     /// The number of returns in the last hour.
     pub returns: usize,
@@ -44,10 +44,10 @@ impl Stability {
     }
 
     /// Returns the current hold, or `None` if the datanode is not held down.
-    pub fn held(&self, now: Duration) -> Option<Held> {
+    pub fn held(&self, now: Duration) -> Option<HoldDown> {
         let left = self.held_until.checked_sub(now).filter(|left| !left.is_zero())?;
         let returns = self.returns.iter().filter(|at| **at + WINDOW > now).count();
-        Some(Held { left, returns })
+        Some(HoldDown { left, returns })
     }
 
     fn expire_returns(&mut self, now: Duration) {
@@ -85,7 +85,7 @@ mod tests {
             (3300, 8, 900),
         ] {
             node.returned(second(at), HOLD);
-            assert_eq!(node.held(second(at)), Some(Held { left: second(left), returns }));
+            assert_eq!(node.held(second(at)), Some(HoldDown { left: second(left), returns }));
             assert_eq!(node.held(second(at + left)), None);
         }
     }
@@ -98,7 +98,7 @@ mod tests {
         node.returned(second(3700), HOLD);
         assert_eq!(node.held(second(3700)), None);
         node.returned(second(3800), HOLD);
-        assert_eq!(node.held(second(3800)), Some(Held { left: second(30), returns: 2 }));
+        assert_eq!(node.held(second(3800)), Some(HoldDown { left: second(30), returns: 2 }));
     }
 
     proptest! {

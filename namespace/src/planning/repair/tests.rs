@@ -13,7 +13,7 @@ fn location(id: u8) -> BlockLocation {
     BlockLocation { node: NodeId::new(100 + u64::from(id)), storage: StorageId::from_bytes([id; 16]) }
 }
 
-fn member(id: u8, host: u8, liveness: Liveness) -> Member {
+fn member(id: u8, host: u8, liveness: Liveness) -> VolumeFacts {
     let candidate = Candidate {
         location: location(id),
         host: format!("dn{host}"),
@@ -23,12 +23,12 @@ fn member(id: u8, host: u8, liveness: Liveness) -> Member {
         free: ByteSize::new(500),
         writers: u32::from(id),
     };
-    Member { candidate, liveness }
+    VolumeFacts { candidate, liveness }
 }
 
-fn facts(members: &[(u8, Liveness)]) -> Facts {
+fn facts(members: &[(u8, Liveness)]) -> ClusterFacts {
     let members = members.iter().map(|(id, liveness)| (location(*id).storage, member(*id, *id, *liveness)));
-    Facts { members: members.collect(), ..Facts::default() }
+    ClusterFacts { members: members.collect(), ..ClusterFacts::default() }
 }
 
 fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
@@ -55,7 +55,7 @@ fn row(replicas: &[u8], bad: &[u8], leaving: &[u8]) -> BlockRow {
     }
 }
 
-fn work(row: &BlockRow, facts: &Facts) -> Option<RepairStep> {
+fn work(row: &BlockRow, facts: &ClusterFacts) -> Option<RepairStep> {
     plan(BLOCK, row, facts, 1).map(|(_, work)| work)
 }
 
@@ -121,7 +121,7 @@ fn surplus_replicas_leave_the_disk_with_the_least_room() {
     // This disk is nearly empty, but so small that it fills up first.
     let small = &mut all.members.get_mut(&location(3).storage).expect("known").candidate;
     (small.capacity, small.free) = (ByteSize::mib(300), ByteSize::mib(270));
-    let removed = |facts: &Facts, seed| match plan(BLOCK, &row(&[1, 2, 3, 4], &[], &[]), facts, seed) {
+    let removed = |facts: &ClusterFacts, seed| match plan(BLOCK, &row(&[1, 2, 3, 4], &[], &[]), facts, seed) {
         Some((_, RepairStep::RemoveExcess { replica })) => replica,
         other => panic!("{other:?}"),
     };
@@ -137,7 +137,7 @@ fn block_in_fewer_racks_than_its_rule_is_crowded() {
     let spread = |spread| BlockRow { spread, ..row(&[1, 2, 3], &[], &[]) };
     assert!(is_crowded(&spread(Some(SpreadRule::Spread)), &all), "two racks for three replicas");
     assert!(!is_crowded(&spread(Some(SpreadRule::TwoRacks)), &all) && !is_crowded(&spread(None), &all));
-    assert!(is_crowded(&spread(None), &Facts { policy: SpreadRule::Spread, ..all.clone() }));
+    assert!(is_crowded(&spread(None), &ClusterFacts { policy: SpreadRule::Spread, ..all.clone() }));
     let short = BlockRow { spread: Some(SpreadRule::Spread), ..row(&[1, 2], &[], &[]) };
     assert!(!is_crowded(&short, &all), "under-replication takes precedence");
 }
@@ -170,7 +170,7 @@ fn replicas_that_share_one_rack_are_spread() {
     assert_eq!(work_of(&[1, 3, 5], &suspect), None, "the other rack has no available target");
 }
 
-fn work_of(replicas: &[u8], facts: &Facts) -> Option<RepairStep> {
+fn work_of(replicas: &[u8], facts: &ClusterFacts) -> Option<RepairStep> {
     work(&row(replicas, &[], &[]), facts)
 }
 
@@ -212,7 +212,7 @@ fn full_volume_gets_no_copy() {
 fn two_replicas_on_one_host_count_once() {
     let members = [(1, 1), (2, 1), (3, 3), (4, 4)];
     let members = members.map(|(id, host)| (location(id).storage, member(id, host, Alive)));
-    let facts = Facts { members: members.into_iter().collect(), ..Facts::default() };
+    let facts = ClusterFacts { members: members.into_iter().collect(), ..ClusterFacts::default() };
     let three = row(&[1, 2, 3], &[], &[]);
     assert_eq!(health(&three, &facts).counted, 2);
     assert!(matches!(work(&three, &facts), Some(RepairStep::Copy { target, .. }) if target == location(4)));
@@ -235,7 +235,7 @@ fn liveness() -> impl Strategy<Value = Liveness> {
 }
 
 /// Generates up to ten storages on six hosts, and a block with replicas on some of them.
-fn case() -> impl Strategy<Value = (Facts, BlockRow)> {
+fn case() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
     let members = prop::collection::vec((0_u8..6, liveness()), 1..10);
     let lists = prop::collection::vec(0_u8..5, 10);
     let rules = prop::sample::select(vec![None, Some(SpreadRule::TwoRacks), Some(SpreadRule::Spread)]);
@@ -244,7 +244,7 @@ fn case() -> impl Strategy<Value = (Facts, BlockRow)> {
         let members =
             (0..).zip(&members).map(|(id, (host, liveness))| (location(id).storage, member(id, *host, *liveness)));
         let row = BlockRow { wanted, spread, ..row(&of(0), &of(1), &of(2)) };
-        (Facts { members: members.collect(), ..Facts::default() }, row)
+        (ClusterFacts { members: members.collect(), ..ClusterFacts::default() }, row)
     })
 }
 

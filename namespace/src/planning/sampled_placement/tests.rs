@@ -7,10 +7,10 @@ use types::{BlockId, ByteSize, GenStamp, InodeId, NodeId, StorageId};
 
 use super::*;
 use crate::model::{BlockRow, BlockState};
-use crate::planning::repair::{self, Liveness, Member, RepairStep};
+use crate::planning::repair::{self, Liveness, RepairStep, VolumeFacts};
 
 /// Returns a cluster with these numbers of hosts in its racks, and 12 volumes in each host. The odd hosts have three times the space.
-fn cluster(racks: &[usize]) -> Facts {
+fn cluster(racks: &[usize]) -> ClusterFacts {
     let hosts = racks.iter().enumerate().flat_map(|(rack, hosts)| std::iter::repeat_n(rack, *hosts));
     let volumes = (0_u64..).zip(hosts).flat_map(|(host, rack)| (0..12).map(move |volume| (host, rack, volume)));
     let members = volumes.map(|(host, rack, volume)| {
@@ -24,12 +24,12 @@ fn cluster(racks: &[usize]) -> Facts {
             free: ByteSize::gib(1 + host % 2 * 2),
             writers: 0,
         };
-        (storage, Member { candidate, liveness: Liveness::Alive })
+        (storage, VolumeFacts { candidate, liveness: Liveness::Alive })
     });
-    Facts { members: members.collect(), ..Facts::default() }.frozen()
+    ClusterFacts { members: members.collect(), ..ClusterFacts::default() }.frozen()
 }
 
-fn neighbours<'a>(facts: &'a Facts, targets: &[BlockLocation]) -> Vec<Neighbour<'a>> {
+fn neighbours<'a>(facts: &'a ClusterFacts, targets: &[BlockLocation]) -> Vec<Neighbour<'a>> {
     let volumes = targets.iter().map(|target| &facts.members[&target.storage].candidate);
     volumes.map(|volume| Neighbour { host: &volume.host, rack: &volume.rack }).collect()
 }

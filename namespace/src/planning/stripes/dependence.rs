@@ -10,8 +10,8 @@ use crate::model::erasures::Erasures;
 use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow};
 use crate::planning::availability::{is_dependable, is_running};
-use crate::planning::repair::drain::{Counts, DrainExplanation, DrainReason};
-use crate::planning::repair::{Availability, Facts};
+use crate::planning::repair::drain::{DrainCounts, DrainExplanation, DrainReason};
+use crate::planning::repair::{Availability, ClusterFacts};
 
 /// Counts the live members that can be read with the replicas for which `before` holds, but not with those for which `after` does.
 fn newly_lost(stripe: &Stripe, before: impl Fn(&BlockLocation) -> bool, after: impl Fn(&BlockLocation) -> bool) -> u64 {
@@ -21,7 +21,7 @@ fn newly_lost(stripe: &Stripe, before: impl Fn(&BlockLocation) -> bool, after: i
 }
 
 /// Counts the live members that become unreadable when these datanodes stop. A datanode in maintenance may stop at any time.
-pub fn unreadable_after_stop(stripe: &Stripe, facts: &Facts, stopping: &BTreeSet<NodeId>) -> u64 {
+pub fn unreadable_after_stop(stripe: &Stripe, facts: &ClusterFacts, stopping: &BTreeSet<NodeId>) -> u64 {
     let stops = |at: &BlockLocation| stopping.contains(&at.node);
     if !stripe.blocks().flat_map(|(_, row)| &row.replicas).any(|at| stops(at) && is_running(at, facts)) {
         return 0;
@@ -30,31 +30,31 @@ pub fn unreadable_after_stop(stripe: &Stripe, facts: &Facts, stopping: &BTreeSet
 }
 
 /// Counts the live members that need a datanode, because the live replicas on the others cannot restore them.
-pub fn lost_without(stripe: &Stripe, facts: &Facts, node: NodeId) -> u64 {
+pub fn lost_without(stripe: &Stripe, facts: &ClusterFacts, node: NodeId) -> u64 {
     if stripe.blocks().flat_map(|(_, row)| &row.replicas).all(|at| at.node != node) {
         return 0;
     }
     Erasures::new(stripe, |at| at.node != node && facts.live(at).is_some()).lost_members(stripe).count() as u64
 }
 
-fn awaits_maintenance(stripe: &Stripe, facts: &Facts) -> bool {
+fn awaits_maintenance(stripe: &Stripe, facts: &ClusterFacts) -> bool {
     stripe.columns.iter().any(|column| facts.standing(column.home.node) == Availability::Maintenance)
 }
 
 /// Returns whether a stripe is complete, except for columns on datanodes in maintenance. These are not rebuilt.
-pub fn lacks_only_maintenance(stripe: &Stripe, facts: &Facts) -> bool {
+pub fn lacks_only_maintenance(stripe: &Stripe, facts: &ClusterFacts) -> bool {
     let is_expected =
         |at: &BlockLocation| is_running(at, facts) || facts.standing(at.node) == Availability::Maintenance;
     awaits_maintenance(stripe, facts) && stripe.blocks().all(|(_, row)| row.replicas.iter().any(is_expected))
 }
 
 /// Returns whether maintenance has left a stripe unable to survive one more failure.
-pub fn is_exposed(stripe: &Stripe, facts: &Facts) -> bool {
+pub fn is_exposed(stripe: &Stripe, facts: &ClusterFacts) -> bool {
     awaits_maintenance(stripe, facts) && margin(stripe, facts).hosts < 1
 }
 
 /// Counts the blocks of a stripe for all datanodes that have a replica of them.
-pub fn count_nodes(counts: &mut Counts, stripe: &Stripe, work: &StripeWork, facts: &Facts) {
+pub fn count_nodes(counts: &mut DrainCounts, stripe: &Stripe, work: &StripeWork, facts: &ClusterFacts) {
     let erasures = Erasures::of(stripe, facts);
     for column in &stripe.columns {
         for (block, row) in &column.blocks {
@@ -76,7 +76,7 @@ pub fn explain(
     stripe: &Stripe,
     work: &StripeWork,
     block: BlockId,
-    facts: &Facts,
+    facts: &ClusterFacts,
     node: NodeId,
 ) -> Option<DrainExplanation> {
     let rows = stripe.columns.iter().flat_map(|column| column.blocks.iter().map(move |(id, row)| (*id, row, column)));
@@ -100,7 +100,7 @@ fn hold(
     (block, row): (BlockId, &BlockRow),
     column: &Column,
     (work, erasures): (&StripeWork, &Erasures),
-    facts: &Facts,
+    facts: &ClusterFacts,
 ) -> Option<DrainReason> {
     if row.replicas.contains(&column.home) && facts.counted(&column.home).is_some() {
         None

@@ -11,7 +11,7 @@ use crate::model::class::StorageGoal;
 use crate::model::stripe::{MAX_COLUMN, MAX_MEMBERS, padded, parity_length};
 use crate::model::{BlockLocation, BlockRow};
 use crate::planning::placement::{self, Candidate};
-use crate::planning::repair::{self, Facts, Purpose};
+use crate::planning::repair::{self, ClusterFacts, Purpose};
 
 /// Short blocks are added to a column up to this length, or less on small volumes.
 const PACKED_COLUMN: u64 = 128 << 20;
@@ -31,7 +31,12 @@ pub struct CodingCandidate {
 
 impl CodingCandidate {
     /// Examines a committed block that is not in a stripe.
-    pub fn new(block: BlockId, row: &BlockRow, code: ErasureCode, facts: &Facts) -> Result<Self, CodingObstacle> {
+    pub fn new(
+        block: BlockId,
+        row: &BlockRow,
+        code: ErasureCode,
+        facts: &ClusterFacts,
+    ) -> Result<Self, CodingObstacle> {
         if row.length > MAX_COLUMN {
             return Err(CodingObstacle::TooLong);
         }
@@ -71,7 +76,7 @@ pub struct StripePlan {
 pub fn group(
     candidates: Vec<CodingCandidate>,
     (goal, code): (StorageGoal, ErasureCode),
-    facts: &Facts,
+    facts: &ClusterFacts,
     seed: u64,
 ) -> (Vec<StripePlan>, Vec<CodingCandidate>) {
     let mut pool = Pool::new(&candidates);
@@ -107,7 +112,7 @@ pub fn group(
 ///
 /// A retirement makes M copies of at most K columns. If each work reserve holds M + 1 columns, these copies fill fewer than K hosts, and
 /// M others remain for every block. The median ignores single volumes whose reserve is in use.
-fn packed_length(code: ErasureCode, facts: &Facts) -> u64 {
+fn packed_length(code: ErasureCode, facts: &ClusterFacts) -> u64 {
     let mut reserves: Vec<u64> = facts.reserves.values().copied().filter(|reserve| *reserve > 0).collect();
     reserves.sort_unstable();
     let median = reserves.get(reserves.len() / 2);
@@ -115,7 +120,7 @@ fn packed_length(code: ErasureCode, facts: &Facts) -> u64 {
 }
 
 /// Chooses the volumes for the parity of a stripe.
-pub fn parity_homes(plan: &StripePlan, facts: &Facts, seed: u64) -> Result<Vec<BlockLocation>, CodingObstacle> {
+pub fn parity_homes(plan: &StripePlan, facts: &ClusterFacts, seed: u64) -> Result<Vec<BlockLocation>, CodingObstacle> {
     let mut occupancy = Occupancy::new([], rack_limit(facts, &plan.goal, plan.code.parity()));
     for home in &plan.homes {
         let member = facts.members.get(&home.storage).filter(|member| facts.is_available(member));
@@ -191,7 +196,7 @@ impl<'a> Pool<'a> {
         &self,
         code: ErasureCode,
         mut occupancy: Occupancy<'f>,
-        facts: &'f Facts,
+        facts: &'f ClusterFacts,
         seed: u64,
     ) -> Option<Vec<ColumnDraft>> {
         let mut columns = Vec::new();

@@ -9,7 +9,7 @@ use crate::model::BlockLocation;
 use crate::model::class::StorageGoal;
 use crate::model::stripe::{Column, Stripe};
 use crate::planning::placement::{self, Candidate};
-use crate::planning::repair::Facts;
+use crate::planning::repair::ClusterFacts;
 
 /// The result of examining the homes of a stripe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,7 +25,7 @@ pub(super) enum HomeVerdict {
 }
 
 /// Returns the most urgent move. A move for the sake of racks or media waits until all columns are at their homes.
-pub(super) fn examine(stripe: &Stripe, facts: &Facts, seed: u64) -> HomeVerdict {
+pub(super) fn examine(stripe: &Stripe, facts: &ClusterFacts, seed: u64) -> HomeVerdict {
     let goal = retirement::goal(stripe, facts);
     let mut verdict = HomeVerdict::Keep;
     let is_settled = is_settled(stripe, facts);
@@ -63,7 +63,7 @@ pub(super) fn examine(stripe: &Stripe, facts: &Facts, seed: u64) -> HomeVerdict 
 }
 
 /// Returns whether all homes are in service, and each block has exactly its one good replica there.
-pub fn is_settled(stripe: &Stripe, facts: &Facts) -> bool {
+pub fn is_settled(stripe: &Stripe, facts: &ClusterFacts) -> bool {
     stripe.columns.iter().all(|column| {
         facts.members.get(&column.home.storage).is_some_and(|member| facts.is_available(member))
             && column.blocks.iter().all(|(_, row)| row.replicas == [column.home] && row.bad.is_empty())
@@ -71,7 +71,7 @@ pub fn is_settled(stripe: &Stripe, facts: &Facts) -> bool {
 }
 
 /// Returns whether a balance may move a column to a volume (invariant 1).
-pub fn may_move(stripe: &Stripe, column: &Column, to: BlockLocation, facts: &Facts) -> bool {
+pub fn may_move(stripe: &Stripe, column: &Column, to: BlockLocation, facts: &ClusterFacts) -> bool {
     let Some(member) = facts.members.get(&to.storage).filter(|member| facts.is_available(member)) else {
         return false;
     };
@@ -82,7 +82,7 @@ pub fn may_move(stripe: &Stripe, column: &Column, to: BlockLocation, facts: &Fac
 }
 
 /// Returns the homes of the other columns. A failed volume is not among the facts, but its datanode remains occupied.
-fn others<'a>(stripe: &Stripe, column: &Column, goal: &StorageGoal, facts: &'a Facts) -> Occupancy<'a> {
+fn others<'a>(stripe: &Stripe, column: &Column, goal: &StorageGoal, facts: &'a ClusterFacts) -> Occupancy<'a> {
     let volume = |home: BlockLocation| {
         let of_node = || facts.volume_of_node(home.node);
         facts.members.get(&home.storage).or_else(of_node).map(|member| &member.candidate)
@@ -92,7 +92,7 @@ fn others<'a>(stripe: &Stripe, column: &Column, goal: &StorageGoal, facts: &'a F
 }
 
 /// Returns the available volumes that have a part of a column.
-fn holders<'a>(column: &Column, facts: &'a Facts) -> impl Iterator<Item = &'a Candidate> + use<'a> {
+fn holders<'a>(column: &Column, facts: &'a ClusterFacts) -> impl Iterator<Item = &'a Candidate> + use<'a> {
     let volumes: BTreeSet<_> = column.blocks.iter().flat_map(|(_, row)| &row.replicas).map(|at| at.storage).collect();
     let members = volumes.into_iter().filter_map(|storage| facts.members.get(&storage));
     members.filter(|member| facts.is_available(member)).map(|member| &member.candidate)

@@ -15,7 +15,7 @@ use crate::model::stripe::{Column, Stripe};
 use crate::model::{BlockLocation, BlockRow};
 use crate::planning::availability;
 use crate::planning::placement::{self, Candidate};
-use crate::planning::repair::{self, Facts, Liveness, Purpose, RepairStep, Urgency};
+use crate::planning::repair::{self, ClusterFacts, Liveness, Purpose, RepairStep, Urgency};
 use crate::planning::sampler::SampleScope;
 
 /// With at least this margin, the rebuild of a lost host is delayed.
@@ -28,9 +28,9 @@ const SEED: u64 = 0x5791_9e5e;
 /// Everything outside the state that the plan for a stripe depends on.
 #[derive(Debug, Clone)]
 pub struct StripeFacts {
-    pub facts: Arc<Facts>,
+    pub facts: Arc<ClusterFacts>,
     /// Like `facts`, except that a host is dead only after the longer rebuild delay.
-    pub delayed: Arc<Facts>,
+    pub delayed: Arc<ClusterFacts>,
     pub limits: RetirementLimits,
     /// Stripes whose parity was found to be wrong.
     pub distrusted: BTreeSet<StripeId>,
@@ -176,7 +176,7 @@ fn is_gap(row: &BlockRow) -> bool {
 
 struct StripeRepairPlanner<'a> {
     stripe: &'a Stripe,
-    facts: &'a Facts,
+    facts: &'a ClusterFacts,
     margin: Margin,
     erasures: Erasures,
 }

@@ -11,10 +11,10 @@ use crate::model::BlockRow;
 use crate::model::margin::Margin;
 use crate::model::stripe::Stripe;
 use crate::planning::availability;
-use crate::planning::repair::{self, Facts};
+use crate::planning::repair::{self, ClusterFacts};
 
 /// Returns new stripes for the live members of these. A member that is in none of them needs its replicas back.
-pub fn successors(stripes: &[Stripe], facts: &Facts, seed: u64) -> Vec<StripePlan> {
+pub fn successors(stripes: &[Stripe], facts: &ClusterFacts, seed: u64) -> Vec<StripePlan> {
     let mut by_stage = BTreeMap::new();
     for (block, row) in stripes.iter().flat_map(Stripe::live_members) {
         let goal = facts.goal(row);
@@ -35,7 +35,7 @@ pub(super) fn released(row: &BlockRow) -> BlockRow {
 }
 
 /// Returns the number of replicas that a member needs in addition before it can do without a stripe that has this margin.
-pub(super) fn lacking_replicas(row: &BlockRow, margin: Margin, facts: &Facts) -> usize {
+pub(super) fn lacking_replicas(row: &BlockRow, margin: Margin, facts: &ClusterFacts) -> usize {
     let released = released(row);
     let health = repair::health(&released, facts);
     let lacking = health.wanted.saturating_sub(health.counted.min(health.live));
@@ -43,7 +43,7 @@ pub(super) fn lacking_replicas(row: &BlockRow, margin: Margin, facts: &Facts) ->
 }
 
 /// Returns whether all live members that new stripes do not cover can do without their stripe.
-pub fn has_replicas(stripe: &Stripe, covered: &BTreeSet<BlockId>, facts: &Facts) -> bool {
+pub fn has_replicas(stripe: &Stripe, covered: &BTreeSet<BlockId>, facts: &ClusterFacts) -> bool {
     let margin = margin(stripe, facts);
     stripe.live_members().all(|(block, row)| covered.contains(block) || lacking_replicas(row, margin, facts) == 0)
 }

@@ -12,7 +12,7 @@ use crate::model::backup::RETAINED;
 use crate::model::class::StorageGoal;
 use crate::model::margin::AUTO_PARITY;
 use crate::model::stripe::Stripe;
-use crate::planning::repair::Facts;
+use crate::planning::repair::ClusterFacts;
 
 /// The dead data that a stripe may keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub enum RetirementReason {
 
 /// Returns one goal for each class and rack policy of the live members: that of the youngest. The members of a class thus change their stage together,
 /// rather than retiring the stripe one after the other.
-fn goals(stripe: &Stripe, facts: &Facts) -> Vec<StorageGoal> {
+fn goals(stripe: &Stripe, facts: &ClusterFacts) -> Vec<StorageGoal> {
     let mut youngest: BTreeMap<(Option<ClassId>, usize), &BlockRow> = BTreeMap::new();
     for (_, row) in stripe.live_members() {
         let racks = facts.rule(row).racks(row.wanted.into()).max(2);
@@ -52,12 +52,12 @@ fn goals(stripe: &Stripe, facts: &Facts) -> Vec<StorageGoal> {
 }
 
 /// Returns the goal by which the columns are placed.
-pub fn goal(stripe: &Stripe, facts: &Facts) -> StorageGoal {
+pub fn goal(stripe: &Stripe, facts: &ClusterFacts) -> StorageGoal {
     let strictness = |goal: &StorageGoal| (goal.stage.medium.is_some(), !goal.ignores_racks, goal.extra_racks);
     goals(stripe, facts).into_iter().max_by_key(strictness).unwrap_or_default()
 }
 
-pub(super) fn reason(stripe: &Stripe, facts: &Facts, limits: &RetirementLimits) -> Option<RetirementReason> {
+pub(super) fn reason(stripe: &Stripe, facts: &ClusterFacts, limits: &RetirementLimits) -> Option<RetirementReason> {
     let goals = goals(stripe, facts);
     let medium = goal(stripe, facts).stage.medium;
     let is_unmet = |goal: &StorageGoal| {
@@ -81,7 +81,7 @@ pub(super) fn reason(stripe: &Stripe, facts: &Facts, limits: &RetirementLimits) 
 }
 
 /// Returns whether a code satisfies a goal. It also does while the cluster cannot provide the requested one.
-fn meets(code: ErasureCode, goal: &StorageGoal, facts: &Facts) -> bool {
+fn meets(code: ErasureCode, goal: &StorageGoal, facts: &ClusterFacts) -> bool {
     let Some(choice) = goal.stage.code else { return false };
     let is_requested = match choice {
         CodeChoice::Auto => code.parity() >= AUTO_PARITY,

@@ -9,13 +9,13 @@ use crate::model::class::StorageGoal;
 use crate::model::stripe::{MAX_MEMBERS, padded};
 use crate::model::{BlockRow, BlockState, SpreadRule};
 use crate::planning::placement::{self, Candidate};
-use crate::planning::repair::{Facts, Liveness, Member};
+use crate::planning::repair::{ClusterFacts, Liveness, VolumeFacts};
 use crate::tests::location;
 
 const MIB: u64 = 1 << 20;
 
 /// Returns a cluster with this many hosts in each rack.
-fn cluster(racks: &[u8]) -> Facts {
+fn cluster(racks: &[u8]) -> ClusterFacts {
     let hosts = racks.iter().enumerate().flat_map(|(rack, hosts)| (0..*hosts).map(move |_| rack));
     let member = |(id, rack): (u8, usize)| {
         let host = format!("dn{id}");
@@ -30,9 +30,9 @@ fn cluster(racks: &[u8]) -> Facts {
             free: size,
             writers: 0,
         };
-        (location(id).storage, Member { candidate, liveness: Liveness::Alive })
+        (location(id).storage, VolumeFacts { candidate, liveness: Liveness::Alive })
     };
-    Facts { members: (1..).zip(hosts).map(member).collect(), ..Facts::default() }
+    ClusterFacts { members: (1..).zip(hosts).map(member).collect(), ..ClusterFacts::default() }
 }
 
 fn code(choice: &str, racks: &[u8], ignores_racks: bool) -> Result<String, CodingObstacle> {
@@ -41,7 +41,11 @@ fn code(choice: &str, racks: &[u8], ignores_racks: bool) -> Result<String, Codin
 }
 
 /// Places blocks as writers do, and groups them.
-fn grouped(lengths: &[u64], code: ErasureCode, facts: &Facts) -> (Vec<StripePlan>, usize, BTreeMap<BlockId, BlockRow>) {
+fn grouped(
+    lengths: &[u64],
+    code: ErasureCode,
+    facts: &ClusterFacts,
+) -> (Vec<StripePlan>, usize, BTreeMap<BlockId, BlockRow>) {
     let volumes: Vec<Candidate> = facts.members.values().map(|member| member.candidate.clone()).collect();
     let block = |(inode, length): (u64, &u64)| {
         let replicas = placement::place(&volumes, 3, None, SpreadRule::TwoRacks, inode);

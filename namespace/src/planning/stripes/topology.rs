@@ -7,7 +7,7 @@ use types::storage_class::{CodeChoice, ErasureCode};
 use crate::model::class::StorageGoal;
 use crate::model::margin::AUTO_PARITY;
 use crate::planning::placement::Candidate;
-use crate::planning::repair::Facts;
+use crate::planning::repair::ClusterFacts;
 use crate::planning::sampler::SampleScope;
 
 /// The reason why a block keeps its replicas although its class requests a code.
@@ -27,18 +27,22 @@ pub enum CodingObstacle {
 }
 
 /// Returns the number of racks whose loss a stripe should survive.
-pub(super) fn rack_losses(facts: &Facts, goal: &StorageGoal) -> usize {
+pub(super) fn rack_losses(facts: &ClusterFacts, goal: &StorageGoal) -> usize {
     let wanted = if goal.ignores_racks { 0 } else { 1 + usize::from(goal.extra_racks) };
     facts.rack_census(goal.stage.medium).staying.len().saturating_sub(1).min(wanted)
 }
 
 /// Returns the most columns of a stripe that one rack may hold.
-pub(super) fn rack_limit(facts: &Facts, goal: &StorageGoal, parity: usize) -> usize {
+pub(super) fn rack_limit(facts: &ClusterFacts, goal: &StorageGoal, parity: usize) -> usize {
     parity.checked_div(rack_losses(facts, goal)).map_or(usize::MAX, |limit| limit.max(1))
 }
 
 /// Returns the code for new stripes. With too few hosts or racks it has fewer data columns than requested, but never less parity.
-pub fn choose_code(choice: CodeChoice, goal: &StorageGoal, facts: &Facts) -> Result<ErasureCode, CodingObstacle> {
+pub fn choose_code(
+    choice: CodeChoice,
+    goal: &StorageGoal,
+    facts: &ClusterFacts,
+) -> Result<ErasureCode, CodingObstacle> {
     let racks = &facts.rack_census(goal.stage.medium).counted;
     let hosts: usize = racks.values().sum();
     let (data, parity) = match (choice, hosts) {
@@ -53,7 +57,7 @@ pub fn choose_code(choice: CodeChoice, goal: &StorageGoal, facts: &Facts) -> Res
 }
 
 /// Returns whether the racks could hold a stripe of this code if all their hosts were running.
-pub(super) fn fits_racks(code: ErasureCode, goal: &StorageGoal, facts: &Facts) -> bool {
+pub(super) fn fits_racks(code: ErasureCode, goal: &StorageGoal, facts: &ClusterFacts) -> bool {
     let racks = &facts.rack_census(goal.stage.medium).staying;
     let limited = columns(racks, rack_limit(facts, goal, code.parity()));
     limited >= code.width().min(racks.values().sum())
@@ -88,7 +92,7 @@ impl<'a> Occupancy<'a> {
     }
 
     /// Returns the racks that are not full, or all if every rack is.
-    pub(super) fn best_racks(&self, facts: &Facts) -> SampleScope<'a> {
+    pub(super) fn best_racks(&self, facts: &ClusterFacts) -> SampleScope<'a> {
         let Some(sampler) = facts.sampler(None) else { return SampleScope::ANYWHERE };
         let full: BTreeSet<&str> =
             self.homes.iter().filter(|home| self.is_rack_full(home)).map(|home| home.rack.as_str()).collect();

@@ -3,8 +3,8 @@ use types::acl::{AclEntries, Named};
 use types::{InodeId, Timestamp};
 
 use super::*;
-use crate::model::Ownership;
-use crate::rules::access::Caller;
+use crate::model::OwnerAndMode;
+use crate::rules::access::AccessContext;
 use crate::rules::acl_xattr::{self, AclKind};
 
 /// A literal implementation of the algorithm in acl(5), on the raw attribute value.
@@ -70,7 +70,7 @@ fn principal() -> impl Strategy<Value = Principal> {
 }
 
 fn row((uid, gid): (u32, u32), body: InodeBody) -> InodeRow {
-    let ownership = Ownership { uid, gid, mode: 0, umask: None };
+    let ownership = OwnerAndMode { uid, gid, mode: 0, umask: None };
     InodeRow::new(InodeId::new(7), ownership, Timestamp::EPOCH, body)
 }
 
@@ -81,7 +81,7 @@ proptest! {
         acl in acl(), principal in principal(), owner in (0_u32..6, 0_u32..6), requested in 1_u32..8,
     ) {
         let mut row = row(owner, InodeBody::Directory);
-        acl_xattr::set(Caller::SYSTEM, &mut row, AclKind::Access, &acl.to_xattr(), String::new).expect("the system may");
+        acl_xattr::set(AccessContext::SYSTEM, &mut row, AclKind::Access, &acl.to_xattr(), String::new).expect("the system may");
         prop_assert_eq!(row.mode, acl.mode());
         prop_assert_eq!(row.acl.is_some(), acl.is_extended());
         let bits = u16::try_from(requested).expect("three bits");
@@ -96,9 +96,9 @@ proptest! {
     ) {
         let mut parent = row((1, 1), InodeBody::Directory);
         let special = || InodeBody::Special(crate::model::inode::SpecialBody {
-            mtime: Timestamp::EPOCH, ctime: Timestamp::EPOCH, kind: crate::model::inode::Kind::Fifo, device: 0,
+            mtime: Timestamp::EPOCH, ctime: Timestamp::EPOCH, kind: crate::model::inode::InodeKind::Fifo, device: 0,
         });
-        let ownership = Ownership { uid: 1, gid: 1, mode, umask: Some(umask) };
+        let ownership = OwnerAndMode { uid: 1, gid: 1, mode, umask: Some(umask) };
         let body = || if directory { InodeBody::Directory } else { special() };
         let new = || InodeRow::new(InodeId::new(8), ownership, Timestamp::EPOCH, body());
         let mut plain = new();

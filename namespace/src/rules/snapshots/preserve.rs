@@ -6,8 +6,8 @@
 use types::{BlockId, ByteSize, InodeId, SnapshotId, Timestamp};
 
 use crate::model::{
-    BlockRow, DirectoryRow, ExtentRow, LinkRow, PORTABLE_VERSIONS, PreservedExtents, PreservedRow, Rows, View,
-    ViewError, Write, codec, key,
+    BlockRow, DirectoryRow, ExtentRow, LinkRow, PORTABLE_VERSIONS, PreservedExtents, PreservedRow, RowWrite, Rows,
+    View, ViewError, codec, key,
 };
 use crate::rules::extents;
 use crate::rules::snapshots::holders::{self, HolderIndex};
@@ -23,7 +23,7 @@ pub(crate) fn preserve_writes<V: View>(txn: &mut Transaction<'_, V>) -> Result<(
     for (key, value) in tags.flat_map(|tag| txn.rows.writes_of(tag)) {
         let holders = index.of(key::owner_of(key)?)?;
         if !holders.is_empty() && key::is_tree_row(key) {
-            held.push((Write { key: key.to_vec(), value: value.map(<[u8]>::to_vec) }, holders));
+            held.push((RowWrite { key: key.to_vec(), value: value.map(<[u8]>::to_vec) }, holders));
         }
     }
     for (write, holders) in held {
@@ -41,7 +41,7 @@ pub(crate) fn preserve_writes<V: View>(txn: &mut Transaction<'_, V>) -> Result<(
     Ok(())
 }
 
-fn loses_parent(Write { key, value }: &Write, old: Option<&[u8]>) -> Result<bool, ViewError> {
+fn loses_parent(RowWrite { key, value }: &RowWrite, old: Option<&[u8]>) -> Result<bool, ViewError> {
     let parent = |value: Option<&[u8]>| -> Result<Option<InodeId>, ViewError> {
         let Some(value) = value else { return Ok(None) };
         Ok(match key[0] {
@@ -61,7 +61,7 @@ fn loses_parent(Write { key, value }: &Write, old: Option<&[u8]>) -> Result<bool
 fn preserve<V: View>(
     txn: &mut Transaction<'_, V>,
     (directory, snapshot): (InodeId, SnapshotId),
-    write: &Write,
+    write: &RowWrite,
     old: Option<&[u8]>,
 ) -> Result<(), ViewError> {
     let range = key::preserved_since(directory, &write.key, snapshot);

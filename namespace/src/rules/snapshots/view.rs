@@ -8,10 +8,10 @@ use std::collections::BTreeSet;
 use types::{ByteSize, InodeId, SnapshotId, Timestamp};
 
 use crate::model::{
-    DirectoryRow, EntryRef, ExtentRow, FileData, InodeBody, InodeRow, LinkRow, Outcome, Ownership, Page, Right, Row,
+    DirectoryRow, EntryRef, ExtentRow, FileData, InodeBody, InodeRow, LinkRow, Outcome, OwnerAndMode, Page, Right, Row,
     Rows, View, ViewError, codec, key,
 };
-use crate::rules::access::{self, Caller};
+use crate::rules::access::{self, AccessContext};
 use crate::rules::home::InodeLocation;
 use crate::rules::snapshots::past::{PRESENT, Past};
 use crate::rules::{resolve, snapshots};
@@ -19,7 +19,7 @@ use crate::rules::{resolve, snapshots};
 /// The name of the snapshot's directory in the artificial root.
 const TOP_NAME: &[u8] = types::SNAPSHOT_DIRECTORY.as_bytes();
 /// The artificial root lets everybody through and lists nothing.
-const ROOT_OWNERSHIP: Ownership = Ownership { uid: 0, gid: 0, mode: 0o111, umask: None };
+const ROOT_OWNERSHIP: OwnerAndMode = OwnerAndMode { uid: 0, gid: 0, mode: 0o111, umask: None };
 /// The rights to list a directory with the attributes of its entries.
 const LIST: u32 = Right::Read.bit() | Right::Search.bit();
 
@@ -39,14 +39,14 @@ impl<V> std::fmt::Debug for SnapshotView<'_, V> {
 
 impl<'a, V: View> SnapshotView<'a, V> {
     /// Opens a snapshot for a caller who may search its directory at present. Queries check the past rights below it.
-    pub fn open(view: &'a V, caller: Caller<'_>, directory: InodeId, snapshot: SnapshotId) -> Outcome<Self> {
+    pub fn open(view: &'a V, caller: AccessContext<'_>, directory: InodeId, snapshot: SnapshotId) -> Outcome<Self> {
         let row = snapshots::require(view, directory, snapshot)?;
         caller.check_ancestors(view, directory)?;
         Ok(Self { past: Past::new(view, directory, snapshot), top: row.top, listable: RefCell::default() })
     }
 
     /// Shows the present content of a directory in the same way.
-    pub(crate) fn present(view: &'a V, caller: Caller<'_>, directory: InodeId) -> Outcome<Self> {
+    pub(crate) fn present(view: &'a V, caller: AccessContext<'_>, directory: InodeId) -> Outcome<Self> {
         resolve::base_directory(view, caller, directory)?;
         let (top, _) = access::directory_entry(view, directory)?;
         Ok(Self { past: Past::new(view, directory, PRESENT), top, listable: RefCell::default() })
@@ -94,7 +94,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
     /// Refuses unless the caller may list one of its directories and those above it, or could grant itself that right.
     ///
     /// The error names the topmost directory that fails, so it reveals no name.
-    pub(crate) fn check_listable(&self, caller: Caller<'_>, directory: InodeId) -> Outcome<()> {
+    pub(crate) fn check_listable(&self, caller: AccessContext<'_>, directory: InodeId) -> Outcome<()> {
         if caller.is_superuser() {
             return Ok(());
         }
@@ -124,7 +124,7 @@ impl<'a, V: View> SnapshotView<'a, V> {
     }
 
     /// Refuses unless the caller may know the path of an entry.
-    pub(crate) fn check_visible(&self, caller: Caller<'_>, slot: &EntryRef) -> Outcome<()> {
+    pub(crate) fn check_visible(&self, caller: AccessContext<'_>, slot: &EntryRef) -> Outcome<()> {
         if *slot == self.top_slot() { Ok(()) } else { self.check_listable(caller, slot.directory) }
     }
 

@@ -7,10 +7,10 @@ use types::versioning::{ObjectLock, RetentionMode, Versioning};
 use types::{InodeId, Timestamp, VersionId};
 
 use crate::model::{
-    BucketLayout, BucketRow, DirectoryRow, EntryRef, Error, FileVersion, InodeBody, InodeRow, Outcome, QueryError,
-    Rows, UsageChange, VersionError, VersionRow, View, Where, key, path,
+    BucketLayout, BucketRow, DirectoryRow, EntryRef, Error, FileVersion, InodeBody, InodeRow, Outcome, PathRef,
+    QueryError, Rows, UsageChange, VersionError, VersionRow, View, key, path,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::accounting::{self, EntryCountChange};
 use crate::rules::bucket::ObjectKey;
 use crate::rules::key_end::KeyEnd;
@@ -38,7 +38,7 @@ impl BucketDirectory {
     }
 
     /// Finds a bucket for its owner or the superuser.
-    pub(crate) fn of_owner(view: &impl View, caller: Caller<'_>, inode: InodeId) -> Outcome<Self> {
+    pub(crate) fn of_owner(view: &impl View, caller: AccessContext<'_>, inode: InodeId) -> Outcome<Self> {
         let bucket = Self::load(view, inode)?;
         caller.check_ancestors(view, inode)?;
         versions::check_bucket_owner(view, caller, inode, &bucket.place)?;
@@ -49,7 +49,7 @@ impl BucketDirectory {
         self.row.inode
     }
 
-    pub(crate) fn versions_of(&self, view: &impl View, caller: Caller<'_>, key: &[u8]) -> Outcome<KeyVersions> {
+    pub(crate) fn versions_of(&self, view: &impl View, caller: AccessContext<'_>, key: &[u8]) -> Outcome<KeyVersions> {
         KeyVersions::load(view, caller, &self.row, &ObjectKey::parse(&self.place, key)?)
     }
 }
@@ -79,7 +79,7 @@ impl TransferredKey {
     }
 
     /// Finds the key of a file. Returns `None` if it does not lie in a bucket with versioning.
-    pub(crate) fn of_file<V: View>(txn: &mut Transaction<'_, V>, place: &Where) -> Outcome<Option<Self>> {
+    pub(crate) fn of_file<V: View>(txn: &mut Transaction<'_, V>, place: &PathRef) -> Outcome<Option<Self>> {
         let (slot, row) = resolve::find(&txn.rows, txn.caller, place)?;
         if row.body == InodeBody::Directory || key::is_noncurrent_name(&slot.name) {
             return Err(Error::NotAFile { place: path::show(place) }.into());
@@ -186,7 +186,7 @@ impl TransferredKey {
         txn: &mut Transaction<'_, V>,
         original: FileVersion,
         since: Timestamp,
-        content: Option<&Where>,
+        content: Option<&PathRef>,
     ) -> Outcome<Option<InodeRow>> {
         self.check_id(original.id)?;
         let row = match (self.all.find(&txn.rows, original.id)?, content) {
@@ -287,7 +287,7 @@ impl TransferredKey {
         txn: &mut Transaction<'_, V>,
         original: FileVersion,
         since: Timestamp,
-        place: &Where,
+        place: &PathRef,
     ) -> Outcome<InodeRow> {
         let (slot, mut row) = resolve::find(&txn.rows, txn.caller, place)?;
         let is_current = self.all.current.as_ref().is_some_and(|(current, _)| *current == slot);

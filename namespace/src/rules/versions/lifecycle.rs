@@ -12,7 +12,7 @@ use crate::model::limits::{MAX_EXPIRED, MAX_RECLASSIFIED};
 use crate::model::{
     BucketRow, ExpiredObject, LifecycleRow, Outcome, QueryError, Rows, UploadRow, View, ViewError, codec, key,
 };
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_listing::KeyQuery;
 use crate::rules::transaction::Transaction;
@@ -60,7 +60,7 @@ impl BucketRules {
         id: VersionId,
         now: Timestamp,
     ) -> Outcome<Option<DueAction>> {
-        let all = KeyVersions::load(view, Caller::SYSTEM, &self.bucket, key)?;
+        let all = KeyVersions::load(view, AccessContext::SYSTEM, &self.bucket, key)?;
         let Some(found) = all.find(view, id)? else { return Ok(None) };
         let mut length = 0;
         let mut tags = Vec::new();
@@ -248,7 +248,7 @@ impl LifecycleWalk {
     ) -> Outcome<Vec<ExpiredObject>> {
         let Some(prefix) = rules.common_prefix() else { return Ok(Vec::new()) };
         let query = KeyQuery { prefix: &prefix, delimiter: b"", after, max: MAX_EXPIRED };
-        let page = listing::list(view, Caller::SYSTEM, &rules.name, &query, after_version)?;
+        let page = listing::list(view, AccessContext::SYSTEM, &rules.name, &query, after_version)?;
         self.position = page.resume.map_or(WalkPosition::Uploads(None), |(key, id)| WalkPosition::Versions(key, id));
         let mut expired = Vec::new();
         let mut extents = 0;

@@ -10,7 +10,7 @@ use types::{ByteSize, InodeId, VersionId};
 
 use crate::model::key::KeyRange;
 use crate::model::{BucketRow, ObjectVersion, Outcome, QueryError, Row, Rows, View, ViewError, codec, key};
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_listing::{self, KeyItem, KeyQuery, MAX_KEYS};
 use crate::rules::versions::{self, KeyVersions};
@@ -34,7 +34,7 @@ pub struct VersionPage {
 /// Returns one page of versions. With `after_version`, it begins with the older versions of the key `query.after`.
 pub fn list(
     view: &impl View,
-    caller: Caller<'_>,
+    caller: AccessContext<'_>,
     name: &str,
     query: &KeyQuery<'_>,
     after_version: Option<VersionId>,
@@ -184,7 +184,12 @@ impl<V: View> VersionMerge<'_, V> {
     /// Adds the versions of the key `query.after` that are older than `after`, which may have been deleted since.
     ///
     /// Must run before the merge, which starts after this key. Items are appended, so the steps go from newest to oldest.
-    fn resume_key(&mut self, caller: Caller<'_>, (bucket, name): (&BucketRow, &str), after: VersionId) -> Outcome<()> {
+    fn resume_key(
+        &mut self,
+        caller: AccessContext<'_>,
+        (bucket, name): (&BucketRow, &str),
+        after: VersionId,
+    ) -> Outcome<()> {
         let query = self.query;
         // 1. A marker that is invalid, outside the prefix or inside a common prefix has no versions in this listing.
         let is_listed = query.after.starts_with(query.prefix) && query.common_prefix(query.after).is_none();

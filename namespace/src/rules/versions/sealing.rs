@@ -6,7 +6,7 @@ use types::InodeId;
 
 use crate::model::limits::MAX_SEALED;
 use crate::model::{BucketRow, InodeBody, InodeRow, Outcome, Rows, SealingProgress, View, ViewError, codec, key, rows};
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::bucket::{self, ObjectKey};
 use crate::rules::key_listing::{self, KeyQuery};
 use crate::rules::transaction::Transaction;
@@ -26,10 +26,10 @@ pub(crate) fn begin<V: View>(txn: &mut Transaction<'_, V>, name: &str, bucket: B
 pub(crate) fn step<V: View>(txn: &mut Transaction<'_, V>, name: &str, mut bucket: BucketRow) -> Outcome<bool> {
     let Some(SealingProgress { next_inode, after }) = bucket.sealing.take() else { return Ok(false) };
     let query = KeyQuery { prefix: b"", delimiter: b"", after: &after, max: MAX_SEALED };
-    let page = key_listing::list(&txn.rows, Caller::SYSTEM, name, &query)?;
+    let page = key_listing::list(&txn.rows, AccessContext::SYSTEM, name, &query)?;
     // S3 could never delete a version whose path is not a valid key.
     for key in page.items.iter().filter_map(|item| ObjectKey::parse(name, item.key()).ok()) {
-        let mut all = KeyVersions::load(&txn.rows, Caller::SYSTEM, &bucket, &key)?;
+        let mut all = KeyVersions::load(&txn.rows, AccessContext::SYSTEM, &bucket, &key)?;
         if let Some((slot, row)) = all.current.take()
             && is_older_object(&txn.rows, &row, next_inode)?
             && protection::versioned_directory(&txn.rows, slot.directory)? == Some(bucket.inode)

@@ -57,7 +57,7 @@ fn new_block(cluster: &mut TestNamespace, session: SessionId, length: u64) -> Bl
 fn put_file(cluster: &mut TestNamespace, session: SessionId, path: &str, class: Option<ClassId>, count: usize) {
     let blocks = (0..count).map(|_| new_block(cluster, session, 2)).collect();
     let destination = to(path);
-    let layout = Layout { class, ..LAYOUT };
+    let layout = FileLayout { class, ..LAYOUT };
     let put = PutBlocks { destination, ownership: OWNER, layout, blocks, min_replicas: 1, mtime: None };
     cluster.by(session, put).expect("created");
 }
@@ -78,7 +78,7 @@ fn rows(cluster: &TestNamespace, path: &str) -> Vec<BlockRow> {
     let mut rows = Vec::new();
     let mut next = Some(0);
     while let Some(offset) = next {
-        let page = query::file_blocks(&cluster.state, Caller::SYSTEM, &at(path), offset).expect("a file");
+        let page = query::file_blocks(&cluster.state, AccessContext::SYSTEM, &at(path), offset).expect("a file");
         rows.extend(page.extents.into_iter().map(|(_, row)| row));
         next = page.next;
     }
@@ -134,7 +134,7 @@ fn definitions_are_validated_limited_and_privileged() {
 fn undefined_class_is_refused_with_the_known_ones() {
     let (mut cluster, session) = with_classes();
     put_file(&mut cluster, session, "/f", None, 1);
-    let layout = Layout { class: UNDEFINED, ..LAYOUT };
+    let layout = FileLayout { class: UNDEFINED, ..LAYOUT };
     let commands: [Command; 4] = [
         SetDefaultClass { class: ClassId::new(3) }.into(),
         set_class("/f", UNDEFINED, 0).into(),
@@ -164,7 +164,7 @@ fn default_class_applies_to_existing_blocks_without_a_class() {
 #[test]
 fn written_blocks_get_the_class_of_their_file_and_a_commit_time() {
     let (mut cluster, session) = with_classes();
-    let layout = Layout { class: WARM, ..LAYOUT };
+    let layout = FileLayout { class: WARM, ..LAYOUT };
     let targets = locations(&[1, 2, 3]);
     let created = cluster.by(session, Create { destination: Some(to("/stream")), ownership: OWNER, layout, targets });
     let Ok(Reply::Created { attributes, block: Some(new) }) = created else { panic!("{created:?}") };
@@ -198,7 +198,7 @@ fn blocks_of_an_earlier_level_count_as_old() {
 #[test]
 fn commands_with_a_class_need_level_3() {
     let commands = |class| -> [Command; 4] {
-        let layout = Layout { class, ..LAYOUT };
+        let layout = FileLayout { class, ..LAYOUT };
         let ownership = OWNER;
         let destination = to("/f");
         let create = Some(NewOpenFile { ownership, layout, exclusive: false });
@@ -301,7 +301,7 @@ fn new_files_inherit_the_class_of_the_nearest_directory() {
     }
     let inherited = |cluster: &TestNamespace| {
         let target = IntendedPath::Place(at("/a/b/f"));
-        directory_policy::of_new_file(&cluster.state, Caller::SYSTEM, &target).expect("readable").class
+        directory_policy::of_new_file(&cluster.state, AccessContext::SYSTEM, &target).expect("readable").class
     };
     cluster.run(set_policy("/", WARM)).expect("set");
     cluster.run(set_policy("/a", INFREQUENT)).expect("set");

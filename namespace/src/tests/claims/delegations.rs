@@ -7,8 +7,8 @@ use crate::command::{
     CloseSession, CommitDeferred, DeferredChange, DeferredCommand, Delegate, Request, RevokeDelegations, SetAttr,
     SetQuota,
 };
-use crate::delegation::{Delegation, DelegationGuard, Grant};
-use crate::model::{AttrChange, Ownership, Principal, Quota};
+use crate::delegation::{Delegation, DelegationGrant, DelegationGuard};
+use crate::model::{AttrChange, OwnerAndMode, Principal, Quota};
 use crate::restore;
 
 const fn user(uid: u32) -> Principal {
@@ -19,7 +19,7 @@ const fn user(uid: u32) -> Principal {
 struct DelegationFixture {
     cluster: TestNamespace,
     session: SessionId,
-    grant: Grant,
+    grant: DelegationGrant,
 }
 
 impl TestNamespace {
@@ -55,7 +55,7 @@ impl DelegationFixture {
 
     fn mkdir(&self, parent: InodeId, name: &str, index: u64) -> DeferredChange {
         let place = inode(parent.get(), name);
-        let ownership = Ownership { mode: 0o700, ..OWNER };
+        let ownership = OwnerAndMode { mode: 0o700, ..OWNER };
         DeferredChange {
             directory: self.directory(),
             time: self.grant.reservation.time,
@@ -127,7 +127,7 @@ fn query_of_delegated_directory_conflicts() {
     {
         for session in [None, Some(holder.session)] {
             let guard = DelegationGuard::new(&holder.cluster.state).expect("readable");
-            drop(query::stat(&guard, Caller::SYSTEM, &at(path)));
+            drop(query::stat(&guard, AccessContext::SYSTEM, &at(path)));
             let expected = if conflicts && session.is_none() { holder.conflict() } else { Vec::new() };
             assert_eq!(guard.conflicts(session, &[]), Ok(expected), "{path}");
         }

@@ -2,25 +2,25 @@
 
 use super::*;
 use crate::checks::fsck::{BrokenInvariant, FindingKind, Fsck, FsckProgress, PathFinding};
-use crate::model::{BlockRow, DirectoryRow, ExtentRow, QueryError, Rows, SpreadRule, Usage, Write, codec, key};
-use crate::planning::repair::{Facts, Health};
-use crate::rules::access::Caller;
+use crate::model::{BlockRow, DirectoryRow, ExtentRow, QueryError, RowWrite, Rows, SpreadRule, Usage, codec, key};
+use crate::planning::repair::{ClusterFacts, Health};
+use crate::rules::access::AccessContext;
 use types::BlockOffset;
 
 /// Checks `path`, and returns all findings and the final progress.
 fn fsck(cluster: &TestNamespace, path: &str) -> (Vec<PathFinding>, FsckProgress) {
-    let mut fsck = Fsck::new(&cluster.state, Caller::SYSTEM, &at(path)).expect("exists");
+    let mut fsck = Fsck::new(&cluster.state, AccessContext::SYSTEM, &at(path)).expect("exists");
     let mut findings = Vec::new();
     while !fsck
-        .step(&cluster.state, &Facts::default(), 1, &mut |finding| findings.push(finding))
+        .step(&cluster.state, &ClusterFacts::default(), 1, &mut |finding| findings.push(finding))
         .expect("memory does not fail")
     {}
-    (findings, fsck.looked())
+    (findings, fsck.progress())
 }
 
 /// Returns the violated invariants with their paths.
 fn broken(cluster: &TestNamespace) -> Vec<(String, BrokenInvariant)> {
-    let broken = fsck(cluster, "/").0.into_iter().filter_map(|finding| match finding.what {
+    let broken = fsck(cluster, "/").0.into_iter().filter_map(|finding| match finding.kind {
         FindingKind::Broken(broken) => Some((String::from_utf8(finding.path).expect("text"), broken)),
         FindingKind::Block { .. } => None,
     });
@@ -38,7 +38,7 @@ fn tree() -> (TestNamespace, BlockId) {
 
 impl TestNamespace {
     fn damage(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) {
-        self.state.store(vec![Write { key, value }]);
+        self.state.store(vec![RowWrite { key, value }]);
     }
 
     /// Modifies an existing row.
@@ -59,7 +59,7 @@ fn every_block_is_reported_with_its_health() {
     let row = cluster.state.block(block).expect("readable").expect("it lives");
     let health = Health { wanted: 3, live: 0, counted: 0, unreachable: 3, bad: 0 };
     let kind = FindingKind::Block { offset: 0, length: ByteSize::new(10), block, row, health };
-    assert_eq!(findings, [PathFinding { path: b"/a/b/f".to_vec(), inode: block.inode(), what: kind }]);
+    assert_eq!(findings, [PathFinding { path: b"/a/b/f".to_vec(), inode: block.inode(), kind }]);
     assert_eq!(progress, FsckProgress { files: 1, directories: 2, blocks: 1, bytes: 10 });
     assert_eq!(fsck(&cluster, "/a/b/f").1, FsckProgress { files: 1, directories: 0, blocks: 1, bytes: 10 });
 }
@@ -149,8 +149,8 @@ fn inconsistent_extents_are_reported() {
 fn fsck_requires_superuser() {
     let (cluster, _) = tree();
     let user = crate::model::principal::Principal { uid: 1000, gid: 1000, groups: vec![], path_check: None };
-    let refused = Fsck::new(&cluster.state, Caller::from(Some(&user)), &at("/a")).expect_err("it is refused");
+    let refused = Fsck::new(&cluster.state, AccessContext::from(Some(&user)), &at("/a")).expect_err("it is refused");
     assert!(matches!(refused, QueryError::Refused(Error::OnlySuperuser { .. })), "{refused}");
-    let refused = Fsck::new(&cluster.state, Caller::SYSTEM, &at("/none")).expect_err("it is refused");
+    let refused = Fsck::new(&cluster.state, AccessContext::SYSTEM, &at("/none")).expect_err("it is refused");
     assert!(matches!(refused, QueryError::Refused(Error::NotFound { .. })), "{refused}");
 }

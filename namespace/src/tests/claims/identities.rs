@@ -8,8 +8,8 @@ use crate::command::{
     RemoveAccessKey, User,
 };
 use crate::model::identity::{NodeKey, PublicKey, SessionOwner, UidRange, UserKeyPair};
-use crate::model::{AccessKeyRow, NodeRow, Service, UserOrder};
-use crate::query::Identity;
+use crate::model::{AccessKeyRow, NodeRow, ServiceState, UserOrder};
+use crate::query::ResolvedIdentity;
 
 const VALID: u64 = 1000;
 
@@ -61,12 +61,12 @@ fn disable(disabled: bool) -> Command {
     user(UserOrder::Change { uid: None, gid: None, groups: None, disabled: Some(disabled) })
 }
 
-fn node(name: &str, datanode: Option<u64>) -> Identity {
-    Identity::Node { name: name.to_owned(), datanode: datanode.map(NodeId::new) }
+fn node(name: &str, datanode: Option<u64>) -> ResolvedIdentity {
+    ResolvedIdentity::Node { name: name.to_owned(), datanode: datanode.map(NodeId::new) }
 }
 
 impl TestNamespace {
-    fn identity(&self, number: u8) -> Identity {
+    fn identity(&self, number: u8) -> ResolvedIdentity {
         query::identity(&self.state, &key(number), Timestamp::from_nanos(self.clock)).expect("readable")
     }
 }
@@ -74,9 +74,9 @@ impl TestNamespace {
 #[test]
 fn invitation_registers_one_key_idempotently() {
     let mut cluster = TestNamespace::formatted();
-    assert_eq!(cluster.identity(1), Identity::Unknown);
+    assert_eq!(cluster.identity(1), ResolvedIdentity::Unknown);
     cluster.run(invite("dn5", 1, false)).expect("invited");
-    assert_eq!(cluster.identity(1), Identity::Invitation { name: "dn5".to_owned() });
+    assert_eq!(cluster.identity(1), ResolvedIdentity::Invitation { name: "dn5".to_owned() });
     cluster.run(join(1, 2)).expect("joins");
     assert_eq!(cluster.identity(2), node("dn5", None));
     let joined = cluster.state.clone();
@@ -98,9 +98,9 @@ fn invitation_ends_on_expiry_or_replacement() {
     let mut cluster = TestNamespace::formatted();
     cluster.run(invite("dn5", 1, false)).expect("invited");
     cluster.run(invite("dn5", 2, false)).expect("the first string was lost");
-    assert_eq!((cluster.identity(1), code(cluster.run(join(1, 9)))), (Identity::Expired, Code::NotPermitted));
+    assert_eq!((cluster.identity(1), code(cluster.run(join(1, 9)))), (ResolvedIdentity::Expired, Code::NotPermitted));
     cluster.clock += VALID;
-    assert_eq!((cluster.identity(2), code(cluster.run(join(2, 9)))), (Identity::Expired, Code::NotPermitted));
+    assert_eq!((cluster.identity(2), code(cluster.run(join(2, 9)))), (ResolvedIdentity::Expired, Code::NotPermitted));
     for number in 3..7 {
         cluster.run(invite(&format!("dn{number}"), number, false)).expect("expired invitations are dropped");
     }
@@ -121,7 +121,7 @@ fn reinstalled_node_gets_new_key_and_keeps_disks() {
     assert_eq!(cluster.identity(2), node("dn5", Some(100)), "the old key counts until there is a new one");
     assert_eq!(code(cluster.run(join(3, 2))), Code::Exists, "invariant 1");
     cluster.run(join(3, 4)).expect("joins");
-    assert_eq!((cluster.identity(2), cluster.identity(4)), (Identity::Revoked, node("dn5", Some(100))));
+    assert_eq!((cluster.identity(2), cluster.identity(4)), (ResolvedIdentity::Revoked, node("dn5", Some(100))));
     assert_eq!(cluster.run(register(0, 1, Some(4))), Ok(Reply::Node { node: NodeId::new(100) }));
     assert_eq!(code(cluster.run(register(0, 1, Some(2)))), Code::NotPermitted, "invariant 2");
     invariants::check(&cluster.state);
@@ -164,7 +164,7 @@ fn initial_keys_are_adopted_once() {
     cluster.run(adopt(&[("dn1", 9), ("dn2", 2)])).expect("as a new leader does, which changes nothing");
     assert_eq!(
         [1, 2, 9].map(|number| cluster.identity(number)),
-        [node("dn1", None), Identity::Unknown, Identity::Unknown]
+        [node("dn1", None), ResolvedIdentity::Unknown, ResolvedIdentity::Unknown]
     );
 }
 
@@ -178,19 +178,19 @@ fn expelled_node_is_drained_and_releases_disks() {
     cluster.run(register(0, 1, Some(2))).expect("registers");
     cluster.run(register(0, 2, Some(4))).expect("registers");
     cluster.run(expel("dn1")).expect("expelled");
-    assert_eq!(cluster.identity(2), Identity::Revoked);
+    assert_eq!(cluster.identity(2), ResolvedIdentity::Revoked);
     assert_eq!(code(cluster.run(register(100, 1, Some(2)))), Code::NotPermitted);
     let services = |cluster: &TestNamespace| {
         query::nodes(&cluster.state).expect("readable").iter().map(NodeRow::service).collect::<Vec<_>>()
     };
-    assert_eq!(services(&cluster), [Service::Decommissioning, Service::InService]);
+    assert_eq!(services(&cluster), [ServiceState::Decommissioning, ServiceState::InService]);
     assert_eq!(cluster.run(register(0, 1, Some(6))), Ok(Reply::Node { node: NodeId::new(100) }), "dn3 has the disk");
     cluster.run(expel("dn2")).expect("the last one in service, too");
-    assert_eq!(cluster.identity(4), Identity::Revoked);
+    assert_eq!(cluster.identity(4), ResolvedIdentity::Revoked);
     assert_eq!(code(cluster.run(expel("dn2"))), Code::NotFound);
     cluster.run(invite("dn9", 9, false)).expect("invited");
     cluster.run(expel("dn9")).expect("the invitation is withdrawn");
-    assert_eq!(cluster.identity(9), Identity::Expired);
+    assert_eq!(cluster.identity(9), ResolvedIdentity::Expired);
     invariants::check(&cluster.state);
 }
 
@@ -201,23 +201,24 @@ fn key_pair_follows_user_and_access_key() {
     cluster.run(user(UserOrder::Add { principal: principal.clone() })).expect("added");
     cluster.run(put_key("KEY1", Some("ann"), 1, Vec::new())).expect("put");
     cluster.run(put_key("KEY2", None, 2, vec![UidRange::ALL])).expect("put");
-    let ann = Identity::User { access_key: "KEY1".to_owned(), principal, acts_for: Vec::new() };
+    let ann = ResolvedIdentity::User { access_key: "KEY1".to_owned(), principal, acts_for: Vec::new() };
     assert_eq!(cluster.identity(1), ann);
     let gateway = Principal { uid: 7, gid: 8, groups: vec![9], path_check: None };
-    let gateway = Identity::User { access_key: "KEY2".to_owned(), principal: gateway, acts_for: vec![UidRange::ALL] };
+    let gateway =
+        ResolvedIdentity::User { access_key: "KEY2".to_owned(), principal: gateway, acts_for: vec![UidRange::ALL] };
     assert_eq!(cluster.identity(2), gateway);
     assert_eq!(code(cluster.run(put_key("KEY3", None, 1, Vec::new()))), Code::Exists, "invariant 1");
 
     cluster.run(disable(true)).expect("disabled");
-    assert_eq!(cluster.identity(1), Identity::Revoked);
+    assert_eq!(cluster.identity(1), ResolvedIdentity::Revoked);
     cluster.run(disable(false)).expect("enabled");
     assert_eq!(cluster.identity(1), ann);
     cluster.run(RemoveAccessKey { id: "KEY1".to_owned() }).expect("removed");
-    assert_eq!(cluster.identity(1), Identity::Revoked);
+    assert_eq!(cluster.identity(1), ResolvedIdentity::Revoked);
     cluster.run(put_key("KEY1", Some("ann"), 3, Vec::new())).expect("an id may come back, with another pair");
-    assert_eq!((cluster.identity(1), cluster.identity(3)), (Identity::Revoked, ann));
+    assert_eq!((cluster.identity(1), cluster.identity(3)), (ResolvedIdentity::Revoked, ann));
     cluster.run(user(UserOrder::Remove { with_keys: true })).expect("removed");
-    assert_eq!(cluster.identity(3), Identity::Revoked);
+    assert_eq!(cluster.identity(3), ResolvedIdentity::Revoked);
     invariants::check(&cluster.state);
 }
 

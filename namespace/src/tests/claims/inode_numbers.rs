@@ -2,7 +2,7 @@ use types::{ClusterLevel, Timestamp};
 
 use super::*;
 use crate::command::{CommitDeferred, Delegate, Request, SetLevel};
-use crate::model::{Ownership, Principal, Rows, Write, codec, key};
+use crate::model::{OwnerAndMode, Principal, RowWrite, Rows, codec, key};
 use crate::restore::{self, RestoreError, SKIPPED};
 
 /// The lowest number with a reserved bit.
@@ -14,7 +14,7 @@ fn nearly_exhausted(level: u32, left: u64) -> TestNamespace {
     cluster.run(SetLevel { level: ClusterLevel::new(level) }).expect("raised");
     let mut system = cluster.state.system().expect("readable").expect("formatted");
     system.next_inode = InodeId::new(RESERVED - left);
-    cluster.state.store(vec![Write { key: key::SYSTEM.to_vec(), value: Some(codec::encode(&system)) }]);
+    cluster.state.store(vec![RowWrite { key: key::SYSTEM.to_vec(), value: Some(codec::encode(&system)) }]);
     cluster
 }
 
@@ -36,7 +36,7 @@ fn last_number_is_assigned_and_the_next_is_refused() {
 #[test]
 fn reservation_of_a_delegation_ends_at_the_last_number() {
     let mut cluster = nearly_exhausted(4, 4);
-    let ownership = Ownership { mode: 0o700, ..OWNER };
+    let ownership = OwnerAndMode { mode: 0o700, ..OWNER };
     cluster.run(Mkdir { place: at("/held"), ownership, parents: false }).expect("created");
     let session = cluster.open_session();
     let delegate = Delegate { directory: cluster.stat("/held").inode, layout: LAYOUT, inline_max: ByteSize::new(8) };

@@ -14,7 +14,7 @@ use crate::command::{
 use crate::delegation::{Delegation, DelegationGuard};
 use crate::journal::{self, JournalRecord};
 use crate::model::limits::MAX_JOURNALS;
-use crate::model::{ContentTerms, Edit, MemoryView, Ownership, Principal, Quota};
+use crate::model::{ContentTerms, Edit, MemoryView, OwnerAndMode, Principal, Quota};
 use crate::restore;
 
 const TERMS: ContentTerms = ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::ZERO };
@@ -49,8 +49,8 @@ impl TestNamespace {
 
     /// Returns the block and the position in it of each byte of a file.
     fn sources(&self, path: &str) -> Vec<Option<(BlockId, u64)>> {
-        let file = query::open(&self.state, Caller::SYSTEM, &at(path), 0, u64::MAX).expect("a file");
-        let query::Content::Blocks { blocks, .. } = file.content else { panic!("it is inline") };
+        let file = query::open(&self.state, AccessContext::SYSTEM, &at(path), 0, u64::MAX).expect("a file");
+        let query::OpenedContent::Blocks { blocks, .. } = file.content else { panic!("it is inline") };
         let mut sources = vec![None; file.attributes.length.get() as usize];
         for extent in blocks {
             place(&mut sources, extent.offset, extent.length.get(), (extent.block, extent.block_offset.get()));
@@ -69,7 +69,7 @@ impl JournalWriter {
         let mut cluster = TestNamespace::formatted();
         let session = cluster.open_session();
         for path in ["/d", "/e"] {
-            let ownership = Ownership { mode: 0o755, ..OWNER };
+            let ownership = OwnerAndMode { mode: 0o755, ..OWNER };
             cluster.run(Mkdir { place: at(path), ownership, parents: false }).expect("created");
         }
         cluster.write(session, "/d/f");
@@ -152,12 +152,13 @@ fn other_sessions_wait_for_a_journal() {
     let held = Delegation { directory: writer.block.inode(), session: writer.session };
     for is_linked in [false, true] {
         for (path, conflicts) in [("/d/f", true), ("/d/other", false), ("/d", false), ("/e/link", is_linked)] {
-            let stat = |view: &DelegationGuard<'_, MemoryView>| drop(query::stat(view, Caller::SYSTEM, &at(path)));
+            let stat =
+                |view: &DelegationGuard<'_, MemoryView>| drop(query::stat(view, AccessContext::SYSTEM, &at(path)));
             assert_eq!(writer.blocks(Some(other), stat), Vec::from_iter(conflicts.then_some(held)), "{path}");
             assert_eq!(writer.blocks(Some(writer.session), stat), [], "{path}");
         }
         for (path, conflicts) in [("/d", true), ("/", false), ("/e", is_linked)] {
-            let found = writer.blocks(None, |view| drop(query::list(view, Caller::SYSTEM, &at(path), b"", 10)));
+            let found = writer.blocks(None, |view| drop(query::list(view, AccessContext::SYSTEM, &at(path), b"", 10)));
             assert_eq!(found, Vec::from_iter(conflicts.then_some(held)), "listing {path}");
         }
         let commands =

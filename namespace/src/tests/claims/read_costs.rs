@@ -7,7 +7,7 @@ use types::{ClusterLevel, SnapshotId};
 use super::*;
 use crate::command::{AllocateBlocks, ReleaseBlocks, SetLevel};
 use crate::model::limits::MAX_PENDING;
-use crate::model::{MemoryView, Page, PreservedRow, Row, Rows, View, ViewError, Write, codec, key};
+use crate::model::{MemoryView, Page, PreservedRow, Row, RowWrite, Rows, View, ViewError, codec, key};
 use crate::rules::journals;
 use crate::rules::snapshots::past::Past;
 
@@ -39,7 +39,7 @@ fn listing_in_a_snapshot_skips_the_rows_of_other_snapshots() {
     for id in 10..1010_u64 {
         let value = Some(codec::encode(&PreservedRow { value: Some(id.to_be_bytes().into()) }));
         let write =
-            |entry: &Vec<u8>| Write { key: key::preserved(root, entry, SnapshotId::new(id)), value: value.clone() };
+            |entry: &Vec<u8>| RowWrite { key: key::preserved(root, entry, SnapshotId::new(id)), value: value.clone() };
         view.state.store(entries.iter().map(write).collect());
     }
     for id in 10..1010 {
@@ -59,7 +59,7 @@ fn search_for_journals_scans_no_more_rows_than_it_has_files() {
             checkpoint: 0,
             accepts_loss: false,
         };
-        view.state.store(vec![Write { key: key::journal(inode), value: Some(codec::encode(&row)) }]);
+        view.state.store(vec![RowWrite { key: key::journal(inode), value: Some(codec::encode(&row)) }]);
     }
     for files in [&[1, 1099][..], &[1, 2, 3, 4, 5, 1099], &[1, 2, 3, 4, 5, 101]] {
         let found = journals::of_files(&view, &files.iter().copied().map(InodeId::new).collect()).expect("readable");

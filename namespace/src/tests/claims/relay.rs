@@ -79,7 +79,7 @@ fn add_block(inode: InodeId) -> AddBlock {
     AddBlock { inode, previous: None, targets: locations(&[1, 2, 3]), min_replicas: 1 }
 }
 
-fn fence(place: Where) -> RecoverLease {
+fn fence(place: PathRef) -> RecoverLease {
     RecoverLease { place, force: true, holder: None }
 }
 
@@ -180,7 +180,7 @@ proptest! {
         for (step, gateway, writer, file) in steps {
             let name = ["v", "w"][writer];
             let path = ["/f", "/g"][file];
-            let found = query::stat(&gateways.cluster.state, Caller::SYSTEM, &at(path));
+            let found = query::stat(&gateways.cluster.state, AccessContext::SYSTEM, &at(path));
             let inode = found.map_or(InodeId::new(999), |file| file.inode);
             match step {
                 0 => drop(gateways.as_writer(gateway, name, create(Some(over(path)), &[]))),

@@ -7,7 +7,7 @@ use types::{ClusterLevel, Timestamp};
 use super::*;
 use crate::command::{AddReplica, AllocateBlocks, IndexReplicas, RemoveReplica, ReportBadReplica, SetLevel};
 use crate::fsck::{BrokenInvariant, FindingKind};
-use crate::model::{Write, codec, key};
+use crate::model::{RowWrite, codec, key};
 use crate::replica_index::{self, BlockCursor, IndexCheck};
 use crate::restore;
 
@@ -35,10 +35,10 @@ fn check_names_a_volume_with_a_missing_or_surplus_entry_or_a_wrong_sum() {
         (3, key::volume_bytes(storage(3)), Some(codec::encode(&31_u64))),
     ] {
         let mut state = cluster.state.clone();
-        state.store(vec![Write { key, value }]);
+        state.store(vec![RowWrite { key, value }]);
         let mut check = IndexCheck::default();
         let mut found = Vec::new();
-        while !check.step(&state, 2, &mut |finding| found.push(finding.what)).expect("readable") {}
+        while !check.step(&state, 2, &mut |finding| found.push(finding.kind)).expect("readable") {}
         assert_eq!(found, [FindingKind::Broken(BrokenInvariant::ReplicaIndex { storage: storage(volume) })]);
     }
 }

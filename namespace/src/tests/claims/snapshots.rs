@@ -4,8 +4,8 @@ use types::SnapshotId;
 
 use super::*;
 use crate::command::{
-    AllowSnapshots, AttrChange, CreateSnapshot, Delegate, DeleteSnapshot, Extend, Ownership, Principal, RenameSnapshot,
-    Request, RunSnapshotSchedule, ScheduleSnapshots, SetAttr, Trash,
+    AllowSnapshots, AttrChange, CreateSnapshot, Delegate, DeleteSnapshot, Extend, OwnerAndMode, Principal,
+    RenameSnapshot, Request, RunSnapshotSchedule, ScheduleSnapshots, SetAttr, Trash,
 };
 use crate::model::{QueryError, SnapshotError};
 use crate::snapshot::SnapshotView;
@@ -29,7 +29,7 @@ fn with_directory() -> (TestNamespace, SessionId) {
     let mut cluster = TestNamespace::formatted();
     for path in ["/top/a", "/b"] {
         cluster
-            .run(Mkdir { place: at(path), ownership: Ownership { mode: 0o755, ..OWNER }, parents: true })
+            .run(Mkdir { place: at(path), ownership: OwnerAndMode { mode: 0o755, ..OWNER }, parents: true })
             .expect("created");
     }
     cluster.run(AllowSnapshots { place: at("/top/a"), limit: 3 }).expect("allowed");
@@ -50,7 +50,8 @@ impl TestNamespace {
     }
 
     fn snapshot_names(&self) -> Vec<String> {
-        let found = query::snapshot_directory(&self.state, Caller::SYSTEM, &at("/top/a"), None).expect("a directory");
+        let found =
+            query::snapshot_directory(&self.state, AccessContext::SYSTEM, &at("/top/a"), None).expect("a directory");
         found.expect("allowed").snapshots.into_iter().map(|snapshot| snapshot.name).collect()
     }
 
@@ -117,8 +118,9 @@ fn snapshot_holds_only_its_own_blocks() {
     cluster.collect();
     assert_eq!([inside, moved, outside, temporary].map(|block| cluster.has_block(block)), [true, true, false, false]);
     assert_eq!(query::snapshot_totals(&cluster.state).map(|totals| totals.raw_bytes), Ok(60));
-    let space =
-        |id| query::snapshot_space(&cluster.state, Caller::SYSTEM, id, b"").map(|space| (space.held, space.exclusive));
+    let space = |id| {
+        query::snapshot_space(&cluster.state, AccessContext::SYSTEM, id, b"").map(|space| (space.held, space.exclusive))
+    };
     assert_eq!([space(first), space(second)], [Ok((0, 0)), Ok((60, 30))]);
     cluster.run(remove("/top/a", "second")).expect("deleted");
     cluster.collect();
@@ -134,9 +136,9 @@ fn open_file_keeps_its_visible_length_after_removal() {
     cluster.by(session, Extend { inode: file, written: done(block, 9, &[1, 2, 3]) }).expect("flushed");
     cluster.run(delete("/top/a/log")).expect("removed");
     cluster.collect();
-    let view = SnapshotView::open(&cluster.state, Caller::SYSTEM, directory, id).expect("it exists");
-    let opened = query::open(&view, Caller::SYSTEM, &inode(directory.get(), "log"), 0, 99).expect("opened");
-    let query::Content::Blocks { blocks, .. } = opened.content else { panic!("blocks") };
+    let view = SnapshotView::open(&cluster.state, AccessContext::SYSTEM, directory, id).expect("it exists");
+    let opened = query::open(&view, AccessContext::SYSTEM, &inode(directory.get(), "log"), 0, 99).expect("opened");
+    let query::OpenedContent::Blocks { blocks, .. } = opened.content else { panic!("blocks") };
     assert_eq!((opened.attributes.length.get(), blocks[0].length.get()), (4, 4));
 }
 
@@ -153,7 +155,7 @@ fn present_and_past_rights_both_apply() {
     cluster.run(change("/top/a/secret", mode(0o644))).expect("changed");
     let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None };
     let read = |cluster: &TestNamespace, name| {
-        let caller = Caller::from(Some(&stranger));
+        let caller = AccessContext::from(Some(&stranger));
         let view = SnapshotView::open(&cluster.state, caller, directory, id)?;
         query::open(&view, caller, &inode(directory.get(), name), 0, 1).map(drop)
     };
@@ -241,7 +243,8 @@ fn renamed_snapshot_leaves_its_schedule() {
     assert_eq!(cluster.run(rename(&snapshot.name, "kept")), Ok(Reply::Done));
     assert_eq!(cluster.snapshot_names(), ["other", "kept"]);
     assert_eq!(code(cluster.run(remove("/top/a", &snapshot.name))), Code::NotFound);
-    let found = query::snapshot_directory(&cluster.state, Caller::SYSTEM, &at("/top/a"), None).expect("a directory");
+    let found =
+        query::snapshot_directory(&cluster.state, AccessContext::SYSTEM, &at("/top/a"), None).expect("a directory");
     let kept = found.expect("allowed").snapshots.pop().expect("listed");
     assert_eq!((kept.id, kept.every_nanos, kept.is_protected), (snapshot.id, None, true));
 }
@@ -256,8 +259,9 @@ fn difference_of_owner(
     let mut position = Some(Vec::new());
     while let Some(after) = position {
         assert!(!String::from_utf8_lossy(&after).contains("secret"));
-        let page = query::difference(&cluster.state, Caller::from(Some(&owner)), directory, (from, None), &after)
-            .map_err(|error| error.to_string())?;
+        let page =
+            query::difference(&cluster.state, AccessContext::from(Some(&owner)), directory, (from, None), &after)
+                .map_err(|error| error.to_string())?;
         let sides = page.changes.into_iter().filter_map(|change| change.after.or(change.before));
         paths.extend(sides.map(|side| String::from_utf8(side.path).expect("text")));
         position = page.resume;
@@ -269,7 +273,7 @@ fn difference_of_owner(
 #[test]
 fn difference_reveals_no_name_that_the_caller_cannot_list() {
     let directory = |path, uid, mode| -> Command {
-        Mkdir { place: at(path), ownership: Ownership { uid, mode, ..OWNER }, parents: true }.into()
+        Mkdir { place: at(path), ownership: OwnerAndMode { uid, mode, ..OWNER }, parents: true }.into()
     };
     let chmod =
         |path, mode| -> Command { change(path, AttrChange { mode: Some(mode), ..AttrChange::default() }).into() };
@@ -313,13 +317,14 @@ fn difference_reveals_no_name_that_the_caller_cannot_list() {
 #[test]
 fn position_of_a_difference_is_no_oracle_for_hidden_names() {
     let (mut cluster, _) = with_directory();
-    let ownership = Ownership { uid: 7, mode: 0o700, ..OWNER };
+    let ownership = OwnerAndMode { uid: 7, mode: 0o700, ..OWNER };
     cluster.run(Mkdir { place: at("/top/a/private"), ownership, parents: false }).expect("created");
     let (directory, from) = cluster.snapshot("s");
     cluster.run(put(to("/top/a/private/m"), b"")).expect("stored");
     let owner = Principal { uid: OWNER.uid, gid: OWNER.gid, groups: Vec::new(), path_check: None };
-    let page =
-        |after: &[u8]| query::difference(&cluster.state, Caller::from(Some(&owner)), directory, (from, None), after);
+    let page = |after: &[u8]| {
+        query::difference(&cluster.state, AccessContext::from(Some(&owner)), directory, (from, None), after)
+    };
     for name in [b"a", b"z"] {
         let after = crate::model::key::entry(cluster.stat("/top/a/private").inode, name);
         assert!(matches!(page(&after), Err(QueryError::Refused(Error::AccessDenied { .. }))));

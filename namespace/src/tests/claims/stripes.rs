@@ -20,7 +20,7 @@ use crate::command::{
 use crate::model::stripe::{ProtectedData, Stripe, StripeRow};
 use crate::model::{BlockLocation, StripeError};
 use crate::planning::balance;
-use crate::planning::repair::drain::Counts;
+use crate::planning::repair::drain::DrainCounts;
 use crate::planning::repair::{Availability, Liveness};
 use crate::planning::stripes::{self, RetirementReason};
 use world::StripeWorld;
@@ -81,8 +81,8 @@ fn commit_keeps_all_replicas_and_trim_keeps_the_homes() {
     );
     world.settle();
     assert!(world.is_complete());
-    let opened = query::open(&world.cluster.state, Caller::SYSTEM, &at("/0"), 0, LENGTH).expect("a file");
-    let query::Content::Blocks { blocks, .. } = opened.content else { panic!("it is inline") };
+    let opened = query::open(&world.cluster.state, AccessContext::SYSTEM, &at("/0"), 0, LENGTH).expect("a file");
+    let query::OpenedContent::Blocks { blocks, .. } = opened.content else { panic!("it is inline") };
     assert_eq!(blocks[0].decoders, world.stripe().homes()[2..]);
 }
 
@@ -241,7 +241,7 @@ fn stripes_narrow_when_hosts_leave_and_widen_when_they_return() {
     assert_eq!(world.codes(), ["6+2".to_owned()].into());
     world.facts.standings = (6..=9).map(|host| (location(host).node, Availability::Draining)).collect();
     let held = |world: &StripeWorld| {
-        let mut counts = Counts::default();
+        let mut counts = DrainCounts::default();
         for stripe in world.stripes() {
             stripes::count_nodes(&mut counts, &stripe, &stripes::plan(&stripe, &world.stripe_facts()), &world.facts);
         }
@@ -308,8 +308,8 @@ fn balance_moves_whole_columns_within_a_medium() {
     world.facts.members.values_mut().for_each(|member| member.candidate.capacity = ByteSize::new(40 * LENGTH));
     let stripes = world.stripes();
     let mut used = BTreeMap::new();
-    stripes.iter().flat_map(Stripe::blocks).for_each(|(_, row)| balance::weigh(row, &mut used));
-    let mut plan = balance::Plan::new(&world.facts, &used, 30);
+    stripes.iter().flat_map(Stripe::blocks).for_each(|(_, row)| balance::add_block_usage(row, &mut used));
+    let mut plan = balance::BalancePlanner::new(&world.facts, &used, 30);
     for stripe in &stripes {
         let Some(step) = plan.consider_stripe(stripe, &world.facts) else { continue };
         assert!(step.target == location(5) && balance::is_sound_column(&step, stripe, &world.facts));

@@ -2,8 +2,8 @@ use super::*;
 use crate::command::{
     Append, CreateBucket, Link, Mkdir, Publish, RemoveAged, Request, RestoreTrash, SetAttr, SetTtl, Symlink, Trash,
 };
-use crate::model::{AttrChange, Content, ExpiredFile, Ownership, Principal, Publication};
-use crate::rules::ttl::Walk;
+use crate::model::{AttrChange, ExpiredFile, OwnerAndMode, Principal, Publication, PublishedContent};
+use crate::rules::ttl::TtlWalk;
 use types::Timestamp;
 
 const SECOND: u64 = 1_000_000_000;
@@ -15,13 +15,13 @@ fn ttl(path: &str, seconds: Option<u64>) -> Command {
 impl TestNamespace {
     /// Returns the expired files that a full walk finds in steps of `budget`.
     fn expired_files(&self, budget: usize) -> Vec<ExpiredFile> {
-        let mut walk = Walk::default();
+        let mut walk = TtlWalk::default();
         let mut found = Vec::new();
         let now = Timestamp::from_nanos(self.clock);
         for _ in 0..10_000 {
             let step = walk.step(&self.state, now, budget).expect("readable");
             found.extend(step.aged);
-            if step.over {
+            if step.is_done {
                 return found;
             }
         }
@@ -131,7 +131,7 @@ fn expiry_prunes_implicit_directories() {
             bucket: "bucket".to_owned(),
             key: key.as_bytes().to_vec(),
             condition: None,
-            content: Content::Inline { ownership: OWNER, layout: LAYOUT, content: b"x".to_vec() },
+            content: PublishedContent::Inline { ownership: OWNER, layout: LAYOUT, content: b"x".to_vec() },
             etag: None,
             properties: Vec::new(),
             attributes: Vec::new(),
@@ -177,7 +177,7 @@ fn ttl_requires_permission_to_remove_subtree() {
     let mkdir = |path: &str, uid| {
         Command::Mkdir(Mkdir {
             place: at(path),
-            ownership: Ownership { uid, gid: 100, mode: 0o755, umask: None },
+            ownership: OwnerAndMode { uid, gid: 100, mode: 0o755, umask: None },
             parents: false,
         })
     };

@@ -26,7 +26,7 @@ fn with_bucket_at(level: ClusterLevel, states: &[Versioning]) -> TestNamespace {
     let mut cluster = TestNamespace::formatted();
     cluster.run(SetLevel { level }).expect("raised");
     cluster
-        .run(CreateBucket { bucket: bucket(), place: at("/b"), ownership: Ownership { mode: 0o777, ..OWNER } })
+        .run(CreateBucket { bucket: bucket(), place: at("/b"), ownership: OwnerAndMode { mode: 0o777, ..OWNER } })
         .expect("created");
     for versioning in states {
         cluster.run(SetVersioning { bucket: bucket(), versioning: *versioning }).expect("configured");
@@ -35,7 +35,7 @@ fn with_bucket_at(level: ClusterLevel, states: &[Versioning]) -> TestNamespace {
 }
 
 fn publish(key: &str, lock: Option<ObjectLock>) -> Publish {
-    let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: b"content".to_vec() };
+    let content = PublishedContent::Inline { ownership: OWNER, layout: LAYOUT, content: b"content".to_vec() };
     let properties = vec![7; 900];
     let attributes = Vec::new();
     Publish {
@@ -85,7 +85,7 @@ impl TestNamespace {
     fn versions(&self) -> Vec<(String, VersionId)> {
         invariants::check(&self.state);
         let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
-        let page = version::list(&self.state, Caller::SYSTEM, &bucket(), &everything, None).expect("listed");
+        let page = version::list(&self.state, AccessContext::SYSTEM, &bucket(), &everything, None).expect("listed");
         let entry = |item| match item {
             VersionItem::Version { key, version, .. } => (String::from_utf8(key).expect("text"), version.id),
             VersionItem::Prefix(_) => unreachable!("there is no delimiter"),
@@ -114,7 +114,7 @@ fn version_is_immutable_for_every_interface() {
     cluster.run(put(to("/other"), b"x")).expect("stored");
     let session = cluster.open_session();
     let terms = ContentTerms { mtime: None, clear_suid: false, grace_nanos: 0, inline_max: ByteSize::new(99) };
-    let attribute = |place: &Where, name: &str| SetXattr {
+    let attribute = |place: &PathRef, name: &str| SetXattr {
         place: place.clone(),
         name: name.into(),
         value: vec![1; 900],
@@ -161,10 +161,10 @@ fn noncurrent_versions_are_hidden_and_count_in_quotas() {
     let noncurrent = inode(cluster.stat("/b/k").inode.get(), "");
     cluster.put_version("k", None);
     assert_eq!(code(cluster.run(publish("k", None))), Code::QuotaExceeded);
-    let listing = query::list(&cluster.state, Caller::SYSTEM, &at("/b"), b"\0", 9).expect("listed");
+    let listing = query::list(&cluster.state, AccessContext::SYSTEM, &at("/b"), b"\0", 9).expect("listed");
     assert_eq!((listing.entries.len(), cluster.stat("/b").usage.map(|usage| usage.entries)), (1, Some(1)));
     let stranger = Principal { uid: 7, gid: 7, groups: Vec::new(), path_check: None };
-    let caller = Caller::from(Some(&stranger));
+    let caller = AccessContext::from(Some(&stranger));
     assert!(query::open(&cluster.state, caller, &noncurrent, 0, 1).is_err());
     assert!(query::open_version(&cluster.state, caller, ("bucket", b"k"), Some(first), (0, 1), false).is_err());
     assert_eq!(code(cluster.run_as_uid(7, delete_version("k", first, false))), Code::NotPermitted);

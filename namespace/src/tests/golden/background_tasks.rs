@@ -4,7 +4,7 @@ use types::Timestamp;
 
 use super::hex;
 use crate::command::{Command, PauseTask, Request};
-use crate::log::Batch;
+use crate::log::LogEntryBatch;
 use crate::model::background_task::{BackgroundTask, PausedTask, PausedTasksRow};
 use crate::model::{codec, key};
 
@@ -13,8 +13,8 @@ fn paused_tasks_keep_their_bytes() {
     let pause = |task| Command::PauseTask(PauseTask { task, paused: true, by: "r".to_owned() });
     let request =
         |command| Request { time: Timestamp::from_nanos(9), origin: None, command, principal: None, relay: None };
-    let batch = Batch { requests: BackgroundTask::ALL.map(pause).map(request).into() };
-    assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
+    let batch = LogEntryBatch { requests: BackgroundTask::ALL.map(pause).map(request).into() };
+    assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let tasks = vec![PausedTask { task: BackgroundTask::Trash, since: Timestamp::from_nanos(9), by: "r".to_owned() }];
     let found = [hex(&batch.encode()), hex(&codec::encode(&PausedTasksRow { tasks })), hex(key::PAUSED_TASKS)];
     assert_eq!(found, GOLDEN);

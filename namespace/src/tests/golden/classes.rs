@@ -53,7 +53,7 @@ fn arguments_with_classes_keep_their_bytes() {
     let ownership = OWNER;
     let layout = LAYOUT;
     let (etag, properties, attributes, part_list) = Default::default();
-    let source = Source {
+    let source = SourceObjectRef {
         bucket: "b".to_owned(),
         key: b"k".to_vec(),
         inode: InodeId::ROOT,
@@ -66,8 +66,8 @@ fn arguments_with_classes_keep_their_bytes() {
     let lock = None;
     let class = CLASS;
     let found = [
-        stored(&Layout { class, ..LAYOUT }),
-        stored(&Content::Copied { ownership, layout, source, class }),
+        stored(&FileLayout { class, ..LAYOUT }),
+        stored(&PublishedContent::Copied { ownership, layout, source, class }),
         stored(&Completion {
             upload,
             parts,

@@ -6,7 +6,7 @@ use super::hex;
 use crate::command::{
     CommitDeferred, DeferredChange, DeferredCommand, Delegate, Link, Principal, Request, RevokeDelegations,
 };
-use crate::log::Batch;
+use crate::log::LogEntryBatch;
 use crate::model::{DelegationRow, Error, HolderRow, InodeRange, Reply, Reservation, codec, key};
 use crate::tests::{LAYOUT, at};
 
@@ -24,10 +24,10 @@ fn delegations_keep_their_bytes() {
         CommitDeferred { changes, returned: vec![directory], next_inode: start }.into(),
         RevokeDelegations { session }.into(),
     ];
-    let batch = Batch {
+    let batch = LogEntryBatch {
         requests: commands.map(|command| Request { time, origin: None, command, principal: None, relay: None }).into(),
     };
-    assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
+    assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let inodes = vec![InodeRange { start, end }];
     let ancestors = vec![InodeId::ROOT];
     let refusal = Some(Error::DelegationLost { directory });

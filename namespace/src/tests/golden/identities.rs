@@ -4,7 +4,7 @@ use types::{NodeId, Timestamp};
 
 use super::hex;
 use crate::command::{AdoptNodeKeys, Command, ExpelNode, InviteNode, JoinNode, Principal, RegisterDatanode, Request};
-use crate::log::Batch;
+use crate::log::LogEntryBatch;
 use crate::model::identity::{InvitationRow, KeyHolder, NodeKey, NodeKeyRow, PublicKey, UidRange, UserKeyPair};
 use crate::model::{AccessKeyRow, NodeRow, codec, key};
 
@@ -35,8 +35,8 @@ fn identities_keep_their_bytes() {
     ];
     let request =
         |command| Request { time: Timestamp::from_nanos(9), origin: None, command, principal: None, relay: None };
-    let batch = Batch { requests: commands.map(request).into() };
-    assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
+    let batch = LogEntryBatch { requests: commands.map(request).into() };
+    assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let created = Timestamp::from_nanos(9);
     let key_pair = Some(UserKeyPair { public: KEY, acts_for: vec![UidRange { first: 1000, last: 1999 }] });
     let principal = Principal { uid: 1000, gid: 100, groups: Vec::new(), path_check: None };

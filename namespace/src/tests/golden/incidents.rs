@@ -4,7 +4,7 @@ use types::Timestamp;
 
 use super::hex;
 use crate::command::{AcknowledgeIncidents, Command, ReportLostWrites, Request};
-use crate::log::Batch;
+use crate::log::LogEntryBatch;
 use crate::model::incident::{Incident, IncidentKind, IncidentsRow};
 use crate::model::{codec, key};
 
@@ -15,12 +15,12 @@ fn incidents_keep_their_bytes() {
         ReportLostWrites { client: "c".to_owned(), paths: "/f".to_owned(), count: 2 }.into(),
         AcknowledgeIncidents { until: first }.into(),
     ];
-    let batch = Batch {
+    let batch = LogEntryBatch {
         requests: commands
             .map(|command| Request { time: last, origin: None, command, principal: None, relay: None })
             .into(),
     };
-    assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
+    assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let incident = |kind| Incident { kind, subject: "s".to_owned(), detail: "d".to_owned(), count: 2, first, last };
     let incidents = [IncidentKind::LostReplicas, IncidentKind::LostWrites, IncidentKind::Restore].map(incident).into();
     let found = [hex(&batch.encode()), hex(&codec::encode(&IncidentsRow { incidents })), hex(key::INCIDENTS)];

@@ -4,7 +4,7 @@ use types::{InodeId, StorageId, Timestamp};
 
 use super::hex;
 use crate::command::{Command, DrainVolume, RecordBackup, Request};
-use crate::log::Batch;
+use crate::log::LogEntryBatch;
 use crate::model::backup::BackupsRow;
 use crate::model::upload::AbortedUploadRow;
 use crate::model::{codec, key};
@@ -15,10 +15,10 @@ fn maintenance_records_keep_their_bytes() {
     let storage = StorageId::from_bytes([7; 16]);
     let commands: [Command; 2] =
         [RecordBackup { completed: Some(completed) }.into(), DrainVolume { storage, drain: true }.into()];
-    let batch = Batch {
+    let batch = LogEntryBatch {
         requests: commands.map(|command| Request { time, origin: None, command, principal: None, relay: None }).into(),
     };
-    assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
+    assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let aborted = AbortedUploadRow { directory: InodeId::new(2), id: InodeId::new(4099) };
     let found = [
         hex(&batch.encode()),

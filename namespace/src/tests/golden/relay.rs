@@ -4,7 +4,7 @@ use types::{InodeId, SessionId, Timestamp};
 
 use super::hex;
 use crate::command::{Command, ExpireCalls, RecordCall, Relay, Request, TakeLease};
-use crate::log::Batch;
+use crate::log::LogEntryBatch;
 use crate::model::{CallId, LeaseRow, SessionRow, codec, key};
 
 #[test]
@@ -18,8 +18,8 @@ fn relays_keep_their_bytes() {
     ];
     let mut requests = commands.map(|command| Request { time, origin: None, command, principal: None, relay: None });
     requests[0].relay = Some(Relay { writer: Some("w".to_owned()), call: Some(call), grant: None });
-    let batch = Batch { requests: requests.into() };
-    assert_eq!(Batch::decode(&batch.encode()), Ok(batch.clone()));
+    let batch = LogEntryBatch { requests: requests.into() };
+    assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch.clone()));
     let lease =
         LeaseRow { writer: Some(SessionId::new(5)), is_relayed: Some(true), ..LeaseRow::new(SessionId::new(4)) };
     let client = "w".to_owned();

@@ -15,7 +15,7 @@ fn history() -> Vec<Command> {
     let key = || b"k".to_vec();
     let second = 1_000_000_000;
     let put = || {
-        let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: vec![7] };
+        let content = PublishedContent::Inline { ownership: OWNER, layout: LAYOUT, content: vec![7] };
         let (properties, attributes) = Default::default();
         Publish {
             publication: Publication {

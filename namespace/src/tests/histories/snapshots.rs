@@ -13,10 +13,10 @@ use types::{ClusterLevel, InodeId, SessionId, SnapshotId};
 use crate::checks::rows;
 use crate::command::{AllowSnapshots, CreateSnapshot, DeleteSnapshot, GcStep, SetLevel};
 use crate::fsck::{FindingKind, Fsck};
-use crate::model::{Reply, Where};
-use crate::planning::repair::Facts;
+use crate::model::{PathRef, Reply};
+use crate::planning::repair::ClusterFacts;
 use crate::query;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::snapshot::SnapshotView;
 use crate::tests::{TestNamespace, invariants};
 use steps::step;
@@ -67,10 +67,11 @@ impl SnapshotTestHistory {
         invariants::check(state);
         self.inodes.extend(Tree::read(state, InodeId::ROOT).nodes.keys());
         for (index, snapshot) in self.snapshots.iter().enumerate() {
-            let view = SnapshotView::open(state, Caller::SYSTEM, snapshot.directory, snapshot.id).expect("it exists");
+            let view =
+                SnapshotView::open(state, AccessContext::SYSTEM, snapshot.directory, snapshot.id).expect("it exists");
             assert_eq!(Tree::read(&view, snapshot.directory), snapshot.tree, "{}", snapshot.id);
             for inode in self.inodes.iter().filter(|inode| **inode != InodeId::ROOT) {
-                let is_found = query::stat(&view, Caller::SYSTEM, &by_inode(*inode)).is_ok();
+                let is_found = query::stat(&view, AccessContext::SYSTEM, &by_inode(*inode)).is_ok();
                 assert_eq!(is_found, snapshot.tree.nodes.contains_key(inode), "{inode} in {}", snapshot.id);
             }
             self.check_difference(snapshot, None);
@@ -88,7 +89,8 @@ impl SnapshotTestHistory {
         let mut after = Some(Vec::new());
         while let Some(position) = after {
             let range = (from.id, to.map(|to| to.id));
-            let page = query::difference(state, Caller::SYSTEM, from.directory, range, &position).expect("a page");
+            let page =
+                query::difference(state, AccessContext::SYSTEM, from.directory, range, &position).expect("a page");
             for change in page.changes {
                 let path = &change.after.as_ref().or(change.before.as_ref()).expect("one side").path;
                 let name = path.rsplit(|byte| *byte == b'/').next().expect("a name").to_vec();
@@ -115,11 +117,11 @@ impl SnapshotTestHistory {
     fn finish(mut self) {
         rows::check(&self.cluster.state);
         for snapshot in &self.snapshots {
-            let place = Where { base: snapshot.directory, path: format!(".snapshot/{}", snapshot.name).into_bytes() };
-            let mut fsck = Fsck::new(&self.cluster.state, Caller::SYSTEM, &place).expect("it exists");
+            let place = PathRef { base: snapshot.directory, path: format!(".snapshot/{}", snapshot.name).into_bytes() };
+            let mut fsck = Fsck::new(&self.cluster.state, AccessContext::SYSTEM, &place).expect("it exists");
             let mut report =
-                |found: crate::fsck::PathFinding| assert!(!matches!(found.what, FindingKind::Broken(_)), "{found:?}");
-            while !fsck.step(&self.cluster.state, &Facts::default(), 9, &mut report).expect("readable") {}
+                |found: crate::fsck::PathFinding| assert!(!matches!(found.kind, FindingKind::Broken(_)), "{found:?}");
+            while !fsck.step(&self.cluster.state, &ClusterFacts::default(), 9, &mut report).expect("readable") {}
         }
         while !self.snapshots.is_empty() {
             self.delete_snapshot(self.snapshots.len() / 2);

@@ -10,8 +10,8 @@ use types::{ClusterLevel, Code, VersionId};
 
 use crate::checks::rows;
 use crate::command::*;
-use crate::query::{self, Content as Stored};
-use crate::rules::access::Caller;
+use crate::query::{self, OpenedContent as Stored};
+use crate::rules::access::AccessContext;
 use crate::rules::key_listing::{self, KeyItem, KeyQuery};
 use crate::tests::{LAYOUT, OWNER, TestNamespace, at, invariants};
 use crate::version::{self, VersionItem};
@@ -58,7 +58,8 @@ impl VersionTestHistory {
             }
             VersionTestStep::Put(key) => {
                 let text = self.cluster.clock.to_string();
-                let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: text.clone().into_bytes() };
+                let content =
+                    PublishedContent::Inline { ownership: OWNER, layout: LAYOUT, content: text.clone().into_bytes() };
                 let (properties, attributes) = Default::default();
                 let etag = Some(text.clone());
                 let publication = Publication {
@@ -142,7 +143,8 @@ impl VersionTestHistory {
         let mut position = Some((Vec::new(), None));
         while let Some((after, version)) = position {
             let query = KeyQuery { prefix: prefix.as_bytes(), delimiter: delimiter.as_bytes(), after: &after, max };
-            let page = version::list(&self.cluster.state, Caller::SYSTEM, BUCKET, &query, version).expect("a page");
+            let page =
+                version::list(&self.cluster.state, AccessContext::SYSTEM, BUCKET, &query, version).expect("a page");
             assert!(page.items.len() <= max && listed.len() < 200, "{listed:?}");
             let text = |key| String::from_utf8(key).expect("text");
             let start = listed.len();
@@ -169,13 +171,14 @@ impl VersionTestHistory {
         }
         let state = &self.cluster.state;
         let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
-        let objects = key_listing::list(state, Caller::SYSTEM, BUCKET, &everything).expect("listed").items;
+        let objects = key_listing::list(state, AccessContext::SYSTEM, BUCKET, &everything).expect("listed").items;
         let current = self.keys.iter().filter(|(_, versions)| matches!(versions.first(), Some((_, Some(_)))));
         assert!(objects.iter().map(KeyItem::key).eq(current.map(|(key, _)| key.as_bytes())), "{objects:?}");
         for (key, versions) in &self.keys {
             let latest = versions.first().map(|(_, content)| (None, content));
             for (id, content) in versions.iter().map(|(id, content)| (Some(*id), content)).chain(latest) {
-                let opened = query::open_version(state, Caller::SYSTEM, (BUCKET, key.as_bytes()), id, (0, 99), false);
+                let opened =
+                    query::open_version(state, AccessContext::SYSTEM, (BUCKET, key.as_bytes()), id, (0, 99), false);
                 let found = opened.expect("it exists").object.map(|object| object.opened.content);
                 assert_eq!(found, content.clone().map(|text| Stored::Inline(text.into_bytes())), "{key} {id:?}");
             }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::{Code, InodeId};
 
 use super::{ModelBody, Outcome, ReferenceModel};
-use crate::model::{Kind, Ownership, Reply, Usage, Where};
+use crate::model::{InodeKind, OwnerAndMode, PathRef, Reply, Usage};
 
 pub(crate) type Name = (InodeId, Vec<u8>);
 
@@ -22,13 +22,13 @@ pub(crate) struct CountingNames {
 /// A symbolic link or special file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ModelSpecial {
-    pub(crate) kind: Kind,
+    pub(crate) kind: InodeKind,
     pub(crate) device: u64,
     pub(crate) target: Option<Vec<u8>>,
 }
 
 impl ReferenceModel {
-    pub(super) fn link(&mut self, from: &Where, to: &Where) -> Outcome<Reply> {
+    pub(super) fn link(&mut self, from: &PathRef, to: &PathRef) -> Outcome<Reply> {
         let (_, _, inode) = self.find(from)?;
         if self.is_directory(inode) {
             return Err(Code::NotPermitted);
@@ -40,11 +40,16 @@ impl ReferenceModel {
         Ok(self.attributes_reply(inode))
     }
 
-    pub(super) fn make_other(&mut self, place: &Where, ownership: Ownership, other: ModelSpecial) -> Outcome<Reply> {
-        if matches!(other.kind, Kind::CharDevice | Kind::BlockDevice) && self.restricted().is_some() {
+    pub(super) fn make_other(
+        &mut self,
+        place: &PathRef,
+        ownership: OwnerAndMode,
+        other: ModelSpecial,
+    ) -> Outcome<Reply> {
+        if matches!(other.kind, InodeKind::CharDevice | InodeKind::BlockDevice) && self.restricted().is_some() {
             return Err(Code::NotPermitted);
         }
-        let Ownership { uid, gid, mode, .. } = self.owned(ownership);
+        let OwnerAndMode { uid, gid, mode, .. } = self.owned(ownership);
         let (parent, name) = self.empty_slot(place)?;
         let inode = self.take_inode();
         self.objects.insert(inode, self.object((uid, gid, mode), ModelBody::Other(other)));
@@ -53,7 +58,7 @@ impl ReferenceModel {
         Ok(self.attributes_reply(inode))
     }
 
-    fn empty_slot(&self, place: &Where) -> Outcome<(InodeId, Vec<u8>)> {
+    fn empty_slot(&self, place: &PathRef) -> Outcome<(InodeId, Vec<u8>)> {
         let (parent, name) = self.slot(place)?;
         if self.child(parent, &name).is_some() {
             return Err(Code::Exists);

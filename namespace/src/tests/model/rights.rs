@@ -3,7 +3,7 @@
 use types::{Code, InodeId};
 
 use super::{ModelBody, Outcome, ReferenceModel};
-use crate::model::{AttrChange, Ownership, Principal};
+use crate::model::{AttrChange, OwnerAndMode, Principal};
 
 impl ReferenceModel {
     /// Sets the caller for the following queries.
@@ -102,11 +102,11 @@ impl ReferenceModel {
         Ok(())
     }
 
-    pub(super) fn owned(&self, requested: Ownership) -> Ownership {
+    pub(super) fn owned(&self, requested: OwnerAndMode) -> OwnerAndMode {
         match self.restricted() {
             Some(caller) => {
                 let gid = if is_in(caller, requested.gid) { requested.gid } else { caller.gid };
-                Ownership { uid: caller.uid, gid, ..requested }
+                OwnerAndMode { uid: caller.uid, gid, ..requested }
             }
             None => requested,
         }

@@ -3,7 +3,7 @@
 use super::*;
 
 impl ReferenceModel {
-    pub(super) fn slot(&self, place: &Where) -> Outcome<(InodeId, Vec<u8>)> {
+    pub(super) fn slot(&self, place: &PathRef) -> Outcome<(InodeId, Vec<u8>)> {
         let path = Path::parse(&place.path).expect("the test gives legal paths");
         let Some((parents, last)) = path.split_last() else {
             return match place.base {
@@ -33,7 +33,7 @@ impl ReferenceModel {
         }
     }
 
-    pub(super) fn make_parents(&mut self, place: &Where, uid: u32, gid: u32) -> Outcome<(InodeId, Vec<u8>)> {
+    pub(super) fn make_parents(&mut self, place: &PathRef, uid: u32, gid: u32) -> Outcome<(InodeId, Vec<u8>)> {
         let path = Path::parse(&place.path).expect("the test gives legal paths");
         let Some((parents, last)) = path.split_last() else { return self.slot(place) };
         let mut at = place.base;
@@ -63,14 +63,14 @@ impl ReferenceModel {
         }
     }
 
-    pub(crate) fn find(&self, place: &Where) -> Outcome<(InodeId, Vec<u8>, InodeId)> {
+    pub(crate) fn find(&self, place: &PathRef) -> Outcome<(InodeId, Vec<u8>, InodeId)> {
         let (parent, name) = self.slot(place)?;
         let inode = self.child(parent, &name).ok_or(Code::NotFound)?;
         Ok((parent, name, inode))
     }
 
     /// Resolves a path to an inode, including an unnamed file.
-    pub(super) fn find_inode(&self, place: &Where) -> Outcome<InodeId> {
+    pub(super) fn find_inode(&self, place: &PathRef) -> Outcome<InodeId> {
         let nameless = |inode: &InodeId| self.objects.contains_key(inode) && self.parent_of(*inode).is_none();
         match place.path.is_empty().then_some(place.base).filter(nameless) {
             Some(InodeId::ROOT) | None => self.find(place).map(|(_, _, inode)| inode),
@@ -114,7 +114,7 @@ impl ReferenceModel {
     }
 
     pub(crate) fn is_symlink(&self, inode: InodeId) -> bool {
-        matches!(&self.objects[&inode].body, ModelBody::Other(ModelSpecial { kind: Kind::Symlink, .. }))
+        matches!(&self.objects[&inode].body, ModelBody::Other(ModelSpecial { kind: InodeKind::Symlink, .. }))
     }
 
     /// Returns the error for a path that continues below a non-directory.
@@ -165,10 +165,10 @@ impl ReferenceModel {
             ModelBody::Directory(_) | ModelBody::Other(_) => None,
         };
         let (kind, links, other) = match &object.body {
-            ModelBody::File(_) => (Kind::File, self.names_of(inode).len(), None),
+            ModelBody::File(_) => (InodeKind::File, self.names_of(inode).len(), None),
             ModelBody::Directory(children) => {
                 let below = children.values().filter(|child| self.is_directory(**child)).count();
-                (Kind::Directory, 2 + below, None)
+                (InodeKind::Directory, 2 + below, None)
             }
             ModelBody::Other(other) => (other.kind, self.names_of(inode).len(), Some(other)),
         };
@@ -188,7 +188,7 @@ impl ReferenceModel {
             replication: file.map_or(0, |file| file.replication),
             block_size: file.map_or(ByteSize::ZERO, |file| file.block_size),
             writing: file.is_some_and(|file| file.writer.is_some()),
-            usage: (kind == Kind::Directory).then(|| self.usage(inode)),
+            usage: (kind == InodeKind::Directory).then(|| self.usage(inode)),
             device: other.map(|other| other.device).filter(|device| *device != 0),
             target,
             ttl_nanos: None,

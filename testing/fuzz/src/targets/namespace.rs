@@ -1,12 +1,12 @@
-use namespace::log::Batch;
+use namespace::log::LogEntryBatch;
 
 pub(crate) fn log_entry(input: &[u8]) -> bool {
-    let Ok(batch) = Batch::decode(input) else { return false };
+    let Ok(batch) = LogEntryBatch::decode(input) else { return false };
     for request in &batch.requests {
         request.command.since();
         request.command.audit();
     }
-    assert_eq!(Batch::decode(&batch.encode()), Ok(batch));
+    assert_eq!(LogEntryBatch::decode(&batch.encode()), Ok(batch));
     true
 }
 

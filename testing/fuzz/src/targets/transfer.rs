@@ -46,7 +46,7 @@ fn check_round_trip(frame: Frame) {
         }
         Frame::Piece(piece) => {
             let _ = piece.verify(block);
-            let head = frame::Piece::head(piece.offset, piece.data.len());
+            let head = frame::ReadPiece::head(piece.offset, piece.data.len());
             [&head[..], &piece.words, &piece.data].concat().into()
         }
     };

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use consensus::{Change, Group, Member};
+use consensus::{Group, GroupMember, MembershipChange};
 use types::DiskId;
 
 use super::{SimEvent, Simulation};
@@ -72,8 +72,8 @@ impl Simulation {
             }
             return;
         }
-        let next = self.operator.leaving.first().copied().map(Change::Remove);
-        let joining = || self.operator.joining.first().copied().map(|node| Change::Add(group_member(node)));
+        let next = self.operator.leaving.first().copied().map(MembershipChange::Remove);
+        let joining = || self.operator.joining.first().copied().map(|node| MembershipChange::Add(group_member(node)));
         if let Some(change) = next.or_else(joining) {
             self.request_change(change);
         }
@@ -113,11 +113,14 @@ impl Simulation {
     }
 
     /// Submits a change to the current leader, if there is one. The result shows in the committed group.
-    fn request_change(&mut self, change: Change) {
+    fn request_change(&mut self, change: MembershipChange) {
         let Some(leader) = self.current_leader() else { return };
         self.trace(|_| format!("member {leader} is asked for {change:?}"));
-        let input =
-            if change == Change::Remove(leader) { RaftThreadInput::Transfer } else { RaftThreadInput::Change(change) };
+        let input = if change == MembershipChange::Remove(leader) {
+            RaftThreadInput::Transfer
+        } else {
+            RaftThreadInput::Change(change)
+        };
         self.input(leader, input);
     }
 
@@ -141,6 +144,6 @@ impl Simulation {
     }
 }
 
-fn group_member(node: u64) -> Member {
-    Member { node, address: String::new(), disk: Some(DiskId::from_bytes([node as u8; 16])) }
+fn group_member(node: u64) -> GroupMember {
+    GroupMember { node, address: String::new(), disk: Some(DiskId::from_bytes([node as u8; 16])) }
 }

@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use consensus::Refusal;
+use consensus::RaftRefusal;
 use namespace::Error;
-use namespace::command::{AbandonBlock, AddBlock, Command, Complete, OpenSession, Origin, Reply, Request};
+use namespace::command::{AbandonBlock, AddBlock, Command, CommandOrigin, Complete, OpenSession, Reply, Request};
 use types::{Sequence, SessionId, Timestamp};
 
 use super::{SimEvent, Simulation};
@@ -139,7 +139,7 @@ impl Simulation {
         let command = operations::next(&mut self.rng, &open);
         let state = self.client(client);
         state.sequence += 1;
-        let origin = Origin { session, sequence: Sequence::new(state.sequence) };
+        let origin = CommandOrigin { session, sequence: Sequence::new(state.sequence) };
         self.submit(client, SimRequest::Operation(request(Some(origin), command)));
     }
 
@@ -213,9 +213,9 @@ impl Simulation {
         }
     }
 
-    fn handle_refusal(&mut self, client: u64, token: u64, attempt: u64, refusal: Refusal, leader: u64) {
+    fn handle_refusal(&mut self, client: u64, token: u64, attempt: u64, refusal: RaftRefusal, leader: u64) {
         let delay = self.rng.micros(REDIRECT.0, REDIRECT.1);
-        if refusal == Refusal::NotLeader {
+        if refusal == RaftRefusal::NotLeader {
             // Without a hint, try another member: a removed one never learns of a leader.
             self.client(client).leader = if leader == 0 { self.any_member() } else { leader };
         }
@@ -238,6 +238,6 @@ impl Simulation {
     }
 }
 
-fn request(origin: Option<Origin>, command: Command) -> Box<Request> {
+fn request(origin: Option<CommandOrigin>, command: Command) -> Box<Request> {
     Box::new(Request { time: Timestamp::EPOCH, origin, command, principal: None, relay: None })
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use consensus::{Output, Proposal};
+use consensus::{CoreOutput, Proposal};
 use namespace::command::{Command, ExpireTrash, Format, GcStep, ReplicasDeleted, Request};
 use namespace::query;
 use raft::eraftpb::Message;
@@ -127,7 +127,7 @@ impl Simulation {
         let time = self.member(member).wall_clock(now);
         let running = self.member(member).running();
         let leadership = running.core.leadership();
-        let refusal = consensus::Refusal::NotLeader;
+        let refusal = consensus::RaftRefusal::NotLeader;
         let (from, payload) = match input {
             RaftThreadInput::Fetched { at, succeeded } => return running.core.fetched(at, succeeded),
             RaftThreadInput::Transfer => return running.core.transfer(now, None),
@@ -152,7 +152,7 @@ impl Simulation {
             }
             NetworkMessage::Operation { call, request } => {
                 let request = Request { time, ..*request };
-                running.core.take(Proposal { requests: vec![request], ticket: call });
+                running.core.submit(Proposal { requests: vec![request], ticket: call });
             }
             NetworkMessage::Read { call } => running.core.read(SimRead { call, min_index: answered }),
             NetworkMessage::Pull { .. } | NetworkMessage::File { .. } | NetworkMessage::Reply { .. } => {
@@ -166,7 +166,7 @@ impl Simulation {
         let time = self.members[member as usize - 1].wall_clock(self.now);
         let request = Request { time, origin: None, command, principal: None, relay: None };
         let ticket = SimCall { client: None, token: 0, origin: None };
-        self.member(member).running().core.take(Proposal { requests: vec![request], ticket });
+        self.member(member).running().core.submit(Proposal { requests: vec![request], ticket });
     }
 
     fn advance(&mut self, member: u64) {
@@ -193,31 +193,33 @@ impl Simulation {
 
     fn perform_output(&mut self, member: u64, output: MemberOutput) {
         match output {
-            Output::Send(messages) => self.send_messages(member, messages),
-            Output::Write(write) => self.submit_to_log(member, SimLogTask::Write(write)),
-            Output::Truncate { index, term } => self.submit_to_log(member, SimLogTask::Truncate { index, term }),
-            Output::Apply(entries) => self.submit_to_apply(member, entries),
-            Output::Fetch { from, manifest } => self.pull(member, from, &manifest),
-            Output::Install(manifest) => {
+            CoreOutput::Send(messages) => self.send_messages(member, messages),
+            CoreOutput::Write(write) => self.submit_to_log(member, SimLogTask::Write(write)),
+            CoreOutput::Truncate { index, term } => self.submit_to_log(member, SimLogTask::Truncate { index, term }),
+            CoreOutput::Apply(entries) => self.submit_to_apply(member, entries),
+            CoreOutput::Fetch { from, manifest } => self.pull(member, from, &manifest),
+            CoreOutput::Install(manifest) => {
                 self.member(member).running().installation =
                     Some(Installation { manifest, log_idle: false, begun: false });
                 self.submit_to_log(member, SimLogTask::Barrier);
             }
-            Output::Lost { last, acknowledged } => panic!("member {member} ends at {last} and has had {acknowledged}"),
-            Output::Truncatable(index) => {
+            CoreOutput::Lost { last, acknowledged } => {
+                panic!("member {member} ends at {last} and has had {acknowledged}")
+            }
+            CoreOutput::Truncatable(index) => {
                 let known = &mut self.member(member).running().progressed.truncatable;
                 *known = index.max(*known);
             }
-            Output::Refused(call, refusal) => {
+            CoreOutput::Refused(call, refusal) => {
                 let leader = self.member(member).running().core.leadership().leader;
                 self.send_reply(member, call, SimReply::Refused { refusal, leader });
             }
-            Output::Readable(SimRead { call, min_index }, applied) => {
+            CoreOutput::Readable(SimRead { call, min_index }, applied) => {
                 assert!(applied <= self.member(member).store.applied().index, "a read of what is not there");
                 self.oracle.check_read(min_index, applied);
                 self.send_reply(member, call, SimReply::Read);
             }
-            Output::ReadRefused(SimRead { call, .. }, refusal) => {
+            CoreOutput::ReadRefused(SimRead { call, .. }, refusal) => {
                 let leader = self.member(member).running().core.leadership().leader;
                 self.send_reply(member, call, SimReply::Refused { refusal, leader });
             }

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use namespace::balance::Move;
+use namespace::balance::BalanceMove;
 use namespace::command::MoveColumn;
 use namespace::stripe::Stripe;
 use namespace::view::ViewError;
@@ -14,18 +14,18 @@ use crate::leader::tasks::{IntervalTimer, POLL_INTERVAL};
 /// The columns that have their new homes, and whose blocks are still at the old ones.
 #[derive(Debug, Default)]
 pub(super) struct ColumnMoves {
-    running: Vec<(StripeId, Move, Instant)>,
+    running: Vec<(StripeId, BalanceMove, Instant)>,
     poll: Option<IntervalTimer>,
 }
 
 impl ColumnMoves {
-    pub(super) fn running(&self) -> impl Iterator<Item = &Move> {
+    pub(super) fn running(&self) -> impl Iterator<Item = &BalanceMove> {
         self.running.iter().map(|(_, step, _)| step)
     }
 
     /// Gives columns their new homes, and returns the number of those that were refused.
-    pub(super) fn begin(&mut self, ctx: &LeaderContext, moves: Vec<(StripeId, Move)>) -> u64 {
-        let command = |(stripe, step): &(StripeId, Move)| {
+    pub(super) fn begin(&mut self, ctx: &LeaderContext, moves: Vec<(StripeId, BalanceMove)>) -> u64 {
+        let command = |(stripe, step): &(StripeId, BalanceMove)| {
             MoveColumn { stripe: *stripe, from: step.source, to: step.target }.into()
         };
         let outcomes = ctx.propose(moves.iter().map(command).collect());
@@ -37,7 +37,7 @@ impl ColumnMoves {
     }
 
     /// Returns the moves that have ended, and for each whether it was made.
-    pub(super) fn take_ended(&mut self, ctx: &LeaderContext) -> Result<Vec<(Move, bool)>, ViewError> {
+    pub(super) fn take_ended(&mut self, ctx: &LeaderContext) -> Result<Vec<(BalanceMove, bool)>, ViewError> {
         let mut ended = Vec::new();
         if !self.poll.get_or_insert_with(|| IntervalTimer(Instant::now())).is_due(POLL_INTERVAL) {
             return Ok(ended);

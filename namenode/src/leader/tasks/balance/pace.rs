@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use namespace::balance::Move;
-use namespace::balance::foreground::{self, Foreground, ThrottleReason};
+use namespace::balance::BalanceMove;
+use namespace::balance::foreground::{self, BalanceThrottle, ThrottleReason};
 use types::{ByteSize, NodeId};
 
 /// How far moves may be ordered ahead of the rate limit, so that datanodes do not idle waiting for the leader.
@@ -19,7 +19,7 @@ pub(super) struct MovePacer {
     /// The time until which the incoming bandwidth of each datanode is booked.
     incoming: BTreeMap<NodeId, Instant>,
     /// The datanodes that are throttled because their client latency is high.
-    pub(super) throttled: BTreeMap<NodeId, Foreground>,
+    pub(super) throttled: BTreeMap<NodeId, BalanceThrottle>,
 }
 
 impl MovePacer {
@@ -28,30 +28,33 @@ impl MovePacer {
     }
 
     /// Returns the rate of a move in bytes per second: the lower share of its source and its target.
-    pub(super) fn bandwidth(&self, step: &Move) -> ByteSize {
-        let share = |node| self.throttled.get(&node).map_or(foreground::WHOLE, Foreground::share);
+    pub(super) fn bandwidth(&self, step: &BalanceMove) -> ByteSize {
+        let share = |node| self.throttled.get(&node).map_or(foreground::FULL_SHARE, BalanceThrottle::share);
         let share = share(step.source.node).min(share(step.target.node));
-        ByteSize::new((self.bandwidth.get() / u64::from(foreground::WHOLE)).saturating_mul(share.into()).max(1))
+        ByteSize::new((self.bandwidth.get() / u64::from(foreground::FULL_SHARE)).saturating_mul(share.into()).max(1))
     }
 
     /// Returns a note on the most throttled datanode that these moves involve, or an empty string if none is throttled.
-    pub(super) fn throttle_note<'a>(&self, moves: impl Iterator<Item = &'a Move>) -> String {
+    pub(super) fn throttle_note<'a>(&self, moves: impl Iterator<Item = &'a BalanceMove>) -> String {
         let nodes: BTreeSet<NodeId> = moves.flat_map(|step| [step.source.node, step.target.node]).collect();
         let throttled = self.throttled.iter().filter(|(node, _)| nodes.contains(node));
         let Some((node, foreground)) = throttled.min_by_key(|(_, foreground)| foreground.share()) else {
             return String::new();
         };
-        let percent = foreground.share() * 100 / foreground::WHOLE;
-        let reason = foreground.why().map_or_else(String::new, |ThrottleReason { kind, takes, usually }| {
-            let takes = millis(takes);
-            let usually = millis(usually);
-            format!(": {} on datanode {} take {takes}, {usually} usually", kind.name(), node.get())
-        });
+        let percent = foreground.share() * 100 / foreground::FULL_SHARE;
+        let reason = foreground.reason().map_or_else(
+            String::new,
+            |ThrottleReason { kind, latency: takes, baseline: usually }| {
+                let takes = millis(takes);
+                let usually = millis(usually);
+                format!(": {} on datanode {} take {takes}, {usually} usually", kind.name(), node.get())
+            },
+        );
         format!("; at {percent}% of its bandwidth{reason}")
     }
 
     /// Returns whether a move may start now, and if so books its bandwidth on both datanodes.
-    pub(super) fn admit(&mut self, step: &Move, now: Instant) -> bool {
+    pub(super) fn admit(&mut self, step: &BalanceMove, now: Instant) -> bool {
         let free = |until: Option<&Instant>| until.is_none_or(|until| *until <= now + LOOKAHEAD);
         let source = step.source.node;
         let target = step.target.node;
@@ -91,8 +94,8 @@ mod tests {
         BlockLocation { node: NodeId::new(node), storage: StorageId::from_bytes([1; 16]) }
     }
 
-    fn step(length: u64, source: u64, target: u64) -> Move {
-        Move {
+    fn step(length: u64, source: u64, target: u64) -> BalanceMove {
+        BalanceMove {
             block: BlockId::new(types::InodeId::new(9), 0),
             generation: GenStamp::FIRST,
             length: ByteSize::new(length),
@@ -118,9 +121,9 @@ mod tests {
     #[test]
     fn client_latency_on_either_end_throttles_a_move() {
         let served = |millis: u64| ClientLoad { requests: 10, took: Duration::from_millis(10 * millis) };
-        let mut slow = Foreground::default();
-        slow.look(served(5), ClientLoad::default());
-        (0..2).for_each(|_| slow.look(served(40), ClientLoad::default()));
+        let mut slow = BalanceThrottle::default();
+        slow.observe(served(5), ClientLoad::default());
+        (0..2).for_each(|_| slow.observe(served(40), ClientLoad::default()));
         let mut pace = MovePacer::new(ByteSize::new(1_000_000));
         pace.throttled.insert(NodeId::new(3), slow);
         let rate = |pace: &MovePacer, source, target| pace.bandwidth(&step(1, source, target)).get();

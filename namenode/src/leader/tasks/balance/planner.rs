@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use namespace::balance::{self, Move, Plan};
+use namespace::balance::{self, BalanceMove, BalancePlanner};
 use namespace::replica_index::{self, BlockCursor};
 use namespace::stripe::ProtectedData;
 use namespace::view::{View, ViewError};
@@ -27,12 +27,12 @@ pub(crate) struct MovePlanner {
     /// Without the replica index, the bytes of the volumes are added up from all blocks.
     weighing: BlockCursor,
     used: BTreeMap<StorageId, u64>,
-    plan: Option<Plan>,
+    plan: Option<BalancePlanner>,
     /// The sources to search, each with its number of consecutive turns without a move.
     sources: VecDeque<(Option<StorageId>, u32)>,
     positions: SearchPositions,
     is_resumed: bool,
-    moves: VecDeque<Move>,
+    moves: VecDeque<BalanceMove>,
     /// The first block of all data that has a move.
     planned: BTreeSet<BlockId>,
 }
@@ -41,8 +41,8 @@ pub(crate) struct MovePlanner {
 #[derive(Debug)]
 pub(crate) struct MoveBatch {
     /// The volumes after the whole balance.
-    pub(crate) plan: Plan,
-    pub(crate) moves: VecDeque<Move>,
+    pub(crate) plan: BalancePlanner,
+    pub(crate) moves: VecDeque<BalanceMove>,
     /// The estimated bytes of the later batches.
     pub(crate) later_bytes: u64,
     pub(super) positions: SearchPositions,
@@ -122,13 +122,16 @@ impl MovePlanner {
     ) -> Result<(), ViewError> {
         let indexed = replica_index::volume_bytes(state)?;
         if indexed.is_none() {
-            self.weighing.next_blocks(state, PAGE)?.iter().for_each(|(_, row)| balance::weigh(row, &mut self.used));
+            self.weighing
+                .next_blocks(state, PAGE)?
+                .iter()
+                .for_each(|(_, row)| balance::add_block_usage(row, &mut self.used));
             if !self.weighing.is_finished() {
                 return Ok(());
             }
         }
         let used = indexed.as_ref().unwrap_or(&self.used);
-        let plan = Plan::new(&datanodes.balance_facts(used), used, threshold_permille);
+        let plan = BalancePlanner::new(&datanodes.balance_facts(used), used, threshold_permille);
         let mut sources: Vec<_> = plan.volumes().filter(|volume| plan.is_source(volume)).collect();
         sources.sort_by_cached_key(|volume| Reverse(volume.fullness()));
         self.sources = match indexed {

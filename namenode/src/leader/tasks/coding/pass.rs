@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use namespace::class::StorageGoal;
 use namespace::query;
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::row::{BlockRow, BlockState};
 use namespace::stripes::{self, CodingCandidate, CodingObstacle, StripePlan};
 use namespace::view::{View, ViewError};
@@ -93,7 +93,7 @@ impl CodingPass {
     }
 
     /// Reads one page, and returns the stripes of the windows that it fills or ends.
-    pub(super) fn advance(&mut self, state: &impl View, facts: &Facts) -> Result<Vec<StripePlan>, ViewError> {
+    pub(super) fn advance(&mut self, state: &impl View, facts: &ClusterFacts) -> Result<Vec<StripePlan>, ViewError> {
         let started = Instant::now();
         let page = self.read_page(state)?;
         for (block, row) in page.iter().filter(|(_, row)| row.state == BlockState::Committed && row.stripe.is_none()) {

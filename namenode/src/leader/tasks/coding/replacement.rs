@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::stripe::Stripe;
 use namespace::stripes::{self, StripePlan};
 use namespace::view::{View, ViewError};
@@ -51,7 +51,7 @@ impl Replacement {
     pub(super) fn plan(
         ctx: &LeaderContext,
         offered: Vec<StripeId>,
-        facts: &Facts,
+        facts: &ClusterFacts,
         events: &mut RoundEvents,
     ) -> Result<Option<(Self, Vec<StripePlan>)>, ViewError> {
         let mut stripes = Vec::new();
@@ -95,7 +95,7 @@ impl Replacement {
         self.deadline = Some(Instant::now());
     }
 
-    pub(super) fn state(&self, state: &impl View, facts: &Facts) -> Result<ReplacementState, ViewError> {
+    pub(super) fn state(&self, state: &impl View, facts: &ClusterFacts) -> Result<ReplacementState, ViewError> {
         match self.deadline {
             None => return Ok(ReplacementState::Waiting),
             Some(deadline) if Instant::now() >= deadline => return Ok(ReplacementState::Failed),

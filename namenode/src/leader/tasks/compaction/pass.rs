@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use namespace::command::JoinedExtent;
-use namespace::compaction::{self, ExtentRun, Planner, SparsePlanner};
+use namespace::compaction::{self, CompactionPlanner, ExtentRun, SparsePlanner};
 use namespace::query;
 use namespace::view::{View, ViewError};
 use types::{InodeId, Timestamp};
@@ -23,7 +23,7 @@ pub(super) enum RunKind {
 }
 
 enum Selection {
-    Short(Planner),
+    Short(CompactionPlanner),
     Sparse(SparsePlanner),
     Done,
 }
@@ -44,7 +44,7 @@ pub(super) struct CompactionPass {
 
 impl CompactionPass {
     pub(super) fn new(started: Instant, reclaimed: Option<Timestamp>, files: Option<BTreeSet<InodeId>>) -> Self {
-        let selection = Selection::Short(Planner::default());
+        let selection = Selection::Short(CompactionPlanner::default());
         Self {
             started,
             reclaimed,
@@ -141,7 +141,7 @@ mod tests {
     use namespace::memory::MemoryView;
     use namespace::row::BlockLocation;
     use namespace::synthetic::SyntheticState;
-    use namespace::view::Write;
+    use namespace::view::RowWrite;
     use types::{ByteSize, ClusterId, NodeId, StorageId};
 
     use super::*;
@@ -158,7 +158,7 @@ mod tests {
         let files = [PAGE, 20, PAGE + 30, 1, 40].map(|extents| {
             let blocks = generator.add_file(&format!("/{extents}"), &vec![replicas; extents]).expect("a new name");
             let rows = blocks.iter().flat_map(|(_, rows)| rows.clone());
-            state.store(rows.map(|(key, value)| Write { key, value: Some(value) }).collect());
+            state.store(rows.map(|(key, value)| RowWrite { key, value: Some(value) }).collect());
             blocks[0].0.inode()
         });
         let runs = |files| {

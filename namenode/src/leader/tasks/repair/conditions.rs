@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use namespace::margin::Outages;
-use namespace::repair::{Availability, Facts, Liveness, Member};
+use namespace::repair::{Availability, ClusterFacts, Liveness, VolumeFacts};
 use namespace::view::{View, ViewError};
 use namespace::{query, replica_index};
 use types::{NodeId, StorageId, Timestamp};
@@ -49,7 +49,7 @@ pub(super) struct VolumeConditions {
 }
 
 /// Returns whether the survey covers a volume that has not failed.
-pub(super) fn is_affected(member: &Member, facts: &Facts) -> bool {
+pub(super) fn is_affected(member: &VolumeFacts, facts: &ClusterFacts) -> bool {
     let location = member.candidate.location;
     member.liveness == Liveness::Dead
         || facts.availability(location) != Availability::InService
@@ -109,6 +109,6 @@ impl ConditionMonitor {
     }
 }
 
-fn dead_volumes(facts: &Facts) -> impl Iterator<Item = StorageId> {
+fn dead_volumes(facts: &ClusterFacts) -> impl Iterator<Item = StorageId> {
     facts.members.iter().filter(|(_, member)| member.liveness == Liveness::Dead).map(|(storage, _)| *storage)
 }

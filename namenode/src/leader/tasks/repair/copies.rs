@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use namespace::balance::Move;
-use namespace::repair::{Facts, Liveness, Urgency};
+use namespace::balance::BalanceMove;
+use namespace::repair::{ClusterFacts, Liveness, Urgency};
 use namespace::row::{BlockLocation, BlockRow};
 use proto::v1;
 use tracing::{debug, info};
@@ -45,7 +45,7 @@ impl CopyOrder<'_> {
 }
 
 /// Orders a copy from the best of the sources, if there is room for another order.
-pub(in crate::leader) fn order_copy(ctx: &LeaderContext, order: &CopyOrder<'_>, facts: &Facts) {
+pub(in crate::leader) fn order_copy(ctx: &LeaderContext, order: &CopyOrder<'_>, facts: &ClusterFacts) {
     if !ctx.may_copy(order.urgency) {
         return;
     }
@@ -79,8 +79,8 @@ impl MediumMoves {
     }
 
     /// Orders a move, or lets it wait. The task of the balance lists the new replica and gives up the old one.
-    pub(super) fn order(&mut self, ctx: &LeaderContext, step: &Move, row: &BlockRow, facts: &Facts) {
-        let Move { block, source, target, .. } = *step;
+    pub(super) fn order(&mut self, ctx: &LeaderContext, step: &BalanceMove, row: &BlockRow, facts: &ClusterFacts) {
+        let BalanceMove { block, source, target, .. } = *step;
         self.limit = COPIES_PER_VOLUME * facts.members.len();
         if !ctx.may_delete() {
             return;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::row::BlockRow;
 use types::BlockId;
 
@@ -51,7 +51,7 @@ impl LastResort {
 }
 
 /// Orders the verification of the damaged replicas of a block. One that has become intact then counts again.
-pub(super) fn verify_damaged(ctx: &LeaderContext, block: BlockId, row: &BlockRow, facts: &Facts) {
+pub(super) fn verify_damaged(ctx: &LeaderContext, block: BlockId, row: &BlockRow, facts: &ClusterFacts) {
     for location in facts.sources(&row.bad) {
         ctx.status.orders.check(location, block, row.generation, row.length);
     }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use namespace::repair::drain::Counts;
-use namespace::repair::{self, Facts, Liveness};
+use namespace::repair::drain::DrainCounts;
+use namespace::repair::{self, ClusterFacts, Liveness};
 use namespace::replica_index::BlockCursor;
 use namespace::row::BlockState;
 use namespace::stripe::ProtectedData;
@@ -35,7 +35,7 @@ pub(super) struct Scan {
     pub(super) work_time: Duration,
     pub(super) blocks: BlockCounts,
     pub(super) stripes: StripeCounts,
-    pub(super) nodes: Counts,
+    pub(super) nodes: DrainCounts,
     /// The surveyed volumes with data that has too few, too many or misplaced replicas.
     pub(super) unsettled: BTreeSet<StorageId>,
     /// Set if an audit has counted a passing outage that no survey will correct.
@@ -51,7 +51,7 @@ impl Scan {
             work_time: Duration::ZERO,
             blocks: BlockCounts::default(),
             stripes: StripeCounts::default(),
-            nodes: Counts::default(),
+            nodes: DrainCounts::default(),
             unsettled: BTreeSet::new(),
             is_provisional: false,
         }
@@ -97,7 +97,7 @@ impl Scan {
         planner: &mut RepairPlanner,
         data: &ProtectedData,
         as_intact: bool,
-        facts: &Facts,
+        facts: &ClusterFacts,
     ) {
         match data {
             _ if as_intact => self.blocks.add_as_intact(data, facts),
@@ -123,19 +123,19 @@ impl Scan {
 }
 
 /// The counts of an audit stand for hours, so they must not record a passing outage. A suspect datanode soon returns, or is surveyed.
-fn is_left_to_survey(data: &ProtectedData, facts: &Facts, surveyed: &BTreeSet<StorageId>) -> bool {
+fn is_left_to_survey(data: &ProtectedData, facts: &ClusterFacts, surveyed: &BTreeSet<StorageId>) -> bool {
     let is_surveyed = |storage| {
         surveyed.contains(&storage) || facts.members.get(&storage).is_none_or(|member| is_affected(member, facts))
     };
     data.volumes().any(is_surveyed) || (has_suspect_volume(data, facts) && is_settled(data, facts))
 }
 
-fn has_suspect_volume(data: &ProtectedData, facts: &Facts) -> bool {
+fn has_suspect_volume(data: &ProtectedData, facts: &ClusterFacts) -> bool {
     data.volumes().any(|storage| facts.members.get(&storage).is_some_and(|member| member.liveness == Liveness::Suspect))
 }
 
 /// Returns whether data has exactly the replicas that it should have.
-fn is_settled(data: &ProtectedData, facts: &Facts) -> bool {
+fn is_settled(data: &ProtectedData, facts: &ClusterFacts) -> bool {
     match data {
         ProtectedData::Block(_, row) if row.state != BlockState::Committed => true,
         ProtectedData::Block(_, row) => {

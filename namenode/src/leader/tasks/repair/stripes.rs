@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use namespace::command::{AddReplica, Command, CommitStripes, MoveColumn, RemoveReplica, TrimStripe};
-use namespace::repair::Facts;
+use namespace::repair::ClusterFacts;
 use namespace::row::{BlockLocation, BlockRow};
 use namespace::stripe::Stripe;
 use namespace::stripes::{StripeStep, StripeWork};
@@ -83,7 +83,7 @@ impl StripeRepair {
     }
 
     /// Gives up the turns and encodings that take too long, or whose volume is lost.
-    pub(super) fn expire(&mut self, ctx: &LeaderContext, facts: &Facts) {
+    pub(super) fn expire(&mut self, ctx: &LeaderContext, facts: &ClusterFacts) {
         let timeout = ctx.settings.repair.copy_timeout;
         self.turns.retain(|_, began| began.elapsed() < timeout);
         self.encodings.retain(|block, rebuild| {
@@ -112,7 +112,7 @@ impl StripeRepair {
         verifications: &mut Verifications,
         (stripe, work): (&Stripe, &StripeWork),
         salvages: bool,
-        facts: &Facts,
+        facts: &ClusterFacts,
     ) -> Vec<Command> {
         let mut steps = self.select(ctx, stripe.id, work, facts);
         steps.extend(work.salvage.iter().filter(|_| salvages));
@@ -168,7 +168,7 @@ impl StripeRepair {
         ctx: &LeaderContext,
         stripe: StripeId,
         work: &'a StripeWork,
-        facts: &Facts,
+        facts: &ClusterFacts,
     ) -> Vec<&'a StripeStep> {
         let retirement = work.retirement.as_ref().map_or(&[][..], |(_, steps)| steps);
         if work.retirement.is_none() {
@@ -196,7 +196,7 @@ impl StripeRepair {
     }
 
     /// Returns whether a stripe may be retired or moved now. Otherwise it waits.
-    fn take_turn(&mut self, ctx: &LeaderContext, stripe: StripeId, work: &StripeWork, facts: &Facts) -> bool {
+    fn take_turn(&mut self, ctx: &LeaderContext, stripe: StripeId, work: &StripeWork, facts: &ClusterFacts) -> bool {
         let most = if work.needs_most_space { 1 } else { MIN_TURNS.max(facts.members.len() / VOLUMES_PER_TURN) };
         // Replicas would pile up if retirements outran the coding of their blocks. A stripe without a margin does not wait for that.
         let may_begin = self.turns.len() < most && (work.urgency.live <= 1 || !ctx.status.stripes.has_queue());
@@ -210,7 +210,13 @@ impl StripeRepair {
         has_turn
     }
 
-    fn encode(&mut self, ctx: &LeaderContext, stripe: &Stripe, (index, target): (usize, BlockLocation), facts: &Facts) {
+    fn encode(
+        &mut self,
+        ctx: &LeaderContext,
+        stripe: &Stripe,
+        (index, target): (usize, BlockLocation),
+        facts: &ClusterFacts,
+    ) {
         let (block, row) = &stripe.parity()[index].blocks[0];
         if self.encodings.contains_key(block) {
             return;
@@ -259,14 +265,19 @@ impl StripeRepair {
 }
 
 /// Orders the descriptions that the parity of a stripe lacks.
-pub(in crate::leader) fn order_descriptions(ctx: &LeaderContext, stripe: &Stripe, facts: &Facts) {
+pub(in crate::leader) fn order_descriptions(ctx: &LeaderContext, stripe: &Stripe, facts: &ClusterFacts) {
     for (parity, home) in stripe.undescribed().filter(|(_, home)| facts.live(home).is_some()) {
         ctx.status.orders.describe(parity, home, || wire::describe_order(stripe, parity, home));
     }
 }
 
 /// Returns the removal of surplus replicas. One that can be read goes only when the replica at the home was just found good.
-fn trim(ctx: &LeaderContext, verifications: &mut Verifications, stripe: &Stripe, facts: &Facts) -> Option<Command> {
+fn trim(
+    ctx: &LeaderContext,
+    verifications: &mut Verifications,
+    stripe: &Stripe,
+    facts: &ClusterFacts,
+) -> Option<Command> {
     let mut blocks = Vec::new();
     for column in &stripe.columns {
         for (block, row) in column.blocks.iter().filter(|(_, row)| row.surplus() > 0) {

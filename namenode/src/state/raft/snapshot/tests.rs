@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::raft::eraftpb::{Entry, HardState};
-use consensus::{Append, AppliedState, LogStore as _, Snapshots as _};
-use namespace::view::{View as _, Write};
+use consensus::{AppliedState, LogAppend, LogStore as _, Snapshots as _};
+use namespace::view::{RowWrite, View as _};
 use tempfile::TempDir;
 use types::ByteSize;
 
@@ -19,8 +19,8 @@ fn store(dir: &Path) -> Arc<StateStore> {
 }
 
 fn commit(store: &StateStore, index: u64, term: u64, value: &[u8]) {
-    let writes: Vec<Write> =
-        (0..1000_u32).map(|key| Write { key: key.to_be_bytes().to_vec(), value: Some(value.to_vec()) }).collect();
+    let writes: Vec<RowWrite> =
+        (0..1000_u32).map(|key| RowWrite { key: key.to_be_bytes().to_vec(), value: Some(value.to_vec()) }).collect();
     store
         .commit(&writes, &AppliedState { index, term, ..AppliedState::new(consensus::Group::of(&[1, 2, 3])) })
         .expect("stored");
@@ -67,7 +67,7 @@ fn laggard() -> (TempDir, MemberDirectory) {
     let log = EngineLog::open(&home.log()).expect("opens");
     let entries = (1..=4).map(|index| Entry { index, term: 1, ..Entry::default() }).collect();
     let hard_state = Some(HardState { term: 6, vote: 2, ..HardState::default() });
-    log.append(&Append { entries, hard_state }).expect("stored");
+    log.append(&LogAppend { entries, hard_state }).expect("stored");
     (dir, home)
 }
 

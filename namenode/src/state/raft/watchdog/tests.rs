@@ -2,7 +2,7 @@
 
 use std::process::{Command, Stdio};
 
-use consensus::{Append, Contents, LogError, LogStore, Write as LogWrite};
+use consensus::{LogAppend, LogContents, LogError, LogStore, LogWrite};
 use nonpoison::{Condvar, Mutex};
 use raft::eraftpb::Entry;
 
@@ -30,15 +30,15 @@ impl GatedLog {
 }
 
 impl LogStore for GatedLog {
-    fn contents(&self) -> Result<Contents, LogError> {
-        Ok(Contents::default())
+    fn contents(&self) -> Result<LogContents, LogError> {
+        Ok(LogContents::default())
     }
 
     fn entries(&self, _: u64, _: u64, _: u64) -> Result<Vec<Entry>, LogError> {
         Ok(Vec::new())
     }
 
-    fn append(&self, _: &Append) -> Result<u64, LogError> {
+    fn append(&self, _: &LogAppend) -> Result<u64, LogError> {
         if self.fails {
             return Err(LogError::Engine { action: "write", reason: "Input/output error".to_owned() });
         }

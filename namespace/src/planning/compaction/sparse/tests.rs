@@ -8,7 +8,7 @@ use types::{BlockId, GenStamp};
 
 use super::*;
 use crate::model::BlockState;
-use crate::planning::compaction::Planner;
+use crate::planning::compaction::CompactionPlanner;
 
 const FILE: InodeId = InodeId::new(7);
 const PAGE: u64 = CHUNK as u64;
@@ -77,10 +77,11 @@ impl SparseFile {
 
     /// One pass over a file that is being overwritten.
     fn compact(&mut self) {
-        let mut short = Planner::default();
+        let mut short = CompactionPlanner::default();
         let mut runs: Vec<ExtentRun> = self.extents().into_iter().flat_map(|extent| short.next(FILE, extent)).collect();
         runs.extend(short.end());
-        for run in runs.into_iter().filter_map(|run| run.that_fits(BLOCK_SIZE)).filter(|run| !run.is_mostly_remnants())
+        for run in
+            runs.into_iter().filter_map(|run| run.truncated_to(BLOCK_SIZE)).filter(|run| !run.is_mostly_remnants())
         {
             self.rewrite(&run);
         }

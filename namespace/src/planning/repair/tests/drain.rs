@@ -3,8 +3,10 @@
 use super::*;
 use std::cmp::Reverse;
 
-use crate::model::Service;
-use crate::planning::repair::drain::{self, Counts, DrainBlocker, DrainExplanation, DrainReason, NAMED, Tally};
+use crate::model::ServiceState;
+use crate::planning::repair::drain::{
+    self, DrainBlocker, DrainCounts, DrainExplanation, DrainReason, DrainTally, MAX_LISTED_BLOCKERS,
+};
 use types::Timestamp;
 
 use Availability::{Draining, InService, Maintenance};
@@ -13,7 +15,7 @@ fn node(id: u8) -> NodeId {
     location(id).node
 }
 
-fn standing(mut facts: Facts, standings: &[(u8, Availability)]) -> Facts {
+fn standing(mut facts: ClusterFacts, standings: &[(u8, Availability)]) -> ClusterFacts {
     facts.standings = standings.iter().map(|(id, standing)| (node(*id), *standing)).collect();
     facts
 }
@@ -68,12 +70,14 @@ fn replica_in_maintenance_counts_for_its_rack() {
 
 #[test]
 fn maintenance_expires() {
-    let service = Service::Maintenance { until: Timestamp::from_nanos(10) };
+    let service = ServiceState::Maintenance { until: Timestamp::from_nanos(10) };
     assert_eq!(service.standing(Timestamp::from_nanos(9)), Maintenance);
     assert_eq!(service.standing(Timestamp::from_nanos(10)), InService);
-    for (service, standing) in
-        [(Service::InService, InService), (Service::Decommissioning, Draining), (Service::Decommissioned, Draining)]
-    {
+    for (service, standing) in [
+        (ServiceState::InService, InService),
+        (ServiceState::Decommissioning, Draining),
+        (ServiceState::Decommissioned, Draining),
+    ] {
         assert_eq!(service.standing(Timestamp::EPOCH), standing);
     }
 }
@@ -82,7 +86,7 @@ fn maintenance_expires() {
 fn drain_blockers_are_counted_by_reason() {
     let alive = [(1, Alive), (2, Alive), (3, Alive), (4, Alive)];
     let draining = standing(facts(&alive), &[(1, Draining)]);
-    let reason_for = |row: &BlockRow, facts: &Facts| drain::hold(BLOCK, row, facts);
+    let reason_for = |row: &BlockRow, facts: &ClusterFacts| drain::hold(BLOCK, row, facts);
     assert_eq!(reason_for(&row(&[1, 2, 3], &[], &[]), &draining), Some(DrainReason::Waiting));
     assert_eq!(reason_for(&row(&[1, 2, 3, 4], &[], &[]), &draining), None);
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1, 2, 3], &[], &[]) };
@@ -91,13 +95,13 @@ fn drain_blockers_are_counted_by_reason() {
     assert_eq!(reason_for(&row(&[1, 2, 3], &[], &[]), &three), Some(DrainReason::NoTarget));
     let silent = standing(facts(&[(1, Dead), (2, Alive)]), &[(1, Draining)]);
     assert_eq!(reason_for(&row(&[1], &[], &[]), &silent), Some(DrainReason::NoSource));
-    let mut counts = Counts::default();
+    let mut counts = DrainCounts::default();
     for row in [row(&[1, 2, 3], &[], &[]), writing, row(&[1], &[], &[]), row(&[2, 3, 4], &[], &[])] {
         counts.add(BLOCK, &row, &draining);
     }
-    let first = Tally { replicas: 3, last: 1, written: 1, waiting: 2, ..Tally::default() };
+    let first = DrainTally { replicas: 3, last: 1, written: 1, waiting: 2, ..DrainTally::default() };
     assert_eq!((counts.tallies[&node(1)], first.left()), (first, 3));
-    assert_eq!(counts.tallies[&node(2)], Tally { replicas: 3, ..Tally::default() });
+    assert_eq!(counts.tallies[&node(2)], DrainTally { replicas: 3, ..DrainTally::default() });
     assert!(!counts.held.contains_key(&node(2)), "it stays");
 }
 
@@ -118,17 +122,17 @@ fn listed_blockers_are_bounded_and_worst_first() {
     let draining =
         standing(facts(&[(1, Alive), (2, Alive), (3, Alive), (4, Alive), (9, Dead)]), &[(1, Draining), (9, Draining)]);
     let writing = BlockRow { state: BlockState::Writing, ..row(&[1], &[], &[]) };
-    let mut counts = Counts::default();
+    let mut counts = DrainCounts::default();
     let block = |number: usize| BlockId::new(InodeId::new(9), u32::try_from(number).expect("a small number"));
-    for number in 0..2 * NAMED {
+    for number in 0..2 * MAX_LISTED_BLOCKERS {
         counts.add(block(number), &row(&[1, 2, 3], &[], &[]), &draining);
     }
     counts.add(block(50), &writing, &draining);
     counts.add(block(51), &row(&[9], &[], &[]), &draining);
     let held = |hold, number| DrainBlocker { hold: Reverse(hold), block: block(number) };
-    assert_eq!(counts.tallies[&node(1)].left(), 2 * NAMED as u64 + 1);
+    assert_eq!(counts.tallies[&node(1)].left(), 2 * MAX_LISTED_BLOCKERS as u64 + 1);
     let named: Vec<DrainBlocker> = counts.held[&node(1)].iter().copied().collect();
-    let waiting = (0..NAMED - 1).map(|number| held(DrainReason::Waiting, number));
+    let waiting = (0..MAX_LISTED_BLOCKERS - 1).map(|number| held(DrainReason::Waiting, number));
     assert_eq!(named, [held(DrainReason::Written, 50)].into_iter().chain(waiting).collect::<Vec<_>>());
     assert_eq!(counts.held[&node(9)].iter().copied().collect::<Vec<_>>(), [held(DrainReason::NoSource, 51)]);
 }
@@ -137,7 +141,7 @@ fn listed_blockers_are_bounded_and_worst_first() {
 fn drain_blocker_is_explained() {
     let alive = [(1, Alive), (2, Alive), (3, Alive)];
     let draining = |members: &[(u8, Liveness)]| standing(facts(members), &[(1, Draining)]);
-    let reason_for = |row: &BlockRow, facts: &Facts| drain::explain(BLOCK, row, facts, node(1));
+    let reason_for = |row: &BlockRow, facts: &ClusterFacts| drain::explain(BLOCK, row, facts, node(1));
     let of = |hold| DrainExplanation { hold, last: false, lacks_room: false, silent: Vec::new() };
     let all = row(&[1, 2, 3], &[], &[]);
     assert_eq!(reason_for(&all, &draining(&alive)), Some(of(DrainReason::NoTarget)), "every host has one");
@@ -166,7 +170,7 @@ fn drained_volume_can_copy_to_its_own_host() {
     assert_eq!(plan(BLOCK, &row, &facts, 0), None);
     facts.draining_volumes.insert(location(1).storage);
     let left = |row: &BlockRow| {
-        let mut counts = Counts::default();
+        let mut counts = DrainCounts::default();
         counts.add(BLOCK, row, &facts);
         counts.volumes[&location(1).storage].left()
     };
@@ -183,7 +187,7 @@ fn standings() -> impl Strategy<Value = Vec<Availability>> {
 }
 
 /// Like [`case`], but with datanodes that are draining or in maintenance.
-fn drain_case() -> impl Strategy<Value = (Facts, BlockRow)> {
+fn drain_case() -> impl Strategy<Value = (ClusterFacts, BlockRow)> {
     (case(), standings()).prop_map(|((facts, row), standings)| {
         let standings: Vec<(u8, Availability)> = (0..10).zip(standings).collect();
         (standing(facts, &standings), row)
@@ -259,7 +263,7 @@ proptest! {
         prop_assert_eq!(plan(BLOCK, &row, &facts, seed), None);
         let counted = hosts(row.replicas.iter().filter_map(|at| facts.counted(at)));
         let live: Vec<_> = row.replicas.iter().filter_map(|at| facts.live(at)).collect();
-        let taken = |member: &&Member| {
+        let taken = |member: &&VolumeFacts| {
             let hosts = row.replicas.iter().filter_map(|at| facts.counted(at).or(facts.live(at)));
             hosts.into_iter().any(|other| other.candidate.host == member.candidate.host)
                 || row.bad.iter().chain(&row.leaving).any(|at| at.storage == member.candidate.location.storage)

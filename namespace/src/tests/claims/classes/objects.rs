@@ -13,24 +13,24 @@ fn bucket() -> String {
 /// Returns a cluster with a bucket at `/b`, whose object `source` has one block without a class.
 fn with_source() -> (TestNamespace, SessionId) {
     let (mut cluster, session) = with_classes();
-    let ownership = Ownership { mode: 0o755, ..OWNER };
+    let ownership = OwnerAndMode { mode: 0o755, ..OWNER };
     cluster.run(CreateBucket { bucket: bucket(), place: at("/b"), ownership }).expect("created");
     put_file(&mut cluster, session, "/b/source", None, 1);
     (cluster, session)
 }
 
-fn source(cluster: &TestNamespace, key: &str) -> Source {
+fn source(cluster: &TestNamespace, key: &str) -> SourceObjectRef {
     let object =
-        query::open_key(&cluster.state, Caller::SYSTEM, &bucket(), key.as_bytes(), 0, 1, false).expect("found");
+        query::open_key(&cluster.state, AccessContext::SYSTEM, &bucket(), key.as_bytes(), 0, 1, false).expect("found");
     let inode = object.opened.attributes.inode;
     let etag = object.etag;
-    Source { bucket: bucket(), key: key.into(), inode, etag, snapshot: None }
+    SourceObjectRef { bucket: bucket(), key: key.into(), inode, etag, snapshot: None }
 }
 
 fn copy(cluster: &TestNamespace, key: &str, inherited: Option<ClassId>, class: Option<ClassId>) -> Publish {
-    let layout = Layout { class: inherited, ..LAYOUT };
+    let layout = FileLayout { class: inherited, ..LAYOUT };
     let source = source(cluster, "source");
-    let content = Content::Copied { ownership: OWNER, layout, source, class };
+    let content = PublishedContent::Copied { ownership: OWNER, layout, source, class };
     let etag = Some("tag".to_owned());
     let properties = Vec::new();
     let attributes = Vec::new();
@@ -103,9 +103,10 @@ fn upload_changes_shared_blocks_only_if_it_names_a_class() {
     ] {
         let (mut cluster, session) = with_source();
         let completion = upload(&mut cluster, session, begun);
-        let found = query::parts(&cluster.state, Caller::SYSTEM, &completion.upload, 0, 1).expect("found");
+        let found = query::parts(&cluster.state, AccessContext::SYSTEM, &completion.upload, 0, 1).expect("found");
         assert_eq!((found.upload.class, block_classes(&cluster, "/b/source")), (begun, vec![None]));
-        let completion = Completion { layout: Layout { class: inherited, ..LAYOUT }, class: completed, ..completion };
+        let completion =
+            Completion { layout: FileLayout { class: inherited, ..LAYOUT }, class: completed, ..completion };
         let command = Command::from(CompleteUpload { completion });
         assert_eq!(command.since().get(), if completed.or(inherited).is_some() { 3 } else { 1 });
         cluster.run(command).expect("completed");
@@ -138,7 +139,7 @@ fn locked_version_changes_its_class_and_nothing_else() {
     assert_eq!(block_classes(&cluster, "/b/k"), [WARM]);
     assert_eq!((cluster.stat("/b/k").mtime, source(&cluster, "k").etag.as_str()), (before.mtime, "tag"));
     let query = KeyQuery { prefix: b"k", delimiter: b"", after: b"", max: 10 };
-    let page = version::list(&cluster.state, Caller::SYSTEM, &bucket(), &query, None).expect("listed");
+    let page = version::list(&cluster.state, AccessContext::SYSTEM, &bucket(), &query, None).expect("listed");
     let class = |item: &VersionItem| if let VersionItem::Version { class, .. } = item { *class } else { None };
     assert_eq!(page.items.iter().map(class).collect::<Vec<_>>(), [WARM, INFREQUENT]);
 }

@@ -19,7 +19,7 @@ fn rules(transitions: &[(TransitionTime, &str)]) -> SetLifecycle {
 
 fn with_bucket() -> (TestNamespace, SessionId) {
     let (mut cluster, session) = with_classes();
-    let ownership = Ownership { mode: 0o755, ..OWNER };
+    let ownership = OwnerAndMode { mode: 0o755, ..OWNER };
     cluster.run(CreateBucket { bucket: BUCKET.to_owned(), place: at("/b"), ownership }).expect("created");
     (cluster, session)
 }
@@ -44,7 +44,7 @@ fn walk_on(cluster: &mut TestNamespace, day: u64, mut limit: usize) -> Vec<Expir
 fn version_classes(cluster: &TestNamespace) -> Vec<Option<ClassId>> {
     invariants::check(&cluster.state);
     let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
-    let page = version::list(&cluster.state, Caller::SYSTEM, BUCKET, &everything, None).expect("listed");
+    let page = version::list(&cluster.state, AccessContext::SYSTEM, BUCKET, &everything, None).expect("listed");
     let class = |item| match item {
         VersionItem::Version { class, .. } => class,
         VersionItem::Prefix(_) => unreachable!("there is no delimiter"),
@@ -85,7 +85,7 @@ fn older_noncurrent_versions_transition_although_locked() {
         cluster.run(SetVersioning { bucket: BUCKET.to_owned(), versioning }).expect("configured");
     }
     for _ in 0..4 {
-        let content = Content::Inline { ownership: OWNER, layout: LAYOUT, content: b"content".to_vec() };
+        let content = PublishedContent::Inline { ownership: OWNER, layout: LAYOUT, content: b"content".to_vec() };
         let bucket = BUCKET.into();
         let key = "k".into();
         let (etag, properties, attributes, condition) = Default::default();

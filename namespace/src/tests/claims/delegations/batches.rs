@@ -40,7 +40,7 @@ fn step() -> impl Strategy<Value = DeferredStep> {
 impl DeferredStep {
     fn command(&self, directories: &[InodeId]) -> DeferredCommand {
         let place = |(index, path): Target| inode(directories[index % directories.len()].get(), path);
-        let ownership = Ownership { mode: 0o700, ..OWNER };
+        let ownership = OwnerAndMode { mode: 0o700, ..OWNER };
         match *self {
             Self::Mkdir(at, parents) => DeferredCommand::Mkdir(Mkdir { place: place(at), ownership, parents }),
             Self::Create(at) => DeferredCommand::OpenHandle(OpenHandle {
@@ -201,7 +201,7 @@ fn chain_of_directories_takes_linear_work() {
     let principal = user(OWNER.uid);
     for index in 0..DEPTH {
         let view = CachingView { view: &view, ancestry: &ancestry };
-        query::may_watch(&view, Caller::from(Some(&principal)), holder.reserved(index)).expect("allowed");
+        query::may_watch(&view, AccessContext::from(Some(&principal)), holder.reserved(index)).expect("allowed");
     }
     assert!(view.reads.get() < 20 * DEPTH);
 }

@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::world::StripeWorld;
 use super::*;
-use crate::command::{AddReplica, AdoptStripe, ForgetReplica, Layout, SetPolicy};
+use crate::command::{AddReplica, AdoptStripe, FileLayout, ForgetReplica, SetPolicy};
 use crate::model::description::StripeDescription;
 use crate::model::{MemoryView, Policy};
 use crate::restore;
@@ -76,7 +76,7 @@ fn newer_members_are_adopted_as_dead() {
 fn block_that_was_open_in_the_backup_is_committed() {
     let mut world = StripeWorld::new(4, "any:2+2");
     let other = world.write("/other", LENGTH);
-    let layout = Layout { block_size: ByteSize::mib(1), ..LAYOUT };
+    let layout = FileLayout { block_size: ByteSize::mib(1), ..LAYOUT };
     let create = Create { destination: Some(to("/open")), ownership: OWNER, layout, targets: locations(&[1, 2, 3]) };
     let Ok(Reply::Created { attributes, block: Some(open) }) = world.cluster.by(world.session, create) else {
         panic!("no file")

@@ -9,25 +9,25 @@ use types::{ClusterLevel, StripeId, Timestamp};
 
 use super::super::*;
 use crate::command::{
-    AddReplica, AllocateBlocks, CloseSession, CommitStripes, Complete, Layout, MoveColumn, RecordDescription,
+    AddReplica, AllocateBlocks, CloseSession, CommitStripes, Complete, FileLayout, MoveColumn, RecordDescription,
     RemoveReplica, ReplicasDeleted, SetLevel, TrimStripe,
 };
 use crate::model::class::ClassTable;
 use crate::model::margin::Outages;
 use crate::model::stripe::{CAUCHY_MATRIX, ProtectedData, Stripe, StripeRow};
 use crate::model::system::IndexCoverage;
-use crate::model::{BlockLocation, BlockRow, NodeRow, Overlay, StripeError, Write, codec, key};
+use crate::model::{BlockLocation, BlockRow, NodeRow, Overlay, RowWrite, StripeError, codec, key};
 use crate::planning::availability;
 use crate::planning::media;
 use crate::planning::placement::{self, Candidate};
-use crate::planning::repair::{self, Availability, Facts, Liveness, Member, RepairStep};
+use crate::planning::repair::{self, Availability, ClusterFacts, Liveness, RepairStep, VolumeFacts};
 use crate::planning::stripes::{self, CodingCandidate, RetirementLimits, StripeFacts, StripePlan, StripeStep};
 use crate::rules::replica_index;
 
 pub(super) struct StripeWorld {
     pub(super) cluster: TestNamespace,
     pub(super) session: SessionId,
-    pub(super) facts: Facts,
+    pub(super) facts: ClusterFacts,
     pub(super) limits: RetirementLimits,
     /// Dead hosts whose rebuild delay has not passed.
     pub(super) awaited: BTreeSet<u8>,
@@ -47,7 +47,7 @@ impl StripeWorld {
             released: Timestamp::EPOCH,
         };
         let mut world =
-            Self { cluster, session, facts: Facts::default(), limits, awaited: BTreeSet::new(), replication: 3 };
+            Self { cluster, session, facts: ClusterFacts::default(), limits, awaited: BTreeSet::new(), replication: 3 };
         (1..=hosts).for_each(|host| world.add_host(host, Medium::Hdd));
         world.define(stage);
         world
@@ -66,15 +66,15 @@ impl StripeWorld {
         let size = ByteSize::new(1 << 40);
         let candidate =
             Candidate { location: location(id), host, rack, medium, capacity: size, free: size, writers: 0 };
-        self.facts.members.insert(storage(id), Member { candidate, liveness: Liveness::Alive });
+        self.facts.members.insert(storage(id), VolumeFacts { candidate, liveness: Liveness::Alive });
     }
 
-    pub(super) fn volume(&mut self, at: BlockLocation) -> &mut Member {
+    pub(super) fn volume(&mut self, at: BlockLocation) -> &mut VolumeFacts {
         self.facts.members.get_mut(&at.storage).expect("a known volume")
     }
 
     pub(super) fn write(&mut self, path: &str, length: u64) -> BlockId {
-        let is_target = |member: &&Member| {
+        let is_target = |member: &&VolumeFacts| {
             member.liveness == Liveness::Alive
                 && self.facts.availability(member.candidate.location) == Availability::InService
         };
@@ -82,7 +82,7 @@ impl StripeWorld {
             self.facts.members.values().filter(is_target).map(|member| member.candidate.clone()).collect();
         let targets = placement::place(&volumes, self.replication.into(), None, self.facts.policy, self.cluster.clock);
         let replicas = targets.iter().map(|target| target.storage).collect();
-        let layout = Layout { block_size: ByteSize::mib(1), replication: self.replication, ..LAYOUT };
+        let layout = FileLayout { block_size: ByteSize::mib(1), replication: self.replication, ..LAYOUT };
         let create = Create { destination: Some(over(path)), ownership: OWNER, layout, targets };
         let Ok(Reply::Created { attributes, block: Some(new) }) = self.cluster.by(self.session, create) else {
             panic!("{path}")
@@ -116,7 +116,7 @@ impl StripeWorld {
     }
 
     pub(super) fn stripe_facts(&self) -> StripeFacts {
-        let facts = Facts { now: Timestamp::from_nanos(self.cluster.clock), ..self.facts.clone() };
+        let facts = ClusterFacts { now: Timestamp::from_nanos(self.cluster.clock), ..self.facts.clone() };
         let mut delayed = facts.clone();
         for host in &self.awaited {
             delayed.members.get_mut(&storage(*host)).expect("a known host").liveness = Liveness::Suspect;
@@ -143,7 +143,7 @@ impl StripeWorld {
         plans.into_iter().filter_map(|plan| self.allocate_parity(plan, &facts)).collect()
     }
 
-    fn allocate_parity(&mut self, plan: StripePlan, facts: &Facts) -> Option<(StripeId, StripeRow)> {
+    fn allocate_parity(&mut self, plan: StripePlan, facts: &ClusterFacts) -> Option<(StripeId, StripeRow)> {
         let parity = stripes::parity_homes(&plan, facts, self.cluster.clock).ok()?;
         let allocate = AllocateBlocks { wanted: 1, targets: parity.iter().map(|home| vec![*home]).collect() };
         let Ok(Reply::Blocks { blocks }) = self.cluster.by(self.session, allocate) else { panic!("no parity") };
@@ -178,9 +178,9 @@ impl StripeWorld {
 
     /// Stores the datanodes and classes of the facts in the state, and adds the outages to a command.
     fn checked(&mut self, command: Command) -> Command {
-        let mut writes = vec![Write { key: key::CLASSES.to_vec(), value: Some(codec::encode(&self.facts.classes)) }];
+        let mut writes = vec![RowWrite { key: key::CLASSES.to_vec(), value: Some(codec::encode(&self.facts.classes)) }];
         let mut outages = Outages::default();
-        for Member { candidate: Candidate { location, host, rack, .. }, .. } in self.facts.members.values() {
+        for VolumeFacts { candidate: Candidate { location, host, rack, .. }, .. } in self.facts.members.values() {
             let row = NodeRow {
                 id: location.node,
                 host: host.clone(),
@@ -189,7 +189,7 @@ impl StripeWorld {
                 storages: vec![location.storage],
                 service: None,
             };
-            writes.push(Write { key: key::node(location.node), value: Some(codec::encode(&row)) });
+            writes.push(RowWrite { key: key::node(location.node), value: Some(codec::encode(&row)) });
             outages.nodes.extend((!availability::is_dependable(location, &self.facts)).then_some(location.node));
         }
         let mut rows = Overlay::new(&self.cluster.state);
@@ -293,7 +293,7 @@ impl fmt::Display for StripeWorld {
                 nodes(&row.bad)
             )
         };
-        for Member { candidate: Candidate { location, rack, .. }, liveness } in self.facts.members.values() {
+        for VolumeFacts { candidate: Candidate { location, rack, .. }, liveness } in self.facts.members.values() {
             let is_hung = self.facts.hung_volumes.contains(&location.storage);
             write!(
                 f,
@@ -321,7 +321,7 @@ fn generation(stripe: &Stripe, block: BlockId) -> GenStamp {
     stripe.blocks().find(|(id, _)| *id == block).expect("a block of the stripe").1.generation
 }
 
-fn block_command((block, row): (BlockId, &BlockRow), facts: &Facts) -> Option<Command> {
+fn block_command((block, row): (BlockId, &BlockRow), facts: &ClusterFacts) -> Option<Command> {
     let generation = row.generation;
     let add = |location| AddReplica { block, generation, location }.into();
     match repair::plan(block, row, facts, 1) {
@@ -334,7 +334,7 @@ fn block_command((block, row): (BlockId, &BlockRow), facts: &Facts) -> Option<Co
 }
 
 /// Returns the command that follows a step, and checks that datanodes could carry the step out.
-fn stripe_command(stripe: &Stripe, step: StripeStep, facts: &Facts) -> Command {
+fn stripe_command(stripe: &Stripe, step: StripeStep, facts: &ClusterFacts) -> Command {
     let is_live = |at: &BlockLocation| facts.live(at).is_some();
     let add = |block, location| AddReplica { block, generation: generation(stripe, block), location }.into();
     match step {

@@ -133,8 +133,9 @@ fn history_lists_what_has_changed_between_snapshots() {
             let mut found = Vec::new();
             let mut position = Some(Vec::new());
             while let Some(after) = position {
-                let page = query::history(&cluster.state, Caller::SYSTEM, (bucket, second), bucket, &selection, &after)
-                    .expect("read");
+                let page =
+                    query::history(&cluster.state, AccessContext::SYSTEM, (bucket, second), bucket, &selection, &after)
+                        .expect("read");
                 found.extend(page.items.into_iter().map(|item| {
                     (ids.iter().position(|id| *id == item.version.id), item.state == HistoryState::Deleted)
                 }));
@@ -192,7 +193,7 @@ fn schedule_waits_for_the_end_of_a_round_and_outranks_the_owner() {
     for name in ["one", "two"] {
         cluster.run_as_uid(OWNER.uid, snapshot(name, true)).expect("taken");
     }
-    let all = query::snapshot_directory(&cluster.state, Caller::SYSTEM, &at("/b"), None)
+    let all = query::snapshot_directory(&cluster.state, AccessContext::SYSTEM, &at("/b"), None)
         .expect("read")
         .expect("allowed")
         .snapshots;

@@ -9,7 +9,7 @@ impl TestNamespace {
 
     fn is_sealed(&self, path: &str) -> bool {
         invariants::check(&self.state);
-        query::access(&self.state, Caller::SYSTEM, &at(path), 2).is_err()
+        query::access(&self.state, AccessContext::SYSTEM, &at(path), 2).is_err()
     }
 
     fn open_handle(&mut self, session: SessionId, path: &str, write: bool) {

@@ -9,9 +9,9 @@ use types::{BlockId, BlockOffset, ByteSize, GenStamp, InodeId, Timestamp};
 use super::SnapshotTestHistory;
 use super::tree::{Tree, by_inode};
 use crate::command::*;
-use crate::model::{Kind, Rows, key};
+use crate::model::{InodeKind, Rows, key};
 use crate::query;
-use crate::rules::access::Caller;
+use crate::rules::access::AccessContext;
 use crate::rules::key_listing::KeyQuery;
 use crate::tests::{LAYOUT, OWNER, at, locations, storages};
 use crate::version::{self, VersionItem};
@@ -111,8 +111,8 @@ fn done(block: BlockId, length: u64) -> BlockDone {
     BlockDone { block, generation: GenStamp::FIRST, length: ByteSize::new(length), replicas: storages(&[1, 2, 3]) }
 }
 
-fn replacing(place: Where) -> Destination {
-    Destination { place, overwrite: true, parents: true }
+fn replacing(place: PathRef) -> FileDestination {
+    FileDestination { place, overwrite: true, parents: true }
 }
 
 impl SnapshotTestHistory {
@@ -134,7 +134,7 @@ impl SnapshotTestHistory {
         done(blocks[0].block, length)
     }
 
-    fn put_blocks(&mut self, place: Where) {
+    fn put_blocks(&mut self, place: PathRef) {
         let blocks = vec![self.new_block(6), self.new_block(4)];
         let ownership = OWNER;
         let layout = LAYOUT;
@@ -146,17 +146,19 @@ impl SnapshotTestHistory {
         let tree = Tree::read(&self.cluster.state, InodeId::ROOT);
         let of_kind =
             |kind| tree.nodes.iter().filter(move |(_, node)| node.attributes.kind == kind).map(|(inode, _)| *inode);
-        let directories: Vec<InodeId> = of_kind(Kind::Directory).collect();
-        let files: Vec<InodeId> = of_kind(Kind::File).chain([InodeId::ROOT]).collect();
+        let directories: Vec<InodeId> = of_kind(InodeKind::Directory).collect();
+        let files: Vec<InodeId> = of_kind(InodeKind::File).chain([InodeId::ROOT]).collect();
         let names = tree
             .nodes
             .iter()
-            .flat_map(|(base, node)| node.entries.keys().map(|name| Where { base: *base, path: name.clone() }));
-        let names: Vec<Where> = names.collect();
+            .flat_map(|(base, node)| node.entries.keys().map(|name| PathRef { base: *base, path: name.clone() }));
+        let names: Vec<PathRef> = names.collect();
         let entry = first.get(&names).clone();
         let file = by_inode(*first.get(&files));
-        let slot =
-            Where { base: *second.get(&directories), path: [&b"a"[..], b"a-", b"b"][usize::from(number % 3)].to_vec() };
+        let slot = PathRef {
+            base: *second.get(&directories),
+            path: [&b"a"[..], b"a-", b"b"][usize::from(number % 3)].to_vec(),
+        };
         let length = u64::from(number);
         match action {
             // Low numbers make long chains of one directory likely.
@@ -219,7 +221,7 @@ impl SnapshotTestHistory {
         }
     }
 
-    fn continue_file(&mut self, which: Index, number: u8, slot: Where) {
+    fn continue_file(&mut self, which: Index, number: u8, slot: PathRef) {
         let open = self.cluster.state.page(&key::open_files(self.session), 9).expect("readable");
         let Some((key, _)) = open.get(which.index(open.len().max(1))) else { return };
         let inode = key::inode_of_session(key).expect("a key");
@@ -229,7 +231,7 @@ impl SnapshotTestHistory {
             done(block, (visible + u64::from(number % 5)).min(LAYOUT.block_size.get()))
         });
         let is_unnamed =
-            query::stat(&self.cluster.state, Caller::SYSTEM, &by_inode(inode)).is_ok_and(|file| file.links == 0);
+            query::stat(&self.cluster.state, AccessContext::SYSTEM, &by_inode(inode)).is_ok_and(|file| file.links == 0);
         match (number % 4, written) {
             (0 | 1, Some(written)) => self.send(Extend { inode, written }),
             (0..=2, previous) => {
@@ -261,7 +263,7 @@ impl SnapshotTestHistory {
         else {
             return;
         };
-        let inside = |path: &str| Where { base: directory, path: path.into() };
+        let inside = |path: &str| PathRef { base: directory, path: path.into() };
         let commands = [
             DeferredCommand::Mkdir(Mkdir { place: inside("d"), ownership: OWNER, parents: false }),
             DeferredCommand::Rename(Rename { from: inside("a"), to: inside("d/a"), overwrite: false }),
@@ -295,7 +297,7 @@ impl SnapshotTestHistory {
         let key = [&b"a"[..], b"b", b"a/a"][usize::from(step.number % 3)].to_vec();
         let everything = KeyQuery { prefix: b"", delimiter: b"", after: b"", max: 99 };
         let versions =
-            version::list(&self.cluster.state, Caller::SYSTEM, BUCKET, &everything, None).expect("listed").items;
+            version::list(&self.cluster.state, AccessContext::SYSTEM, BUCKET, &everything, None).expect("listed").items;
         match (step.action, versions.get(step.first.index(versions.len().max(1)))) {
             (Action::DeleteObject, _) => self.send(DeleteKey { bucket, key, condition: None }),
             (Action::DeleteVersion, Some(VersionItem::Version { key, version, .. })) => {
@@ -316,8 +318,11 @@ impl SnapshotTestHistory {
                 let Some(Reply::Created { attributes, block: Some(new) }) = self.send(create) else {
                     panic!("created")
                 };
-                let content =
-                    Content::Written { inode: attributes.inode, last: Some(done(new.block, 5)), min_replicas: 1 };
+                let content = PublishedContent::Written {
+                    inode: attributes.inode,
+                    last: Some(done(new.block, 5)),
+                    min_replicas: 1,
+                };
                 let (properties, attributes) = Default::default();
                 let publication = Publication {
                     bucket,
@@ -335,7 +340,7 @@ impl SnapshotTestHistory {
     }
 }
 
-fn simple(action: Action, (entry, file, slot): (Where, Where, Where), other: Where, number: u8) -> Command {
+fn simple(action: Action, (entry, file, slot): (PathRef, PathRef, PathRef), other: PathRef, number: u8) -> Command {
     let ownership = OWNER;
     let layout = LAYOUT;
     let terms = TERMS;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{BlockId, InodeId, Timestamp};
 
-use crate::model::{Attributes, Kind, View, Where};
-use crate::query::{self, Content};
-use crate::rules::access::Caller;
+use crate::model::{Attributes, InodeKind, PathRef, View};
+use crate::query::{self, OpenedContent};
+use crate::rules::access::AccessContext;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ModelByte {
@@ -30,8 +30,8 @@ pub(super) struct Tree {
 /// A directory, a name, and the inodes that it refers to before and after.
 pub(super) type ChangedName = (InodeId, Vec<u8>, Option<InodeId>, Option<InodeId>);
 
-pub(super) fn by_inode(inode: InodeId) -> Where {
-    Where { base: inode, path: Vec::new() }
+pub(super) fn by_inode(inode: InodeId) -> PathRef {
+    PathRef { base: inode, path: Vec::new() }
 }
 
 impl Tree {
@@ -75,7 +75,7 @@ impl Tree {
         let kept_name = |inode: &&InodeId| {
             let stays =
                 |directory, name| other.nodes.get(directory).is_some_and(|new| new.entries.get(name) == Some(*inode));
-            self.nodes[inode].attributes.kind == Kind::Directory
+            self.nodes[inode].attributes.kind == InodeKind::Directory
                 || self
                     .nodes
                     .iter()
@@ -88,31 +88,38 @@ impl Tree {
 impl ModelInode {
     fn read(view: &impl View, inode: InodeId) -> Self {
         let place = by_inode(inode);
-        let stated = query::stat(view, Caller::SYSTEM, &place).expect("it has a name");
+        let stated = query::stat(view, AccessContext::SYSTEM, &place).expect("it has a name");
         let attributes = Attributes { atime: Timestamp::EPOCH, writing: false, allows_snapshots: None, ..stated };
-        let value = |name: Vec<u8>| (query::xattr(view, Caller::SYSTEM, &place, &name).expect("listed"), name);
-        let xattrs = query::xattr_names(view, Caller::SYSTEM, &place).expect("names").into_iter().map(value).collect();
+        let value = |name: Vec<u8>| (query::xattr(view, AccessContext::SYSTEM, &place, &name).expect("listed"), name);
+        let xattrs =
+            query::xattr_names(view, AccessContext::SYSTEM, &place).expect("names").into_iter().map(value).collect();
         let mut entries = BTreeMap::<Vec<u8>, InodeId>::new();
-        let mut more = attributes.kind == Kind::Directory;
+        let mut more = attributes.kind == InodeKind::Directory;
         while more {
             let after = entries.keys().next_back().cloned().unwrap_or_default();
-            let page = query::list(view, Caller::SYSTEM, &place, &after, 2).expect("a directory");
+            let page = query::list(view, AccessContext::SYSTEM, &place, &after, 2).expect("a directory");
             entries.extend(page.entries.into_iter().map(|(name, attributes)| (name, attributes.inode)));
             more = page.more;
         }
-        let content =
-            if attributes.kind == Kind::File { content(view, &place, attributes.length.get()) } else { Vec::new() };
+        let content = if attributes.kind == InodeKind::File {
+            content(view, &place, attributes.length.get())
+        } else {
+            Vec::new()
+        };
         Self { attributes, xattrs, content, entries }
     }
 }
 
 /// Reads a file in two halves, so that a range begins inside an extent.
-fn content(view: &impl View, place: &Where, length: u64) -> Vec<ModelByte> {
+fn content(view: &impl View, place: &PathRef, length: u64) -> Vec<ModelByte> {
     let mut bytes = vec![ModelByte::Value(0); length as usize];
     for half in [0..length / 2, length / 2..length] {
-        match query::open(view, Caller::SYSTEM, place, half.start, half.end - half.start).expect("a file").content {
-            Content::Inline(content) => return content.into_iter().map(ModelByte::Value).collect(),
-            Content::Blocks { blocks, .. } => {
+        match query::open(view, AccessContext::SYSTEM, place, half.start, half.end - half.start)
+            .expect("a file")
+            .content
+        {
+            OpenedContent::Inline(content) => return content.into_iter().map(ModelByte::Value).collect(),
+            OpenedContent::Blocks { blocks, .. } => {
                 for extent in blocks {
                     assert!(extent.offset + extent.length.get() <= length, "{extent:?} ends after {length}");
                     for at in (0..extent.length.get()).filter(|at| half.contains(&(extent.offset + at))) {
