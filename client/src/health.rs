@@ -14,6 +14,7 @@ mod probe;
 /// Sample data for the tests of interfaces that display a cluster.
 #[doc(hidden)]
 pub mod sample;
+mod services;
 mod stop_check;
 
 use std::fmt;
@@ -32,6 +33,7 @@ pub use media::MediumSpace;
 pub use members::leader_first;
 pub use occupancy::{DetailedOverview, Occupancy};
 pub use overview::{Blocks, Datanodes, MemberLine, Overview, Space};
+pub use services::{GatewayStatus, MirrorStatus};
 
 /// The overall health of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

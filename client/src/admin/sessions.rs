@@ -31,13 +31,19 @@ pub struct ClientSession {
 impl Admin {
     /// Returns all sessions, in the order of their ids.
     pub async fn sessions(&self) -> Result<Vec<ClientSession>, Error> {
+        self.sessions_after(None, usize::MAX).await
+    }
+
+    /// Returns at most `limit` sessions in the order of their ids, starting after `after` or with the first.
+    pub async fn sessions_after(&self, after: Option<SessionId>, limit: usize) -> Result<Vec<ClientSession>, Error> {
         let mut all: Vec<ClientSession> = Vec::new();
-        loop {
-            let request = v1::ListSessionsRequest { after: all.last().map_or(0, |last| last.id.get()) };
+        while all.len() < limit {
+            let after = all.last().map(|last| last.id).or(after);
+            let request = v1::ListSessionsRequest { after: after.map_or(0, SessionId::get) };
             let reply = self.call_leader(|mut leader| async move { leader.list_sessions(request).await }).await;
             let page = reply.map_err(|fault| Error::new("list", "the sessions", fault))?.into_inner().sessions;
             if page.last().is_none_or(|last| last.session <= request.after) {
-                return Ok(all);
+                break;
             }
             all.extend(page.into_iter().map(|wire| ClientSession {
                 id: SessionId::new(wire.session),
@@ -49,6 +55,8 @@ impl Admin {
                 locked: wire.locked,
             }));
         }
+        all.truncate(limit);
+        Ok(all)
     }
 
     /// Ends a session as its timeout would, releasing its locks, leases and delegations.

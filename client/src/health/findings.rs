@@ -24,9 +24,9 @@ use std::time::Duration;
 use types::NodeId;
 
 use super::finding::{EXAMPLES, MAX_SEPARATE};
+use super::services::GatewayStatus;
 use super::{Assessment, Cause, CommandKind, Health, HealthFinding, Severity, format_time};
 use crate::admin::examine::{DatanodeSigns, Examined};
-use crate::admin::network::NetworkReport;
 use crate::admin::status::{DatanodeReport, MemberStatus};
 
 /// A disk with a smaller share of free space counts as full.
@@ -161,8 +161,7 @@ impl Assessment {
     }
 
     fn check_gateways(&self, found: &mut Vec<HealthFinding>) {
-        let problems: BTreeMap<_, _> = self.network.values().flat_map(NetworkReport::gateway_problems).collect();
-        for (gateway, problem) in problems {
+        for GatewayStatus { name: gateway, problem } in self.gateways().unwrap_or_default() {
             if let Some((problem, remedy)) = problem {
                 found.push(HealthFinding::degraded(Cause::BrokenGateway, format!("{gateway}: {problem}"), remedy));
             }

@@ -5,11 +5,10 @@ use std::time::Duration;
 use types::shell_word;
 
 use super::{Assessment, Cause, HealthFinding, seconds};
+use crate::health::services::MirrorStatus;
 
 /// A scheduled snapshot waits for the return of delegations, which can take this long.
 const SCHEDULE_TOLERANCE: Duration = Duration::from_secs(120);
-/// A mirror is late after two of its intervals and this time.
-const MIRROR_TOLERANCE: Duration = Duration::from_secs(600);
 
 impl Assessment {
     pub(super) fn check_snapshots(&self, found: &mut Vec<HealthFinding>) {
@@ -38,9 +37,8 @@ impl Assessment {
                 let finding = HealthFinding::notice(Cause::LateSnapshot, what, way_out);
                 found.push(finding.run(format!("ashlar fs snapshot ls {}", shell_word(&path))));
             }
-            let Some(origin) = directory.snapshots.first().and_then(|snapshot| snapshot.origin) else { continue };
-            let lag = summary.now.since(origin.created);
-            if let Some(every) = origin.every.filter(|every| lag > every.saturating_mul(2) + MIRROR_TOLERANCE) {
+            let Some(mirror) = MirrorStatus::of(directory, summary.now).filter(MirrorStatus::is_late) else { continue };
+            if let Some((lag, every)) = mirror.lag.zip(mirror.interval()) {
                 let what = format!(
                     "the mirror into {path} is {} behind, with an interval of {}",
                     seconds(lag),
