@@ -1,9 +1,11 @@
-"""What a person sees and does on the web page, in a headless Chromium; started by web-page.sh."""
+"""Tests the web page in a headless Chromium; started by web-page.sh."""
 
 import base64
+import contextlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
@@ -60,15 +62,19 @@ class Browser:
     def click(self, selector):
         self.call("POST", f"/element/{self.find(selector)}/click")
 
-    def text(self):
-        return self.script("return document.body.innerText")
+    def text(self, selector="body"):
+        return self.script(f"return document.querySelector({json.dumps(selector)}).innerText")
+
+    def read(self, path, selector="body"):
+        self.open(path)
+        return self.text(selector)
 
     def path(self):
-        """Of the page, once all of it is there."""
+        """Returns the path of the page, or None while it is loading."""
         return self.script("return document.readyState === 'complete' ? location.pathname : null")
 
     def complaints(self):
-        """What the browser holds against the page: errors of scripts, refused sources."""
+        """Returns and clears the console errors, such as failed scripts and blocked resources."""
         return [entry["message"] for entry in self.call("POST", "/se/log", {"type": "browser"})
                 if entry["level"] in ("SEVERE", "WARNING")]
 
@@ -89,7 +95,7 @@ class Browser:
 def until(what, condition):
     start = time.monotonic()
     while not condition():
-        assert time.monotonic() - start < DEADLINE, f"it did not come true that {what}"
+        assert time.monotonic() - start < DEADLINE, f"timed out waiting until {what}"
         time.sleep(0.1)
 
 
@@ -98,8 +104,8 @@ def claim(what, holds):
     print(f"ok  {what}")
 
 
-def ashlar(*arguments, **options):
-    return subprocess.run([os.environ["ASHLAR"], *arguments], check=True, capture_output=True, **options).stdout
+def ashlar(*arguments, check=True, **options):
+    return subprocess.run([os.environ["ASHLAR"], *arguments], check=check, capture_output=True, **options).stdout
 
 
 def sign_in(browser, key, secret=None):
@@ -116,16 +122,17 @@ LOOKS = {
     "phone-dark": (360, 780, "dark", True),
 }
 PAGES = {
-    "overview": "/", "datanodes": "/datanodes", "namenodes": "/namenodes", "jobs": "/jobs", "files": "/files/photos/2026",
+    "status": "/", "datanodes": "/datanodes", "namenodes": "/namenodes", "jobs": "/jobs", "files": "/files/photos/2026",
     "file": "/files/photos/2026/arch.raw", "names": "/files/names", "trash": "/trash", "audit": "/audit",
+    "clients": "/clients", "directory": "/files/projects/site",
 }
-# What does not fit into its place: then something is cut off, covered, or has to be scrolled sideways.
+# Finds elements whose content overflows horizontally.
 TOO_WIDE = """
     const seen = element => !element.closest("svg, .visually-hidden, .skip, input") && getComputedStyle(element).display !== "inline";
     return [...document.querySelectorAll("body *")].filter(element => seen(element) && element.scrollWidth > element.clientWidth + 1)
         .map(element => `${element.tagName} ${element.className}: ${element.innerText.slice(0, 60)}`);
 """
-# Files with any names, as if somebody had chosen them.
+# Selects files with arbitrary names in the upload form.
 CHOOSE = """
     const chosen = new DataTransfer();
     for (const name of NAMES) chosen.items.add(new File([name], name));
@@ -134,10 +141,10 @@ CHOOSE = """
 NAMES = ['say "so"', "<b>100%#1", "a%22b", "back\\slash", "two\nlines", "caf\u00e9 \u20ac", "?after=x&y"]
 
 
-def tour(browser, name, path):
-    for look, size in LOOKS.items():
-        browser.look(*size)
-        browser.open(path)
+def tour(browser, name, path, looks=("light", "phone-dark")):
+    browser.open(path)
+    for look in looks:
+        browser.look(*LOOKS[look])
         wide = browser.script("return document.documentElement.scrollWidth - window.innerWidth")
         assert wide <= 0, f"{name} is {wide} pixels too wide for {look}"
         cut = browser.script(TOO_WIDE)
@@ -170,7 +177,7 @@ def snapshots(browser):
     until("the snapshot is listed", lambda: "All snapshots" in browser.text())
     browser.shoot("snapshots")
     ashlar("fs", "rm", "--skip-trash", "/kept/report")
-    browser.click("form[action^='/take-snapshot/'] li a")
+    browser.click("#snapshots td a")
     until("the snapshot opens", lambda: "Snapshots are read-only" in browser.text())
     claim("it has the removed file, and no forms", "report" in browser.text() and "Upload" not in browser.text())
     browser.click("table.files td.name a")
@@ -197,7 +204,88 @@ def change(browser):
     claim("and restored from the trash", ashlar("fs", "cat", "/logs/renamed.log") == b"all is well\n")
 
 
-def claims(browser, directory):
+def status():
+    """Returns `admin status`, whose exit code is not 0 for a degraded cluster."""
+    return json.loads(ashlar("admin", "status", "--json", check=False))
+
+
+def spawn(stack, *arguments):
+    """Runs ashlar until `stack` is closed, which kills it."""
+    command = [os.environ["ASHLAR"], *arguments]
+    process = stack.enter_context(subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL))
+    stack.callback(process.kill)
+
+
+def start_rack(rack, directory):
+    """Adds two datanodes in a second rack. Closing `rack` kills them."""
+    before = status()
+    for name in ("r2a", "r2b"):
+        home = pathlib.Path(directory) / name
+        ashlar("init", home, "--join", before["members"][0]["address"], "--datanode", name, "--rack", "/r2",
+               "--listen", f"127.0.0.1:{reserve_ports()}")
+        spawn(rack, "datanode", "-c", home / f"node-{name}.toml", "--set", "http.listen=127.0.0.1:0")
+    until("the rack has joined", lambda: status()["datanodes"]["alive"] == before["datanodes"]["alive"] + 2)
+
+
+def create_projects():
+    """Creates a directory with quotas, a coded class, snapshots and a mirror."""
+    ashlar("admin", "class", "set", "WIDE", "any:3+2", "--ignore-racks")
+    ashlar("fs", "mkdir", "-p", "/projects/site")
+    ashlar("fs", "put", "-", "/projects/site/draft", input=os.urandom(1 << 20))
+    ashlar("admin", "policy", "set", "class", "WIDE", "--path", "/projects")
+    ashlar("fs", "put", "--block-size", "1MiB", "-", "/projects/coded", input=os.urandom(6 << 20))
+    ashlar("fs", "quota", "--space", "100MiB", "/projects")
+    ashlar("fs", "quota", "--inodes", "10", "/projects/site")
+    ashlar("fs", "snapshot", "allow", "/projects/site")
+    ashlar("fs", "snapshot", "create", "/projects/site", "monday")
+    ashlar("fs", "truncate", "--size", "0", "/projects/site/draft")
+    ashlar("fs", "snapshot", "schedule", "/projects/site", "--every", "1h", "--keep", "24")
+    ashlar("mirror", "/projects/site", "--to", os.environ["ASHLAR_CONFIG"] + ":/<i>standby")
+
+
+def operator_pages(browser):
+    quota = browser.read("/files/projects/site", "#quota")
+    claim("own and inherited quotas are shown", all(part in quota for part in ("of 10 files", "of 100MiB", "set on /projects")))
+    claim("the inherited class is shown", "WIDE any:3+2" in browser.text("#class"))
+    claim("the schedule is shown", "Every 1h, keeping 24" in browser.text("#snapshots"))
+    claim("a snapshot has its size", re.search(r"monday.*3\.00MiB\s+3\.00MiB", browser.text("#snapshots")))
+    until("the gateway is listed", lambda: "running" in browser.read("/clients", "#gateways"))
+    claim("the mirror has its lag and an escaped path", re.search(r"/<i>standby\s+not scheduled\s+\d+ ", browser.text("#mirrors")))
+    session = json.loads(ashlar("admin", "session", "ls", "--json"))[0]
+    row = f"\n{session['session']}\t{session['client']}"
+    claim("sessions are listed", row in browser.read("/clients", "#sessions"))
+    claim("a later page omits earlier sessions", row not in browser.read(f"/clients?after={session['session']}", "#sessions"))
+    tasks = browser.read("/jobs", "#tasks")
+    claim("all tasks are listed", all(task["name"] in tasks for task in json.loads(ashlar("admin", "job", "tasks", "--json"))))
+
+
+def lost_rack(browser):
+    until("the rack is dead", lambda: status()["datanodes"]["dead"] == 2)
+    backlog = r"under-replicated block.*degraded stripe"
+    until("blocks and stripes are outstanding", lambda: re.search(backlog, browser.read("/jobs", "#tasks")))
+    claim("a paused task is marked", re.search(r"repair\s+paused", browser.text("#tasks")))
+
+    def has_remedies():
+        findings = json.loads(ashlar("admin", "doctor", "--json", check=False))
+        page = browser.read("/", ".findings")
+        return findings and all(text in page for finding in findings for text in (finding["way_out"], *finding["commands"]))
+
+    until("the overview has every remedy of doctor", has_remedies)
+    claim("the lost datanodes are named", "r2a" in browser.text(".findings") and "Degraded" in browser.text(".hero"))
+    browser.complaints()  # Earlier steps have provoked errors.
+    for name in ("status", "datanodes", "namenodes", "jobs", "clients", "directory", "file"):
+        tour(browser, f"lost-rack-{name}", PAGES[name])
+    claim("the pages load and fit after the loss of a rack", not browser.complaints())
+
+    def repaired():
+        return int(re.search(r"\nrepair\t.*?\t\d+\t(\d+)", browser.read("/jobs", "#tasks"))[1])
+
+    before = repaired()
+    ashlar("admin", "job", "resume", "repair")
+    until("repair shows progress", lambda: repaired() > before)
+
+
+def claims(browser, directory, rack):
     root, other = json.loads(os.environ["ROOT_KEY"]), json.loads(os.environ["OTHER_KEY"])
 
     browser.open("/datanodes")
@@ -211,6 +299,10 @@ def claims(browser, directory):
     claim("the right one shows the health", "healthy" in browser.text().lower())
     claim("a script cannot read the session's cookie", browser.script("return document.cookie") == "")
 
+    tour(browser, "overview", "/", LOOKS)  # Includes the picture of the README.
+    create_projects()
+    operator_pages(browser)
+    until("a stripe exists", lambda: "of 3+2" in browser.read("/"))
     ashlar("admin", "maintenance", "dn1", "--for", "2h", "--yes")
     for name, path in PAGES.items():
         tour(browser, name, path)
@@ -238,7 +330,7 @@ def claims(browser, directory):
         claim("and nothing of its name is obeyed", browser.script("return window.obeyed === undefined"))
 
     browser.open("/files/photos/2026/arch.raw")
-    claim("the blocks of a file are shown with their datanodes", "3 replicas" in browser.text() and "dn1" in browser.text())
+    claim("the blocks of a file are shown with their datanodes", re.search(r"(?s)3 replicas.*dn\d", browser.text(".blocks")))
 
     local = pathlib.Path(directory) / "carried <up>.bin"
     local.write_bytes(os.urandom(1_500_000))
@@ -261,12 +353,16 @@ def claims(browser, directory):
     change(browser)
     snapshots(browser)
 
+    # The next steps use only metadata, and run while the leader detects the loss. The pause keeps the backlog visible.
+    ashlar("admin", "job", "pause", "repair")
+    rack.close()
+
     browser.open("/")
     before = browser.script("return performance.timeOrigin")
     for number in range(7):
         ashlar("fs", "put", "-", f"/logs/more-{number}", input=b"x")
     files = "return [...document.querySelectorAll('.card')].find(c => c.innerText.startsWith('Files')).innerText"
-    count = json.loads(ashlar("admin", "status", "--json"))["files"]
+    count = status()["files"]
     until("the overview counts them", lambda: f"\n{count}\n" in browser.script(files))
     claim("the overview is brought up to date without being loaded again",
           browser.script("return performance.timeOrigin") == before)
@@ -290,18 +386,27 @@ def claims(browser, directory):
     browser.open("/files/logs")
     claim("and see of the files what they may", "permission denied" in browser.text().lower())
     browser.shoot("denied-light")
+    claim("others cannot see clients", "requires uid 0" in browser.read("/clients") and "Clients" not in browser.text("nav"))
+    claim("others see the class of a readable directory", "WIDE" in browser.read("/files/projects/site", "#class"))
+
+    browser.call("DELETE", "/cookie")
+    sign_in(browser, root)
+    until("the overview is shown", lambda: browser.path() == "/")
+    lost_rack(browser)
 
 
 def main():
     SHOTS.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory() as profile:
+    with tempfile.TemporaryDirectory() as profile, contextlib.ExitStack() as rack:
+        start_rack(rack, sys.argv[1])
+        ashlar("fs", "put", "-r", f"{sys.argv[1]}/tree/photos", "/photos")
         port = reserve_ports()
         driver = subprocess.Popen(["chromedriver", f"--port={port}", "--log-level=WARNING"], stdout=subprocess.DEVNULL)
         try:
             until("the driver answers", lambda: answers(port))
             browser = Browser(port, profile)
             try:
-                claims(browser, sys.argv[1])
+                claims(browser, sys.argv[1], rack)
             except AssertionError:
                 browser.shoot("failed")
                 print(browser.text()[:2000], file=sys.stderr)

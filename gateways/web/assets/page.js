@@ -1,7 +1,7 @@
-// Keeps what changes on a page up to date. Everything works without this.
+// Refreshes the live parts of a page. Every page also works without this script.
 "use strict";
 
-// Browsers send the names of files with some letters changed: here they come once more, each before its file.
+// Browsers alter some characters in file names, so each file is preceded by a field with its exact name.
 for (const form of document.forms) {
   form.addEventListener("formdata", ({ formData }) => {
     const files = formData.getAll("file");
@@ -29,7 +29,10 @@ for (const form of document.forms) {
       for (const part of parts()) {
         const name = part.getAttribute("data-live");
         const next = page.querySelector(`[data-live="${name}"]`);
-        const inUse = part.contains(document.activeElement) || part.querySelector("details[open]");
+        // Replacing the part would clear the selection of a command that is being copied.
+        const selection = getSelection();
+        const isSelected = !selection.isCollapsed && part.contains(selection.anchorNode);
+        const inUse = isSelected || part.contains(document.activeElement) || part.querySelector("details[open]");
         if (next && next.innerHTML !== part.innerHTML && !inUse) {
           part.replaceWith(document.adoptNode(next));
         }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::Config;
-use client::health::{Assessment, Cause, DetailedOverview};
+use client::health::Assessment;
 use futures::FutureExt as _;
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
@@ -59,20 +59,6 @@ impl ClusterMonitor {
             .boxed()
         })
     }
-}
-
-/// Returns the overview as any user may see it. This process gets its facts as a superuser, and some of them name files.
-pub(crate) fn public_overview(cluster: &Assessment) -> DetailedOverview {
-    let mut overview = cluster.detailed_overview();
-    for finding in overview
-        .findings
-        .iter_mut()
-        .filter(|finding| matches!(finding.cause, Cause::StuckFile | Cause::LostWrites | Cause::KeptWrites))
-    {
-        finding.what = format!("{}; ashlar admin doctor has the details", finding.cause.name());
-        finding.commands.clear();
-    }
-    overview
 }
 
 async fn serve_requests(config: Config, mut receiver: mpsc::Receiver<AssessmentSender>) {

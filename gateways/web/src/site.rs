@@ -4,7 +4,8 @@
 //! /            overview            /files/PATH      directories and files, with their forms:
 //! /datanodes   and volumes         /download/PATH   /upload/PATH, /make-directory/PATH, /rename/PATH, /remove/PATH
 //! /namenodes   the Raft group      /trash           restore and empty
-//! /jobs        pause and cancel    /sign-in
+//! /jobs        jobs and tasks      /sign-in
+//! /clients     gateways, mirrors and sessions
 //! /audit       recent operations   /api/v1/         status, datanodes, namenodes, jobs, files/PATH, audit
 //! ```
 //!
@@ -22,13 +23,16 @@
 mod api;
 mod attempts;
 mod audit;
+mod clients;
 mod coding;
 mod datanodes;
 mod directory;
+mod directory_details;
 mod failure;
 mod failure_page;
 mod file;
 mod files;
+mod findings;
 mod form_state;
 mod forms;
 mod jobs;
@@ -39,6 +43,7 @@ mod path;
 mod session;
 mod sign_in;
 mod target;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -138,6 +143,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Arc<Site>>)> {
         ("/datanodes", get(datanodes::page)),
         ("/namenodes", get(namenodes::page)),
         ("/jobs", get(jobs::page).post(jobs::control)),
+        ("/clients", get(clients::page)),
         ("/audit", get(audit::page)),
         ("/trash", get(trash::page).post(trash::control)),
         ("/files", get(files::root)),

@@ -15,6 +15,7 @@ use types::ByteSize;
 use super::Site;
 use super::failure::PageError;
 use super::file::FileBlock;
+use super::findings::visible_overview;
 use super::page::printable;
 use super::path::encode;
 use super::session::WebSession;
@@ -59,8 +60,8 @@ impl Site {
     }
 }
 
-pub(super) async fn status(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
-    json_response(site.assess().await.map(|cluster| crate::cluster::public_overview(&cluster)))
+pub(super) async fn status(State(site): State<Arc<Site>>, caller: ApiCaller) -> Response {
+    json_response(site.assess().await.map(|cluster| visible_overview(&cluster, &caller.session)))
 }
 
 pub(super) async fn datanodes(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {

@@ -8,6 +8,7 @@ use axum::response::Response;
 use client::{Attributes, Client, Kind};
 use types::{Path, count};
 
+use super::directory_details::DirectoryDetails;
 use super::failure::PageError;
 use super::page::{PageFrame, format_time, mode, owner, printable, render, size};
 use super::path::{encode, encode_query};
@@ -32,21 +33,12 @@ pub(super) struct ListingView {
     entries: Vec<DirectoryEntryView>,
     /// The URL of the next page, if there is one.
     next: Option<String>,
-    /// The newest snapshots, if the directory allows them.
-    snapshots: Option<Vec<SnapshotLink>>,
+    /// The quotas, class and snapshots; `None` inside a snapshot.
+    details: Option<DirectoryDetails>,
     /// The page of the versions below it, in a bucket with versioning.
     versions: Option<String>,
     is_in_snapshot: bool,
 }
-
-struct SnapshotLink {
-    name: String,
-    href: String,
-    created: String,
-}
-
-/// The number of snapshots on the page of their directory. `.snapshot` lists all.
-const NEWEST_SNAPSHOTS: usize = 5;
 
 impl DirectoryPage {
     fn is_writable(&self) -> bool {
@@ -104,18 +96,10 @@ impl ListingView {
         );
         let next = entries.last().filter(|_| more).map(after);
         let is_in_snapshot = client::is_in_snapshot(attributes.inode);
-        let link = |snapshot: &client::Snapshot| {
-            let segment = encode_query(snapshot.name.as_bytes());
-            let href = format!("/files/{}/.snapshot/{segment}", encode(path)).replacen("//", "/", 1);
-            SnapshotLink { name: printable(snapshot.name.as_bytes()), href, created: format_time(snapshot.created) }
-        };
-        // A namenode of an earlier release does not know the request.
-        let allowed = if is_in_snapshot { None } else { client.snapshots(attributes.inode).await.ok().flatten() };
-        let snapshots =
-            allowed.map(|allowed| allowed.snapshots.iter().rev().take(NEWEST_SNAPSHOTS).map(link).collect());
+        let details = if is_in_snapshot { None } else { Some(Box::pin(DirectoryDetails::read(client, path)).await) };
         let entries = entries.iter().map(|entry| DirectoryEntryView::of(path, entry, &users)).collect();
         let versions = if is_in_snapshot { None } else { versions_link(client, path).await };
-        Ok(Self { summary, entries, next, snapshots, versions, is_in_snapshot })
+        Ok(Self { summary, entries, next, details, versions, is_in_snapshot })
     }
 }
 

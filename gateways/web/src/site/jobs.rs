@@ -1,4 +1,4 @@
-//! `/jobs`: lists, pauses and cancels jobs.
+//! `/jobs`: lists, pauses and cancels jobs, and shows the background tasks.
 
 use std::sync::Arc;
 
@@ -15,6 +15,7 @@ use super::Site;
 use super::failure::PageError;
 use super::page::{PageFrame, age, format_time, percent, printable, render, size};
 use super::session::WebSession;
+use super::tasks::TasksCard;
 
 #[derive(Template)]
 #[template(path = "jobs.html")]
@@ -22,6 +23,7 @@ struct JobsPage {
     frame: PageFrame,
     running: Vec<JobCard>,
     ended: Vec<JobCard>,
+    tasks: Result<TasksCard, String>,
     /// Whether the user may pause and cancel jobs.
     may_control: bool,
     /// The error of the action that the user just requested.
@@ -128,7 +130,8 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
 }
 
 async fn show(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
-    let jobs = match site.jobs().await {
+    let (jobs, tasks) = tokio::join!(site.jobs(), TasksCard::read(site));
+    let jobs = match jobs {
         Ok(jobs) => jobs,
         Err(failure) => return alert.unwrap_or(failure).page(session),
     };
@@ -139,6 +142,7 @@ async fn show(site: &Site, session: &WebSession, alert: Option<PageError>) -> Re
         running: running.into_iter().map(JobCard::from).collect(),
         // The newest first.
         ended: ended.into_iter().rev().map(JobCard::from).collect(),
+        tasks: tasks.map_err(|error| error.message),
         may_control: session.superuser,
         alert: alert.map(|failure| failure.message),
     };

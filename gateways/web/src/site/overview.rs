@@ -6,12 +6,13 @@ use std::time::Duration;
 use askama::Template;
 use axum::extract::State;
 use axum::response::Response;
-use client::health::{DetailedOverview, Occupancy, Severity};
+use client::health::{DetailedOverview, HealthFinding, Occupancy, Severity};
 use types::{count, thousands};
 
 use super::Site;
 use super::coding::{CodingCard, MediaCard};
 use super::failure::PageError;
+use super::findings::{FindingCard, visible_overview};
 use super::page::{PageFrame, age, format_time, ok, percent, size, tone};
 use super::session::WebSession;
 
@@ -21,8 +22,8 @@ struct OverviewPage {
     frame: PageFrame,
     word: &'static str,
     tone: &'static str,
-    reasons: Vec<String>,
-    notices: Vec<String>,
+    summary: String,
+    findings: Vec<FindingCard>,
     writable: Option<String>,
     writable_coded: Option<String>,
     cluster: Option<String>,
@@ -88,11 +89,24 @@ fn removed(occupancy: &Occupancy) -> Vec<String> {
     trash.into_iter().chain(deleted).chain(in_stripes).chain(overwritten).chain(snapshots).collect()
 }
 
+/// Counts the findings in one sentence.
+fn summarize(findings: &[HealthFinding]) -> String {
+    let notices = findings.iter().filter(|finding| finding.severity == Severity::Notice).count() as u64;
+    let problems = match findings.len() as u64 - notices {
+        0 => "No problems".to_owned(),
+        problems => count(problems, "problem", "problems"),
+    };
+    match notices {
+        0 => format!("{problems} found."),
+        _ => format!("{problems} found, and {}.", count(notices, "notice", "notices")),
+    }
+}
+
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
     let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
     let DetailedOverview {
         overview, occupancy, writable, writable_coded, margin, erasure_coding, media, findings, ..
-    } = crate::cluster::public_overview(&cluster);
+    } = visible_overview(&cluster, &session);
     let members = overview.members.iter().map(|member| NamenodeRow {
         name: member.node.map_or_else(|| "?".to_owned(), |node| format!("nn{node}")),
         address: member.address.clone(),
@@ -157,12 +171,8 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
         files: thousands(overview.files),
         sessions: thousands(overview.sessions),
         cluster: overview.cluster,
-        reasons: overview.reasons,
-        notices: findings
-            .into_iter()
-            .filter(|finding| finding.severity == Severity::Notice)
-            .map(|notice| notice.what)
-            .collect(),
+        summary: summarize(&findings),
+        findings: HealthFinding::abridge(&findings).iter().map(FindingCard::from).collect(),
         writable: writable.map(size),
         writable_coded: writable_coded.map(size),
         nodes,

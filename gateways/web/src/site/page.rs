@@ -94,6 +94,11 @@ pub(super) fn age(age: Duration) -> String {
     }
 }
 
+/// Formats a configured interval exactly, as the command line accepts it: `1h 30m`.
+pub(super) fn interval(interval: Duration) -> String {
+    humantime::format_duration(interval).to_string()
+}
+
 /// Formats a time as `2026-05-14 09:30:21 UTC`.
 pub(super) fn format_time(time: Timestamp) -> String {
     let at = std::time::UNIX_EPOCH + Duration::from_nanos(time.nanos());

@@ -112,6 +112,27 @@ async fn audit_is_for_superusers() {
 }
 
 #[tokio::test]
+async fn clients_are_for_superusers() {
+    let site = site();
+    let (cookie, _) = sign_in(&site, 1000);
+    let (status, response) = send(&site, "GET", "/clients", Some(&cookie), "").await;
+    assert_eq!(status, StatusCode::FORBIDDEN);
+    assert!(!text(response).await.contains("href=\"/clients\""));
+}
+
+#[tokio::test]
+async fn clients_of_unreachable_cluster_are_unknown_not_absent() {
+    let site = site();
+    let (cookie, _) = sign_in(&site, 0);
+    let (status, response) = send(&site, "GET", "/clients", Some(&cookie), "").await;
+    let page = text(response).await;
+    assert_eq!(status, StatusCode::OK);
+    for list in ["gateways", "mirrors", "sessions"] {
+        assert!(page.contains(&format!("The {list} are unknown")), "{page}");
+    }
+}
+
+#[tokio::test]
 async fn job_control_requires_superuser_and_form_token() {
     let site = site();
     let (cookie, token) = sign_in(&site, 1000);

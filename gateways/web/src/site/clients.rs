@@ -1,0 +1,172 @@
+//! `/clients`: gateways, mirrors and sessions. Only superusers see it, because it names the hosts and files of all users.
+
+use std::cmp::Reverse;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use client::health::{Assessment, GatewayStatus, MirrorStatus};
+use client::{Admin, ClientSession, Config, SessionId};
+use serde::Deserialize;
+use types::{Path, thousands};
+
+use super::Site;
+use super::failure::PageError;
+use super::page::{PageFrame, age, format_time, interval, ok, printable};
+use super::path::encode;
+use super::session::WebSession;
+
+/// The maximum number of rows in each table.
+const MAX_ROWS: usize = 100;
+/// The maximum number of locked files that are named for one session.
+const MAX_LOCKED_FILES: usize = 3;
+
+#[derive(Template)]
+#[template(path = "clients.html")]
+struct ClientsPage {
+    frame: PageFrame,
+    gateways: Result<TruncatedRows<GatewayRow>, String>,
+    mirrors: Result<TruncatedRows<MirrorRow>, String>,
+    sessions: Result<SessionListing, String>,
+    session_count: Option<String>,
+    is_first_page: bool,
+}
+
+/// The first rows of a table.
+struct TruncatedRows<T> {
+    rows: Vec<T>,
+    omitted: usize,
+}
+
+impl<T> TruncatedRows<T> {
+    fn new<I>(items: &[I], row: impl Fn(&I) -> T) -> Self {
+        Self { rows: items.iter().take(MAX_ROWS).map(row).collect(), omitted: items.len().saturating_sub(MAX_ROWS) }
+    }
+}
+
+struct GatewayRow {
+    name: String,
+    /// The problem that its self-check found, with the remedy.
+    problem: Option<String>,
+}
+
+/// Returns the rows of the gateways, broken ones first.
+fn gateway_rows(mut gateways: Vec<GatewayStatus>) -> TruncatedRows<GatewayRow> {
+    gateways.sort_by_key(|gateway| gateway.problem.is_none());
+    TruncatedRows::new(&gateways, |GatewayStatus { name, problem, .. }| GatewayRow {
+        name: printable(name.as_bytes()),
+        problem: problem.as_ref().map(|(problem, remedy)| printable(format!("{problem}; {remedy}").as_bytes())),
+    })
+}
+
+struct MirrorRow {
+    path: String,
+    encoded_path: String,
+    source: String,
+    lag: String,
+    interval: String,
+    state: &'static str,
+    tone: &'static str,
+}
+
+/// Returns the rows of the mirrors, late ones first and then by decreasing lag.
+fn mirror_rows(mut mirrors: Vec<MirrorStatus>) -> TruncatedRows<MirrorRow> {
+    mirrors.sort_by_key(|mirror| Reverse((mirror.is_late(), mirror.lag)));
+    TruncatedRows::new(&mirrors, |mirror| {
+        let (state, tone) = match mirror.interval() {
+            _ if mirror.is_late() => ("late", "warn"),
+            _ if mirror.is_receiving => ("round unfinished", "lead"),
+            Some(_) => ("on schedule", "good"),
+            None => ("not scheduled", ""),
+        };
+        MirrorRow {
+            path: printable(&mirror.path),
+            encoded_path: Path::parse(&mirror.path).map(|path| encode(&path)).unwrap_or_default(),
+            source: mirror.origin.map(|origin| origin.cluster.to_string()).unwrap_or_default(),
+            lag: mirror.lag.map_or_else(|| "no recovery point yet".to_owned(), age),
+            interval: mirror.interval().map_or_else(|| "none".to_owned(), interval),
+            state,
+            tone,
+        }
+    })
+}
+
+struct SessionListing {
+    rows: Vec<ClientSessionRow>,
+    /// The id after which the next page begins, if there is one.
+    next: Option<u64>,
+}
+
+struct ClientSessionRow {
+    id: u64,
+    client: String,
+    opened: String,
+    silent: String,
+    open_files: String,
+    locks: String,
+}
+
+impl ClientSessionRow {
+    fn new(session: &ClientSession) -> Self {
+        let files: Vec<_> = session.locked.iter().take(MAX_LOCKED_FILES).map(|path| printable(path)).collect();
+        let others = if session.locked.len() > files.len() { " and other files" } else { "" };
+        let locks = thousands(session.locks.into());
+        Self {
+            id: session.id.get(),
+            client: printable(session.client.as_bytes()),
+            opened: format_time(session.opened),
+            silent: age(session.silent),
+            open_files: thousands(session.open_files.into()),
+            locks: if files.is_empty() { locks } else { format!("{locks} in {}{others}", files.join(", ")) },
+        }
+    }
+}
+
+async fn list_sessions(
+    site: &Site,
+    cluster: &Assessment,
+    viewer: &WebSession,
+    after: Option<u64>,
+) -> Result<SessionListing, PageError> {
+    viewer.check_confirmed()?;
+    let no_leader = || PageError::new(StatusCode::SERVICE_UNAVAILABLE, "no leader has reported them");
+    // The list takes several requests, and each first waits for all configured namenodes, even a hung one.
+    let namenodes = vec![cluster.facts.leader_address().ok_or_else(no_leader)?];
+    let admin = Admin::unconnected(&Config { namenodes, ..site.config.clone() });
+    // One more than fits shows whether there is a next page.
+    let request = admin.sessions_after(after.map(SessionId::new), MAX_ROWS + 1);
+    let sessions = tokio::time::timeout(site.config.op_timeout, request).await.map_err(|_| no_leader())??;
+    let TruncatedRows { rows, omitted } = TruncatedRows::new(&sessions, ClientSessionRow::new);
+    let next = rows.last().filter(|_| omitted > 0).map(|last| last.id);
+    Ok(SessionListing { rows, next })
+}
+
+#[derive(Deserialize)]
+pub(super) struct ClientsQuery {
+    /// The id of the last session on the previous page.
+    after: Option<u64>,
+}
+
+pub(super) async fn page(
+    State(site): State<Arc<Site>>,
+    session: WebSession,
+    Query(ClientsQuery { after }): Query<ClientsQuery>,
+) -> Response {
+    if !session.superuser {
+        return PageError::superusers_only().page(&session);
+    }
+    let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
+    let sessions = list_sessions(&site, &cluster, &session, after).await;
+    // Mirrors name directories, which requires confirmed rights (invariant 6).
+    let mirrors = cluster.mirrors().filter(|_| session.check_confirmed().is_ok());
+    ok(&ClientsPage {
+        frame: PageFrame::new("Clients", "clients", &session),
+        gateways: cluster.gateways().map(gateway_rows).ok_or_else(|| "no namenode has reported them".to_owned()),
+        mirrors: mirrors.map(mirror_rows).ok_or_else(|| "no leader has reported them".to_owned()),
+        sessions: sessions.map_err(|error| error.message),
+        session_count: cluster.facts.leader().map(|_| thousands(cluster.overview().sessions)),
+        is_first_page: after.is_none(),
+    })
+}

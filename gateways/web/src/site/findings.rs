@@ -1,0 +1,83 @@
+//! The findings of the cluster, as far as a user may see them.
+
+use client::health::{Assessment, Cause, DetailedOverview, HealthFinding, Severity};
+
+use super::page::{printable, tone};
+use super::session::WebSession;
+
+/// The causes whose findings name files or directories.
+const NAMING_PATHS: [Cause; 5] =
+    [Cause::StuckFile, Cause::LostWrites, Cause::KeptWrites, Cause::LateSnapshot, Cause::LateMirror];
+
+/// A finding with its remedy, in the words of `ashlar admin doctor`.
+pub(super) struct FindingCard {
+    pub(super) cause: &'static str,
+    pub(super) severity: &'static str,
+    pub(super) tone: &'static str,
+    pub(super) evidence: String,
+    pub(super) consequences: Vec<String>,
+    pub(super) remedy: String,
+    pub(super) commands: Vec<String>,
+}
+
+impl From<&HealthFinding> for FindingCard {
+    fn from(finding: &HealthFinding) -> Self {
+        let health = finding.severity.into();
+        let is_notice = finding.severity == Severity::Notice;
+        let text = |text: &String| printable(text.as_bytes());
+        Self {
+            cause: finding.cause.name(),
+            tone: if is_notice { "" } else { tone(health) },
+            severity: if is_notice { "notice" } else { health.word() },
+            evidence: text(&finding.what),
+            consequences: finding.explains.iter().map(text).collect(),
+            remedy: text(&finding.way_out),
+            // They are quoted for a shell already, and must stay exact to be copied.
+            commands: finding.commands.clone(),
+        }
+    }
+}
+
+/// Returns the overview for a session. The assessment was made as the superuser, so other users get it without paths.
+pub(super) fn visible_overview(cluster: &Assessment, session: &WebSession) -> DetailedOverview {
+    let mut overview = cluster.detailed_overview();
+    if !session.superuser || session.check_confirmed().is_err() {
+        remove_paths(&mut overview);
+    }
+    overview
+}
+
+fn remove_paths(DetailedOverview { overview, findings, .. }: &mut DetailedOverview) {
+    for finding in findings.iter_mut().filter(|finding| NAMING_PATHS.contains(&finding.cause)) {
+        let summary = format!("{}; ashlar admin doctor has the details", finding.cause.name());
+        for reason in overview.reasons.iter_mut().filter(|reason| **reason == finding.what) {
+            reason.clone_from(&summary);
+        }
+        finding.what = summary;
+        "run ashlar admin doctor as a superuser".clone_into(&mut finding.way_out);
+        finding.commands.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use client::health::sample::coded;
+
+    use super::*;
+
+    #[test]
+    fn paths_are_removed_from_reasons_and_remedies() {
+        for cause in NAMING_PATHS {
+            let mut overview = coded(&[(0, 1)]).detailed_overview();
+            let finding = &mut overview.findings[0];
+            finding.cause = cause;
+            finding.what = "/private is stuck".to_owned();
+            finding.way_out = "recover /private".to_owned();
+            finding.commands = vec!["ashlar fs recover /private".to_owned()];
+            overview.overview.reasons = vec![finding.what.clone()];
+            remove_paths(&mut overview);
+            let json = serde_json::to_string(&overview).expect("plain data");
+            assert!(!json.contains("/private") && json.contains(cause.name()), "{json}");
+        }
+    }
+}
