@@ -83,7 +83,7 @@ pub fn policy(input: &[u8]) -> bool {
     };
     decide(&policy);
     let decoded = PolicyRecord::decode(&record.encode()).expect("the record round-trips");
-    assert_eq!(decoded.policy(BUCKET), Ok(policy), "the policy means the same when it is read back");
+    assert_eq!(decoded.policy(BUCKET), Ok(policy), "the policy must round-trip");
     true
 }
 
@@ -123,7 +123,7 @@ fn decide(policy: &Policy) {
 pub fn tags(input: &[u8]) -> bool {
     let Some(Ok(tags)) = text(input).map(|text| put::tags(Some(text))) else { return false };
     for (_, stored) in tags {
-        let stored = String::from_utf8(stored).expect("a query is text");
+        let stored = String::from_utf8(stored).expect("the query is UTF-8");
         let parsed = tagging::parse(&stored).expect("stored tags are valid");
         assert_eq!(tagging::query(&parsed), stored.as_bytes());
     }

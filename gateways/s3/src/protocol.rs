@@ -1,4 +1,4 @@
-//! The S3 protocol without a cluster: errors, documents, digests, keys and stored properties.
+//! The parts of the S3 protocol that need no cluster: errors, documents, digests, keys and stored properties.
 
 pub(crate) mod condition;
 pub(crate) mod cors;

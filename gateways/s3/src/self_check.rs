@@ -1,4 +1,5 @@
-//! The gateway checks that it can verify requests, and registers the result with the namenodes, where `status` and `doctor` find it.
+//! Periodically checks that the gateway can verify signatures, and reports the result to the namenodes for `status` and
+//! `doctor`.
 
 use std::time::Duration;
 
@@ -6,14 +7,14 @@ use access_keys::SealingKey;
 use client::Client;
 use tracing::{debug, error};
 
-/// A third of the time for which a namenode keeps a registration.
+/// The interval between reports, which is a third of the lifetime of a registration.
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
-/// The check reads all access keys, so it is repeated less often.
+/// The number of reports between two checks. A check is expensive, because it reads all access keys.
 const REPORTS_PER_CHECK: u32 = 6;
 const WRONG_KEY: &str = "its secrets_key opens none of the secrets in this cluster, so it refuses every signed request";
 const REMEDY: &str = "copy secrets.key from a namenode or another gateway, and restart it";
 
-/// Runs until it is dropped. `name` describes the gateway.
+/// Checks and reports until the future is dropped. `name` identifies the gateway in reports.
 pub(crate) async fn run(client: Client, sealing: SealingKey, name: String) {
     let mut problem = None;
     loop {

@@ -45,7 +45,7 @@ use types::Path;
 use crate::auth::access::S3Caller;
 use crate::auth::buckets::Buckets;
 use crate::operations::lookup::requested_object;
-use crate::operations::unsupported::granted;
+use crate::operations::unsupported::acl_headers;
 use crate::operations::{
     acl, attributes, bucket, complete, copy, defaults, delete, get, lifecycle, list, list_versions, lock, ownership,
     put, rename, settings, tags, upload, uploads, versioning,
@@ -208,7 +208,7 @@ impl S3 for OperationContext {
     }
 
     async fn delete_object(&self, request: S3Request<DeleteObjectInput>) -> S3Result<S3Response<DeleteObjectOutput>> {
-        delete::one(&caller_of(&request)?, request.input).await.map(S3Response::new)
+        delete::object(&caller_of(&request)?, request.input).await.map(S3Response::new)
     }
 
     async fn delete_objects(
@@ -216,7 +216,10 @@ impl S3 for OperationContext {
         request: S3Request<DeleteObjectsInput>,
     ) -> S3Result<S3Response<DeleteObjectsOutput>> {
         delete::check_digest(&request.headers)?;
-        xml::build_response(&delete::many(&caller_of(&request)?, request.input).await?, DeleteObjectsOutput::default())
+        xml::build_response(
+            &delete::objects(&caller_of(&request)?, request.input).await?,
+            DeleteObjectsOutput::default(),
+        )
     }
 
     async fn list_objects(&self, request: S3Request<ListObjectsInput>) -> S3Result<S3Response<ListObjectsOutput>> {
@@ -243,8 +246,8 @@ impl S3 for OperationContext {
         request: S3Request<CreateMultipartUploadInput>,
     ) -> S3Result<S3Response<CreateMultipartUploadOutput>> {
         let output = upload::create(&caller_of(&request)?, &request.input).await?;
-        let bare = CreateMultipartUploadOutput { key: None, ..output.clone() };
-        xml::build_response(&output, bare)
+        let header_output = CreateMultipartUploadOutput { key: None, ..output.clone() };
+        xml::build_response(&output, header_output)
     }
 
     async fn upload_part(&self, request: S3Request<UploadPartInput>) -> S3Result<S3Response<UploadPartOutput>> {
@@ -363,15 +366,15 @@ impl S3 for OperationContext {
 
     async fn put_bucket_acl(&self, request: S3Request<PutBucketAclInput>) -> S3Result<S3Response<PutBucketAclOutput>> {
         let input = &request.input;
-        let list = (granted!(input), input.access_control_policy.as_ref());
-        acl::put_for_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, list).await?;
+        let requested = (acl_headers!(input), input.access_control_policy.as_ref());
+        acl::put_for_bucket(&caller_of(&request)?, &self.buckets, &input.bucket, requested).await?;
         Ok(S3Response::new(PutBucketAclOutput {}))
     }
 
     async fn put_object_acl(&self, request: S3Request<PutObjectAclInput>) -> S3Result<S3Response<PutObjectAclOutput>> {
         let input = &request.input;
-        let list = (granted!(input), input.access_control_policy.as_ref());
-        acl::put_for_object(&caller_of(&request)?, requested_object!(input)?, list).await?;
+        let requested = (acl_headers!(input), input.access_control_policy.as_ref());
+        acl::put_for_object(&caller_of(&request)?, requested_object!(input)?, requested).await?;
         Ok(S3Response::new(PutObjectAclOutput::default()))
     }
 
@@ -491,7 +494,7 @@ impl S3 for OperationContext {
         request: S3Request<GetBucketWebsiteInput>,
     ) -> S3Result<S3Response<GetBucketWebsiteOutput>> {
         let caller = caller_of(&request)?;
-        Err(defaults::absent(&caller, &request.input.bucket, S3ErrorCode::NoSuchWebsiteConfiguration).await)
+        Err(defaults::not_configured(&caller, &request.input.bucket, S3ErrorCode::NoSuchWebsiteConfiguration).await)
     }
 
     async fn get_bucket_replication(
@@ -499,7 +502,7 @@ impl S3 for OperationContext {
         request: S3Request<GetBucketReplicationInput>,
     ) -> S3Result<S3Response<GetBucketReplicationOutput>> {
         let code = S3ErrorCode::ReplicationConfigurationNotFoundError;
-        Err(defaults::absent(&caller_of(&request)?, &request.input.bucket, code).await)
+        Err(defaults::not_configured(&caller_of(&request)?, &request.input.bucket, code).await)
     }
 
     async fn get_bucket_encryption(
@@ -507,7 +510,7 @@ impl S3 for OperationContext {
         request: S3Request<GetBucketEncryptionInput>,
     ) -> S3Result<S3Response<GetBucketEncryptionOutput>> {
         let code = S3ErrorCode::ServerSideEncryptionConfigurationNotFoundError;
-        Err(defaults::absent(&caller_of(&request)?, &request.input.bucket, code).await)
+        Err(defaults::not_configured(&caller_of(&request)?, &request.input.bucket, code).await)
     }
 
     async fn get_object_lock_configuration(

@@ -71,8 +71,8 @@ struct AccessRequest {
 impl S3Caller {
     /// Authorizes further actions of the same request on `key`, and returns the principal that performs them.
     pub(crate) async fn authorize(&self, actions: &[String], bucket: &str, key: &str) -> S3Result<Self> {
-        let found = self.access.buckets.find(bucket).await?;
-        AccessRequest::caller(&self.access, &found, actions, (bucket, Some(key))).await
+        let cached = self.access.buckets.find(bucket).await?;
+        AccessRequest::caller(&self.access, &cached, actions, (bucket, Some(key))).await
     }
 
     /// Returns a caller whose further decisions concern a version other than the one in the request's query.
@@ -83,8 +83,8 @@ impl S3Caller {
         })
     }
 
-    /// Returns whether another operation on an object would be done on behalf of the same user.
-    pub(crate) async fn may_also(&self, operation: &str, bucket: &str, key: &str) -> bool {
+    /// Returns whether another operation on an object would be authorized as the same user.
+    pub(crate) async fn is_also_authorized(&self, operation: &str, bucket: &str, key: &str) -> bool {
         let other = self.authorize(&actions(operation, ActionModifiers::default()), bucket, key).await;
         other.is_ok_and(|other| other.user.uid == self.user.uid)
     }
@@ -115,17 +115,17 @@ impl S3Caller {
             return Ok(CannedAcl::Owner);
         }
         let bucket = self.access.buckets.find(bucket).await?;
-        let readers = requested.check(bucket.ownership)?;
-        bucket.check_acl_allowed(readers)?;
-        Ok(readers)
+        let canned_acl = requested.check(bucket.ownership)?;
+        bucket.check_acl_allowed(canned_acl)?;
+        Ok(canned_acl)
     }
 
     /// Sets the ACL of a newly stored object, which is private until then.
-    pub(crate) async fn set_new_acl(&self, readers: CannedAcl, stored: InodeId) -> S3Result<()> {
-        match readers {
+    pub(crate) async fn set_new_acl(&self, canned_acl: CannedAcl, stored: InodeId) -> S3Result<()> {
+        match canned_acl {
             CannedAcl::Owner => Ok(()),
-            CannedAcl::Users | CannedAcl::Everybody => {
-                readers.store(&self.access.buckets.superuser().objects(), stored).await
+            CannedAcl::Users | CannedAcl::Everyone => {
+                canned_acl.store(&self.access.buckets.superuser().objects(), stored).await
             }
         }
     }
@@ -171,17 +171,17 @@ impl AccessRequest {
         let resource = key.map_or_else(|| name.to_owned(), |key| format!("{name}/{key}"));
         let is_owner = access.is_owner(bucket);
         let needs_tags = matches!(&bucket.policy, BucketPolicy::Known { policy, .. } if policy.needs_tags());
-        let reads = actions.iter().all(|action| OBJECT_READ_ACTIONS.contains(&action.as_str()));
+        let is_read = actions.iter().all(|action| OBJECT_READ_ACTIONS.contains(&action.as_str()));
         let object = match key {
-            Some(key) if needs_tags || (reads && !is_owner && bucket.acls_enabled()) => {
+            Some(key) if needs_tags || (is_read && !is_owner && bucket.acls_enabled()) => {
                 access.find_object(name, key).await?
             }
             Some(_) | None => None,
         };
         let tags = object.as_ref().map(|found| tagging::pairs(&String::from_utf8_lossy(&found.tags)));
         // As in S3, existing tags are ignored for actions that replace or delete the object.
-        let changes = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
-        let tags = tags.filter(|_| !actions.iter().any(|action| changes.contains(&action.as_str())));
+        let write_actions = ["s3:PutObject", "s3:DeleteObject", "s3:DeleteObjectVersion"];
+        let tags = tags.filter(|_| !actions.iter().any(|action| write_actions.contains(&action.as_str())));
         let facts = RequestFacts { tags: tags.unwrap_or_default(), ..access.facts.clone() };
         let object = object.map(|found| found.attributes.inode);
         let decision = access.decide(bucket, actions, &resource, &facts);
@@ -192,14 +192,14 @@ impl AccessRequest {
         if is_owner {
             return Ok(S3Caller { authorized_inode: object, ..Self::signer(access)? });
         }
-        let listing = ["s3:ListBucket".to_owned()];
+        let list_actions = ["s3:ListBucket".to_owned()];
         let mut is_allowed = decision == PolicyDecision::Allowed && !bucket.is_restricted();
         if !is_allowed && key.is_none() {
             is_allowed = access.may_list(bucket, actions);
-        } else if let Some(object) = object.filter(|_| !is_allowed && reads && bucket.acls_enabled()) {
-            let readers = CannedAcl::load(&access.buckets.superuser().objects(), object).await?;
-            is_allowed = readers.allows_read(access.identity.is_some());
-        } else if !is_allowed && reads && access.may_list(bucket, &listing) {
+        } else if let Some(object) = object.filter(|_| !is_allowed && is_read && bucket.acls_enabled()) {
+            let canned_acl = CannedAcl::load(&access.buckets.superuser().objects(), object).await?;
+            is_allowed = canned_acl.allows_read(access.identity.is_some());
+        } else if !is_allowed && is_read && access.may_list(bucket, &list_actions) {
             // A requester who may list the bucket may learn that the key does not exist.
             return Err(S3Error::new(S3ErrorCode::NoSuchKey));
         }
@@ -209,10 +209,10 @@ impl AccessRequest {
         // As in S3, the permission to list is evaluated with the key as the prefix.
         let prefix = key.map(|key| ("prefix".to_owned(), key.to_owned()));
         let facts = RequestFacts { query: prefix.into_iter().collect(), ..facts };
-        let may_see_missing_keys = match access.decide(bucket, &listing, name, &facts) {
+        let may_see_missing_keys = match access.decide(bucket, &list_actions, name, &facts) {
             PolicyDecision::Allowed => true,
             PolicyDecision::Denied => false,
-            PolicyDecision::NoMatch => access.may_list(bucket, &listing),
+            PolicyDecision::NoMatch => access.may_list(bucket, &list_actions),
         };
         let user = bucket.owner.clone();
         let objects = bucket.objects.clone();
@@ -227,14 +227,14 @@ impl AccessRequest {
         match self.buckets.superuser().objects().head_version(bucket, key.as_bytes(), version, false).await {
             Ok(found) => Ok(found.value),
             Err(error) if matches!(error.code(), Code::NotFound | Code::InvalidArgument) => Ok(None),
-            Err(error) => Err(failure::of(error)),
+            Err(error) => Err(failure::to_s3(error)),
         }
     }
 
     /// Returns whether the bucket's ACL grants all of `actions` to the requester.
     fn may_list(&self, bucket: &CachedBucket, actions: &[String]) -> bool {
-        let lists = actions.iter().all(|action| BUCKET_READ_ACTIONS.contains(&action.as_str()));
-        lists && bucket.acls_enabled() && bucket.readers.allows_read(self.identity.is_some())
+        let is_listing = actions.iter().all(|action| BUCKET_READ_ACTIONS.contains(&action.as_str()));
+        is_listing && bucket.acls_enabled() && bucket.canned_acl.allows_read(self.identity.is_some())
     }
 
     fn decide(
@@ -297,7 +297,7 @@ impl S3Access for S3Authorizer {
         request.input.tagging = fields.tags.or(request.input.tagging.take());
         request.input.acl = fields.acl.map(Into::into).or(request.input.acl.take());
         let PostObjectInput { bucket, key, tagging, acl, success_action_status, .. } = &request.input;
-        if *success_action_status == Some(201) && !xml::is_plain(key) {
+        if *success_action_status == Some(201) && !xml::is_valid_text(key) {
             return Err(invalid(
                 "the key contains characters that cannot be represented in the XML response; request status 204",
             ));
@@ -317,7 +317,7 @@ impl S3Access for S3Authorizer {
             facts.headers.retain(|(name, _)| name != "x-amz-acl");
             facts.headers.extend(acl.as_ref().map(|acl| ("x-amz-acl".to_owned(), acl.as_str().to_owned())));
             match &mut facts.signature {
-                Some(signature) if fields.has_old_signature => signature.version = "AWS",
+                Some(signature) if fields.has_v2_signature => signature.version = "AWS",
                 Some(signature) => signature.age = signature::age(fields.date.as_deref(), facts.now),
                 None => {}
             }
@@ -360,8 +360,8 @@ fn caller_of<T>(request: &S3Request<T>) -> S3Result<&S3Caller> {
 }
 
 /// Fails unless both callers are the same user. A rename is one operation and so has one principal.
-fn require_same_user(one: &S3Caller, other: &S3Caller) -> S3Result<()> {
-    if one.user.uid == other.user.uid {
+fn require_same_user(first: &S3Caller, second: &S3Caller) -> S3Result<()> {
+    if first.user.uid == second.user.uid {
         Ok(())
     } else {
         Err(not_implemented("a rename whose source and destination are authorized on behalf of different owners"))
@@ -424,7 +424,7 @@ impl S3Authorizer {
             check_owner(&bucket, &String::from_utf8_lossy(expected.as_bytes()))?;
         }
         if matches!(operation, "DeleteObjects" | "PutObjectTagging") && matches!(bucket.policy, BucketPolicy::Absent) {
-            // Only a policy could admit a request without a signature.
+            // Only a policy can allow an anonymous request.
             return AccessRequest::signer(&access);
         }
         if matches!(operation, "DeleteObjects" | "PostObject" | "PutObjectTagging") {
@@ -441,11 +441,11 @@ impl S3Authorizer {
 }
 
 fn modifiers(context: &S3AccessContext<'_>, facts: &RequestFacts) -> ActionModifiers {
-    let grants = |name: &str| name == "x-amz-acl" || name.starts_with("x-amz-grant-");
+    let is_acl_header = |name: &str| name == "x-amz-acl" || name.starts_with("x-amz-grant-");
     ActionModifiers {
         version: facts.query.iter().any(|(name, value)| name == VERSION_ID && !value.is_empty()),
         tags: context.headers().get("x-amz-tagging").is_some_and(|value| !value.is_empty()),
-        acl: context.headers().keys().any(|name| grants(name.as_str())),
+        acl: context.headers().keys().any(|name| is_acl_header(name.as_str())),
         retention: context.headers().contains_key("x-amz-object-lock-mode"),
         legal_hold: context.headers().contains_key("x-amz-object-lock-legal-hold"),
         bypass_governance: context

@@ -24,7 +24,7 @@ pub(crate) enum CannedAcl {
     Owner,
     /// All authenticated users.
     Users,
-    Everybody,
+    Everyone,
 }
 
 impl CannedAcl {
@@ -33,7 +33,7 @@ impl CannedAcl {
         match name {
             "private" | "bucket-owner-full-control" => Some(Self::Owner),
             "authenticated-read" => Some(Self::Users),
-            "public-read" => Some(Self::Everybody),
+            "public-read" => Some(Self::Everyone),
             _ => None,
         }
     }
@@ -42,7 +42,7 @@ impl CannedAcl {
         match self {
             Self::Owner => "private",
             Self::Users => "authenticated-read",
-            Self::Everybody => "public-read",
+            Self::Everyone => "public-read",
         }
     }
 
@@ -50,7 +50,7 @@ impl CannedAcl {
         match self {
             Self::Owner => None,
             Self::Users => Some(AUTHENTICATED_USERS),
-            Self::Everybody => Some(ALL_USERS),
+            Self::Everyone => Some(ALL_USERS),
         }
     }
 
@@ -58,7 +58,7 @@ impl CannedAcl {
         match self {
             Self::Owner => false,
             Self::Users => is_user,
-            Self::Everybody => true,
+            Self::Everyone => true,
         }
     }
 
@@ -72,7 +72,8 @@ impl CannedAcl {
             email_address: None,
             uri: None,
         };
-        let all = Grant { grantee: Some(grantee), permission: Some(Permission::from_static(Permission::FULL_CONTROL)) };
+        let full_control =
+            Grant { grantee: Some(grantee), permission: Some(Permission::from_static(Permission::FULL_CONTROL)) };
         let group = self.group().map(|uri| Grant {
             grantee: Some(Grantee {
                 type_: Type::from_static(Type::GROUP),
@@ -83,32 +84,33 @@ impl CannedAcl {
             }),
             permission: Some(Permission::from_static(Permission::READ)),
         });
-        std::iter::once(all).chain(group).collect()
+        std::iter::once(full_control).chain(group).collect()
     }
 
     /// Returns the canned ACL that has exactly the grants of `policy`, or `None` if there is none.
     pub(crate) fn from_policy(policy: &AccessControlPolicy, uid: u32) -> Option<Self> {
-        let granted = policy.grants.as_deref()?;
-        let same = |one: &Grant, other: &Grant| {
+        let requested = policy.grants.as_deref()?;
+        let is_same_grant = |candidate: &Grant, other: &Grant| {
             let grantee = |grant: &Grant| grant.grantee.clone().map(|grantee| (grantee.id, grantee.uri));
-            one.permission == other.permission && grantee(one) == grantee(other)
+            candidate.permission == other.permission && grantee(candidate) == grantee(other)
         };
-        [Self::Owner, Self::Users, Self::Everybody].into_iter().find(|readers| {
-            let grants = readers.grants(uid);
-            grants.len() == granted.len() && grants.iter().all(|grant| granted.iter().any(|one| same(one, grant)))
+        [Self::Owner, Self::Users, Self::Everyone].into_iter().find(|canned_acl| {
+            let grants = canned_acl.grants(uid);
+            grants.len() == requested.len()
+                && grants.iter().all(|grant| requested.iter().any(|candidate| is_same_grant(candidate, grant)))
         })
     }
 
     /// Loads the ACL of an inode. `objects` must act as the superuser.
     pub(crate) async fn load(objects: &Objects, inode: InodeId) -> S3Result<Self> {
-        let stored = objects.attribute(inode, ACL_XATTR).await.map_err(failure::of)?;
+        let stored = objects.attribute(inode, ACL_XATTR).await.map_err(failure::to_s3)?;
         // An unparsable value is treated as private.
         Ok(stored.and_then(|name| Self::from_name(str::from_utf8(&name).ok()?)).unwrap_or(Self::Owner))
     }
 
     pub(crate) async fn store(self, objects: &Objects, inode: InodeId) -> S3Result<()> {
         let value = (self != Self::Owner).then(|| self.canned().as_bytes());
-        objects.set_attribute(inode, ACL_XATTR, value).await.map_err(failure::of)
+        objects.set_attribute(inode, ACL_XATTR, value).await.map_err(failure::to_s3)
     }
 }
 
@@ -145,7 +147,7 @@ impl OwnershipMode {
     }
 
     pub(crate) async fn load(objects: &Objects, bucket: InodeId) -> S3Result<Self> {
-        let stored = objects.attribute(bucket, OWNERSHIP_XATTR).await.map_err(failure::of)?;
+        let stored = objects.attribute(bucket, OWNERSHIP_XATTR).await.map_err(failure::to_s3)?;
         Ok(match stored.as_deref() {
             Some(b"") => Self::Removed,
             Some(name) => str::from_utf8(name).ok().and_then(Self::from_name).unwrap_or_default(),
@@ -155,7 +157,7 @@ impl OwnershipMode {
 
     pub(crate) async fn store(self, objects: &Objects, bucket: InodeId) -> S3Result<()> {
         let value = (self != Self::Enforced).then(|| self.name().unwrap_or_default().as_bytes());
-        objects.set_attribute(bucket, OWNERSHIP_XATTR, value).await.map_err(failure::of)
+        objects.set_attribute(bucket, OWNERSHIP_XATTR, value).await.map_err(failure::to_s3)
     }
 }
 
@@ -164,17 +166,17 @@ impl OwnershipMode {
 pub(crate) struct RequestedAcl<'a> {
     pub(crate) canned: Option<&'a str>,
     /// Whether the request has an `x-amz-grant-*` header.
-    pub(crate) granted: bool,
+    pub(crate) has_grants: bool,
 }
 
 impl RequestedAcl<'_> {
     /// Returns the requested ACL. Fails if it is unsupported, or if it is not private and the bucket has ACLs disabled.
     pub(crate) fn check(self, ownership: OwnershipMode) -> S3Result<CannedAcl> {
-        let readers = self.canned.map_or(Some(CannedAcl::Owner), CannedAcl::from_name).filter(|_| !self.granted);
-        match (readers, ownership) {
+        let canned_acl = self.canned.map_or(Some(CannedAcl::Owner), CannedAcl::from_name).filter(|_| !self.has_grants);
+        match (canned_acl, ownership) {
             (Some(CannedAcl::Owner), _) => Ok(CannedAcl::Owner),
             (_, OwnershipMode::Enforced) => Err(S3Error::new(S3ErrorCode::AccessControlListNotSupported)),
-            (Some(readers), _) => Ok(readers),
+            (Some(canned_acl), _) => Ok(canned_acl),
             (None, _) => Err(failure::not_implemented("this access control list")),
         }
     }
@@ -187,14 +189,14 @@ mod tests {
     #[test]
     fn only_grants_of_canned_acls_are_accepted() {
         let policy = |grants| AccessControlPolicy { grants: Some(grants), owner: Some(owner(7)) };
-        for readers in [CannedAcl::Owner, CannedAcl::Users, CannedAcl::Everybody] {
-            assert_eq!(CannedAcl::from_name(readers.canned()), Some(readers));
-            let mut grants = readers.grants(7);
+        for canned_acl in [CannedAcl::Owner, CannedAcl::Users, CannedAcl::Everyone] {
+            assert_eq!(CannedAcl::from_name(canned_acl.canned()), Some(canned_acl));
+            let mut grants = canned_acl.grants(7);
             grants.reverse();
-            assert_eq!(CannedAcl::from_policy(&policy(grants), 7), Some(readers));
-            assert_eq!(CannedAcl::from_policy(&policy(readers.grants(8)), 7), None);
+            assert_eq!(CannedAcl::from_policy(&policy(grants), 7), Some(canned_acl));
+            assert_eq!(CannedAcl::from_policy(&policy(canned_acl.grants(8)), 7), None);
         }
-        let both = [CannedAcl::Users.grants(7), CannedAcl::Everybody.grants(7)].concat();
+        let both = [CannedAcl::Users.grants(7), CannedAcl::Everyone.grants(7)].concat();
         assert_eq!(
             [CannedAcl::from_policy(&policy(both), 7), CannedAcl::from_policy(&policy(Vec::new()), 7)],
             [None, None]
@@ -204,17 +206,17 @@ mod tests {
     #[test]
     fn acls_apply_only_if_ownership_controls_enable_them() {
         let check = |canned, ownership| {
-            let requested = RequestedAcl { canned: Some(canned), granted: false };
+            let requested = RequestedAcl { canned: Some(canned), has_grants: false };
             requested.check(ownership).map_err(|error| error.code().clone())
         };
         assert_eq!(check("private", OwnershipMode::Enforced), Ok(CannedAcl::Owner));
         assert_eq!(check("public-read", OwnershipMode::Enforced), Err(S3ErrorCode::AccessControlListNotSupported));
-        assert_eq!(check("public-read", OwnershipMode::Removed), Ok(CannedAcl::Everybody));
+        assert_eq!(check("public-read", OwnershipMode::Removed), Ok(CannedAcl::Everyone));
         assert_eq!(check("authenticated-read", OwnershipMode::Writer), Ok(CannedAcl::Users));
         assert_eq!(check("public-read-write", OwnershipMode::Writer), Err(S3ErrorCode::NotImplemented));
-        assert!(RequestedAcl { canned: None, granted: true }.check(OwnershipMode::Enforced).is_err());
+        assert!(RequestedAcl { canned: None, has_grants: true }.check(OwnershipMode::Enforced).is_err());
         assert!(
-            CannedAcl::Everybody.allows_read(false)
+            CannedAcl::Everyone.allows_read(false)
                 && !CannedAcl::Users.allows_read(false)
                 && !CannedAcl::Owner.allows_read(true)
         );

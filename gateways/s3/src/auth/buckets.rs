@@ -37,7 +37,7 @@ pub(crate) struct CachedBucket {
     pub(crate) cors: Option<CorsRules>,
     pub(crate) ownership: OwnershipMode,
     /// The bucket's ACL, which grants permission to list it.
-    pub(crate) readers: CannedAcl,
+    pub(crate) canned_acl: CannedAcl,
     /// Whether versioning was ever configured.
     pub(crate) is_versioned: bool,
     pub(crate) lifecycle: Vec<LifecycleRule>,
@@ -69,8 +69,8 @@ impl CachedBucket {
     }
 
     /// Fails with `AccessDenied` if the ACL is not private and the bucket blocks public ACLs.
-    pub(crate) fn check_acl_allowed(&self, readers: CannedAcl) -> S3Result<()> {
-        if readers != CannedAcl::Owner && self.block.is_some_and(|block| block.block_public_acls) {
+    pub(crate) fn check_acl_allowed(&self, canned_acl: CannedAcl) -> S3Result<()> {
+        if canned_acl != CannedAcl::Owner && self.block.is_some_and(|block| block.block_public_acls) {
             return Err(S3Error::new(S3ErrorCode::AccessDenied));
         }
         Ok(())
@@ -135,9 +135,9 @@ impl Buckets {
         let invalidations = self.cache().invalidations;
         let superuser = self.0.client.objects();
         let BucketDetails { bucket: found, versioning, lifecycle, .. } =
-            superuser.bucket_details(name).await.map_err(failure::of)?;
+            superuser.bucket_details(name).await.map_err(failure::to_s3)?;
         let inode = found.attributes.inode;
-        let (ownership, readers) = if found.attributes.no_xattrs {
+        let (ownership, canned_acl) = if found.attributes.no_xattrs {
             (OwnershipMode::default(), CannedAcl::Owner)
         } else {
             tokio::try_join!(OwnershipMode::load(&superuser, inode), CannedAcl::load(&superuser, inode))?
@@ -151,7 +151,7 @@ impl Buckets {
             block: None,
             cors: None,
             ownership,
-            readers,
+            canned_acl,
             is_versioned: versioning.is_some(),
             lifecycle,
         };
@@ -184,8 +184,8 @@ impl Buckets {
 impl CachedBucket {
     /// Decodes a stored setting. An unparsable one is logged and takes its most restrictive value.
     fn apply_setting(&mut self, name: &str, setting: BucketSetting, value: &[u8]) {
-        let log_unreadable = |what: &'static str| {
-            tracing::error!(bucket = name, setting = what, "cannot parse a stored bucket setting");
+        let log_unreadable = |setting_name: &'static str| {
+            tracing::error!(bucket = name, setting = setting_name, "cannot parse a stored bucket setting");
         };
         match setting {
             BucketSetting::Policy => {

@@ -72,7 +72,7 @@ impl Identities {
         }
         let key = self.0.client.objects().access_key(id).await.map_err(|error| match error.code() {
             Code::NotFound | Code::InvalidArgument => S3Error::new(S3ErrorCode::InvalidAccessKeyId),
-            _ => failure::of(error),
+            _ => failure::to_s3(error),
         })?;
         // S3 reports an inactive key like a missing one.
         if key.disabled {

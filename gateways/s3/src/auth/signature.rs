@@ -101,7 +101,7 @@ fn unsupported() -> S3Error {
     error
 }
 
-/// The signer of a request, as the first pass has verified it. An unsigned request has none.
+/// The signer that the first pass through `s3s` verified. Both fields are `None` for an anonymous request.
 #[derive(Debug, Clone)]
 pub(crate) struct VerifiedSigner {
     pub(crate) access_key: Option<String>,
@@ -154,7 +154,7 @@ mod tests {
             let mut headers = HeaderMap::new();
             headers.insert(AUTHORIZATION, HeaderValue::from_static(VALID_HEADER));
             headers.insert("date", HeaderValue::from_str(date).expect("valid"));
-            check(&mut headers).ok().map(|()| headers[DATE].to_str().expect("text").to_owned())
+            check(&mut headers).ok().map(|()| headers[DATE].to_str().expect("the header is ASCII").to_owned())
         };
         let expected = Some("20240229T010203Z".to_owned());
         assert_eq!([date("20240229T010203Z"), date("Thu, 29 Feb 2024 01:02:03 GMT")], [expected.clone(), expected]);

@@ -15,7 +15,7 @@ use crate::protocol::{query, query_headers};
 
 /// The prefix of query parameters that represent headers.
 const HEADER_PREFIX: &str = "x-amz-";
-/// Parameters that are not signed, and do not choose the operation.
+/// The parameters that may be unsigned, because they do not select the operation.
 const UNSIGNED_PARAMETERS: [&str; 20] = [
     "AWSAccessKeyId",
     "Signature",

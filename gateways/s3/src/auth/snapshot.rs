@@ -1,4 +1,5 @@
-//! Access to keys of the form `.snapshot/NAME/KEY`. They are read-only, and the prefix evades no statement of a policy about `KEY`.
+//! Authorization of keys of the form `.snapshot/NAME/KEY`. They are read-only, and the prefix cannot be used to bypass
+//! a policy statement about `KEY`.
 
 use s3s::S3Result;
 
@@ -7,15 +8,16 @@ use crate::auth::policy::{Policy, PolicyDecision, PolicyRequester, RequestFacts}
 use crate::protocol::failure;
 use crate::protocol::key::{SNAPSHOT_PREFIX, in_snapshot};
 
-/// Refuses a change of a key in a snapshot before any content is received. Without snapshots, the prefix is an ordinary one.
+/// Rejects a write to a snapshot before the body is read. In a bucket without snapshots, the prefix has no special
+/// meaning.
 pub(super) async fn check_writable(
     buckets: &Buckets,
     bucket: &CachedBucket,
     actions: &[String],
     key: &str,
 ) -> S3Result<()> {
-    let changes = |action: &String| action.starts_with("s3:Put") || action.starts_with("s3:Delete");
-    if !key.starts_with(SNAPSHOT_PREFIX) || !actions.iter().any(changes) {
+    let is_write = |action: &String| action.starts_with("s3:Put") || action.starts_with("s3:Delete");
+    if !key.starts_with(SNAPSHOT_PREFIX) || !actions.iter().any(is_write) {
         return Ok(());
     }
     match buckets.superuser().snapshots(bucket.inode).await {
@@ -47,19 +49,19 @@ pub(super) fn decide(
 /// Removes the snapshot from the key, the listing prefix and the copy source. Returns `None` if none of them has one.
 fn without_snapshot(resource: &str, facts: &RequestFacts) -> Option<(String, RequestFacts)> {
     let prefix = facts.query.iter().position(|(name, _)| name == "prefix");
-    let prefix = prefix.and_then(|at| Some((at, in_snapshot(&facts.query[at].1)?)));
+    let prefix = prefix.and_then(|index| Some((index, in_snapshot(&facts.query[index].1)?)));
     let source = facts.headers.iter().position(|(name, _)| name == "x-amz-copy-source");
-    let source = source.and_then(|at| Some((at, bare_path(&facts.headers[at].1)?)));
+    let source = source.and_then(|index| Some((index, bare_path(&facts.headers[index].1)?)));
     let bare = bare_path(resource);
     if bare.is_none() && prefix.is_none() && source.is_none() {
         return None;
     }
     let mut facts = facts.clone();
-    if let Some((at, prefix)) = prefix {
-        prefix.clone_into(&mut facts.query[at].1);
+    if let Some((index, prefix)) = prefix {
+        prefix.clone_into(&mut facts.query[index].1);
     }
-    if let Some((at, source)) = source {
-        facts.headers[at].1 = source;
+    if let Some((index, source)) = source {
+        facts.headers[index].1 = source;
     }
     Some((bare.unwrap_or_else(|| resource.to_owned()), facts))
 }
@@ -97,8 +99,8 @@ mod tests {
             (allow_others, ".snapshot/x/public/a", PolicyDecision::Allowed),
             (allow_public, ".snapshot/x/public/a", PolicyDecision::NoMatch),
         ] {
-            let decided = decision(statement, "s3:GetObject", &format!("photos/{key}"), &RequestFacts::default());
-            assert_eq!(decided, expected, "{statement} {key}");
+            let actual = decision(statement, "s3:GetObject", &format!("photos/{key}"), &RequestFacts::default());
+            assert_eq!(actual, expected, "{statement} {key}");
         }
     }
 

@@ -50,7 +50,8 @@ pub(crate) struct AccessLogEntry {
 impl AccessLogEntry {
     /// Formats the entry as a line of an S3 server access log.
     pub(crate) fn line(&self) -> String {
-        let plain = |text: Option<&str>| text.filter(|text| !text.is_empty()).map_or(ABSENT.to_owned(), escape_field);
+        let unquoted =
+            |text: Option<&str>| text.filter(|text| !text.is_empty()).map_or(ABSENT.to_owned(), escape_field);
         let quoted = |text: Option<&str>| match text {
             Some(text) if !text.is_empty() => format!("\"{}\"", escape_quoted(text)),
             Some(_) | None => ABSENT.to_owned(),
@@ -58,31 +59,31 @@ impl AccessLogEntry {
         let number =
             |number: Option<u64>| number.filter(|number| *number > 0).map_or(ABSENT.to_owned(), |n| n.to_string());
         let fields = [
-            plain(self.owner.as_deref()),
-            plain(self.bucket.as_deref()),
-            format!("[{}]", time(self.timestamp)),
-            plain(Some(&self.address)),
-            plain(self.requester.as_deref()),
-            plain(Some(&self.request_id)),
-            plain(Some(&self.operation)),
-            plain(self.key.as_deref()),
+            unquoted(self.owner.as_deref()),
+            unquoted(self.bucket.as_deref()),
+            format!("[{}]", format_time(self.timestamp)),
+            unquoted(Some(&self.address)),
+            unquoted(self.requester.as_deref()),
+            unquoted(Some(&self.request_id)),
+            unquoted(Some(&self.operation)),
+            unquoted(self.key.as_deref()),
             quoted(Some(&self.request)),
             self.status.to_string(),
-            plain(self.error.as_deref()),
+            unquoted(self.error.as_deref()),
             number(Some(self.sent)),
             number(self.object_size),
             self.total.as_millis().to_string(),
             self.turn_around.as_millis().to_string(),
             quoted(self.referer.as_deref()),
             quoted(self.agent.as_deref()),
-            plain(self.version_id.as_deref()),
+            unquoted(self.version_id.as_deref()),
             // The host id, which does not apply.
             ABSENT.to_owned(),
-            plain(self.signature),
-            plain(self.cipher.as_deref()),
-            plain(self.authentication),
-            plain(self.host.as_deref()),
-            plain(self.tls.as_deref()),
+            unquoted(self.signature),
+            unquoted(self.cipher.as_deref()),
+            unquoted(self.authentication),
+            unquoted(self.host.as_deref()),
+            unquoted(self.tls.as_deref()),
             // The access point ARN and the `aclRequired` flag.
             ABSENT.to_owned(),
             ABSENT.to_owned(),
@@ -113,7 +114,7 @@ fn percent_encode(text: &str, is_safe: impl Fn(u8) -> bool) -> String {
 }
 
 /// Formats a Unix time like `06/Feb/2019:00:00:38 +0000`.
-fn time(timestamp: i64) -> String {
+fn format_time(timestamp: i64) -> String {
     const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
     let timestamp = time::OffsetDateTime::from_unix_timestamp(timestamp).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
     let month = MONTHS[usize::from(u8::from(timestamp.month())) - 1];
@@ -240,17 +241,17 @@ mod tests {
 
     #[test]
     fn log_is_reopened_after_rotation() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let path = dir.path().join("access.log");
         let moved = dir.path().join("access.log.1");
         let log = AccessLog::open(path.clone()).expect("opened");
         assert!(log.write(&entry()));
         drop(log);
-        let log = AccessLog::open(path.clone()).expect("opened again");
+        let log = AccessLog::open(path.clone()).expect("reopened");
         std::fs::rename(&path, &moved).expect("moved");
         assert!(log.write(&AccessLogEntry { status: 200, ..entry() }));
         drop(log);
-        let lines = |path: &Path| std::fs::read_to_string(path).expect("it exists").lines().count();
+        let lines = |path: &Path| std::fs::read_to_string(path).expect("the log is readable").lines().count();
         assert_eq!([lines(&moved), lines(&path)], [1, 1]);
         assert!(AccessLog::open(dir.path().join("no/such/dir")).is_err());
     }

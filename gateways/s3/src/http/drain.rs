@@ -186,7 +186,7 @@ mod tests {
             let (request, chunks_read) = chunked_request(chunk_count, expects_continue);
             let (mut request, drainer) = make_drainable(request);
             for _ in 0..reads {
-                request.body_mut().frame().await.expect("there are more").expect("never fails");
+                request.body_mut().frame().await.expect("another frame").expect("infallible body");
             }
             drop(request);
             assert_eq!(drainer.drain().await, is_drained, "{chunk_count} {expects_continue} {reads}");
@@ -198,7 +198,7 @@ mod tests {
     async fn fully_read_body_needs_no_drain() {
         let (request, _) = chunked_request(2, false);
         let (request, drainer) = make_drainable(request);
-        assert_eq!(request.into_body().collect().await.expect("never fails").to_bytes().len(), 2 << 20);
+        assert_eq!(request.into_body().collect().await.expect("infallible body").to_bytes().len(), 2 << 20);
         assert!(drainer.slot.lock().is_none());
         assert!(drainer.drain().await);
     }
@@ -217,7 +217,7 @@ mod tests {
     async fn failed_body_is_not_polled_again() {
         let broken = stream::iter([Err::<Frame<Bytes>, _>("it broke"), Ok(Frame::data(Bytes::from_static(b"x")))]);
         let (mut request, drainer) = make_drainable(Request::new(StreamBody::new(broken)));
-        assert!(request.body_mut().frame().await.expect("the error").is_err());
+        assert!(request.body_mut().frame().await.expect("an error frame").is_err());
         assert!(request.body_mut().frame().await.is_none());
         drop(request);
         assert!(!drainer.drain().await);
@@ -236,29 +236,29 @@ mod tests {
             response
         };
         let peer = ([192, 0, 2, 1], 1).into();
-        let serving =
+        let server_task =
             tokio::spawn(http_listener::serve_connection(server, peer, LIMITS, CancellationToken::new(), handler));
         for request in requests {
-            client.write_all(request).await.expect("it is read");
+            client.write_all(request).await.expect("the request is written");
         }
         let mut output = String::new();
-        client.read_to_string(&mut output).await.expect("it is closed in order");
-        serving.await.expect("ends");
+        client.read_to_string(&mut output).await.expect("the connection closes cleanly");
+        server_task.await.expect("the server does not panic");
         output
     }
 
     #[tokio::test]
     async fn undrained_body_sets_connection_close() {
-        let waiting =
+        let undrained =
             responses_to(&[b"PUT / HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: 9\r\n\r\n"]).await;
-        assert!(waiting.starts_with("HTTP/1.1 403") && waiting.contains("connection: close\r\n"), "{waiting}");
+        assert!(undrained.starts_with("HTTP/1.1 403") && undrained.contains("connection: close\r\n"), "{undrained}");
 
         let body = vec![0; 3 << 20];
         let head = format!("PUT / HTTP/1.1\r\nhost: x\r\ncontent-length: {}\r\n\r\n", body.len());
-        let sending =
+        let drained =
             responses_to(&[head.as_bytes(), &body, b"GET / HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n"]).await;
-        assert_eq!(sending.matches("HTTP/1.1 403").count(), 2, "{sending}");
-        let (first, _) = sending.split_once("\r\n\r\n").expect("two answers");
-        assert!(!first.contains("connection: close"), "{sending}");
+        assert_eq!(drained.matches("HTTP/1.1 403").count(), 2, "{drained}");
+        let (first, _) = drained.split_once("\r\n\r\n").expect("the response has headers");
+        assert!(!first.contains("connection: close"), "{drained}");
     }
 }

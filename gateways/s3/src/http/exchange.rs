@@ -41,15 +41,16 @@ impl RequestTracker {
         recorder.metrics.in_flight.inc();
         let headers = request.headers();
         let (signature, authentication) = signature_kind(request);
-        let host = text(headers, HOST).or_else(|| request.uri().authority().map(|authority| authority.to_string()));
+        let host =
+            header_text(headers, HOST).or_else(|| request.uri().authority().map(|authority| authority.to_string()));
         let timestamp = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let entry = AccessLogEntry {
             timestamp: i64::try_from(timestamp.as_secs()).unwrap_or(i64::MAX),
             address: peer.address.ip().to_string(),
             request_id: id.to_owned(),
             request: format!("{} {} {:?}", request.method(), strip_credentials(request.uri()), request.version()),
-            referer: text(headers, REFERER),
-            agent: text(headers, USER_AGENT),
+            referer: header_text(headers, REFERER),
+            agent: header_text(headers, USER_AGENT),
             version_id: query::value(request.uri().query(), "versionId").map(Into::into),
             signature,
             authentication,
@@ -58,8 +59,9 @@ impl RequestTracker {
             tls: peer.tls.map(|tls| tls.version.to_owned()),
             ..AccessLogEntry::default()
         };
-        let length = text(headers, HeaderName::from_static("x-amz-decoded-content-length"));
-        let request_length = length.or_else(|| text(headers, CONTENT_LENGTH)).and_then(|length| length.parse().ok());
+        let length = header_text(headers, HeaderName::from_static("x-amz-decoded-content-length"));
+        let request_length =
+            length.or_else(|| header_text(headers, CONTENT_LENGTH)).and_then(|length| length.parse().ok());
         let method = request.method().clone();
         Self { recorder, details: RequestDetails::default(), started: Instant::now(), entry, request_length, method }
     }
@@ -183,7 +185,7 @@ impl hyper::body::Body for TrackedBody {
     }
 }
 
-fn text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
+fn header_text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
     headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned())
 }
 
@@ -205,14 +207,14 @@ fn signature_kind<B>(request: &Request<B>) -> (Option<&'static str>, Option<&'st
 
 /// Returns the path and query without the credentials of a presigned URL.
 pub(crate) fn strip_credentials(uri: &http::Uri) -> String {
-    let secret = |pair: &&str| {
+    let is_secret = |pair: &&str| {
         let name = pair.split('=').next().unwrap_or_default();
         ["X-Amz-Signature", "X-Amz-Security-Token", "Signature"].iter().any(|secret| name.eq_ignore_ascii_case(secret))
     };
     match uri.query() {
         None => uri.path().to_owned(),
         Some(query) => {
-            let kept: Vec<&str> = query.split('&').filter(|pair| !secret(pair)).collect();
+            let kept: Vec<&str> = query.split('&').filter(|pair| !is_secret(pair)).collect();
             format!("{}?{}", uri.path(), kept.join("&"))
         }
     }
@@ -226,9 +228,9 @@ fn error_code(body: &[u8]) -> Option<String> {
 }
 
 fn object_size(headers: &HeaderMap) -> Option<u64> {
-    match text(headers, CONTENT_RANGE) {
+    match header_text(headers, CONTENT_RANGE) {
         Some(range) => range.rsplit('/').next()?.parse().ok(),
-        None => text(headers, CONTENT_LENGTH)?.parse().ok(),
+        None => header_text(headers, CONTENT_LENGTH)?.parse().ok(),
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct CorsRequest {
 impl CorsHandler {
     /// Returns the CORS properties of a request, or `None` if it has no `Origin` header or no bucket.
     pub(crate) fn cors_request<B>(&self, request: &Request<B>) -> Option<CorsRequest> {
-        let origin = text(request.headers(), ORIGIN)?;
+        let origin = header_text(request.headers(), ORIGIN)?;
         let bucket = self.bucket(request)?;
         Some(CorsRequest { origin, method: request.method().as_str().to_owned(), bucket })
     }
@@ -53,11 +53,11 @@ impl CorsHandler {
 
     async fn preflight_headers<B>(&self, request: &Request<B>) -> S3Result<HeaderMap> {
         let bad_request = |message| cors_error("BadRequest", StatusCode::BAD_REQUEST, message);
-        let origin = text(request.headers(), ORIGIN)
+        let origin = header_text(request.headers(), ORIGIN)
             .ok_or_else(|| bad_request("Insufficient information. Origin request header needed."))?;
-        let method = text(request.headers(), ACCESS_CONTROL_REQUEST_METHOD)
+        let method = header_text(request.headers(), ACCESS_CONTROL_REQUEST_METHOD)
             .ok_or_else(|| bad_request("Invalid Access-Control-Request-Method: null"))?;
-        let header_list = text(request.headers(), ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
+        let header_list = header_text(request.headers(), ACCESS_CONTROL_REQUEST_HEADERS).unwrap_or_default();
         let headers: Vec<String> =
             header_list.split(',').map(str::trim).filter(|name| !name.is_empty()).map(str::to_owned).collect();
         let forbidden = |message| cors_error("AccessForbidden", StatusCode::FORBIDDEN, message);
@@ -75,7 +75,7 @@ impl CorsHandler {
 
     /// Returns the bucket that the host or the path of a request addresses.
     fn bucket<B>(&self, request: &Request<B>) -> Option<String> {
-        let host = text(request.headers(), HOST);
+        let host = header_text(request.headers(), HOST);
         let host = host.or_else(|| request.uri().authority().map(|authority| authority.as_str().to_owned()));
         let host_bucket = match (&self.domains, host.as_deref()) {
             (Some(domains), Some(host)) if !is_address(host) => {
@@ -93,7 +93,7 @@ fn is_address(host: &str) -> bool {
     host.parse::<std::net::SocketAddr>().is_ok() || host.parse::<std::net::IpAddr>().is_ok()
 }
 
-fn text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
+fn header_text(headers: &HeaderMap, name: HeaderName) -> Option<String> {
     headers.get(name).and_then(|value| value.to_str().ok()).map(str::to_owned)
 }
 

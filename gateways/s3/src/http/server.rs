@@ -60,13 +60,13 @@ impl S3Server {
         stop: CancellationToken,
     ) {
         let limits = self.settings.limits();
-        let counted = self.recorder.metrics.connections.clone();
+        let metrics = self.recorder.metrics.connections.clone();
         let server = Arc::new(self);
         let handler = move |request, peer| {
             let server = Arc::clone(&server);
             async move { server.handle(request, peer).await }
         };
-        http_listener::HttpListener { listener, certificate, limits, metrics: counted }.run(stop, handler).await;
+        http_listener::HttpListener { listener, certificate, limits, metrics }.run(stop, handler).await;
     }
 
     async fn handle(&self, request: Request<Incoming>, peer: HttpPeer) -> Response<TrackedBody> {
@@ -74,9 +74,9 @@ impl S3Server {
         let id = format!("{:08X}{number:08X}", self.id_prefix);
         let tracker = RequestTracker::begin(Arc::clone(&self.recorder), &request, peer, &id);
         let path = request.uri().path().to_owned();
-        let pace = MinBodyRate { rate: self.settings.min_body_rate.get(), grace: self.settings.body_patience };
+        let min_rate = MinBodyRate { rate: self.settings.min_body_rate.get(), grace: self.settings.body_patience };
         let received = self.recorder.metrics.received.clone();
-        let (request, drainer) = drain::make_drainable(request.map(|body| PacedBody::new(body, pace, received)));
+        let (request, drainer) = drain::make_drainable(request.map(|body| PacedBody::new(body, min_rate, received)));
         let mut response = self.respond_to(request, peer, &tracker, &id).await;
         if response.status().is_server_error() && drainer.is_broken() {
             // `s3s` reports every failure to read an XML body as an internal error.
@@ -103,7 +103,7 @@ impl S3Server {
             _ if !self.allows_transport(peer) => respond(self.tls_required_error(peer)),
             METRICS_PATH if is_read => match self.authorize_metrics(&request, peer).await {
                 Ok(()) => text_response(tracker, "Metrics", MEDIA_TYPE, self.recorder.metrics.text()),
-                Err(refusal) => respond(refusal),
+                Err(error) => respond(error),
             },
             _ if http_listener::size_of_headers(request.headers()) > http_listener::MAX_HEADERS as usize => {
                 let message = "Your request header section exceeds the maximum allowed size.";
@@ -183,10 +183,10 @@ impl S3Server {
         body: DrainableBody<PacedBody<Incoming>>,
     ) -> Result<Response<Body>, s3s::HttpError> {
         let query = head.uri.query();
-        let checked = signature::check(&mut head.headers)
+        let validation = signature::check(&mut head.headers)
             .and_then(|()| signature_v2::check(query, &mut head.headers, SystemTime::now()))
             .and_then(|()| document::expected(&head.method, query, &head.headers));
-        let expected = match checked {
+        let expected = match validation {
             Ok(expected) => expected,
             Err(error) => return Ok(respond(error)),
         };
@@ -215,7 +215,7 @@ impl S3Server {
         }
         xml::replace(&mut response);
         if is_form {
-            form::correct_refusal(&mut response);
+            form::correct_policy_error(&mut response);
         }
         // `s3s` sets status 206 only for GET.
         if is_head && response.status() == StatusCode::OK && response.headers().contains_key(CONTENT_RANGE) {

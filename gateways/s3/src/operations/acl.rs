@@ -12,20 +12,20 @@ use crate::protocol::dto::owner;
 use crate::protocol::failure;
 
 pub(crate) async fn get_for_bucket(caller: &S3Caller, name: &str) -> S3Result<GetBucketAclOutput> {
-    caller.objects.bucket(name).await.map_err(failure::of)?;
+    caller.objects.bucket(name).await.map_err(failure::to_s3)?;
     let bucket = caller.buckets().look_up(name).await?;
     let uid = bucket.owner.uid;
-    let readers = if bucket.acls_enabled() { bucket.readers } else { CannedAcl::Owner };
-    Ok(GetBucketAclOutput { grants: Some(readers.grants(uid)), owner: Some(owner(uid)) })
+    let canned_acl = if bucket.acls_enabled() { bucket.canned_acl } else { CannedAcl::Owner };
+    Ok(GetBucketAclOutput { grants: Some(canned_acl.grants(uid)), owner: Some(owner(uid)) })
 }
 
 pub(crate) async fn get_for_object(caller: &S3Caller, name: RequestedObject<'_>) -> S3Result<GetObjectAclOutput> {
     let attributes = name.head(caller, false).await?.0.attributes;
     let bucket = caller.buckets().find(name.bucket).await?;
     let objects = caller.buckets().superuser().objects();
-    let readers =
+    let canned_acl =
         if bucket.acls_enabled() { CannedAcl::load(&objects, attributes.inode).await? } else { CannedAcl::Owner };
-    let grants = Some(readers.grants(attributes.uid));
+    let grants = Some(canned_acl.grants(attributes.uid));
     let owner = Some(owner(attributes.uid));
     Ok(GetObjectAclOutput { grants, owner, ..Default::default() })
 }
@@ -37,8 +37,8 @@ pub(crate) async fn put_for_bucket(
     acl: (RequestedAcl<'_>, Option<&AccessControlPolicy>),
 ) -> S3Result<()> {
     let bucket = require_owner(caller, buckets, name).await?;
-    let readers = resolve_acl(caller, name, acl, bucket.owner.uid).await?;
-    let result = readers.store(&buckets.superuser().objects(), bucket.inode).await;
+    let canned_acl = resolve_acl(caller, name, acl, bucket.owner.uid).await?;
+    let result = canned_acl.store(&buckets.superuser().objects(), bucket.inode).await;
     buckets.invalidate(name);
     result
 }
@@ -54,8 +54,8 @@ pub(crate) async fn put_for_object(
     if ![0, attributes.uid, bucket.owner.uid].contains(&caller.user.uid) {
         return Err(S3Error::new(S3ErrorCode::AccessDenied));
     }
-    let readers = resolve_acl(caller, name.bucket, acl, attributes.uid).await?;
-    readers.store(&caller.buckets().superuser().objects(), attributes.inode).await
+    let canned_acl = resolve_acl(caller, name.bucket, acl, attributes.uid).await?;
+    canned_acl.store(&caller.buckets().superuser().objects(), attributes.inode).await
 }
 
 /// Returns the validated ACL of a request, from its body if it has one and otherwise from its headers.
@@ -68,5 +68,5 @@ async fn resolve_acl(
     let Some(policy) = policy else { return caller.check_acl(bucket, requested).await };
     let canned = CannedAcl::from_policy(policy, uid).map(CannedAcl::canned);
     // Grants that match no canned ACL are rejected like `x-amz-grant-*` headers.
-    caller.check_acl(bucket, RequestedAcl { canned, granted: canned.is_none() }).await
+    caller.check_acl(bucket, RequestedAcl { canned, has_grants: canned.is_none() }).await
 }

@@ -41,7 +41,7 @@ pub(crate) async fn get(caller: &S3Caller, input: &GetObjectAttributesInput) -> 
         e_tag: is_requested("ETag").then(|| s3s::dto::ETag::Strong(found.etag.clone())),
         object_size: is_requested("ObjectSize")
             .then(|| i64::try_from(found.attributes.length.get()).unwrap_or(i64::MAX)),
-        storage_class: is_requested("StorageClass").then(|| classes.of(class)),
+        storage_class: is_requested("StorageClass").then(|| classes.or_default(class)),
         ..Default::default()
     };
     let checksum =

@@ -8,7 +8,7 @@ use s3s::{S3Error, S3ErrorCode, S3Result};
 use types::{Code, Path};
 
 use super::list::{from_token, to_token};
-use super::unsupported::granted;
+use super::unsupported::acl_headers;
 use super::{lock, ownership};
 use crate::auth::access::S3Caller;
 use crate::auth::acl::{CannedAcl, OwnershipMode};
@@ -29,24 +29,24 @@ pub(crate) async fn create(
     region: &str,
     input: &CreateBucketInput,
 ) -> S3Result<CreateBucketOutput> {
-    let (tags, ownership, readers) = validate_create(region, input)?;
+    let (tags, ownership, canned_acl) = validate_create(region, input)?;
     let name = types::Name::new(input.bucket.as_bytes());
     let path = name.and_then(|name| root.join(name)).map_err(|_| S3Error::new(S3ErrorCode::InvalidBucketName))?;
-    let wants_lock = input.object_lock_enabled_for_bucket == Some(true);
+    let lock_requested = input.object_lock_enabled_for_bucket == Some(true);
     match caller.objects.create_bucket(&input.bucket, &path, BUCKET_MODE).await {
         Ok(directory) => {
-            if wants_lock && let Err(refusal) = lock::enable(caller, &input.bucket).await {
+            if lock_requested && let Err(lock_error) = lock::enable(caller, &input.bucket).await {
                 if let Err(error) = caller.objects.delete_bucket(&input.bucket).await {
                     tracing::warn!(%error, "cannot remove a new bucket that did not get its object lock");
                 }
-                return Err(refusal);
+                return Err(lock_error);
             }
             let superuser = caller.buckets().superuser().objects();
             if ownership != OwnershipMode::default() {
                 ownership.store(&superuser, directory.inode).await?;
             }
-            if readers != CannedAcl::Owner {
-                readers.store(&superuser, directory.inode).await?;
+            if canned_acl != CannedAcl::Owner {
+                canned_acl.store(&superuser, directory.inode).await?;
             }
             if !tags.is_empty() {
                 super::tags::set_for_bucket(caller, &input.bucket, tags).await?;
@@ -56,7 +56,7 @@ pub(crate) async fn create(
         Err(error) if error.code() == Code::Exists => match caller.objects.bucket(&input.bucket).await {
             // As in S3, recreating one's own bucket succeeds in us-east-1.
             Ok(existing) if existing.attributes.uid == caller.user.uid && region == DEFAULT_REGION => {
-                if wants_lock && !lock::is_enabled(caller, &input.bucket).await? {
+                if lock_requested && !lock::is_enabled(caller, &input.bucket).await? {
                     let message =
                         "the bucket exists without object lock; enable versioning and put a lock configuration";
                     return Err(S3Error::with_message(S3ErrorCode::BucketAlreadyOwnedByYou, message));
@@ -72,7 +72,7 @@ pub(crate) async fn create(
         Err(error) if error.code() == Code::NotPermitted && !error.is_safe_mode() => {
             Err(S3Error::new(S3ErrorCode::BucketAlreadyExists))
         }
-        Err(error) => Err(failure::of(error)),
+        Err(error) => Err(failure::to_s3(error)),
     }
 }
 
@@ -84,11 +84,11 @@ fn validate_create<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(
     let requested =
         input.object_ownership.as_ref().map(|requested| ownership::parse(requested.as_str())).transpose()?;
     let ownership = requested.unwrap_or_default();
-    let readers = granted!(input).check(ownership).map_err(|error| match requested {
+    let canned_acl = acl_headers!(input).check(ownership).map_err(|error| match requested {
         Some(OwnershipMode::Enforced) => S3Error::new(S3ErrorCode::InvalidBucketAclWithObjectOwnership),
         Some(_) | None => error,
     })?;
-    let Some(configuration) = &input.create_bucket_configuration else { return Ok((&[], ownership, readers)) };
+    let Some(configuration) = &input.create_bucket_configuration else { return Ok((&[], ownership, canned_acl)) };
     if configuration.bucket.is_some() || configuration.location.is_some() {
         return Err(not_implemented("a directory bucket"));
     }
@@ -103,7 +103,7 @@ fn validate_create<'a>(region: &str, input: &'a CreateBucketInput) -> S3Result<(
     }
     let tags = configuration.tags.as_deref().unwrap_or_default();
     tagging::check(tags, tagging::TagLimits::BUCKET)?;
-    Ok((tags, ownership, readers))
+    Ok((tags, ownership, canned_acl))
 }
 
 fn create_output(bucket: &str) -> CreateBucketOutput {
@@ -111,16 +111,16 @@ fn create_output(bucket: &str) -> CreateBucketOutput {
 }
 
 pub(crate) async fn delete(caller: &S3Caller, input: &DeleteBucketInput) -> S3Result<()> {
-    caller.objects.delete_bucket(&input.bucket).await.map_err(failure::of)
+    caller.objects.delete_bucket(&input.bucket).await.map_err(failure::to_s3)
 }
 
 pub(crate) async fn head(caller: &S3Caller, region: &str, bucket: &str) -> S3Result<HeadBucketOutput> {
-    caller.objects.bucket(bucket).await.map_err(failure::of)?;
+    caller.objects.bucket(bucket).await.map_err(failure::to_s3)?;
     Ok(HeadBucketOutput { bucket_region: Some(region.to_owned()), ..Default::default() })
 }
 
 pub(crate) async fn location(caller: &S3Caller, region: &str, bucket: &str) -> S3Result<GetBucketLocationOutput> {
-    caller.objects.bucket(bucket).await.map_err(failure::of)?;
+    caller.objects.bucket(bucket).await.map_err(failure::to_s3)?;
     let constraint = (region != DEFAULT_REGION).then(|| BucketLocationConstraint::from(region.to_owned()));
     Ok(GetBucketLocationOutput { location_constraint: constraint })
 }
@@ -134,7 +134,7 @@ pub(crate) async fn list(caller: &S3Caller, region: &str, input: ListBucketsInpu
         Some(_) => return Err(invalid(format!("max-buckets must be between 1 and {MAX_BUCKETS}"))),
     };
     let after = continuation_token.as_deref().map(from_token).transpose()?.unwrap_or_default();
-    let all = caller.objects.buckets().await.map_err(failure::of)?;
+    let all = caller.objects.buckets().await.map_err(failure::to_s3)?;
     let matches_region = bucket_region.is_none_or(|requested| requested == region);
     let mut matching = all.into_iter().filter(|bucket| {
         let is_own = caller.user.uid == 0 || bucket.attributes.uid == caller.user.uid;

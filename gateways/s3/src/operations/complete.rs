@@ -54,7 +54,7 @@ pub(crate) async fn complete(
         Err(error) if error.code() == Code::NoSuchUpload => {
             return repeat_completion(caller, &input, &upload, etag).await;
         }
-        Err(error) => return Err(failure::of(error)),
+        Err(error) => return Err(failure::to_s3(error)),
     };
     let metadata = UploadMetadata::from_bytes(&encoded)?;
     let selected = select_parts(&requested, uploaded)?;
@@ -77,9 +77,9 @@ pub(crate) async fn complete(
         .objects
         .complete_version(&upload, completion, metadata.lock.unwrap_or_default())
         .await
-        .map_err(failure::of)?;
-    let readers = metadata.acl.as_deref().and_then(CannedAcl::from_name).unwrap_or(CannedAcl::Owner);
-    caller.set_new_acl(readers, stored.value.attributes.inode).await?;
+        .map_err(failure::to_s3)?;
+    let canned_acl = metadata.acl.as_deref().and_then(CannedAcl::from_name).unwrap_or(CannedAcl::Owner);
+    caller.set_new_acl(canned_acl, stored.value.attributes.inode).await?;
     Ok(build_output(caller, &input, stored, checksum, &tags).await)
 }
 
@@ -126,8 +126,8 @@ async fn repeat_completion(
     let part_list = Vec::new();
     let completion = Completion { parts, etag, properties, attributes, condition: None, part_list };
     let stored =
-        caller.objects.complete_version(upload, completion, ObjectLock::default()).await.map_err(failure::of)?;
-    let found = caller.objects.head(&input.bucket, &upload.key).await.map_err(failure::of)?;
+        caller.objects.complete_version(upload, completion, ObjectLock::default()).await.map_err(failure::to_s3)?;
+    let found = caller.objects.head(&input.bucket, &upload.key).await.map_err(failure::to_s3)?;
     let checksum = Properties::decode(&found.properties).checksum;
     Ok(build_output(caller, input, stored, checksum.filter(|_| found.as_given), &found.tags).await)
 }
@@ -214,15 +214,15 @@ fn check_lengths(lengths: &[u64], declared: Option<i64>) -> S3Result<()> {
 /// Combines the checksums of the parts, using the algorithm of the upload or else that of the parts. Returns `None` if
 /// a part has no checksum of that algorithm.
 fn checksum_of(metadata: &UploadMetadata, selected: &[SelectedPart]) -> Option<Checksum> {
-    let sums: Option<Vec<_>> =
+    let checksums: Option<Vec<_>> =
         selected.iter().map(|selected| Some((selected.checksum.clone()?, selected.part.length))).collect();
-    let sums = sums?;
-    let algorithm = metadata.algorithm.or_else(|| sums.first().map(|(checksum, _)| checksum.algorithm))?;
+    let checksums = checksums?;
+    let algorithm = metadata.algorithm.or_else(|| checksums.first().map(|(checksum, _)| checksum.algorithm))?;
     let default_kind = match algorithm {
         Algorithm::Crc32 | Algorithm::Crc32c | Algorithm::Crc64Nvme => ChecksumKind::FullObject,
         Algorithm::Sha1 | Algorithm::Sha256 => ChecksumKind::Composite,
     };
-    multipart_checksum(metadata.kind.unwrap_or(default_kind), algorithm, &sums)
+    multipart_checksum(metadata.kind.unwrap_or(default_kind), algorithm, &checksums)
 }
 
 /// Verifies the checksum and checksum type that the request declares against the computed ones.
@@ -308,19 +308,19 @@ mod tests {
         assert_eq!(code(parse_parts(Some(&[completed_part(0, A)]))), S3ErrorCode::InvalidArgument);
         let uploaded = || vec![part(1, A, 5), part(2, B, 6), part(4, A, 7)];
         let select = |parts: &[CompletedPart]| select_parts(&parse_parts(Some(parts))?, uploaded());
-        let found = select(&[completed_part(1, A), completed_part(4, A)]).expect("it exists");
+        let found = select(&[completed_part(1, A), completed_part(4, A)]).expect("both parts exist");
         let numbers: Vec<u16> = found.iter().map(|selected| selected.part.number).collect();
         assert_eq!(numbers, vec![1, 4]);
         assert_eq!(code(select(&[completed_part(1, B)])), S3ErrorCode::InvalidPart);
         assert_eq!(code(select(&[completed_part(3, A)])), S3ErrorCode::InvalidPart);
         assert_eq!(code(select(&[completed_part(1, A), completed_part(9, A)])), S3ErrorCode::InvalidPart);
-        let other_sum = CompletedPart { checksum_crc32: Some("AAAAAA==".to_owned()), ..completed_part(1, A) };
-        assert_eq!(code(select(&[other_sum])), S3ErrorCode::InvalidPart);
-        let right_sum = CompletedPart { checksum_crc32: Some("AAAAAQ==".to_owned()), ..completed_part(1, A) };
-        assert!(select(&[right_sum]).is_ok());
+        let wrong_checksum = CompletedPart { checksum_crc32: Some("AAAAAA==".to_owned()), ..completed_part(1, A) };
+        assert_eq!(code(select(&[wrong_checksum])), S3ErrorCode::InvalidPart);
+        let correct_checksum = CompletedPart { checksum_crc32: Some("AAAAAQ==".to_owned()), ..completed_part(1, A) };
+        assert!(select(&[correct_checksum]).is_ok());
     }
 
-    /// The value is that of `md5(unhex(A) + unhex(B))`.
+    /// The expected value is `md5(unhex(A) + unhex(B))`.
     #[test]
     fn etag_is_md5_of_part_md5s_and_count() {
         let parts = parse_parts(Some(&[completed_part(1, A), completed_part(2, B)])).expect("valid");

@@ -62,7 +62,7 @@ async fn find_source(
     })?;
     let modified = i64::try_from(found.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
     match preconditions.evaluate(&found.etag, modified) {
-        PreconditionResult::Holds => {}
+        PreconditionResult::Passed => {}
         PreconditionResult::Failed | PreconditionResult::NotModified => {
             return Err(S3Error::new(S3ErrorCode::PreconditionFailed));
         }
@@ -87,17 +87,17 @@ pub(crate) fn reader(extensions: &http::Extensions) -> S3Result<&S3Caller> {
 pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObjectInput) -> S3Result<CopyObjectOutput> {
     key::check(&input.key)?;
     unsupported!(input).refuse()?;
-    let caller = &storage_class::storing_in(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
+    let caller = &storage_class::with_class(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
-    let readers = caller.check_acl(&input.bucket, acl_of!(input)).await?;
+    let canned_acl = caller.check_acl(&input.bucket, acl_of!(input)).await?;
     if input.copy_source_sse_customer_algorithm.is_some() || input.copy_source_sse_customer_key.is_some() {
         return Err(not_implemented("server-side encryption"));
     }
     let from = parse_source(&input.copy_source)?;
     let replaces = replaces_metadata(input.metadata_directive.as_ref())?;
-    let is_onto_itself = from.bucket == input.bucket && from.key == input.key && from.version.is_none();
-    if is_onto_itself && !replaces && input.storage_class.is_none() {
+    let is_self_copy = from.bucket == input.bucket && from.key == input.key && from.version.is_none();
+    if is_self_copy && !replaces && input.storage_class.is_none() {
         let message = "This copy request is illegal because it is trying to copy an object to itself without changing the \
                        object's metadata, storage class, website redirect location or encryption attributes.";
         return Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
@@ -141,7 +141,7 @@ pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObje
         };
         match stored {
             Ok(Some((stored, version))) => {
-                caller.set_new_acl(readers, stored.attributes.inode).await?;
+                caller.set_new_acl(canned_acl, stored.attributes.inode).await?;
                 return Ok(CopyObjectOutput {
                     expiration: lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags)
                         .await,
@@ -153,7 +153,7 @@ pub(crate) async fn object(caller: &S3Caller, reader: &S3Caller, input: CopyObje
             }
             Ok(None) => {}
             Err(error) if error.code() == Code::SourceChanged => {}
-            Err(error) => return Err(failure::of(error)),
+            Err(error) => return Err(failure::to_s3(error)),
         }
     }
     Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the source kept changing during the copy"))
@@ -236,7 +236,7 @@ async fn digest(
     range: Option<(u64, u64)>,
     algorithm: Algorithm,
 ) -> S3Result<Option<BodyDigests>> {
-    let Some(mut object) = open(reader, source).await.map_err(failure::of)? else { return Ok(None) };
+    let Some(mut object) = open(reader, source).await.map_err(failure::to_s3)? else { return Ok(None) };
     if let Some((start, end)) = range {
         object.seek(start, end);
     }
@@ -246,7 +246,7 @@ async fn digest(
             Ok(Some(chunk)) => digester.update(chunk).await.map_err(S3Error::internal_error)?,
             Ok(None) => break,
             Err(error) if error.code() == Code::SourceChanged => return Ok(None),
-            Err(error) => return Err(failure::of(error)),
+            Err(error) => return Err(failure::to_s3(error)),
         }
     }
     digester.finish().await.map(Some).map_err(S3Error::internal_error)
@@ -263,9 +263,9 @@ pub(crate) async fn part(
     let name = upload::name(&input.bucket, &input.key, &input.upload_id)?;
     let number = upload::number(input.part_number)?;
     let from = parse_source(&input.copy_source)?;
-    let requested = input.copy_source_range.as_deref().map(range).transpose()?;
+    let requested = input.copy_source_range.as_deref().map(parse_range).transpose()?;
     let metadata = upload::load_metadata(caller, &name).await?;
-    let caller = &storage_class::storing_in(caller, metadata.storage_class.as_deref()).await?;
+    let caller = &storage_class::with_class(caller, metadata.storage_class.as_deref()).await?;
     let preconditions = ReadPreconditions {
         if_match: input.copy_source_if_match.as_ref(),
         if_none_match: input.copy_source_if_none_match.as_ref(),
@@ -342,7 +342,7 @@ async fn share_part(
     match shared {
         Ok(stored) => Ok(Some((etag, checksum, stored.modified))),
         Err(error) if matches!(error.code(), Code::SourceChanged | Code::StoredOtherwise) => Ok(None),
-        Err(error) => Err(failure::of(error)),
+        Err(error) => Err(failure::to_s3(error)),
     }
 }
 
@@ -354,10 +354,10 @@ async fn stream_part(
     (start, end): (u64, u64),
     algorithm: Option<Algorithm>,
 ) -> S3Result<CopiedPart> {
-    let Some(mut object) = open(reader, source).await.map_err(failure::of)? else { return Ok(None) };
+    let Some(mut object) = open(reader, source).await.map_err(failure::to_s3)? else { return Ok(None) };
     let mut digester =
         Digester::new(digest::DigestSelection { algorithm: algorithm.unwrap_or(Algorithm::Crc64Nvme), md5: true });
-    let mut writer = caller.objects.part_writer(upload, number).await.map_err(failure::of)?;
+    let mut writer = caller.objects.part_writer(upload, number).await.map_err(failure::to_s3)?;
     if start < end {
         object.seek(start, end);
         loop {
@@ -365,17 +365,17 @@ async fn stream_part(
                 Ok(Some(chunk)) => chunk,
                 Ok(None) => break,
                 Err(error) if error.code() == Code::SourceChanged => return Ok(None),
-                Err(error) => return Err(failure::of(error)),
+                Err(error) => return Err(failure::to_s3(error)),
             };
             digester.update(chunk.clone()).await.map_err(S3Error::internal_error)?;
-            writer.write(chunk).await.map_err(failure::of)?;
+            writer.write(chunk).await.map_err(failure::to_s3)?;
         }
     }
     let computed = digester.finish().await.map_err(S3Error::internal_error)?;
     let etag = computed.md5_hex();
     let checksum = Some(computed.checksum);
     let part_metadata = PartMetadata { checksum: checksum.clone() }.to_bytes();
-    let stored = writer.finish(etag.clone(), part_metadata).await.map_err(failure::of)?;
+    let stored = writer.finish(etag.clone(), part_metadata).await.map_err(failure::to_s3)?;
     Ok(Some((etag, checksum, stored.modified)))
 }
 
@@ -384,7 +384,7 @@ fn is_md5(etag: &str) -> bool {
 }
 
 /// Parses `x-amz-copy-source-range` into the offsets of the first and the last byte. Both are required.
-fn range(text: &str) -> S3Result<(u64, u64)> {
+fn parse_range(text: &str) -> S3Result<(u64, u64)> {
     let malformed = || {
         invalid(
             "The x-amz-copy-source-range value must be of the form bytes=first-last where first and last are the \
@@ -408,12 +408,12 @@ mod tests {
 
     #[test]
     fn copy_range_requires_both_offsets() {
-        assert_eq!(range("bytes=0-0").expect("valid"), (0, 0));
-        assert_eq!(range("bytes=5-10").expect("valid"), (5, 10));
+        assert_eq!(parse_range("bytes=0-0").expect("valid"), (0, 0));
+        assert_eq!(parse_range("bytes=5-10").expect("valid"), (5, 10));
         for text in
             ["", "0-1", "bytes=-5", "bytes=5-", "bytes=5", "bytes=6-5", "bytes=0-1,3-4", "bytes=+1-2", "bytes=a-b"]
         {
-            assert_eq!(*range(text).expect_err("refused").code(), S3ErrorCode::InvalidArgument, "{text}");
+            assert_eq!(*parse_range(text).expect_err("refused").code(), S3ErrorCode::InvalidArgument, "{text}");
         }
     }
 

@@ -12,16 +12,16 @@ use crate::protocol::failure::{self, not_implemented};
 
 /// Checks that the bucket exists and that the caller may access it.
 pub(crate) async fn check(caller: &S3Caller, bucket: &str) -> S3Result<()> {
-    caller.objects.bucket(bucket).await.map(drop).map_err(failure::of)
+    caller.objects.bucket(bucket).await.map(drop).map_err(failure::to_s3)
 }
 
 /// Returns the error for an unset setting. Its status is 404 as in S3, even where the S3 documentation and `s3s` use
 /// 400.
-pub(crate) async fn absent(caller: &S3Caller, bucket: &str, code: S3ErrorCode) -> S3Error {
+pub(crate) async fn not_configured(caller: &S3Caller, bucket: &str, code: S3ErrorCode) -> S3Error {
     check(caller, bucket).await.err().unwrap_or_else(|| {
-        let mut absent = S3Error::new(code);
-        absent.set_status_code(StatusCode::NOT_FOUND);
-        absent
+        let mut error = S3Error::new(code);
+        error.set_status_code(StatusCode::NOT_FOUND);
+        error
     })
 }
 

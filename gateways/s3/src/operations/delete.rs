@@ -23,7 +23,7 @@ use crate::protocol::version;
 const CONCURRENCY: usize = 16;
 const MAX_OBJECTS: usize = 1000;
 
-pub(crate) async fn one(caller: &S3Caller, input: DeleteObjectInput) -> S3Result<DeleteObjectOutput> {
+pub(crate) async fn object(caller: &S3Caller, input: DeleteObjectInput) -> S3Result<DeleteObjectOutput> {
     if input.if_match_last_modified_time.is_some() || input.if_match_size.is_some() {
         return Err(not_implemented("a condition on time or size"));
     }
@@ -42,7 +42,7 @@ async fn delete(
     let bucket = name.bucket;
     let key = name.key.as_bytes();
     let version = match name.version {
-        // This also works at a cluster level without versions.
+        // A delete without a version also works at cluster levels that predate versioning.
         Some(VersionId::NULL) if !versioning::is_configured(caller, bucket).await? => None,
         version => version,
     };
@@ -51,8 +51,8 @@ async fn delete(
             .objects
             .delete_version((bucket, key), id, condition, bypass_governance)
             .await
-            .map_err(failure::of_locked)?,
-        None => caller.objects.delete_current(bucket, key, condition).await.map_err(failure::of)?,
+            .map_err(failure::lock_error_to_s3)?,
+        None => caller.objects.delete_current(bucket, key, condition).await.map_err(failure::to_s3)?,
     };
     Ok(DeleteObjectOutput {
         delete_marker: affected.is_some_and(|version| version.is_delete_marker).then_some(true),
@@ -74,7 +74,7 @@ pub(crate) fn check_digest(headers: &HeaderMap) -> S3Result<()> {
     Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message))
 }
 
-pub(crate) async fn many(caller: &S3Caller, input: DeleteObjectsInput) -> S3Result<DeleteObjectsOutput> {
+pub(crate) async fn objects(caller: &S3Caller, input: DeleteObjectsInput) -> S3Result<DeleteObjectsOutput> {
     let objects = input.delete.objects;
     if objects.is_empty() || objects.len() > MAX_OBJECTS {
         return Err(S3Error::new(S3ErrorCode::MalformedXML));
@@ -83,8 +83,8 @@ pub(crate) async fn many(caller: &S3Caller, input: DeleteObjectsInput) -> S3Resu
     let bypass = input.bypass_governance_retention == Some(true);
     let quiet = input.delete.quiet == Some(true);
     let bucket = input.bucket.as_str();
-    let results =
-        stream::iter(objects).map(|object| async move { (remove(caller, bucket, &object, bypass).await, object) });
+    let results = stream::iter(objects)
+        .map(|object| async move { (delete_entry(caller, bucket, &object, bypass).await, object) });
     let results: Vec<_> = results.buffered(CONCURRENCY).collect().await;
     let mut deleted = Vec::new();
     let mut errors = Vec::new();
@@ -107,7 +107,7 @@ pub(crate) async fn many(caller: &S3Caller, input: DeleteObjectsInput) -> S3Resu
     Ok(DeleteObjectsOutput { deleted: Some(deleted), errors: Some(errors), ..Default::default() })
 }
 
-async fn remove(
+async fn delete_entry(
     caller: &S3Caller,
     bucket: &str,
     object: &ObjectIdentifier,
@@ -116,7 +116,7 @@ async fn remove(
     if object.last_modified_time.is_some() || object.size.is_some() {
         return Err(not_implemented("a condition on time or size"));
     }
-    // In this operation alone, Amazon reports a malformed id as a missing version.
+    // Unlike other operations, `DeleteObjects` in S3 reports a malformed id as `NoSuchVersion`.
     let version = version::parse(object.version_id.as_deref()).map_err(|_| S3ErrorCode::NoSuchVersion)?;
     let name = RequestedObject { version, ..RequestedObject::new(bucket, &object.key, None)? };
     let if_match = object.e_tag.clone().map(ETagCondition::ETag);

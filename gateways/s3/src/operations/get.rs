@@ -113,8 +113,8 @@ pub(crate) async fn get(caller: &S3Caller, input: &GetObjectInput, headers: &Hea
     check_condition(&preconditions, &found)?;
     let range = input.range.as_ref().filter(|_| if_range_matches(headers, &found));
     let part = select_range(&found, range, input.part_number)?;
-    let version = VersionHeaders::of(caller, name, &found, version).await;
-    let stored = StoredHeaders::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
+    let version = VersionHeaders::new(caller, name, &found, version).await;
+    let stored = StoredHeaders::new(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
     let body = Some(body(reader, part.start, part.end));
     let storage_class = ClassNames::load(caller).await?.header(class);
     Ok(GetObjectOutput { body, storage_class, ..output!(GetObjectOutput, input, found, part, stored, version) })
@@ -140,8 +140,8 @@ pub(crate) async fn head(
     check_condition(&preconditions, &found)?;
     let range = input.range.as_ref().filter(|_| if_range_matches(headers, &found));
     let part = select_range(&found, range, input.part_number)?;
-    let version = VersionHeaders::of(caller, name, &found, version).await;
-    let stored = StoredHeaders::of(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
+    let version = VersionHeaders::new(caller, name, &found, version).await;
+    let stored = StoredHeaders::new(&found, &part, input.checksum_mode.as_ref().map(|mode| mode.as_str()));
     let storage_class = ClassNames::load(caller).await?.header(class);
     Ok(HeadObjectOutput { storage_class, ..output!(HeadObjectOutput, input, found, part, stored, version) })
 }
@@ -156,7 +156,7 @@ struct StoredHeaders {
 }
 
 impl StoredHeaders {
-    fn of(found: &Found, part: &SelectedRange, mode: Option<&str>) -> Self {
+    fn new(found: &Found, part: &SelectedRange, mode: Option<&str>) -> Self {
         let mut properties = Properties::decode(&found.properties);
         // The checksum is stale if the content was modified through another interface.
         let object_checksum = properties.checksum.take().filter(|_| found.as_given);
@@ -178,7 +178,7 @@ struct VersionHeaders {
 }
 
 impl VersionHeaders {
-    async fn of(caller: &S3Caller, name: RequestedObject<'_>, found: &Found, version: Option<ObjectVersion>) -> Self {
+    async fn new(caller: &S3Caller, name: RequestedObject<'_>, found: &Found, version: Option<ObjectVersion>) -> Self {
         let expiration = match version {
             Some(version) if !version.is_latest => None,
             Some(_) | None => {
@@ -192,7 +192,7 @@ impl VersionHeaders {
 pub(crate) fn check_condition(preconditions: &ReadPreconditions<'_>, found: &Found) -> S3Result<()> {
     let modified = i64::try_from(found.attributes.mtime.nanos() / 1_000_000_000).unwrap_or(i64::MAX);
     match preconditions.evaluate(&found.etag, modified) {
-        PreconditionResult::Holds => Ok(()),
+        PreconditionResult::Passed => Ok(()),
         PreconditionResult::Failed => Err(S3Error::new(S3ErrorCode::PreconditionFailed)),
         PreconditionResult::NotModified => {
             let mut error = S3Error::new(S3ErrorCode::NotModified);
@@ -300,11 +300,12 @@ mod tests {
     fn range_of_empty_object_is_not_satisfiable() {
         for range in ["bytes=0-", "bytes=0-0", "bytes=-1", "bytes=-0"] {
             let range = Range::parse(range).expect("valid");
-            let error = select_range(&found(0), Some(&range), None).err().expect("there is no byte");
+            let error = select_range(&found(0), Some(&range), None).err().expect("the range is not satisfiable");
             assert_eq!(*error.code(), S3ErrorCode::InvalidRange, "{range:?}");
             assert_eq!(error.headers().expect("the error has headers")["content-range"], "bytes */0");
         }
-        let last = select_range(&found(10), Some(&Range::parse("bytes=-3").expect("valid")), None).expect("it exists");
+        let last = select_range(&found(10), Some(&Range::parse("bytes=-3").expect("valid")), None)
+            .expect("the range is satisfiable");
         assert_eq!((last.start, last.end, last.content_range.as_deref()), (7, 10, Some("bytes 7-9/10")));
     }
 

@@ -35,7 +35,7 @@ pub(crate) async fn put(
 }
 
 pub(crate) async fn delete(caller: &S3Caller, name: &str) -> S3Result<()> {
-    // Without rules it also succeeds at a cluster level that has none.
+    // Return early, so that this also succeeds at cluster levels that predate lifecycle rules.
     if require_owner(caller, caller.buckets(), name).await?.lifecycle.is_empty() {
         return Ok(());
     }
@@ -45,7 +45,7 @@ pub(crate) async fn delete(caller: &S3Caller, name: &str) -> S3Result<()> {
 async fn set(caller: &S3Caller, bucket: &str, rules: &[LifecycleRule]) -> S3Result<()> {
     let result = caller.objects.set_lifecycle(bucket, rules).await;
     caller.buckets().invalidate(bucket);
-    result.map_err(failure::of)
+    result.map_err(failure::to_s3)
 }
 
 /// Returns the value of `x-amz-expiration` for a current object with the given stored tags, if a rule expires it.

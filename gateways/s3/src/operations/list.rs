@@ -33,7 +33,7 @@ pub(super) enum KeyEncoding {
 }
 
 impl KeyEncoding {
-    pub(super) fn of(requested: Option<&EncodingType>) -> S3Result<Self> {
+    pub(super) fn parse(requested: Option<&EncodingType>) -> S3Result<Self> {
         match requested.map(EncodingType::as_str) {
             None => Ok(Self::Plain),
             Some("url") => Ok(Self::Url),
@@ -68,7 +68,7 @@ fn encode(key: &[u8]) -> String {
     encoded
 }
 
-pub(super) fn max(requested: Option<i32>) -> S3Result<u32> {
+pub(super) fn page_size(requested: Option<i32>) -> S3Result<u32> {
     match requested {
         None => Ok(MAX_KEYS),
         Some(requested) => match u32::try_from(requested) {
@@ -87,10 +87,10 @@ async fn fetch_page(caller: &S3Caller, request: &ListRequest<'_>) -> S3Result<Cl
     };
     if request.max == 0 {
         // An empty listing must still fail if the bucket does not exist.
-        caller.objects.bucket(request.bucket).await.map_err(failure::of)?;
+        caller.objects.bucket(request.bucket).await.map_err(failure::to_s3)?;
         return Ok(ClassifiedKeyPage::default());
     }
-    caller.objects.list_with_classes(request.bucket, list).await.map_err(failure::of)
+    caller.objects.list_with_classes(request.bucket, list).await.map_err(failure::to_s3)
 }
 
 pub(crate) async fn v2(caller: &S3Caller, input: ListObjectsV2Input) -> S3Result<ListObjectsV2Output> {
@@ -109,20 +109,20 @@ pub(crate) async fn v2(caller: &S3Caller, input: ListObjectsV2Input) -> S3Result
         Some(token) => from_token(token)?,
         None => start_after.clone().unwrap_or_default().into_bytes(),
     };
-    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
+    let encoding = KeyEncoding::parse(encoding_type.as_ref())?;
     let request = ListRequest {
         bucket: &bucket,
         prefix: prefix.as_deref(),
         delimiter: delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()),
         after,
-        max: max(max_keys)?,
+        max: page_size(max_keys)?,
         encoding,
     };
     let page = fetch_page(caller, &request).await?;
     let with_owner = fetch_owner == Some(true);
     let next = page.items.last().filter(|_| page.more).map(|(last, _)| to_token(last.name()));
     let count = page.items.len();
-    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, request.encoding, with_owner);
+    let (contents, prefixes) = split_page(page, &ClassNames::load(caller).await?, request.encoding, with_owner);
     Ok(ListObjectsV2Output {
         name: Some(request.bucket.to_owned()),
         prefix: Some(encoding.text(request.prefix).unwrap_or_default()),
@@ -142,13 +142,13 @@ pub(crate) async fn v2(caller: &S3Caller, input: ListObjectsV2Input) -> S3Result
 
 pub(crate) async fn v1(caller: &S3Caller, input: ListObjectsInput) -> S3Result<ListObjectsOutput> {
     let ListObjectsInput { bucket, prefix, delimiter, marker, max_keys, encoding_type, .. } = input;
-    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
+    let encoding = KeyEncoding::parse(encoding_type.as_ref())?;
     let request = ListRequest {
         bucket: &bucket,
         prefix: prefix.as_deref(),
         delimiter: delimiter.as_deref().filter(|delimiter| !delimiter.is_empty()),
         after: marker.clone().unwrap_or_default().into_bytes(),
-        max: max(max_keys)?,
+        max: page_size(max_keys)?,
         encoding,
     };
     let page = fetch_page(caller, &request).await?;
@@ -156,7 +156,7 @@ pub(crate) async fn v1(caller: &S3Caller, input: ListObjectsInput) -> S3Result<L
     // Without a delimiter, S3 omits the next marker and clients use the last key.
     let next =
         page.items.last().filter(|_| more && request.delimiter.is_some()).map(|(last, _)| encoding.key(last.name()));
-    let (contents, prefixes) = split(page, &ClassNames::load(caller).await?, request.encoding, true);
+    let (contents, prefixes) = split_page(page, &ClassNames::load(caller).await?, request.encoding, true);
     Ok(ListObjectsOutput {
         name: Some(request.bucket.to_owned()),
         prefix: Some(encoding.text(request.prefix).unwrap_or_default()),
@@ -172,7 +172,7 @@ pub(crate) async fn v1(caller: &S3Caller, input: ListObjectsInput) -> S3Result<L
     })
 }
 
-fn split(
+fn split_page(
     page: ClassifiedKeyPage,
     classes: &ClassNames,
     encoding: KeyEncoding,
@@ -189,7 +189,7 @@ fn split(
                 last_modified: Some(timestamp(attributes.mtime)),
                 owner: with_owner.then(|| owner(attributes.uid)),
                 size: Some(size(&attributes)),
-                storage_class: Some(classes.of(class)),
+                storage_class: Some(classes.or_default(class)),
                 ..Default::default()
             }),
         }
@@ -222,7 +222,7 @@ mod tests {
         assert_eq!(from_token(&to_token(&key)).expect("valid"), key);
         assert!(from_token("!").is_err() && from_token("").is_err());
         assert_eq!(encode(&key), "a+b/%FF%2B%25");
-        assert_eq!(max(Some(5000)).expect("valid"), 1000);
-        assert!(max(Some(-1)).is_err());
+        assert_eq!(page_size(Some(5000)).expect("valid"), 1000);
+        assert!(page_size(Some(-1)).is_err());
     }
 }

@@ -18,7 +18,7 @@ use crate::protocol::dto::{owner, timestamp};
 use crate::protocol::failure::{self, invalid};
 use crate::protocol::version;
 
-/// The response document. The S3 library would separate versions from markers, but some clients rely on their order.
+/// The response document. `s3s` would separate versions from delete markers, but some clients rely on their order.
 pub(crate) struct VersionListing {
     summary: ListObjectVersionsOutput,
     entries: Vec<ListedItem>,
@@ -28,7 +28,7 @@ pub(crate) struct VersionListing {
 
 struct ListedItem {
     key: Vec<u8>,
-    /// `None` for a common prefix.
+    /// The version, or `None` for a common prefix.
     version: Option<VersionListItem>,
 }
 
@@ -44,8 +44,8 @@ struct VersionListItem {
 
 pub(crate) async fn list(caller: &S3Caller, input: ListObjectVersionsInput) -> S3Result<VersionListing> {
     let ListObjectVersionsInput { bucket, prefix, delimiter, key_marker, version_id_marker, encoding_type, .. } = input;
-    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
-    let max = list::max(input.max_keys)?;
+    let encoding = KeyEncoding::parse(encoding_type.as_ref())?;
+    let max = list::page_size(input.max_keys)?;
     let [prefix, delimiter, after] = [prefix, delimiter, key_marker].map(|text| text.unwrap_or_default().into_bytes());
     let after_version = version::parse(version_id_marker.as_deref())?;
     if after_version.is_some() && after.is_empty() {
@@ -69,7 +69,7 @@ pub(crate) async fn list(caller: &S3Caller, input: ListObjectVersionsInput) -> S
     } else {
         objects(caller, &bucket, query).await
     }
-    .map_err(failure::of)?;
+    .map_err(failure::to_s3)?;
     let last = entries.last().filter(|_| more);
     summary.is_truncated = Some(last.is_some());
     summary.next_key_marker = last.map(|last| encoding.key(&last.key));
@@ -157,7 +157,7 @@ impl VersionListItem {
             owner,
             e_tag: Some(ETag::Strong(etag.clone())),
             size: i64::try_from(length.get()).ok(),
-            storage_class: Some(classes.of(self.storage_class.clone())),
+            storage_class: Some(classes.or_default(self.storage_class.clone())),
             ..Default::default()
         };
         out.content("Version", &version)

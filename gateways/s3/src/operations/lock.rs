@@ -20,7 +20,7 @@ use crate::protocol::lock;
 
 pub(crate) async fn get_configuration(caller: &S3Caller, bucket: &str) -> S3Result<GetObjectLockConfigurationOutput> {
     let Some(Versioning::Locking { default }) = versioning::state(caller, bucket).await? else {
-        return Err(defaults::absent(caller, bucket, S3ErrorCode::ObjectLockConfigurationNotFoundError).await);
+        return Err(defaults::not_configured(caller, bucket, S3ErrorCode::ObjectLockConfigurationNotFoundError).await);
     };
     Ok(GetObjectLockConfigurationOutput { object_lock_configuration: Some(lock::configuration(default)) })
 }
@@ -93,7 +93,7 @@ pub(crate) async fn put_legal_hold(
     }
 }
 
-/// Refuses the lock of a new object before its content is received. The namenode checks it again when it stores the object.
+/// Validates the lock of a new object before the body is read. The namenode checks it again when it stores the object.
 pub(super) async fn check_new(caller: &S3Caller, bucket: &str, key: &str, requested: ObjectLock) -> S3Result<()> {
     if requested == ObjectLock::default() {
         return Ok(());
@@ -113,10 +113,10 @@ pub(super) async fn visible(
     version: Option<ObjectVersion>,
 ) -> ObjectLock {
     let mut lock = version.map(|version| version.lock).unwrap_or_default();
-    if lock.retention.is_some() && !caller.may_also("GetObjectRetention", name.bucket, name.key).await {
+    if lock.retention.is_some() && !caller.is_also_authorized("GetObjectRetention", name.bucket, name.key).await {
         lock.retention = None;
     }
-    if lock.legal_hold.is_some() && !caller.may_also("GetObjectLegalHold", name.bucket, name.key).await {
+    if lock.legal_hold.is_some() && !caller.is_also_authorized("GetObjectLegalHold", name.bucket, name.key).await {
         lock.legal_hold = None;
     }
     lock
@@ -147,7 +147,7 @@ async fn change_error(caller: &S3Caller, name: RequestedObject<'_>, error: clien
     match error.code() {
         Code::NotFound => caller.hide_missing_key(name.not_found(caller).await),
         Code::NoAttribute => S3Error::with_message(S3ErrorCode::MethodNotAllowed, "a delete marker cannot be locked"),
-        _ => failure::of_locked(error),
+        _ => failure::lock_error_to_s3(error),
     }
 }
 

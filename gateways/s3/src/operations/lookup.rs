@@ -15,7 +15,7 @@ use crate::protocol::{failure, key, version};
 pub(crate) struct RequestedObject<'a> {
     pub(crate) bucket: &'a str,
     pub(crate) key: &'a str,
-    /// `None` means the current version.
+    /// The version, or `None` for the current one.
     pub(crate) version: Option<VersionId>,
 }
 
@@ -27,7 +27,7 @@ macro_rules! requested_object {
 }
 pub(crate) use requested_object;
 
-/// The metadata or the reader of an object, with its version and the storage class that it names.
+/// The metadata or the reader of an object, with its version and its explicit storage class.
 pub(crate) type FoundVersion<T> = (T, Option<ObjectVersion>, Option<String>);
 
 impl<'a> RequestedObject<'a> {
@@ -63,7 +63,7 @@ impl<'a> RequestedObject<'a> {
             Ok(Versioned { value: Some(value), version, storage_class, .. }) => Ok((value, version, storage_class)),
             Ok(Versioned { version, .. }) => Err(self.marker_error(version)),
             Err(error) if error.code() == Code::NotFound => Err(self.not_found(caller).await),
-            Err(error) => Err(failure::of(error)),
+            Err(error) => Err(failure::to_s3(error)),
         }
     }
 

@@ -10,7 +10,7 @@ use crate::auth::buckets::Buckets;
 use crate::protocol::failure;
 
 pub(crate) async fn get(caller: &S3Caller, name: &str) -> S3Result<OwnershipControls> {
-    caller.objects.bucket(name).await.map_err(failure::of)?;
+    caller.objects.bucket(name).await.map_err(failure::to_s3)?;
     let ownership = caller.buckets().look_up(name).await?.ownership.name();
     let ownership = ownership.ok_or_else(|| S3Error::new(S3ErrorCode::OwnershipControlsNotFoundError))?;
     let object_ownership = ObjectOwnership::from_static(ownership);
@@ -32,7 +32,7 @@ pub(crate) fn parse(name: &str) -> S3Result<OwnershipMode> {
 
 async fn store_ownership(caller: &S3Caller, buckets: &Buckets, name: &str, ownership: OwnershipMode) -> S3Result<()> {
     let bucket = require_owner(caller, buckets, name).await?;
-    if ownership == OwnershipMode::Enforced && bucket.readers != CannedAcl::Owner {
+    if ownership == OwnershipMode::Enforced && bucket.canned_acl != CannedAcl::Owner {
         return Err(S3Error::new(S3ErrorCode::InvalidBucketAclWithObjectOwnership));
     }
     let result = ownership.store(&buckets.superuser().objects(), bucket.inode).await;

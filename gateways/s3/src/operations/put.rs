@@ -27,7 +27,7 @@ const MAX_METADATA_SIZE: usize = 2 << 10;
 /// The header with the length of a body without its chunk framing.
 const DECODED_LENGTH: &str = "x-amz-decoded-content-length";
 
-/// Returns the headers that the S3 library omits from the response to a form.
+/// Returns the headers that `s3s` omits from the response to a form upload.
 pub(crate) fn form_headers(output: &PutObjectOutput) -> HeaderMap {
     let headers = [(X_AMZ_VERSION_ID, &output.version_id), (X_AMZ_EXPIRATION, &output.expiration)];
     headers.into_iter().filter_map(|(name, value)| Some((name, value.as_ref()?.parse().ok()?))).collect()
@@ -41,12 +41,12 @@ pub(crate) async fn object(
     let S3Request { mut input, headers, trailing_headers, .. } = request;
     key::check(&input.key)?;
     refuse_unsupported(&input)?;
-    let caller = &storage_class::storing_in(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
+    let caller = &storage_class::with_class(caller, input.storage_class.as_ref().map(StorageClass::as_str)).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
-    let readers = caller.check_acl(&input.bucket, acl_of!(input)).await?;
+    let canned_acl = caller.check_acl(&input.bucket, acl_of!(input)).await?;
     let condition = condition::for_write(input.if_match.as_ref(), input.if_none_match.as_ref())?;
-    let expected = ExpectedDigests::of(&input, &headers)?;
+    let expected = ExpectedDigests::from_input(&input, &headers)?;
     let mut properties = properties_of!(input);
     check_metadata(&properties)?;
     let attributes = tags(input.tagging.as_deref())?;
@@ -58,18 +58,19 @@ pub(crate) async fn object(
         expected.check(&computed, trailing_headers.as_ref())?;
         let options = PutOptions { etag: None, properties: properties.encode(), attributes, condition };
         let put = caller.objects.put(&input.bucket, input.key.as_bytes(), Bytes::new(), options).await;
-        (put.map_err(failure::of)?, None, computed)
+        (put.map_err(failure::to_s3)?, None, computed)
     } else {
-        let writer = caller.objects.writer(&input.bucket, input.key.as_bytes(), length).await.map_err(failure::of)?;
+        let writer =
+            caller.objects.writer(&input.bucket, input.key.as_bytes(), length).await.map_err(failure::to_s3)?;
         let (writer, computed) = receive(writer, body, length, expected.selection(md5_etags)).await?;
         expected.check(&computed, trailing_headers.as_ref())?;
         properties.checksum = Some(computed.checksum.clone());
         let etag = Some(etag(&computed, writer.position())?);
         let options = PutOptions { etag, properties: properties.encode(), attributes, condition };
-        let written = writer.finish_version(options, lock).await.map_err(failure::of)?;
+        let written = writer.finish_version(options, lock).await.map_err(failure::to_s3)?;
         (written.value, written.version, computed)
     };
-    caller.set_new_acl(readers, stored.attributes.inode).await?;
+    caller.set_new_acl(canned_acl, stored.attributes.inode).await?;
     let expiration = lifecycle::expiration(caller, (&input.bucket, &input.key), &stored.attributes, &tags).await;
     Ok(PutObjectOutput {
         version_id: version::header(version),
@@ -146,7 +147,7 @@ pub(crate) async fn receive<S: BodySink>(
     while let Some(chunk) = body.next().await {
         let chunk = chunk.map_err(body_error)?;
         digester.update(chunk.clone()).await.map_err(S3Error::internal_error)?;
-        writer.write(chunk).await.map_err(failure::of)?;
+        writer.write(chunk).await.map_err(failure::to_s3)?;
     }
     if length.is_some_and(|length| length != writer.position()) {
         return Err(S3Error::new(S3ErrorCode::IncompleteBody));
@@ -223,12 +224,12 @@ mod tests {
     #[tokio::test]
     async fn etags_are_unique_without_md5() {
         let selection = DigestSelection { algorithm: Algorithm::Crc32, md5: false };
-        let computed = Digester::new(selection).finish().await.expect("the digester works");
+        let computed = Digester::new(selection).finish().await.expect("digest succeeds");
         let first = etag(&computed, 255).expect("random etag");
         let second = etag(&computed, 255).expect("random etag");
         assert!(first.len() == 19 && first.ends_with("-ff") && first != second, "{first} {second}");
         let computed =
-            Digester::new(DigestSelection { md5: true, ..selection }).finish().await.expect("the digester works");
+            Digester::new(DigestSelection { md5: true, ..selection }).finish().await.expect("digest succeeds");
         assert_eq!(etag(&computed, 0).expect("computed"), "d41d8cd98f00b204e9800998ecf8427e");
     }
 
@@ -241,7 +242,7 @@ mod tests {
         };
         assert_eq!(with_header("content-length")(Some(7)), Ok(Some(7)));
         assert_eq!(with_header(DECODED_LENGTH)(None), Ok(Some(7)));
-        assert_eq!(with_header("content-length")(None), Ok(None), "a form");
+        assert_eq!(with_header("content-length")(None), Ok(None), "a form has no declared file length");
         assert_eq!(with_header("x-other")(None), Err(S3ErrorCode::MissingContentLength));
     }
 

@@ -29,5 +29,5 @@ pub(crate) async fn rename(caller: &S3Caller, input: &RenameObjectInput) -> S3Re
         to: condition::for_write(input.destination_if_match.as_ref(), input.destination_if_none_match.as_ref())?,
     };
     let renamed = caller.objects.rename(&input.bucket, from.as_bytes(), input.key.as_bytes(), conditions).await;
-    renamed.map_err(|error| caller.hide_missing_key(failure::of(error)))
+    renamed.map_err(|error| caller.hide_missing_key(failure::to_s3(error)))
 }

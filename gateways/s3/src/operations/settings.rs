@@ -42,7 +42,7 @@ async fn store_setting(
     let result = caller.objects.set_bucket_setting(name, setting, value).await;
     // Invalidate even after an error, because the change may have been applied.
     buckets.invalidate(name);
-    result.map_err(failure::of)
+    result.map_err(failure::to_s3)
 }
 
 pub(crate) async fn put_policy(caller: &S3Caller, buckets: &Buckets, input: PutBucketPolicyInput) -> S3Result<()> {

@@ -1,4 +1,4 @@
-//! The storage classes that requests name and responses report.
+//! Storage classes in requests and responses.
 
 use std::sync::Arc;
 
@@ -14,13 +14,13 @@ const STANDARD: &str = "STANDARD";
 
 /// Returns the name of a class in upper case, or `InvalidStorageClass`.
 pub(super) async fn resolve(caller: &S3Caller, name: &str) -> S3Result<String> {
-    let catalog = caller.buckets().classes().including(name).await.map_err(failure::of)?;
+    let catalog = caller.buckets().classes().including(name).await.map_err(failure::to_s3)?;
     let unknown = || invalid(format!("The storage class you specified is not valid; use one of {}.", catalog.names()));
     catalog.find(name).map(|class| class.name.clone()).ok_or_else(unknown)
 }
 
-/// Returns a caller whose new objects, copies and uploads get the class of a request, if it names one.
-pub(super) async fn storing_in(caller: &S3Caller, name: Option<&str>) -> S3Result<S3Caller> {
+/// Returns a caller that stores new objects, copies and uploads in the requested class, if any.
+pub(super) async fn with_class(caller: &S3Caller, name: Option<&str>) -> S3Result<S3Caller> {
     let mut caller = caller.clone();
     let Some(name) = name else { return Ok(caller) };
     let name = resolve(&caller, name).await?;
@@ -29,7 +29,7 @@ pub(super) async fn storing_in(caller: &S3Caller, name: Option<&str>) -> S3Resul
         // Below cluster level 3, all objects have this class.
         Err(error) if error.code() == Code::NotSupported && name == STANDARD => {}
         Err(error) if error.code() == Code::NotSupported => return Err(invalid(error.to_string())),
-        Err(error) => return Err(failure::of(error)),
+        Err(error) => return Err(failure::to_s3(error)),
     }
     Ok(caller)
 }
@@ -38,21 +38,21 @@ fn invalid(message: String) -> S3Error {
     S3Error::with_message(S3ErrorCode::InvalidStorageClass, message)
 }
 
-/// Names the class of objects in responses.
+/// Resolves the storage class names that responses report.
 pub(super) struct ClassNames(Arc<ClassCatalog>);
 
 impl ClassNames {
     pub(super) async fn load(caller: &S3Caller) -> S3Result<Self> {
-        caller.buckets().classes().recent().await.map(Self).map_err(failure::of)
+        caller.buckets().classes().recent().await.map(Self).map_err(failure::to_s3)
     }
 
-    /// Returns the class that an object names, or else the cluster's default.
-    pub(super) fn of<T: From<String>>(&self, class: Option<String>) -> T {
+    /// Returns the explicit class of an object, or else the cluster's default.
+    pub(super) fn or_default<T: From<String>>(&self, class: Option<String>) -> T {
         class.unwrap_or_else(|| self.0.default.clone()).into()
     }
 
     /// Returns the value of `x-amz-storage-class`.
     pub(super) fn header<T: From<String>>(&self, class: Option<String>) -> Option<T> {
-        Some(self.of::<String>(class)).filter(|class| class != STANDARD).map(T::from)
+        Some(self.or_default::<String>(class)).filter(|class| class != STANDARD).map(T::from)
     }
 }

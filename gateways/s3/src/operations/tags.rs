@@ -32,7 +32,7 @@ pub(crate) async fn set_for_object(
         match caller.objects.set_attribute(found.attributes.inode, TAGS, stored.as_deref()).await {
             Ok(()) => return Ok(version::header(version)),
             Err(error) if error.code() == Code::NotFound => {}
-            Err(error) => return Err(failure::of(error)),
+            Err(error) => return Err(failure::to_s3(error)),
         }
     }
     Err(S3Error::with_message(S3ErrorCode::OperationAborted, "the object kept being replaced while it was tagged"))
@@ -54,11 +54,11 @@ pub(crate) async fn get_for_bucket(caller: &S3Caller, bucket: &str) -> S3Result<
         Ok(tags) if !tags.is_empty() => tagging::parse(&String::from_utf8_lossy(&tags)),
         Ok(_) => Err(S3Error::new(S3ErrorCode::NoSuchTagSet)),
         Err(error) if error.code() == Code::NoAttribute => Err(S3Error::new(S3ErrorCode::NoSuchTagSet)),
-        Err(error) => Err(failure::of(error)),
+        Err(error) => Err(failure::to_s3(error)),
     }
 }
 
 pub(crate) async fn set_for_bucket(caller: &S3Caller, bucket: &str, tags: &[Tag]) -> S3Result<()> {
     tagging::check(tags, TagLimits::BUCKET)?;
-    caller.objects.set_tags(bucket, None, &tagging::query(tags)).await.map_err(failure::of)
+    caller.objects.set_tags(bucket, None, &tagging::query(tags)).await.map_err(failure::to_s3)
 }

@@ -42,7 +42,7 @@ macro_rules! acl_of {
     ($input:expr) => {
         $crate::auth::acl::RequestedAcl {
             canned: $input.acl.as_ref().map(|acl| acl.as_str()),
-            granted: $input.grant_full_control.is_some()
+            has_grants: $input.grant_full_control.is_some()
                 || $input.grant_read.is_some()
                 || $input.grant_read_acp.is_some()
                 || $input.grant_write_acp.is_some(),
@@ -72,11 +72,11 @@ macro_rules! properties_of {
 pub(crate) use properties_of;
 
 /// Extracts the ACL headers of a request that creates a bucket or sets an ACL. These include `x-amz-grant-write`.
-macro_rules! granted {
+macro_rules! acl_headers {
     ($input:expr) => {
         $crate::auth::acl::RequestedAcl {
             canned: $input.acl.as_ref().map(|acl| acl.as_str()),
-            granted: $input.grant_full_control.is_some()
+            has_grants: $input.grant_full_control.is_some()
                 || $input.grant_read.is_some()
                 || $input.grant_read_acp.is_some()
                 || $input.grant_write.is_some()
@@ -84,4 +84,4 @@ macro_rules! granted {
         }
     };
 }
-pub(crate) use granted;
+pub(crate) use acl_headers;

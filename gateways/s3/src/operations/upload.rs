@@ -32,13 +32,13 @@ pub(crate) async fn create(
     key::check(&input.key)?;
     unsupported!(input).refuse()?;
     let storage_class = input.storage_class.as_ref().map(|class| class.as_str().to_ascii_uppercase());
-    let caller = &storage_class::storing_in(caller, storage_class.as_deref()).await?;
+    let caller = &storage_class::with_class(caller, storage_class.as_deref()).await?;
     let lock = lock_of!(input)?;
     lock::check_new(caller, &input.bucket, &input.key, lock).await?;
-    let readers = caller.check_acl(&input.bucket, acl_of!(input)).await?;
-    let acl = (readers != CannedAcl::Owner).then(|| readers.canned().to_owned());
+    let canned_acl = caller.check_acl(&input.bucket, acl_of!(input)).await?;
+    let acl = (canned_acl != CannedAcl::Owner).then(|| canned_acl.canned().to_owned());
     let algorithm = input.checksum_algorithm.as_ref().map(|name| algorithm(name.as_str())).transpose()?;
-    let kind = kind(algorithm, input.checksum_type.as_ref())?;
+    let kind = parse_checksum_type(algorithm, input.checksum_type.as_ref())?;
     let properties = properties_of!(input);
     put::check_metadata(&properties)?;
     put::tags(input.tagging.as_deref())?;
@@ -46,7 +46,7 @@ pub(crate) async fn create(
     let lock = (lock != ObjectLock::default()).then_some(lock);
     let metadata = UploadMetadata { properties, tags, algorithm, kind, acl, lock, storage_class };
     let upload = caller.objects.create_upload(&input.bucket, input.key.as_bytes(), metadata.to_bytes()).await;
-    let upload = upload.map_err(failure::of)?;
+    let upload = upload.map_err(failure::to_s3)?;
     Ok(CreateMultipartUploadOutput {
         bucket: Some(input.bucket.clone()),
         key: Some(input.key.clone()),
@@ -69,7 +69,10 @@ pub(super) fn algorithm(name: &str) -> S3Result<Algorithm> {
     })
 }
 
-fn kind(algorithm: Option<Algorithm>, requested: Option<&ChecksumType>) -> S3Result<Option<ChecksumKind>> {
+fn parse_checksum_type(
+    algorithm: Option<Algorithm>,
+    requested: Option<&ChecksumType>,
+) -> S3Result<Option<ChecksumKind>> {
     let reject = |message: String| Err(S3Error::with_message(S3ErrorCode::InvalidRequest, message));
     let requested = match requested.map(ChecksumType::as_str) {
         None => None,
@@ -97,6 +100,7 @@ pub(super) fn name(bucket: &str, key: &str, id: &str) -> S3Result<UploadName> {
     Ok(UploadName { bucket: bucket.to_owned(), key: key.as_bytes().to_vec(), id })
 }
 
+/// Validates a part number.
 pub(super) fn number(number: i32) -> S3Result<u16> {
     match u16::try_from(number) {
         Ok(valid) if (1..=MAX_PARTS).contains(&number) => Ok(valid),
@@ -106,7 +110,7 @@ pub(super) fn number(number: i32) -> S3Result<u16> {
 
 /// Loads the metadata that was stored when the upload was created.
 pub(super) async fn load_metadata(caller: &S3Caller, upload: &UploadName) -> S3Result<UploadMetadata> {
-    let page = caller.objects.parts(upload, 0, 0).await.map_err(failure::of)?;
+    let page = caller.objects.parts(upload, 0, 0).await.map_err(failure::to_s3)?;
     UploadMetadata::from_bytes(&page.upload.properties)
 }
 
@@ -116,14 +120,14 @@ pub(crate) async fn part(caller: &S3Caller, request: S3Request<UploadPartInput>)
     let length = put::declared_length(input.content_length, &headers)?;
     check_length(length)?;
     let (upload, number, expected, class) = prepare_part(caller, &input, &headers).await?;
-    let caller = storage_class::storing_in(caller, class.as_deref()).await?;
-    let writer = caller.objects.part_writer(&upload, number).await.map_err(failure::of)?;
+    let caller = storage_class::with_class(caller, class.as_deref()).await?;
+    let writer = caller.objects.part_writer(&upload, number).await.map_err(failure::to_s3)?;
     let (writer, computed) = put::receive(writer, body, length, expected.selection(true)).await?;
     check_length(Some(writer.position()))?;
     expected.check(&computed, trailing_headers.as_ref())?;
     let etag = computed.md5_hex();
     let part_metadata = PartMetadata { checksum: Some(computed.checksum.clone()) };
-    writer.finish(etag.clone(), part_metadata.to_bytes()).await.map_err(failure::of)?;
+    writer.finish(etag.clone(), part_metadata.to_bytes()).await.map_err(failure::to_s3)?;
     let mut output = UploadPartOutput { e_tag: Some(ETag::Strong(etag)), ..Default::default() };
     set_checksum!(output, computed.checksum);
     Ok(output)
@@ -172,7 +176,7 @@ pub(crate) async fn abort(
         return Err(not_implemented("a condition on time"));
     }
     let upload = name(&input.bucket, &input.key, &input.upload_id)?;
-    caller.objects.abort_upload(&upload).await.map_err(failure::of)?;
+    caller.objects.abort_upload(&upload).await.map_err(failure::to_s3)?;
     Ok(AbortMultipartUploadOutput::default())
 }
 
@@ -183,7 +187,8 @@ mod tests {
     #[test]
     fn checksum_type_must_suit_algorithm() {
         let checksum_type = |name: &'static str| Some(ChecksumType::from_static(name));
-        let kinds = |algorithm, requested: Option<ChecksumType>| kind(algorithm, requested.as_ref()).ok();
+        let kinds =
+            |algorithm, requested: Option<ChecksumType>| parse_checksum_type(algorithm, requested.as_ref()).ok();
         assert_eq!(kinds(None, None), Some(None));
         assert_eq!(kinds(None, checksum_type("COMPOSITE")), None);
         assert_eq!(kinds(Some(Algorithm::Crc32), None), Some(Some(ChecksumKind::Composite)));

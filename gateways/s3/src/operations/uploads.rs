@@ -20,7 +20,7 @@ use crate::protocol::properties::set_checksum;
 const MAX_PART_MARKER: u16 = u16::MAX - 1;
 
 /// Returns the requested page size, limited to [`MAX_KEYS`]. `parameter` is its name in the error message.
-fn max(requested: Option<i32>, parameter: &str) -> S3Result<u32> {
+fn page_size(requested: Option<i32>, parameter: &str) -> S3Result<u32> {
     let negative = || invalid(format!("{parameter} must not be negative"));
     requested.map_or(Ok(MAX_KEYS), |requested| {
         u32::try_from(requested).map(|requested| requested.min(MAX_KEYS)).map_err(|_| negative())
@@ -34,11 +34,11 @@ fn initiator(uid: u32) -> Initiator {
 
 pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<ListPartsOutput> {
     let upload = upload::name(&input.bucket, &input.key, &input.upload_id)?;
-    let max = max(input.max_parts, "max-parts")?;
+    let max = page_size(input.max_parts, "max-parts")?;
     let marker = input.part_number_marker.unwrap_or(0);
     let after = u16::try_from(marker.min(i32::from(MAX_PART_MARKER)))
         .map_err(|_| invalid("part-number-marker must not be negative"))?;
-    let page = caller.objects.parts(&upload, after, max).await.map_err(failure::of)?;
+    let page = caller.objects.parts(&upload, after, max).await.map_err(failure::to_s3)?;
     let metadata = UploadMetadata::from_bytes(&page.upload.properties)?;
     let truncated = page.more && max > 0;
     let next = page.parts.last().filter(|_| truncated).map(|last| i32::from(last.number));
@@ -55,7 +55,7 @@ pub(crate) async fn parts(caller: &S3Caller, input: ListPartsInput) -> S3Result<
         parts: Some(parts?),
         initiator: Some(initiator(uid)),
         owner: Some(owner(uid)),
-        storage_class: Some(ClassNames::load(caller).await?.of(metadata.storage_class)),
+        storage_class: Some(ClassNames::load(caller).await?.or_default(metadata.storage_class)),
         checksum_algorithm: metadata.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
         checksum_type: metadata.kind.map(|kind| ChecksumType::from_static(kind.name())),
         ..Default::default()
@@ -90,8 +90,8 @@ pub(crate) async fn uploads(
         encoding_type,
         ..
     } = input;
-    let encoding = KeyEncoding::of(encoding_type.as_ref())?;
-    let max = max(max_uploads, "max-uploads")?;
+    let encoding = KeyEncoding::parse(encoding_type.as_ref())?;
+    let max = page_size(max_uploads, "max-uploads")?;
     let after = key_marker.clone().unwrap_or_default();
     // The upload id marker is ignored without a key marker.
     let marker = upload_id_marker.as_deref().filter(|marker| !marker.is_empty() && !after.is_empty());
@@ -104,7 +104,7 @@ pub(crate) async fn uploads(
         after_id,
         max,
     };
-    let page = caller.objects.uploads(&bucket, list).await.map_err(failure::of)?;
+    let page = caller.objects.uploads(&bucket, list).await.map_err(failure::to_s3)?;
     let next = page.items.last().filter(|_| page.more).map(|last| match last {
         UploadItem::Upload(upload) => (encoding.key(&upload.key), upload.id.to_string()),
         UploadItem::Prefix(prefix) => (encoding.key(prefix), String::new()),
@@ -144,7 +144,7 @@ fn upload_dto(upload: Upload, encoding: KeyEncoding, classes: &ClassNames) -> S3
         initiated: Some(timestamp(upload.initiated)),
         initiator: Some(initiator(upload.uid)),
         owner: Some(owner(upload.uid)),
-        storage_class: Some(classes.of(metadata.storage_class)),
+        storage_class: Some(classes.or_default(metadata.storage_class)),
         checksum_algorithm: metadata.algorithm.map(|algorithm| ChecksumAlgorithm::from_static(algorithm.name())),
         checksum_type: metadata.kind.map(|kind| ChecksumType::from_static(kind.name())),
     })

@@ -34,10 +34,11 @@ pub(crate) async fn put(caller: &S3Caller, input: &PutBucketVersioningInput) -> 
 
 /// Returns the current state, bypassing the gateway's cache of buckets.
 pub(super) async fn state(caller: &S3Caller, bucket: &str) -> S3Result<Option<Versioning>> {
-    Ok(caller.objects.bucket_details(bucket).await.map_err(failure::of)?.versioning)
+    Ok(caller.objects.bucket_details(bucket).await.map_err(failure::to_s3)?.versioning)
 }
 
-/// Returns whether versioning was ever configured. That cannot be undone, so only a cached "no" needs a second look.
+/// Returns whether versioning was ever configured. That is irreversible, so only a negative cache entry must be
+/// rechecked.
 pub(super) async fn is_configured(caller: &S3Caller, bucket: &str) -> S3Result<bool> {
     Ok(caller.buckets().find(bucket).await?.is_versioned || state(caller, bucket).await?.is_some())
 }
@@ -47,6 +48,6 @@ pub(super) async fn set(caller: &S3Caller, bucket: &str, versioning: Versioning)
     caller.buckets().invalidate(bucket);
     result.map_err(|error| match error.code() {
         Code::PreconditionFailed => S3Error::with_message(S3ErrorCode::InvalidBucketState, error.to_string()),
-        _ => failure::of(error),
+        _ => failure::to_s3(error),
     })
 }

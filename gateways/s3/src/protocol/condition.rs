@@ -19,7 +19,7 @@ pub(crate) struct ReadPreconditions<'a> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum PreconditionResult {
-    Holds,
+    Passed,
     /// The response is `304 Not Modified`.
     NotModified,
     /// The response is `412 Precondition Failed`.
@@ -38,13 +38,13 @@ impl ReadPreconditions<'_> {
         match (self.if_none_match, self.if_modified_since) {
             (Some(condition), _) if matches(condition) => PreconditionResult::NotModified,
             (None, Some(since)) if modified <= seconds(since) => PreconditionResult::NotModified,
-            (Some(_) | None, _) => PreconditionResult::Holds,
+            (Some(_) | None, _) => PreconditionResult::Passed,
         }
     }
 }
 
-fn seconds(at: &Timestamp) -> i64 {
-    time::OffsetDateTime::from(at.clone()).unix_timestamp()
+fn seconds(timestamp: &Timestamp) -> i64 {
+    time::OffsetDateTime::from(timestamp.clone()).unix_timestamp()
 }
 
 /// Converts the conditional headers of a write to a condition that the namenode evaluates (invariant 3).
@@ -75,7 +75,7 @@ mod tests {
         ETagCondition::parse_http_header(etag.as_bytes()).expect("valid")
     }
 
-    fn at(seconds: i64) -> Timestamp {
+    fn timestamp(seconds: i64) -> Timestamp {
         Timestamp::from(time::OffsetDateTime::from_unix_timestamp(seconds).expect("valid"))
     }
 
@@ -85,9 +85,9 @@ mod tests {
         let a = tag("\"a\"");
         let b = tag("\"b\"");
         let any = tag("*");
-        let before = at(99);
-        let same = at(100);
-        let after = at(101);
+        let before = timestamp(99);
+        let same = timestamp(100);
+        let after = timestamp(101);
         type Case<'a> = (
             Option<&'a ETagCondition>,
             Option<&'a ETagCondition>,
@@ -96,19 +96,19 @@ mod tests {
             PreconditionResult,
         );
         let cases: [Case<'_>; 14] = [
-            (None, None, None, None, PreconditionResult::Holds),
-            (Some(&a), None, None, None, PreconditionResult::Holds),
-            (Some(&any), None, None, None, PreconditionResult::Holds),
+            (None, None, None, None, PreconditionResult::Passed),
+            (Some(&a), None, None, None, PreconditionResult::Passed),
+            (Some(&any), None, None, None, PreconditionResult::Passed),
             (Some(&b), None, None, None, PreconditionResult::Failed),
             (None, Some(&a), None, None, PreconditionResult::NotModified),
             (None, Some(&any), None, None, PreconditionResult::NotModified),
-            (None, Some(&b), None, None, PreconditionResult::Holds),
-            (None, None, Some(&before), None, PreconditionResult::Holds),
+            (None, Some(&b), None, None, PreconditionResult::Passed),
+            (None, None, Some(&before), None, PreconditionResult::Passed),
             (None, None, Some(&same), None, PreconditionResult::NotModified),
             (None, None, None, Some(&before), PreconditionResult::Failed),
-            (None, None, None, Some(&same), PreconditionResult::Holds),
-            (Some(&a), None, None, Some(&before), PreconditionResult::Holds),
-            (None, Some(&b), Some(&after), None, PreconditionResult::Holds),
+            (None, None, None, Some(&same), PreconditionResult::Passed),
+            (Some(&a), None, None, Some(&before), PreconditionResult::Passed),
+            (None, Some(&b), Some(&after), None, PreconditionResult::Passed),
             (Some(&b), Some(&a), None, None, PreconditionResult::Failed),
         ];
         for (if_match, if_none_match, if_modified_since, if_unmodified_since, expected) in cases {
@@ -121,7 +121,7 @@ mod tests {
     fn write_headers_map_to_namenode_conditions() {
         let a = tag("\"a\"");
         let any = tag("*");
-        assert_eq!(for_write(None, None).expect("none"), None);
+        assert_eq!(for_write(None, None).expect("valid"), None);
         assert_eq!(for_write(Some(&any), None).expect("valid"), Some(Condition::Exists));
         assert_eq!(for_write(Some(&a), None).expect("valid"), Some(Condition::Matches(vec!["a".to_owned()])));
         assert_eq!(for_write(None, Some(&any)).expect("valid"), Some(Condition::Absent));

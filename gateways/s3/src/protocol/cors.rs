@@ -268,7 +268,7 @@ mod tests {
         assert!(long.encode().is_err());
         let valid =
             rules(vec![CORSRule { id: Some("i".to_owned()), ..rule(&["*"], &["GET"], &["h"]) }]).expect("valid");
-        let bytes = valid.encode().expect("short");
+        let bytes = valid.encode().expect("within the size limit");
         assert_eq!(hex::encode(&bytes), "018185616981612a816347455481616880");
         assert_eq!(CorsRules::decode(&bytes), Some(valid));
         assert_eq!(

@@ -16,9 +16,9 @@ use crate::protocol::properties::{Algorithm, Checksum};
 
 /// The body size in bytes above which slow digests move to a thread.
 const THREAD_THRESHOLD: usize = 128 << 10;
-/// The thread receives this many bytes at a time, because each hand-off costs two context switches.
+/// The size of a batch for the digest thread. Batching amortizes the two context switches of each hand-off.
 const BATCH_BYTES: usize = 512 << 10;
-/// Bounds a batch of tiny chunks, each of which may keep a larger buffer alive.
+/// The maximum number of chunks in a batch, because each may keep a larger buffer alive.
 const BATCH_CHUNKS: usize = 64;
 /// The maximum number of batches queued for the thread.
 const QUEUE_CAPACITY: usize = 1;
@@ -91,11 +91,11 @@ pub(crate) fn combine(algorithm: Algorithm, pieces: &[(Vec<u8>, u64)]) -> Option
         Algorithm::Sha1 | Algorithm::Sha256 => return None,
     };
     let number = |sum: &[u8]| sum.iter().fold(0_u64, |number, byte| number << 8 | u64::from(*byte));
-    let joined = pieces.iter().fold(None, |before, (sum, length)| match before {
+    let combined = pieces.iter().fold(None, |previous, (sum, length)| match previous {
         None => Some(number(sum)),
-        Some(before) => Some(crc_fast::checksum_combine(crc, before, number(sum), *length)),
+        Some(previous) => Some(crc_fast::checksum_combine(crc, previous, number(sum), *length)),
     });
-    let bytes = joined?.to_be_bytes();
+    let bytes = combined?.to_be_bytes();
     Some(bytes[bytes.len() - algorithm.size()..].to_vec())
 }
 
@@ -154,12 +154,12 @@ impl DigestState {
 /// Digests a body chunk by chunk.
 pub(crate) struct Digester {
     length: usize,
-    /// The digests that are computed in place. While there is a thread, that is at most a CRC.
+    /// The digests that are computed inline. While the thread runs, this is at most a CRC.
     digests: Box<DigestState>,
     thread: Option<DigestThread>,
 }
 
-/// The digests that are slow enough for a thread.
+/// The expensive digests, which move to a thread.
 struct SlowDigests {
     md5: Option<Md5>,
     sha: Option<ChecksumState>,
@@ -262,11 +262,11 @@ mod tests {
             (Algorithm::Sha256, "15e2b0d3c33891ebb0f1ef609ec419420c20e320ce94c65fbc8c3312448eb225"),
         ] {
             let mut digester = Digester::new(DigestSelection { algorithm, md5: true });
-            digester.update(Bytes::from_static(b"1234")).await.expect("the digester works");
-            digester.update(Bytes::from_static(b"56789")).await.expect("the digester works");
-            let computed = digester.finish().await.expect("the digester works");
+            digester.update(Bytes::from_static(b"1234")).await.expect("digest succeeds");
+            digester.update(Bytes::from_static(b"56789")).await.expect("digest succeeds");
+            let computed = digester.finish().await.expect("digest succeeds");
             assert_eq!(computed.md5.map(hex::encode).as_deref(), Some("25f9e794323b453885f5181f1b624d0b"));
-            let raw = BASE64_STANDARD.decode(computed.checksum.value).expect("base 64");
+            let raw = BASE64_STANDARD.decode(computed.checksum.value).expect("valid base64");
             assert_eq!(hex::encode(raw), value, "{algorithm:?}");
         }
     }
@@ -285,10 +285,10 @@ mod tests {
             for number in 0..100 {
                 let chunk = Bytes::from(vec![number; if number < 20 { 100_000 } else { 3 }]);
                 reference.update(&chunk);
-                digester.update(chunk).await.expect("the digester works");
+                digester.update(chunk).await.expect("digest succeeds");
             }
             assert_eq!(digester.thread.is_some(), has_thread, "{selection:?}");
-            assert_eq!(digester.finish().await.expect("the digester works"), reference.finish(), "{selection:?}");
+            assert_eq!(digester.finish().await.expect("digest succeeds"), reference.finish(), "{selection:?}");
         }
     }
 }

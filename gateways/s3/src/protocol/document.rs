@@ -154,7 +154,8 @@ mod tests {
             .iter()
             .map(|(name, value)| ((*name).parse().expect("valid"), value.parse().expect("valid")))
             .collect();
-        let expected = expected(&Method::POST, Some("delete="), &headers).expect("valid").expect("there is a digest");
+        let expected =
+            expected(&Method::POST, Some("delete="), &headers).expect("valid").expect("a digest is declared");
         let error_slot = DigestErrorSlot::default();
         let document = VerifiedBody::new(Full::new(Bytes::from_static(b"<Delete/>")), expected, error_slot.clone());
         let read = document.collect().await.is_ok();

@@ -1,4 +1,5 @@
-//! Detects and refuses event holds. The S3 library ignores them, which would leave an object with less protection than requested.
+//! Detects and rejects event holds. `s3s` ignores them, which would leave an object with less protection than
+//! requested.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,7 +13,7 @@ use s3s::{Body, S3Result};
 
 use crate::protocol::failure::not_implemented;
 
-/// The names of both elements of an event hold begin with this.
+/// The common prefix of the XML elements of an event hold.
 const ELEMENT: &[u8] = b"EventHold";
 
 /// The request extension that records whether a retention document has an event hold.
@@ -24,7 +25,7 @@ pub(crate) fn is_field(name: &str) -> bool {
     name.starts_with("x-amz-object-lock-event-hold")
 }
 
-/// Scans the body of `PutObjectRetention` while the library reads it. Other bodies are returned unchanged.
+/// Scans the body of `PutObjectRetention` while `s3s` reads it. Other bodies are returned unchanged.
 pub(crate) fn scan_document(head: &mut Parts, body: Body) -> Body {
     if head.method != Method::PUT || !super::query::has(head.uri.query(), "retention") {
         return body;

@@ -33,11 +33,11 @@ pub(crate) const HEADERS: [(Algorithm, &str); 5] = [
 ];
 
 pub(crate) fn header_of(algorithm: Algorithm) -> &'static str {
-    HEADERS.iter().find(|(other, _)| *other == algorithm).map(|(_, name)| *name).expect("each has one")
+    HEADERS.iter().find(|(other, _)| *other == algorithm).map(|(_, name)| *name).expect("every algorithm has a header")
 }
 
 impl ExpectedDigests {
-    pub(crate) fn of(input: &PutObjectInput, headers: &HeaderMap) -> S3Result<Self> {
+    pub(crate) fn from_input(input: &PutObjectInput, headers: &HeaderMap) -> S3Result<Self> {
         Self::parse(input.content_md5.as_deref(), declared_checksums!(input), headers)
     }
 
@@ -146,8 +146,8 @@ mod tests {
             in_trailer: false,
         };
         let mut digester = Digester::new(DigestSelection { algorithm: Algorithm::Crc32, md5: true });
-        digester.update(Bytes::from_static(b"123456789")).await.expect("the digester works");
-        let computed = digester.finish().await.expect("the digester works");
+        digester.update(Bytes::from_static(b"123456789")).await.expect("digest succeeds");
+        let computed = digester.finish().await.expect("digest succeeds");
         let right = BASE64_STANDARD.encode([0xcb, 0xf4, 0x39, 0x26]);
         assert!(with_checksum(Some(right)).check(&computed, None).is_ok());
         let wrong = with_checksum(Some("AAAAAA==".to_owned())).check(&computed, None);

@@ -13,7 +13,7 @@ const IS_DIRECTORY: &str = "ExistingObjectIsDirectory";
 const PARENT_IS_FILE: &str = "ObjectParentIsFile";
 
 /// Converts the error of an operation on an object or a bucket.
-pub(crate) fn of(error: Error) -> S3Error {
+pub(crate) fn to_s3(error: Error) -> S3Error {
     let code = match error.code() {
         _ if error.is_safe_mode() => S3ErrorCode::ServiceUnavailable,
         _ if error.is_read_only() => return read_only(),
@@ -66,17 +66,17 @@ pub(crate) fn of(error: Error) -> S3Error {
     s3_error
 }
 
-/// Converts the error of an operation that object lock may refuse, and keeps the reason of the refusal.
-pub(crate) fn of_locked(error: Error) -> S3Error {
+/// Converts the error of an operation that object lock may deny, preserving the reason in the message.
+pub(crate) fn lock_error_to_s3(error: Error) -> S3Error {
     match error.code() {
         Code::NotPermitted if !error.is_safe_mode() && !error.is_read_only() => {
             S3Error::with_message(S3ErrorCode::AccessDenied, xml_safe(&error.to_string()))
         }
-        _ => of(error),
+        _ => to_s3(error),
     }
 }
 
-/// Returns the refusal of a change to a snapshot.
+/// Returns the `AccessDenied` error for a write to a snapshot.
 pub(crate) fn read_only() -> S3Error {
     S3Error::with_message(
         S3ErrorCode::AccessDenied,
@@ -92,7 +92,7 @@ fn conflict(code: &'static str, error: &Error) -> S3Error {
 
 /// Escapes a message if it contains characters that are invalid in XML, as a key may.
 fn xml_safe(text: &str) -> String {
-    if xml::is_plain(text) { text.to_owned() } else { text.escape_debug().to_string() }
+    if xml::is_valid_text(text) { text.to_owned() } else { text.escape_debug().to_string() }
 }
 
 /// Adds the `Resource` and `RequestId` elements, which `s3s` omits, to an error response.
@@ -123,7 +123,7 @@ pub(crate) fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3E
     S3Error::with_message(S3ErrorCode::InvalidArgument, message)
 }
 
-/// Returns the refusal of a document that does not follow its schema.
+/// Returns a `MalformedXML` error.
 pub(crate) fn malformed(message: &'static str) -> S3Error {
     S3Error::with_message(S3ErrorCode::MalformedXML, message)
 }

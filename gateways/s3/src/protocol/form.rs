@@ -27,10 +27,10 @@ pub(crate) struct FormFields {
     pub(crate) tags: Option<String>,
     /// The name of a canned ACL.
     pub(crate) acl: Option<String>,
-    /// The time of a signature of version 4.
+    /// The `x-amz-date` field of a version 4 signature.
     pub(crate) date: Option<String>,
     /// Whether the form is signed with version 2.
-    pub(crate) has_old_signature: bool,
+    pub(crate) has_v2_signature: bool,
     /// Whether the form requests an event hold.
     pub(crate) has_event_hold: bool,
     has_signature: bool,
@@ -59,7 +59,7 @@ where
     B: Body<Data = Bytes> + Unpin,
 {
     let mut read_error = None;
-    let line = format!("--{boundary}");
+    let delimiter = format!("--{boundary}");
     let mut buffer = BytesMut::new();
     let mut scanned = 0;
     while let Some(frame) = body.frame().await {
@@ -75,7 +75,7 @@ where
             continue;
         }
         scanned = buffer.len();
-        if has_file(&buffer, line.as_bytes()) {
+        if has_file(&buffer, delimiter.as_bytes()) {
             break;
         }
         if buffer.len() > MAX_PREFIX_SIZE {
@@ -84,7 +84,7 @@ where
     }
     let prefix = Some(buffer.freeze()).filter(|buffer| !buffer.is_empty());
     let fields = read_fields(boundary, prefix.clone().unwrap_or_default()).await;
-    if read_error.is_none() && fields.has_access_key && !fields.has_signature && !fields.has_old_signature {
+    if read_error.is_none() && fields.has_access_key && !fields.has_signature && !fields.has_v2_signature {
         return Err(S3Error::with_message(S3ErrorCode::InvalidArgument, "the form has an access key but no signature"));
     }
     Ok((fields, PeekedBody { prefix, read_error, rest: body }))
@@ -121,7 +121,7 @@ async fn read_fields(boundary: &str, prefix: Bytes) -> FormFields {
             Some("tagging") => fields.tags = text(),
             Some("acl") => fields.acl = text(),
             Some("x-amz-date") => fields.date = text(),
-            Some("signature") => fields.has_old_signature = true,
+            Some("signature") => fields.has_v2_signature = true,
             Some("x-amz-signature") => fields.has_signature = true,
             Some("x-amz-credential" | "awsaccesskeyid") => fields.has_access_key = true,
             Some(name) if event_hold::is_field(name) => fields.has_event_hold = true,
@@ -132,7 +132,7 @@ async fn read_fields(boundary: &str, prefix: Bytes) -> FormFields {
 }
 
 /// Reports a form that violates its POST policy as `AccessDenied`. `s3s` reports it as an invalid policy.
-pub(crate) fn correct_refusal(response: &mut Response<s3s::Body>) {
+pub(crate) fn correct_policy_error(response: &mut Response<s3s::Body>) {
     const INVALID_POLICY: &str = "<Code>InvalidPolicyDocument</Code><Message>";
     const DENIED: &str = "<Code>AccessDenied</Code><Message>Invalid according to Policy: ";
     const MESSAGES: [(&str, &str); 2] =
@@ -153,14 +153,14 @@ pub(crate) fn correct_refusal(response: &mut Response<s3s::Body>) {
 
 /// Returns whether the file field has started, after which fields are ignored. This determines only how much is
 /// buffered.
-fn has_file(buffer: &[u8], line: &[u8]) -> bool {
-    let mut remaining = position(buffer, line).map(|at| &buffer[at + line.len()..]);
+fn has_file(buffer: &[u8], delimiter: &[u8]) -> bool {
+    let mut remaining = position(buffer, delimiter).map(|offset| &buffer[offset + delimiter.len()..]);
     while let Some(part) = remaining {
-        let Some(head) = position(part, b"\r\n\r\n") else { return false };
-        if name(&String::from_utf8_lossy(&part[..head])).as_deref() == Some("file") {
+        let Some(header_end) = position(part, b"\r\n\r\n") else { return false };
+        if name(&String::from_utf8_lossy(&part[..header_end])).as_deref() == Some("file") {
             return true;
         }
-        remaining = position(part, line).map(|end| &part[end + line.len()..]);
+        remaining = position(part, delimiter).map(|end| &part[end + delimiter.len()..]);
     }
     false
 }
@@ -228,7 +228,7 @@ mod tests {
         let frames: Vec<_> = form.as_bytes().chunks(chunk_size).map(Bytes::copy_from_slice).collect();
         let frames = frames.into_iter().map(|data| Ok::<_, Infallible>(Frame::data(data)));
         let (fields, body) = peek_fields("line", StreamBody::new(stream::iter(frames))).await?;
-        assert_eq!(body.collect().await.expect("never fails").to_bytes(), form.as_bytes());
+        assert_eq!(body.collect().await.expect("infallible body").to_bytes(), form.as_bytes());
         Ok(fields)
     }
 
@@ -242,9 +242,9 @@ mod tests {
             let form = format!("{key}{tagging}{}{file}--line--\r\n", field("acl", "private"));
             let expected =
                 FormFields { tags: Some("<T>\r\n</T>".to_owned()), acl: Some("private".to_owned()), ..none.clone() };
-            assert_eq!(fields(&form, chunk_size).await.expect("short"), expected);
-            for without in [format!("{key}{file}{tagging}--line--\r\n"), "rubbish".to_owned(), String::new()] {
-                assert_eq!(fields(&without, chunk_size).await.expect("short"), none, "{without}");
+            assert_eq!(fields(&form, chunk_size).await.expect("within the size limit"), expected);
+            for untagged in [format!("{key}{file}{tagging}--line--\r\n"), "rubbish".to_owned(), String::new()] {
+                assert_eq!(fields(&untagged, chunk_size).await.expect("within the size limit"), none, "{untagged}");
             }
         }
         let long = fields(&field("key", &"k".repeat(MAX_PREFIX_SIZE)), 4096).await.expect_err("refused");
@@ -257,7 +257,7 @@ mod tests {
         let hidden = "x--line\r\nContent-Disposition: form-data; name=\"acl\"\r\n\r\npublic-read";
         let file = "--line\r\nContent-Disposition: form-data; name=\"file\"\r\n\r\ncontent\r\n--line--\r\n";
         let form = format!("{}{file}", field("x-ignore-a", hidden));
-        assert_eq!(fields(&form, 4096).await.expect("short"), FormFields::default());
+        assert_eq!(fields(&form, 4096).await.expect("within the size limit"), FormFields::default());
     }
 
     #[test]

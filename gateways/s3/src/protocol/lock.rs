@@ -9,10 +9,10 @@ use crate::protocol::failure::{invalid, malformed};
 
 const GOVERNANCE: &str = "GOVERNANCE";
 const COMPLIANCE: &str = "COMPLIANCE";
-/// The precision of dates in S3.
+/// The precision of dates in S3, in nanoseconds.
 const MILLISECOND: u64 = 1_000_000;
 
-/// Returns the lock that the headers of a write request. The inputs have no type in common.
+/// Extracts the object lock from the headers of a write. The input types have the same fields but no common trait.
 macro_rules! lock_of {
     ($input:expr) => {
         $crate::protocol::lock::from_headers(

@@ -197,8 +197,8 @@ mod tests {
         );
         assert_eq!(list.checksum(3).map(|checksum| checksum.value), Some("AAAAAA==".to_owned()));
         assert_eq!([list.checksum(0), list.checksum(4)], [None, None]);
-        let damaged = PartList { lengths: vec![u64::MAX, 1], ..PartList::default() };
-        assert_eq!([damaged.range(1), damaged.range(2)], [Some((0, u64::MAX)), None]);
+        let corrupt = PartList { lengths: vec![u64::MAX, 1], ..PartList::default() };
+        assert_eq!([corrupt.range(1), corrupt.range(2)], [Some((0, u64::MAX)), None]);
     }
 
     /// The reference is the checksum of the concatenated content.
@@ -224,6 +224,10 @@ mod tests {
         let composite =
             multipart_checksum(ChecksumKind::Composite, Algorithm::Sha256, &parts).expect("the algorithms match");
         assert_eq!(composite.value, format!("{}-2", sha(&both).value));
-        assert_eq!(multipart_checksum(ChecksumKind::Composite, Algorithm::Crc32, &parts), None, "of another algorithm");
+        assert_eq!(
+            multipart_checksum(ChecksumKind::Composite, Algorithm::Crc32, &parts),
+            None,
+            "the algorithms differ"
+        );
     }
 }

@@ -22,7 +22,7 @@ const NOT_HEADERS: [&str; 11] = [
     "tagging",
     "user-agent",
 ];
-/// The SDK adds the checksum of an empty body when it signs a URL for any body.
+/// The prefix of checksum parameters. They are ignored, because the SDK presigns the checksum of an empty body.
 const CHECKSUM: &str = "checksum-";
 
 /// Returns whether the request is a URL of signature version 4 with headers in its query.
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     fn uri(query: &str) -> Uri {
-        format!("/bucket/key?X-Amz-Date=1&{query}").parse().expect("a URI")
+        format!("/bucket/key?X-Amz-Date=1&{query}").parse().expect("valid URI")
     }
 
     #[test]
@@ -79,8 +79,8 @@ mod tests {
         let mut headers = HeaderMap::new();
         apply(&uri("X-Amz-Signature=s&X-Amz-Meta-Owner=a%20b"), &mut headers).expect("valid");
         assert_eq!((headers.len(), &headers["x-amz-meta-owner"]), (1, &HeaderValue::from_static("a b")));
-        for rubbish in ["x-amz-meta-%0a=b", "x-amz-meta-a=%0d%0ax-amz-acl:public-read"] {
-            assert!(apply(&uri(rubbish), &mut headers).is_err(), "{rubbish}");
+        for invalid in ["x-amz-meta-%0a=b", "x-amz-meta-a=%0d%0ax-amz-acl:public-read"] {
+            assert!(apply(&uri(invalid), &mut headers).is_err(), "{invalid}");
         }
     }
 }

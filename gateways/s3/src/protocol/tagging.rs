@@ -34,8 +34,8 @@ pub(crate) fn pairs(query: &str) -> Vec<(String, String)> {
 /// Encodes tags as a query string.
 pub(crate) fn query(tags: &[Tag]) -> Vec<u8> {
     let pair = |tag: &Tag| {
-        let write = |text: Option<&str>| urlencoding::encode(text.unwrap_or_default()).into_owned();
-        format!("{}={}", write(tag.key.as_deref()), write(tag.value.as_deref()))
+        let encode = |text: Option<&str>| urlencoding::encode(text.unwrap_or_default()).into_owned();
+        format!("{}={}", encode(tag.key.as_deref()), encode(tag.value.as_deref()))
     };
     tags.iter().map(pair).collect::<Vec<_>>().join("&").into_bytes()
 }
@@ -104,16 +104,16 @@ mod tests {
         let tag = |key: &str, value: &str| Tag { key: Some(key.to_owned()), value: Some(value.to_owned()) };
         assert_eq!(tags, [tag("a", "1"), tag("b c", "+"), tag("d", "")]);
         assert_eq!(query(&tags), b"a=1&b%20c=%2B&d=");
-        check(&tags, TagLimits::OBJECT).expect("few");
+        check(&tags, TagLimits::OBJECT).expect("within the tag limit");
         for invalid in
             ["a=1&a=2", &format!("{}=1", "k".repeat(129)), &format!("k={}", "v".repeat(257)), "=1", "aws:x=1", "a=%26"]
         {
-            let refused = check(&parse(invalid).expect("valid"), TagLimits::OBJECT).expect_err("refused");
-            assert_eq!(*refused.code(), S3ErrorCode::InvalidTag, "{invalid}");
+            let error = check(&parse(invalid).expect("valid"), TagLimits::OBJECT).expect_err("refused");
+            assert_eq!(*error.code(), S3ErrorCode::InvalidTag, "{invalid}");
         }
         let many = (0..11).map(|index| format!("k{index}=v")).collect::<Vec<_>>().join("&");
         let many = parse(&many).expect("valid");
         assert_eq!(*check(&many, TagLimits::OBJECT).expect_err("refused").code(), S3ErrorCode::InvalidTag);
-        check(&many, TagLimits::BUCKET).expect("a bucket may have them");
+        check(&many, TagLimits::BUCKET).expect("within the tag limit of a bucket");
     }
 }

@@ -1,4 +1,4 @@
-//! Version ids as requests and responses spell them.
+//! Parsing and formatting of version ids.
 
 use client::objects::ObjectVersion;
 use s3s::S3Result;
@@ -6,7 +6,7 @@ use types::VersionId;
 
 use crate::protocol::failure::invalid;
 
-/// Parses the version that a request names. Each id has one spelling, so that a policy's `s3:versionid` is reliable.
+/// Parses a version id. Only the canonical form is accepted, so that conditions on `s3:versionid` cannot be bypassed.
 pub(crate) fn parse(text: Option<&str>) -> S3Result<Option<VersionId>> {
     match text {
         None | Some("") => Ok(None),
@@ -28,13 +28,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn version_id_has_one_spelling() {
+    fn only_canonical_version_ids_are_accepted() {
         for id in [VersionId::NULL, VersionId::new(17)] {
             assert_eq!(parse(Some(&format(id))).ok(), Some(Some(id)));
         }
         assert_eq!(parse(Some("")).ok(), Some(None));
-        for wrong in ["17", "ver_017", "ver_+17", "ver_0", "NULL"] {
-            assert_eq!(*parse(Some(wrong)).expect_err(wrong).code(), s3s::S3ErrorCode::InvalidArgument);
+        for malformed in ["17", "ver_017", "ver_+17", "ver_0", "NULL"] {
+            assert_eq!(*parse(Some(malformed)).expect_err(malformed).code(), s3s::S3ErrorCode::InvalidArgument);
         }
     }
 }

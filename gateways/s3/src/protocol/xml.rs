@@ -15,12 +15,12 @@ const SCAN_CHUNK: usize = 128;
 #[derive(Debug, Clone)]
 struct ReplacementBody(Bytes);
 
-/// Returns a response with the body of `output` and the headers of `bare`.
-pub(crate) fn build_response<T>(output: &impl Serialize, bare: T) -> S3Result<S3Response<T>> {
+/// Returns a response with the body of `output` and the headers of `header_output`.
+pub(crate) fn build_response<T>(output: &impl Serialize, header_output: T) -> S3Result<S3Response<T>> {
     let mut document = Vec::with_capacity(1024);
     let mut serializer = Serializer::new(&mut document);
     serializer.decl().and_then(|()| output.serialize(&mut serializer)).map_err(S3Error::internal_error)?;
-    let mut response = S3Response::new(bare);
+    let mut response = S3Response::new(header_output);
     response.extensions.insert(ReplacementBody(escape(document).into()));
     Ok(response)
 }
@@ -34,7 +34,7 @@ pub(crate) fn replace(response: &mut Response<Body>) {
 }
 
 /// Returns whether all characters of `text` are valid in XML.
-pub(crate) fn is_plain(text: &str) -> bool {
+pub(crate) fn is_valid_text(text: &str) -> bool {
     find_invalid_char(text.as_bytes()).is_none()
 }
 
@@ -62,7 +62,7 @@ fn find_invalid_char(text: &[u8]) -> Option<(usize, usize, u32)> {
         (0xef, Some([0xbf, last @ (0xbe | 0xbf)])) => Some((offset, 3, 0xff40 + u32::from(*last))),
         (_, _) => None,
     };
-    // A test of a whole chunk, without an early exit, compiles to vector instructions.
+    // Testing a whole chunk without an early exit lets the compiler vectorize the loop.
     let is_suspect = |chunk: &[u8]| chunk.iter().fold(false, |found, &byte| found | (byte < b' ') | (byte == 0xef));
     let suspects = (0..).step_by(SCAN_CHUNK).zip(text.chunks(SCAN_CHUNK)).filter(|(_, chunk)| is_suspect(chunk));
     suspects.flat_map(|(start, chunk)| (start..).zip(chunk)).find_map(invalid_char)
@@ -78,9 +78,9 @@ mod tests {
     fn key_may_contain_any_character() {
         let object = Object { key: Some("a\u{1}\r\n\t<\u{fffe}\u{ffff}\u{fffd}é".to_owned()), ..Object::default() };
         let output = ListObjectsV2Output { contents: Some(vec![object]), ..ListObjectsV2Output::default() };
-        let mut response = build_response(&output, ListObjectsV2Output::default()).expect("nothing is refused");
-        let ReplacementBody(document) = response.extensions.remove().expect("written");
-        let document = str::from_utf8(&document).expect("text");
+        let mut response = build_response(&output, ListObjectsV2Output::default()).expect("serialization succeeds");
+        let ReplacementBody(document) = response.extensions.remove().expect("the body is replaced");
+        let document = str::from_utf8(&document).expect("the document is UTF-8");
         assert!(document.starts_with("<?xml") && document.contains("<ListBucketResult"), "{document}");
         let key = "<Key>a&#x1;&#13;\n\t&lt;&#xfffe;&#xffff;\u{fffd}é</Key>";
         assert!(document.contains(key), "{document}");
@@ -89,17 +89,17 @@ mod tests {
     #[test]
     fn character_is_escaped_at_every_position() {
         for length in 0..3 * SCAN_CHUNK {
-            let plain = "x".repeat(length);
-            let escaped = escape(format!("{plain}\u{ffff}{plain}\n\u{1}").into_bytes());
-            assert_eq!(escaped, format!("{plain}&#xffff;{plain}\n&#x1;").into_bytes());
+            let padding = "x".repeat(length);
+            let escaped = escape(format!("{padding}\u{ffff}{padding}\n\u{1}").into_bytes());
+            assert_eq!(escaped, format!("{padding}&#xffff;{padding}\n&#x1;").into_bytes());
         }
     }
 
     #[test]
     fn valid_text_is_unchanged() {
-        for plain in ["", "a b", "é\u{fffd}\u{10ffff}", "\t\r\n"] {
-            assert!(is_plain(plain) && escape(plain.as_bytes().to_vec()) == plain.as_bytes(), "{plain:?}");
+        for text in ["", "a b", "é\u{fffd}\u{10ffff}", "\t\r\n"] {
+            assert!(is_valid_text(text) && escape(text.as_bytes().to_vec()) == text.as_bytes(), "{text:?}");
         }
-        assert!(!is_plain("\0") && !is_plain("x\u{1f}") && !is_plain("\u{ffff}"));
+        assert!(!is_valid_text("\0") && !is_valid_text("x\u{1f}") && !is_valid_text("\u{ffff}"));
     }
 }

@@ -83,10 +83,10 @@ pub(super) fn is_known(name: &str) -> bool {
 }
 
 /// Returns whether a known action applies to objects rather than to their bucket. Case does not matter.
-pub(super) fn is_on_objects(name: &str) -> bool {
+pub(super) fn is_object_action(name: &str) -> bool {
     let name = name.to_ascii_lowercase();
-    let others = ["abortmultipartupload", "bypassgovernanceretention", "listmultipartuploadparts"];
-    name.contains("object") && !name.contains("bucket") || others.contains(&name.as_str())
+    let other_object_actions = ["abortmultipartupload", "bypassgovernanceretention", "listmultipartuploadparts"];
+    name.contains("object") && !name.contains("bucket") || other_object_actions.contains(&name.as_str())
 }
 
 /// The properties of a request that require different or additional actions.

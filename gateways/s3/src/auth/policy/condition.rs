@@ -154,9 +154,9 @@ impl PolicyCondition {
             ValueMatcher::Network(networks) => is_fixed && networks.iter().all(is_narrow),
             // A value with a variable can match any user.
             ValueMatcher::Text(texts) => {
-                let are_plain = texts.iter().all(|text| !text.literal_prefix().1);
+                let are_literal = texts.iter().all(|text| !text.literal_prefix().1);
                 is_fixed
-                    && are_plain
+                    && are_literal
                     && matches!(self.key, ConditionKey::PrincipalArn | ConditionKey::UserId | ConditionKey::UserName)
             }
             _ => false,
@@ -192,30 +192,31 @@ impl ValueMatcher {
 /// the wrong type.
 fn parse_matcher(operator: &str, values: &[Scalar], variables: bool) -> Option<(ValueMatcher, bool)> {
     let texts = || values.iter().map(Scalar::text).collect::<Vec<_>>();
-    let read = |wildcards| {
-        let pattern = |text: &String| WildcardPattern::read(text, PatternSyntax { wildcards, variables });
+    let parse_patterns = |wildcards| {
+        let pattern = |text: &String| WildcardPattern::parse(text, PatternSyntax { wildcards, variables });
         texts().iter().map(pattern).collect::<Option<Vec<_>>>()
     };
-    let patterns = || read(true);
+    let patterns = || parse_patterns(true);
     let caseless = || Some(texts()).filter(|texts| !variables || texts.iter().all(|text| !text.contains("${")));
     let number = |compare| {
         let numbers = texts().iter().map(|text| number(text)).collect::<Option<Vec<f64>>>();
         numbers.map(|numbers| ValueMatcher::Number(compare, numbers))
     };
     let date = |compare| {
-        let dates = texts().iter().map(|text| date(text)).collect::<Option<Vec<f64>>>();
+        let dates = texts().iter().map(|text| parse_date(text)).collect::<Option<Vec<f64>>>();
         dates.map(|dates| ValueMatcher::Date(compare, dates))
     };
-    let flags = || texts().iter().map(|text| flag(text)).collect::<Option<Vec<bool>>>();
-    let networks = || texts().iter().map(|text| network(text)).collect::<Option<Vec<_>>>().map(ValueMatcher::Network);
+    let flags = || texts().iter().map(|text| parse_bool(text)).collect::<Option<Vec<bool>>>();
+    let networks =
+        || texts().iter().map(|text| parse_network(text)).collect::<Option<Vec<_>>>().map(ValueMatcher::Network);
     let (matcher, negated) = match operator {
-        "StringEquals" => (read(false).map(ValueMatcher::Text), false),
-        "StringNotEquals" => (read(false).map(ValueMatcher::Text), true),
+        "StringEquals" => (parse_patterns(false).map(ValueMatcher::Text), false),
+        "StringNotEquals" => (parse_patterns(false).map(ValueMatcher::Text), true),
         "StringEqualsIgnoreCase" => (caseless().map(ValueMatcher::CaselessText), false),
         "StringNotEqualsIgnoreCase" => (caseless().map(ValueMatcher::CaselessText), true),
         "StringLike" => (patterns().map(ValueMatcher::Like), false),
         "StringNotLike" => (patterns().map(ValueMatcher::Like), true),
-        // Both take wildcards, as Amazon has it.
+        // As in S3, both operators accept wildcards.
         "ArnEquals" | "ArnLike" => (patterns().map(ValueMatcher::Arn), false),
         "ArnNotEquals" | "ArnNotLike" => (patterns().map(ValueMatcher::Arn), true),
         "NumericEquals" => (number(ComparisonOperator::Equal), false),
@@ -243,7 +244,7 @@ fn parse_matcher(operator: &str, values: &[Scalar], variables: bool) -> Option<(
 }
 
 /// Parses an ISO 8601 date or a Unix time into seconds since the Unix epoch.
-fn date(text: &str) -> Option<f64> {
+fn parse_date(text: &str) -> Option<f64> {
     if let Some(seconds) = number(text) {
         return Some(seconds);
     }
@@ -252,7 +253,7 @@ fn date(text: &str) -> Option<f64> {
     Some(time::OffsetDateTime::from(timestamp).unix_timestamp() as f64)
 }
 
-fn flag(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text.to_ascii_lowercase().as_str() {
         "true" => Some(true),
         "false" => Some(false),
@@ -260,7 +261,7 @@ fn flag(text: &str) -> Option<bool> {
     }
 }
 
-fn network(text: &str) -> Option<IpNet> {
+fn parse_network(text: &str) -> Option<IpNet> {
     text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(IpNet::from))
 }
 

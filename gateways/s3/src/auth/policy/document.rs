@@ -34,7 +34,7 @@ enum Effect {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Principals {
-    Everybody,
+    Everyone,
     Users(Vec<u32>),
     /// Every requester except these users, including anonymous requesters.
     AllExcept(Vec<u32>),
@@ -61,7 +61,7 @@ impl NamePatterns {
 impl Principals {
     fn contains(&self, requester: PolicyRequester) -> bool {
         match (self, requester) {
-            (Self::Everybody, _) => true,
+            (Self::Everyone, _) => true,
             (Self::Users(users), PolicyRequester::User(uid)) => users.contains(&uid),
             (Self::Users(_), PolicyRequester::Anonymous) => false,
             (Self::AllExcept(users), PolicyRequester::User(uid)) => !users.contains(&uid),
@@ -125,11 +125,11 @@ impl Policy {
             statements.any(|statement| statement.applies_to(requester, &action, resource, facts))
         };
         let is_denied = |action: &String| {
-            let plain = action.replacen("ObjectVersion", "Object", 1).to_ascii_lowercase();
+            let unversioned = action.replacen("ObjectVersion", "Object", 1).to_ascii_lowercase();
             let mut denials =
                 self.0.iter().filter(|denial| denial.effect == Effect::Deny && !denial.actions.complement);
             has_match(Effect::Deny, action)
-                || denials.any(|denial| denial.applies_to(requester, &plain, resource, facts))
+                || denials.any(|denial| denial.applies_to(requester, &unversioned, resource, facts))
         };
         if actions.iter().any(is_denied) {
             PolicyDecision::Denied
@@ -140,15 +140,16 @@ impl Policy {
         }
     }
 
-    /// Refuses a statement that denies an action on objects for the bucket alone, or the reverse. Stored policies are not checked.
+    /// Rejects a `Deny` statement with an object action but only bucket resources, or the reverse. Applies only to new
+    /// policies.
     pub(super) fn check_denials(&self) -> Result<(), PolicyError> {
-        let is_plain = |statement: &&Statement| !statement.actions.complement && !statement.resources.complement;
-        for statement in self.0.iter().filter(|statement| statement.effect == Effect::Deny).filter(is_plain) {
+        let has_no_negation = |statement: &&Statement| !statement.actions.complement && !statement.resources.complement;
+        for statement in self.0.iter().filter(|statement| statement.effect == Effect::Deny).filter(has_no_negation) {
             let resources: Vec<(String, bool)> =
                 statement.resources.patterns.iter().map(WildcardPattern::literal_prefix).collect();
-            let has_resource = |name: &str| match action::is_on_objects(name) {
-                true => resources.iter().any(|(head, has_wildcard)| *has_wildcard || head.contains('/')),
-                false => resources.iter().any(|(head, _)| !head.contains('/')),
+            let has_resource = |name: &str| match action::is_object_action(name) {
+                true => resources.iter().any(|(prefix, has_wildcard)| *has_wildcard || prefix.contains('/')),
+                false => resources.iter().any(|(prefix, _)| !prefix.contains('/')),
             };
             let mut actions = statement.actions.patterns.iter().map(WildcardPattern::literal_prefix);
             if let Some((name, _)) =
@@ -169,7 +170,7 @@ impl Policy {
     pub(crate) fn is_public(&self) -> bool {
         self.0.iter().any(|statement| {
             statement.effect == Effect::Allow
-                && statement.principals == Principals::Everybody
+                && statement.principals == Principals::Everyone
                 && !statement.conditions.iter().any(PolicyCondition::is_narrow)
         })
     }
@@ -190,7 +191,7 @@ impl StatementParser<'_> {
             (None, Some(_), Effect::Allow) => return Err(PolicyError::AllowsNotPrincipal),
             (None, Some(raw), Effect::Deny) => match self.principals(&raw)? {
                 Principals::Users(users) => Principals::AllExcept(users),
-                Principals::Everybody | Principals::AllExcept(_) => return Err(PolicyError::Principal("*".to_owned())),
+                Principals::Everyone | Principals::AllExcept(_) => return Err(PolicyError::Principal("*".to_owned())),
             },
             (Some(_), Some(_), _) | (None, None, _) => return Err(PolicyError::OneOf("Principal", "NotPrincipal")),
         };
@@ -208,7 +209,7 @@ impl StatementParser<'_> {
 
     fn principals(&self, raw: &RawPrincipal) -> Result<Principals, PolicyError> {
         let kinds = match raw {
-            RawPrincipal::Text(text) if text == "*" => return Ok(Principals::Everybody),
+            RawPrincipal::Text(text) if text == "*" => return Ok(Principals::Everyone),
             RawPrincipal::Text(text) => return Err(PolicyError::Principal(text.clone())),
             RawPrincipal::Kinds(kinds) => kinds,
         };
@@ -216,7 +217,7 @@ impl StatementParser<'_> {
         for (kind, OneOrMany(names)) in kinds {
             for name in names {
                 match kind.as_str() {
-                    "AWS" if name == "*" => return Ok(Principals::Everybody),
+                    "AWS" if name == "*" => return Ok(Principals::Everyone),
                     "AWS" => users.push(self.principal(name)?),
                     "CanonicalUser" => users.push(name.parse().map_err(|_| PolicyError::Principal(name.clone()))?),
                     _ => return Err(PolicyError::Principal(kind.clone())),
@@ -255,7 +256,7 @@ impl StatementParser<'_> {
         let (service, name) = text.split_once(':').ok_or_else(unknown)?;
         let is_valid = service.eq_ignore_ascii_case("s3")
             && if name.contains(['*', '?']) {
-                name.chars().all(|letter| letter.is_ascii_alphanumeric() || matches!(letter, '*' | '?'))
+                name.chars().all(|character| character.is_ascii_alphanumeric() || matches!(character, '*' | '?'))
             } else {
                 action::is_known(name)
             };
@@ -265,27 +266,27 @@ impl StatementParser<'_> {
     /// Parses a resource ARN into a pattern that matches `bucket` or `bucket/key`. Fails if it belongs to another
     /// bucket.
     fn resource(&self, text: &str) -> Result<WildcardPattern, PolicyError> {
-        let foreign = || PolicyError::Resource(text.to_owned());
+        let invalid_resource = || PolicyError::Resource(text.to_owned());
         let path = if text == "*" {
             text
         } else {
             let parts: Vec<&str> = text.splitn(6, ':').collect();
-            let ["arn", partition, "s3", region, account, path] = parts[..] else { return Err(foreign()) };
+            let ["arn", partition, "s3", region, account, path] = parts[..] else { return Err(invalid_resource()) };
             let is_any = |text: &str| matches!(text, "" | "*");
             if !is_partition(partition) || !is_any(region) || !is_any(account) {
-                return Err(foreign());
+                return Err(invalid_resource());
             }
             path
         };
         let syntax = PatternSyntax { wildcards: true, variables: self.with_variables };
-        let pattern = WildcardPattern::read(path, syntax).ok_or_else(|| PolicyError::Variable(text.to_owned()))?;
-        let (head, has_wildcard) = pattern.literal_prefix();
-        let is_this_bucket = match head.split_once('/') {
+        let pattern = WildcardPattern::parse(path, syntax).ok_or_else(|| PolicyError::Variable(text.to_owned()))?;
+        let (prefix, has_wildcard) = pattern.literal_prefix();
+        let is_this_bucket = match prefix.split_once('/') {
             Some((bucket, _)) => bucket == self.bucket,
-            None if has_wildcard => self.bucket.starts_with(&head),
-            None => head == self.bucket,
+            None if has_wildcard => self.bucket.starts_with(&prefix),
+            None => prefix == self.bucket,
         };
-        if is_this_bucket { Ok(pattern) } else { Err(foreign()) }
+        if is_this_bucket { Ok(pattern) } else { Err(invalid_resource()) }
     }
 }
 

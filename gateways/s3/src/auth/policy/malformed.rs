@@ -1,4 +1,4 @@
-//! The reasons for which a policy is refused.
+//! Validation errors of bucket policies.
 
 /// The maximum size of a policy in bytes, as in S3.
 pub(crate) const MAX_POLICY_SIZE: usize = 20 << 10;

@@ -38,7 +38,7 @@ impl PatternSyntax {
 
 impl WildcardPattern {
     /// Parses a pattern. Returns `None` if it is too long or has an unknown variable.
-    pub(super) fn read(text: &str, syntax: PatternSyntax) -> Option<Self> {
+    pub(super) fn parse(text: &str, syntax: PatternSyntax) -> Option<Self> {
         if text.len() > MAX_PATTERN_LEN {
             return None;
         }
@@ -62,7 +62,7 @@ impl WildcardPattern {
 
     /// Parses a pattern with wildcards after converting it to lowercase.
     pub(super) fn caseless(text: &str) -> Option<Self> {
-        Self::read(&text.to_ascii_lowercase(), PatternSyntax { wildcards: true, variables: false })
+        Self::parse(&text.to_ascii_lowercase(), PatternSyntax { wildcards: true, variables: false })
     }
 
     /// Replaces each variable with its value, taken literally. Returns `None` if a variable has no value.
@@ -133,9 +133,9 @@ impl WildcardPattern {
             PatternToken::Literal(character) => Some(*character),
             PatternToken::One | PatternToken::Any | PatternToken::Variable(_) => None,
         };
-        let head: String = self.0.iter().map_while(character).collect();
-        let is_literal = head.chars().count() == self.0.len();
-        (head, !is_literal)
+        let prefix: String = self.0.iter().map_while(character).collect();
+        let is_literal = prefix.chars().count() == self.0.len();
+        (prefix, !is_literal)
     }
 }
 
@@ -151,7 +151,7 @@ mod tests {
     fn reference_matches(pattern: &[char], text: &[char]) -> bool {
         match pattern.split_first() {
             None => text.is_empty(),
-            Some(('*', rest)) => (0..=text.len()).any(|taken| reference_matches(rest, &text[taken..])),
+            Some(('*', rest)) => (0..=text.len()).any(|consumed| reference_matches(rest, &text[consumed..])),
             Some((character, rest)) => text.split_first().is_some_and(|(first, remaining)| {
                 (*character == '?' || character == first) && reference_matches(rest, remaining)
             }),
@@ -161,25 +161,25 @@ mod tests {
     proptest! {
         #[test]
         fn matching_agrees_with_reference(pattern in "[ab*?é]{0,8}", text in "[abé]{0,10}") {
-            let fast = WildcardPattern::read(&pattern, WILDCARDS).expect("short").matches(&text);
+            let actual = WildcardPattern::parse(&pattern, WILDCARDS).expect("valid pattern").matches(&text);
             let pattern: Vec<char> = pattern.chars().collect();
             let text: Vec<char> = text.chars().collect();
-            prop_assert_eq!(fast, reference_matches(&pattern, &text));
+            prop_assert_eq!(actual, reference_matches(&pattern, &text));
         }
     }
 
     #[test]
     fn pattern_has_length_limit_and_literal_prefix() {
-        let pattern = |text: &str| WildcardPattern::read(text, WILDCARDS);
+        let pattern = |text: &str| WildcardPattern::parse(text, WILDCARDS);
         assert_eq!(pattern(&"*".repeat(MAX_PATTERN_LEN + 1)), None);
-        assert_eq!(pattern("b/a*c").expect("short").literal_prefix(), ("b/a".to_owned(), true));
-        assert_eq!(pattern("b").expect("short").literal_prefix(), ("b".to_owned(), false));
+        assert_eq!(pattern("b/a*c").expect("valid pattern").literal_prefix(), ("b/a".to_owned(), true));
+        assert_eq!(pattern("b").expect("valid pattern").literal_prefix(), ("b".to_owned(), false));
     }
 
     #[test]
     fn variable_values_match_literally() {
-        let read = |text: &str| WildcardPattern::read(text, PatternSyntax { wildcards: true, variables: true });
-        let pattern = read("home/${aws:username}/*${$}${*}").expect("known");
+        let parse = |text: &str| WildcardPattern::parse(text, PatternSyntax { wildcards: true, variables: true });
+        let pattern = parse("home/${aws:username}/*${$}${*}").expect("valid pattern");
         assert_eq!(pattern.literal_prefix(), ("home/".to_owned(), true));
         let matches = |name: Option<&str>, text: &str| {
             pattern.resolve(|_| name.map(str::to_owned)).map(|resolved| resolved.matches(text))
@@ -188,11 +188,11 @@ mod tests {
         assert_eq!([matches(Some("ann"), "home/ann/a/b$x"), matches(Some("*"), "home/ann/$*")], [Some(false); 2]);
         assert_eq!(matches(None, "home/ann/$*"), None);
         for unknown in ["${aws:PrincipalOrgID}", "${aws:SourceIp}", "${aws:username", "${}"] {
-            assert_eq!(read(unknown), None, "{unknown}");
+            assert_eq!(parse(unknown), None, "{unknown}");
         }
         assert!(
-            WildcardPattern::read("${x}", WILDCARDS).expect("plain").matches("${x}"),
-            "without variables it is a text"
+            WildcardPattern::parse("${x}", WILDCARDS).expect("valid pattern").matches("${x}"),
+            "must match literally if variables are disabled"
         );
     }
 }

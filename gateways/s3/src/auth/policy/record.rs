@@ -59,7 +59,7 @@ mod tests {
     use crate::auth::policy::{PolicyDecision, PolicyRequester, RequestFacts};
 
     #[test]
-    fn new_denial_must_fit_a_resource() {
+    fn new_deny_action_must_apply_to_a_resource() {
         for (action, resource, is_accepted) in [
             ("GetObject", "", false),
             ("GetObject", "/*", true),
@@ -72,7 +72,10 @@ mod tests {
                 r#"{{"Statement":{{"Effect":"Deny","Principal":"*","Action":"s3:{action}","Resource":"arn:aws:s3:::b{resource}"}}}}"#
             );
             assert_eq!(PolicyRecord::create(text.clone(), "b", |_| None).is_ok(), is_accepted, "{text}");
-            assert!(PolicyRecord { text, users: BTreeMap::new() }.policy("b").is_ok(), "a stored one stays valid");
+            assert!(
+                PolicyRecord { text, users: BTreeMap::new() }.policy("b").is_ok(),
+                "a stored policy must remain valid"
+            );
         }
     }
 

@@ -20,7 +20,11 @@ fn policy_text(effect: &str, principal: &str, action: &str, resource: &str, cond
 }
 
 fn facts() -> RequestFacts {
-    RequestFacts { source: Some("192.0.2.7".parse().expect("an address")), tls: Some(1.3), ..RequestFacts::default() }
+    RequestFacts {
+        source: Some("192.0.2.7".parse().expect("valid address")),
+        tls: Some(1.3),
+        ..RequestFacts::default()
+    }
 }
 
 fn decide(policy: &str, requester: PolicyRequester, action: &str, resource: &str) -> PolicyDecision {
@@ -99,7 +103,7 @@ fn deny_overrides_allow() {
     let both = actions("PutObject", ActionModifiers { tags: true, ..ActionModifiers::default() });
     let allow = parse(&policy_text("Allow", r#""*""#, r#""s3:PutObject""#, r#""arn:aws:s3:::photos/*""#, "{}"))
         .expect("valid policy");
-    assert_eq!(allow.decide(ANN, &both, "photos/a", &facts()), PolicyDecision::NoMatch, "all rights are needed");
+    assert_eq!(allow.decide(ANN, &both, "photos/a", &facts()), PolicyDecision::NoMatch, "every action must be allowed");
 }
 
 #[test]
@@ -122,7 +126,7 @@ fn version_needs_own_grant_and_inherits_denial() {
 fn condition_operators_evaluate_correctly() {
     let facts = RequestFacts {
         creates_object: None,
-        source: Some("::ffff:192.0.2.7".parse().expect("an address")),
+        source: Some("::ffff:192.0.2.7".parse().expect("valid address")),
         query: vec![("prefix".to_owned(), "home/ann/".to_owned()), ("max-keys".to_owned(), "10".to_owned())],
         headers: vec![
             ("referer".to_owned(), "https://Example.com/x".to_owned()),
@@ -218,7 +222,7 @@ fn unsupported_policy_elements_are_rejected() {
     let all = r#""*""#;
     let get = r#""s3:GetObject""#;
     let arn = r#""arn:aws:s3:::photos/*""#;
-    let refused = [
+    let invalid_policies = [
         "",
         "{}",
         "[]",
@@ -271,7 +275,7 @@ fn unsupported_policy_elements_are_rejected() {
         &"[".repeat(10_000),
         &" ".repeat(20_481),
     ];
-    for text in refused {
+    for text in invalid_policies {
         assert!(parse(text).is_err(), "{text}");
     }
     parse(&policy_text("Allow", all, get, arn, "{}")).expect("the unmodified policy is valid");
@@ -279,7 +283,7 @@ fn unsupported_policy_elements_are_rejected() {
     assert_eq!(
         decide(&old, ANN, "s3:GetObject", "photos/${x}"),
         PolicyDecision::Allowed,
-        "no variables in the old version"
+        "version 2008-10-17 has no variables"
     );
 }
 
@@ -342,12 +346,12 @@ proptest! {
     }
 
     #[test]
-    fn malformed_policy_never_panics(text in ".{0,200}", at in 0_usize..300, insertion in "[\"{}:,*a-z0]{0,3}") {
+    fn malformed_policy_never_panics(text in ".{0,200}", offset in 0_usize..300, insertion in "[\"{}:,*a-z0]{0,3}") {
         let _ = parse(&text);
         let mut mutated = policy_text("Allow", r#""*""#, r#""s3:*""#, r#""arn:aws:s3:::photos/*""#, r#"{"Null": {"s3:prefix": "true"}}"#);
-        let at = at.min(mutated.len());
-        if mutated.is_char_boundary(at) {
-            mutated.insert_str(at, &insertion);
+        let offset = offset.min(mutated.len());
+        if mutated.is_char_boundary(offset) {
+            mutated.insert_str(offset, &insertion);
         }
         let _ = parse(&mutated);
     }
