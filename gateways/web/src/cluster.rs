@@ -64,15 +64,15 @@ impl ClusterMonitor {
 async fn serve_requests(config: Config, mut receiver: mpsc::Receiver<AssessmentSender>) {
     let mut latest: Option<(Instant, Arc<Assessment>)> = None;
     while let Some(request) = receiver.recv().await {
-        let facts = match latest.take().filter(|(at, _)| at.elapsed() < CACHE_TTL) {
+        let assessment = match latest.take().filter(|(fetched_at, _)| fetched_at.elapsed() < CACHE_TTL) {
             Some(cached) => cached,
             None => {
-                let facts = Arc::new(Assessment::ask(&config).await);
-                (Instant::now(), facts)
+                let assessment = Arc::new(Assessment::ask(&config).await);
+                (Instant::now(), assessment)
             }
         };
         // The caller may have been cancelled.
-        let _ = request.send(Arc::clone(&facts.1));
-        latest = Some(facts);
+        let _ = request.send(Arc::clone(&assessment.1));
+        latest = Some(assessment);
     }
 }

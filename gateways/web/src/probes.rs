@@ -28,8 +28,8 @@ struct HealthLabel {
 /// The state shared by the handlers of `/metrics` and `/healthz`.
 pub(crate) struct Probes {
     pub(crate) registry: Registry,
-    pub(crate) observe: MetricsRefresher,
-    pub(crate) judge: HealthProbe,
+    pub(crate) refresh: MetricsRefresher,
+    pub(crate) probe: HealthProbe,
     verdicts: Family<HealthLabel, Gauge>,
     reasons: Gauge,
     /// The web page, which authenticates access keys; `None` if the node has none.
@@ -41,8 +41,8 @@ impl Probes {
     pub(crate) fn new(
         mut registry: Registry,
         subject: &str,
-        observe: MetricsRefresher,
-        judge: HealthProbe,
+        refresh: MetricsRefresher,
+        probe: HealthProbe,
         site: Option<Arc<Site>>,
     ) -> Self {
         let verdicts = Family::default();
@@ -54,7 +54,7 @@ impl Probes {
             "Number of reasons for the current health state",
             reasons.clone(),
         );
-        Self { registry, observe, judge, verdicts, reasons, site }
+        Self { registry, refresh, probe, verdicts, reasons, site }
     }
 
     /// Checks that the caller may read metrics. The error is the response to send.
@@ -69,19 +69,19 @@ impl Probes {
             Some(_) => {
                 let text = "metrics are available only from this machine, from `metrics_from` in [http], or with an \
                     access key: curl -u KEY:SECRET";
-                Err(origin::refusal(StatusCode::UNAUTHORIZED, text))
+                Err(origin::error_response(StatusCode::UNAUTHORIZED, text))
             }
             None => {
                 let text = "metrics are available only from this machine and from `metrics_from` in [http], and not \
                     through a proxy";
-                Err(origin::refusal(StatusCode::FORBIDDEN, text))
+                Err(origin::error_response(StatusCode::FORBIDDEN, text))
             }
         }
     }
 
     async fn text(&self) -> String {
-        (self.observe)().await;
-        let verdict = (self.judge)().await;
+        (self.refresh)().await;
+        let verdict = (self.probe)().await;
         for health in [Health::Healthy, Health::Degraded, Health::Unavailable] {
             let gauge = self.verdicts.get_or_create(&HealthLabel { verdict: health.word() });
             gauge.set(i64::from(health == verdict.health));
@@ -96,8 +96,8 @@ pub(crate) async fn metrics(
     Extension(origin): Extension<RequestOrigin>,
     request: Request,
 ) -> Response {
-    if let Err(refusal) = probes.authorize(origin, request).await {
-        return refusal;
+    if let Err(rejection) = probes.authorize(origin, request).await {
+        return rejection;
     }
     ([(CONTENT_TYPE, telemetry::MEDIA_TYPE), (CACHE_CONTROL, "no-store")], probes.text().await).into_response()
 }
@@ -111,13 +111,13 @@ pub(crate) async fn health(
     request: Request,
 ) -> Response {
     let includes_reasons = probes.authorize(origin, request).await.is_ok();
-    let verdict = (probes.judge)().await;
+    let verdict = (probes.probe)().await;
     let status = match verdict.health {
         Health::Healthy | Health::Degraded => StatusCode::OK,
         Health::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
     };
     let text = match includes_reasons {
-        true => serde_json::to_string(&verdict).expect("a verdict is plain data") + "\n",
+        true => serde_json::to_string(&verdict).expect("the health state is serializable") + "\n",
         false => format!("{{\"health\":\"{}\"}}\n", verdict.health.word()),
     };
     (status, [(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-store")], text).into_response()

@@ -29,7 +29,7 @@ use crate::settings::HttpSettings;
 use crate::site::{self, Site};
 use crate::verdict::HealthProbe;
 
-const BODY_PACE: MinBodyRate = MinBodyRate { rate: 1 << 10, grace: Duration::from_secs(30) };
+const MIN_BODY_RATE: MinBodyRate = MinBodyRate { rate: 1 << 10, grace: Duration::from_secs(30) };
 
 /// An error that prevents the server from starting.
 #[derive(Debug, thiserror::Error)]
@@ -86,7 +86,7 @@ impl HttpServer {
     #[boxed]
     pub async fn open(
         settings: &HttpSettings,
-        role: NodeEndpoints,
+        endpoints: NodeEndpoints,
         stop: CancellationToken,
     ) -> Result<Option<Self>, Error> {
         settings.check().map_err(Error::Config)?;
@@ -95,15 +95,15 @@ impl HttpServer {
         let listen_error = |source| Error::Listen { address, source };
         let listener = TcpListener::bind(address).await.map_err(listen_error)?;
         let address = listener.local_addr().map_err(listen_error)?;
-        let NodeEndpoints { verdict_of, mut registry, observe, judge, pages } = role;
+        let NodeEndpoints { verdict_of, mut registry, observe, judge, pages } = endpoints;
         let site = match (pages, &settings.secrets_key) {
             (Some(SiteBackend { cluster, config }), Some(path)) => {
                 Some(Site::new(config, cluster, SealingKey::load(path)?, settings.session_timeout))
             }
             (_, _) => None,
         };
-        let counted = HttpConnectionMetrics::default();
-        counted.register(registry.sub_registry_with_prefix("ashlar_http"));
+        let metrics = HttpConnectionMetrics::default();
+        metrics.register(registry.sub_registry_with_prefix("ashlar_http"));
         let mut router = router(Arc::new(Probes::new(registry, verdict_of, observe, judge, site.clone())));
         if let Some(site) = &site {
             router = router.merge(site::router(Arc::clone(site)));
@@ -111,8 +111,7 @@ impl HttpServer {
         let filter =
             RequestFilter { has_tls: certificate.is_some(), metrics_from: Arc::new(settings.metrics_from.clone()) };
         let handler = move |request, peer| filter.clone().handle(router.clone(), request, peer);
-        let server =
-            HttpListener { listener, certificate: certificate.clone(), limits: settings.limits(), metrics: counted };
+        let server = HttpListener { listener, certificate: certificate.clone(), limits: settings.limits(), metrics };
         let accept_task = tokio::spawn(server.run(stop.clone(), handler));
         info!(%address, tls = certificate.is_some(), web_page = site.is_some(), "serving metrics and health");
         Ok(Some(Self { address, certificate, stop, accept_task, site }))
@@ -123,7 +122,7 @@ impl HttpServer {
         self.address
     }
 
-    /// Returns the certificate that it presents, if it uses TLS.
+    /// Returns the server certificate, or `None` without TLS.
     pub fn certificate(&self) -> Option<ServerCertificate> {
         self.certificate.clone()
     }
@@ -161,12 +160,12 @@ struct RequestFilter {
 
 impl RequestFilter {
     async fn handle(self, router: Router, mut request: Request<Incoming>, peer: HttpPeer) -> Response<Body> {
-        if let Some(refusal) = origin::refuse(&request, peer, self.has_tls) {
-            return refusal;
+        if let Some(rejection) = origin::screen_request(&request, peer, self.has_tls) {
+            return rejection;
         }
-        let origin = RequestOrigin::of(&request, peer, &self.metrics_from);
+        let origin = RequestOrigin::new(&request, peer, &self.metrics_from);
         request.extensions_mut().insert(origin);
-        match router.oneshot(request.map(|body| PacedBody::new(body, BODY_PACE, Counter::default()))).await {
+        match router.oneshot(request.map(|body| PacedBody::new(body, MIN_BODY_RATE, Counter::default()))).await {
             Ok(response) => response,
             Err(never) => match never {},
         }

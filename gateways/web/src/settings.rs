@@ -88,17 +88,23 @@ mod tests {
     #[test]
     fn invalid_settings_are_rejected() {
         let settings = |text: &str| toml::from_str::<HttpSettings>(text);
-        assert_eq!(settings("").expect("legal"), HttpSettings::default());
-        assert_eq!(settings("listen = \"127.0.0.1:8030\"").expect("legal").check(), Ok(()));
-        let refused = settings("listen = \"0.0.0.0:8030\"").expect("readable").check().expect_err("invariant 1");
-        assert!(refused.contains("configure a certificate with `tls`"), "{refused}");
+        assert_eq!(settings("").expect("valid"), HttpSettings::default());
+        assert_eq!(settings("listen = \"127.0.0.1:8030\"").expect("valid").check(), Ok(()));
+        let error = settings("listen = \"0.0.0.0:8030\"")
+            .expect("valid TOML")
+            .check()
+            .expect_err("TLS is required (invariant 1)");
+        assert!(error.contains("configure a certificate with `tls`"), "{error}");
         let encrypted =
             "listen = \"0.0.0.0:8030\"\ntls = { certificate = \"c\", key = \"k\" }\nmetrics_from = [\"10.0.0.0/8\"]";
-        assert_eq!(settings(encrypted).expect("legal").check(), Ok(()));
+        assert_eq!(settings(encrypted).expect("valid").check(), Ok(()));
         assert!(
-            settings("metrics_from = [\"example.com\"]").expect_err("no network").to_string().contains("10.0.0.0/8")
+            settings("metrics_from = [\"example.com\"]")
+                .expect_err("a host name is not a network")
+                .to_string()
+                .contains("10.0.0.0/8")
         );
-        assert!(settings("connections = 0").expect("readable").check().is_err());
+        assert!(settings("connections = 0").expect("valid TOML").check().is_err());
         assert!(settings("port = 1").is_err());
     }
 }

@@ -18,7 +18,7 @@ fn settings() -> HttpSettings {
 }
 
 /// Returns endpoints with one sampled metric and a health state that worsens with each query.
-fn role() -> NodeEndpoints {
+fn endpoints() -> NodeEndpoints {
     let mut registry = Registry::default();
     let level = Gauge::<i64>::default();
     registry.register("ashlar_datanode_level", "A number", level.clone());
@@ -32,7 +32,7 @@ fn role() -> NodeEndpoints {
         }),
         judge: Arc::new(move || {
             let queries = queries.fetch_add(1, Ordering::Relaxed);
-            let reasons = (0..queries).map(|at| format!("trouble {at}")).collect();
+            let reasons = (0..queries).map(|index| format!("trouble {index}")).collect();
             async move { HealthVerdict::of(queries < 2, reasons) }.boxed()
         }),
         pages: None,
@@ -52,7 +52,10 @@ async fn get(server: &HttpServer, path: &str) -> String {
 }
 
 async fn open() -> HttpServer {
-    HttpServer::open(&settings(), role(), CancellationToken::new()).await.expect("opens").expect("an address is set")
+    HttpServer::open(&settings(), endpoints(), CancellationToken::new())
+        .await
+        .expect("the server starts")
+        .expect("an address is set")
 }
 
 #[tokio::test]
@@ -87,9 +90,11 @@ async fn metrics_include_samples_and_health() {
 
 #[tokio::test]
 async fn documented_metrics_exist() {
-    let role = NodeEndpoints { verdict_of: "cluster", ..role() };
-    let server =
-        HttpServer::open(&settings(), role, CancellationToken::new()).await.expect("opens").expect("an address is set");
+    let endpoints = NodeEndpoints { verdict_of: "cluster", ..endpoints() };
+    let server = HttpServer::open(&settings(), endpoints, CancellationToken::new())
+        .await
+        .expect("the server starts")
+        .expect("an address is set");
     let metrics = get(&server, "/metrics").await;
     for prefix in ["ashlar_cluster_", "ashlar_http_"] {
         let exported = telemetry::names_in(&metrics, prefix);
@@ -132,12 +137,15 @@ async fn server_survives_malformed_requests() {
 
 #[tokio::test]
 async fn listening_is_optional_and_needs_loopback_or_tls() {
-    let outside = HttpSettings { listen: Some(([0, 0, 0, 0], 0).into()), ..HttpSettings::default() };
-    let refused = HttpServer::open(&outside, role(), CancellationToken::new()).await.expect_err("invariant 1");
-    assert!(matches!(refused, Error::Config(_)), "{refused}");
-    let none =
-        HttpServer::open(&HttpSettings::default(), role(), CancellationToken::new()).await.expect("valid settings");
-    assert!(none.is_none());
+    let public = HttpSettings { listen: Some(([0, 0, 0, 0], 0).into()), ..HttpSettings::default() };
+    let error = HttpServer::open(&public, endpoints(), CancellationToken::new())
+        .await
+        .expect_err("TLS is required (invariant 1)");
+    assert!(matches!(error, Error::Config(_)), "{error}");
+    let disabled = HttpServer::open(&HttpSettings::default(), endpoints(), CancellationToken::new())
+        .await
+        .expect("valid settings");
+    assert!(disabled.is_none());
 }
 
 #[test]

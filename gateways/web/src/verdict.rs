@@ -1,4 +1,4 @@
-//! The health of a server, as its role reports it.
+//! The health state that a node reports.
 
 use std::sync::Arc;
 

@@ -32,7 +32,7 @@ impl FromRequestParts<Arc<Site>> for ApiCaller {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Response> {
-        if let Some(session) = site.session_of(parts).await {
+        if let Some(session) = site.find_session(parts).await {
             return Ok(Self { session });
         }
         let Some((id, secret)) = http_listener::basic_credentials(&parts.headers) else {
@@ -43,7 +43,7 @@ impl FromRequestParts<Arc<Site>> for ApiCaller {
         let origin = origin.ok_or_else(|| StatusCode::INTERNAL_SERVER_ERROR.into_response())?;
         let user: User = site.authenticate(origin.address, &id, &secret).await.map_err(SignInError::json)?;
         let superuser = site.is_superuser(&user).await.map_err(|error| PageError::from(error).json())?;
-        Ok(Self { session: WebSession::of_request(user, id, superuser) })
+        Ok(Self { session: WebSession::for_request(user, id, superuser) })
     }
 }
 
@@ -84,10 +84,10 @@ struct NamenodeJson {
 
 pub(super) async fn namenodes(State(site): State<Arc<Site>>, _: ApiCaller) -> Response {
     let namenodes = site.assess().await.map(|cluster| {
-        let to_json = |answer: &client::health::Answer| NamenodeJson {
-            address: answer.address.clone(),
-            status: answer.status.as_ref().ok().cloned(),
-            error: answer.status.as_ref().err().cloned(),
+        let to_json = |namenode: &client::health::Answer| NamenodeJson {
+            address: namenode.address.clone(),
+            status: namenode.status.as_ref().ok().cloned(),
+            error: namenode.status.as_ref().err().cloned(),
         };
         cluster.facts.namenodes.iter().map(to_json).collect::<Vec<_>>()
     });
@@ -145,10 +145,10 @@ struct ReplicaJson {
 
 impl From<FileBlock> for BlockJson {
     fn from((block, stripe): FileBlock) -> Self {
-        let place = |place: client::ReplicaPlace| ReplicaJson {
-            node: place.node.get(),
-            host: place.host,
-            address: place.address,
+        let replica = |replica: client::ReplicaPlace| ReplicaJson {
+            node: replica.node.get(),
+            host: replica.host,
+            address: replica.address,
         };
         Self {
             block: block.block.to_string(),
@@ -159,8 +159,8 @@ impl From<FileBlock> for BlockJson {
             wanted: block.wanted,
             live: block.live,
             unreachable: block.unreachable,
-            replicas: block.replicas.into_iter().map(place).collect(),
-            damaged: block.bad.into_iter().map(place).collect(),
+            replicas: block.replicas.into_iter().map(replica).collect(),
+            damaged: block.bad.into_iter().map(replica).collect(),
             stripe,
         }
     }
@@ -172,8 +172,8 @@ pub(super) async fn root(state: State<Arc<Site>>, caller: ApiCaller, uri: Uri) -
 
 pub(super) async fn file(State(site): State<Arc<Site>>, caller: ApiCaller, uri: Uri) -> Response {
     let lookup = async {
-        let RequestPath { path, after } = RequestPath::of(&uri, "/api/v1/files/")?;
-        let client = site.client_of(&caller.session).await?;
+        let RequestPath { path, after } = RequestPath::from_uri(&uri, "/api/v1/files/")?;
+        let client = site.client_for(&caller.session).await?;
         let attributes = client.lstat(&path).await?;
         let mut entries = None;
         let mut more = None;

@@ -19,16 +19,16 @@ enum AttemptSource {
     Key(String),
 }
 
-/// A count of failures that decays from the time `at` on.
+/// A count of failures that decays over time.
 #[derive(Debug, Clone, Copy)]
 struct FailureCount {
     count: f64,
-    at: Instant,
+    updated_at: Instant,
 }
 
 impl FailureCount {
     fn count_at(self, now: Instant) -> f64 {
-        (self.count - (now - self.at).as_secs_f64() / DECAY_INTERVAL.as_secs_f64()).max(0.0)
+        (self.count - (now - self.updated_at).as_secs_f64() / DECAY_INTERVAL.as_secs_f64()).max(0.0)
     }
 }
 
@@ -49,30 +49,30 @@ impl SignInLimiter {
             counts.retain(|_, failures| failures.count_at(now) > 0.0);
         }
         let sources = sources_of(address, key);
-        let worst = sources
+        let highest = sources
             .iter()
             .filter_map(|source| counts.get(source))
             .map(|failures| failures.count_at(now))
             .fold(0.0, f64::max);
-        if worst + 1.0 > BURST {
-            return Err(DECAY_INTERVAL.mul_f64(worst + 1.0 - BURST));
+        if highest + 1.0 > BURST {
+            return Err(DECAY_INTERVAL.mul_f64(highest + 1.0 - BURST));
         }
         if counts.len() + sources.len() > MAX_TRACKED {
             return Err(DECAY_INTERVAL);
         }
         for source in sources {
             let count = counts.get(&source).map_or(0.0, |failures| failures.count_at(now)) + 1.0;
-            counts.insert(source, FailureCount { count, at: now });
+            counts.insert(source, FailureCount { count, updated_at: now });
         }
         Ok(())
     }
 
-    /// Takes back the failure that [`Self::begin`] counted.
+    /// Reverts the failure that [`Self::begin`] counted.
     pub(super) fn record_success(&self, address: IpAddr, key: &str, now: Instant) {
         let mut counts = self.counts();
         for source in sources_of(address, key) {
             if let Some(failures) = counts.get_mut(&source) {
-                *failures = FailureCount { count: (failures.count_at(now) - 1.0).max(0.0), at: now };
+                *failures = FailureCount { count: (failures.count_at(now) - 1.0).max(0.0), updated_at: now };
             }
         }
     }
@@ -90,14 +90,14 @@ mod tests {
     fn failures_are_limited_and_decay_over_time() {
         let attempts = SignInLimiter::default();
         let [address, other_address]: [IpAddr; 2] =
-            ["127.0.0.1", "127.0.0.2"].map(|text| text.parse().expect("an address"));
+            ["127.0.0.1", "127.0.0.2"].map(|text| text.parse().expect("valid address"));
         let now = Instant::now();
         for _ in 0..10 {
             assert_eq!(attempts.begin(address, "K", now), Ok(()));
         }
         let wait = attempts.begin(address, "OTHER", now).expect_err("the address has reached the limit");
         assert!(wait <= DECAY_INTERVAL, "{wait:?}");
-        assert!(attempts.begin(other_address, "K", now).is_err(), "and so has the key");
+        assert!(attempts.begin(other_address, "K", now).is_err(), "the key has reached the limit");
         assert_eq!(attempts.begin(other_address, "OTHER", now), Ok(()));
         let later = now + DECAY_INTERVAL + Duration::from_secs(1);
         assert_eq!(attempts.begin(address, "K", later), Ok(()));
@@ -107,7 +107,7 @@ mod tests {
     #[test]
     fn successful_attempts_are_not_limited() {
         let attempts = SignInLimiter::default();
-        let address = "127.0.0.1".parse().expect("an address");
+        let address = "127.0.0.1".parse().expect("valid address");
         let now = Instant::now();
         for _ in 0..100 {
             assert_eq!(attempts.begin(address, "K", now), Ok(()));

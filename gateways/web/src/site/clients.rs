@@ -48,7 +48,7 @@ impl<T> TruncatedRows<T> {
 
 struct GatewayRow {
     name: String,
-    /// The problem that its self-check found, with the remedy.
+    /// The problem that the gateway's self-check reported, with its remedy.
     problem: Option<String>,
 }
 
@@ -135,7 +135,7 @@ async fn list_sessions(
     // The list takes several requests, and each first waits for all configured namenodes, even a hung one.
     let namenodes = vec![cluster.facts.leader_address().ok_or_else(no_leader)?];
     let admin = Admin::unconnected(&Config { namenodes, ..site.config.clone() });
-    // One more than fits shows whether there is a next page.
+    // Fetch one extra row to detect a next page.
     let request = admin.sessions_after(after.map(SessionId::new), MAX_ROWS + 1);
     let sessions = tokio::time::timeout(site.config.op_timeout, request).await.map_err(|_| no_leader())??;
     let TruncatedRows { rows, omitted } = TruncatedRows::new(&sessions, ClientSessionRow::new);

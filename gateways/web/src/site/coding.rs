@@ -38,7 +38,7 @@ pub(super) struct MediumLine {
 }
 
 impl CodingCard {
-    /// Returns `None` if no block is coded or due to be.
+    /// Builds the card. Returns `None` if no block is erasure-coded or waiting to be.
     pub(super) fn new(summary: &StripeSummary) -> Option<Self> {
         if summary.total() == 0 && summary.waiting.is_empty() {
             return None;
@@ -77,7 +77,7 @@ impl StripeLine {
 }
 
 impl MediaCard {
-    /// Returns `None` if all volumes have the default medium and no class requests another.
+    /// Builds the card. Returns `None` if all volumes have the default medium and no class requests another.
     pub(super) fn new(media: &[MediumSpace], summary: Option<&StripeSummary>) -> Option<Self> {
         let misplaced = summary.map(|summary| summary.misplaced_bytes).filter(|bytes| *bytes > 0).map(size);
         let is_used = misplaced.is_some() || media.iter().any(|space| space.medium != Medium::default());
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn tone_follows_the_margin() {
         let summary = coded(&[(-1, 1), (0, 1), (2, 1), (3, 1)]).stripes.expect("the sample has stripes");
-        let card = CodingCard::new(&summary).expect("there are stripes");
+        let card = CodingCard::new(&summary).expect("the summary has stripes");
         let lines: Vec<_> = card.stripes.iter().map(|line| (line.margin.as_str(), line.tone)).collect();
         assert_eq!(
             lines,

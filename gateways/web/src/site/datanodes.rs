@@ -47,15 +47,15 @@ struct DatanodeCard {
     last_heartbeat: String,
     writers: String,
     volumes: Vec<VolumeView>,
-    /// Directories that could not be opened, and why.
+    /// The path and error of each volume that could not be opened.
     unavailable: Vec<(String, String)>,
 }
 
 struct VolumeView {
     storage: String,
-    /// Its directory, or the beginning of its id.
+    /// The directory of the volume, or a prefix of its id if that is unknown.
     name: String,
-    /// Its medium, unless all volumes of the cluster have the default one.
+    /// The medium; `None` if all volumes of the cluster have the default one.
     medium: Option<Medium>,
     failed: bool,
     failure: Option<String>,
@@ -165,12 +165,12 @@ fn needs_attention(report: &DatanodeReport) -> bool {
 fn troubled_racks(reports: &[&DatanodeReport]) -> Vec<String> {
     let mut racks: BTreeMap<&str, (usize, usize)> = BTreeMap::new();
     for report in reports {
-        let (troubled, all) = racks.entry(&report.rack).or_default();
-        *troubled += usize::from(needs_attention(report));
-        *all += 1;
+        let (affected, total) = racks.entry(&report.rack).or_default();
+        *affected += usize::from(needs_attention(report));
+        *total += 1;
     }
-    let troubled = racks.into_iter().filter(|(_, (troubled, _))| *troubled > 0);
-    troubled.map(|(rack, (troubled, all))| format!("{troubled} of {all} in rack {rack}")).collect()
+    let affected = racks.into_iter().filter(|(_, (affected, _))| *affected > 0);
+    affected.map(|(rack, (affected, total))| format!("{affected} of {total} in rack {rack}")).collect()
 }
 
 pub(super) async fn page(

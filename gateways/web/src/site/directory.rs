@@ -35,7 +35,7 @@ pub(super) struct ListingView {
     next: Option<String>,
     /// The quotas, class and snapshots; `None` inside a snapshot.
     details: Option<DirectoryDetails>,
-    /// The page of the versions below it, in a bucket with versioning.
+    /// The URL of the version listing, if the directory is in a versioned bucket.
     versions: Option<String>,
     is_in_snapshot: bool,
 }
@@ -58,7 +58,7 @@ struct DirectoryEntryView {
 }
 
 impl DirectoryEntryView {
-    fn of(directory: &Path, entry: &client::Entry, users: &HashMap<u32, String>) -> Self {
+    fn new(directory: &Path, entry: &client::Entry, users: &HashMap<u32, String>) -> Self {
         let Attributes { kind: entry_kind, length, mtime, .. } = entry.attributes;
         let is_directory = entry_kind == Kind::Directory;
         let href = directory.join(entry.name.clone()).map(|path| format!("/files/{}", encode(&path)));
@@ -97,7 +97,7 @@ impl ListingView {
         let next = entries.last().filter(|_| more).map(after);
         let is_in_snapshot = client::is_in_snapshot(attributes.inode);
         let details = if is_in_snapshot { None } else { Some(Box::pin(DirectoryDetails::read(client, path)).await) };
-        let entries = entries.iter().map(|entry| DirectoryEntryView::of(path, entry, &users)).collect();
+        let entries = entries.iter().map(|entry| DirectoryEntryView::new(path, entry, &users)).collect();
         let versions = if is_in_snapshot { None } else { versions_link(client, path).await };
         Ok(Self { summary, entries, next, details, versions, is_in_snapshot })
     }
@@ -112,18 +112,18 @@ pub(super) async fn page(
     forms: FormState,
 ) -> Response {
     let listing = ListingView::read(client, target, attributes).await.map_err(|failure| failure.message);
-    show(session, target, listing, status, forms)
+    render_page(session, target, listing, status, forms)
 }
 
 /// Renders the page of a directory, with its listing or the error in its place.
-pub(super) fn show(
+pub(super) fn render_page(
     session: &WebSession,
     target: &RequestPath,
     listing: Result<ListingView, String>,
     status: StatusCode,
     forms: FormState,
 ) -> Response {
-    let here = PathView::of(&target.path);
+    let here = PathView::new(&target.path);
     let frame = PageFrame::new(here.printable.clone(), "files", session);
     render(status, &DirectoryPage { frame, here, listing, later: !target.after.is_empty(), forms })
 }

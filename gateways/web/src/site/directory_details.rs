@@ -14,7 +14,7 @@ const NEWEST_SNAPSHOTS: usize = 5;
 /// The time for which a page waits for the size of a snapshot, which takes longer the more extents have changed.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The settings that apply to a directory. A part that cannot be read has its error, and does not fail the page.
+/// The settings that apply to a directory. A section that cannot be read shows its error instead of failing the page.
 pub(super) struct DirectoryDetails {
     /// The limits of the directory and of its ancestors, nearest first.
     pub(super) quotas: Result<Vec<QuotaMeter>, String>,
@@ -94,7 +94,7 @@ async fn read_class(client: &Client, path: &Path) -> Result<ClassCard, client::E
 }
 
 async fn read_snapshots(client: &Client, path: &Path) -> Option<SnapshotsCard> {
-    // A namenode of an earlier release does not know the request.
+    // Older namenodes do not support this request.
     let directory = client.snapshots(path).await.ok()??;
     let newest = directory.snapshots.iter().rev().take(NEWEST_SNAPSHOTS);
     let newest: Vec<_> = newest.map(|snapshot| measure(client, path, snapshot)).collect();

@@ -20,7 +20,7 @@ impl PageError {
         Self::new(StatusCode::SERVICE_UNAVAILABLE, "this namenode is stopping")
     }
 
-    pub(super) fn forged() -> Self {
+    pub(super) fn invalid_form_token() -> Self {
         let message = "the form belongs to another session; go back, reload the page and try again";
         Self::new(StatusCode::FORBIDDEN, message)
     }

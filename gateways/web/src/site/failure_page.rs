@@ -22,7 +22,7 @@ impl PageError {
         let frame = PageFrame::new("Request failed", "files", session);
         render(
             self.status,
-            &ErrorPage { frame, message: self.message, place: Some((PathView::of(path), PathView::of(ancestor))) },
+            &ErrorPage { frame, message: self.message, place: Some((PathView::new(path), PathView::new(ancestor))) },
         )
     }
 }

@@ -56,7 +56,7 @@ struct ReplicaView {
 }
 
 impl BlockView {
-    fn of(block: &CheckedBlock, stripe: Option<&CheckedStripe>, datanodes: &[DatanodeReport]) -> Self {
+    fn new(block: &CheckedBlock, stripe: Option<&CheckedStripe>, datanodes: &[DatanodeReport]) -> Self {
         let CheckedBlock { wanted, live, .. } = *block;
         let (tone, state) = match (block.condition(stripe), stripe) {
             (BlockCondition::Writing, _) => ("warn", "being written".to_owned()),
@@ -69,17 +69,17 @@ impl BlockView {
             (_, None) => ("good", count(u64::from(live), "replica", "replicas")),
         };
         let unreachable_nodes = unreachable_nodes(block, datanodes);
-        let replica = |place: &ReplicaPlace, tone, problem| ReplicaView {
-            host: place.host.clone(),
-            address: place.address.clone(),
+        let replica = |location: &ReplicaPlace, tone, problem| ReplicaView {
+            host: location.host.clone(),
+            address: location.address.clone(),
             tone,
             problem,
         };
-        let replicas = block.replicas.iter().map(|place| match unreachable_nodes.contains(&place.node) {
-            true => replica(place, "", "unreachable"),
-            false => replica(place, "good", ""),
+        let replicas = block.replicas.iter().map(|location| match unreachable_nodes.contains(&location.node) {
+            true => replica(location, "", "unreachable"),
+            false => replica(location, "good", ""),
         });
-        let damaged = block.bad.iter().map(|place| replica(place, "bad", "damaged"));
+        let damaged = block.bad.iter().map(|location| replica(location, "bad", "damaged"));
         Self {
             id: block.block.to_string(),
             range: format!("{} at {}", size(block.length.get()), size(block.offset)),
@@ -93,8 +93,8 @@ impl BlockView {
 /// Returns the datanodes whose replicas are unreachable. The leader reports only their number, so this picks dead
 /// datanodes first, then those with a failed volume.
 fn unreachable_nodes(block: &CheckedBlock, datanodes: &[DatanodeReport]) -> Vec<NodeId> {
-    let health_rank = |place: &ReplicaPlace| {
-        let report = datanodes.iter().find(|report| report.node == place.node);
+    let health_rank = |replica: &ReplicaPlace| {
+        let report = datanodes.iter().find(|report| report.node == replica.node);
         match report {
             Some(report) if report.liveness != Liveness::Dead => {
                 if report.storages.iter().any(|storage| storage.failed) { 1 } else { 2 }
@@ -102,9 +102,9 @@ fn unreachable_nodes(block: &CheckedBlock, datanodes: &[DatanodeReport]) -> Vec<
             Some(_) | None => 0,
         }
     };
-    let mut places: Vec<&ReplicaPlace> = block.replicas.iter().collect();
-    places.sort_by_key(|place| health_rank(place));
-    places.into_iter().take(block.unreachable as usize).map(|place| place.node).collect()
+    let mut replicas: Vec<&ReplicaPlace> = block.replicas.iter().collect();
+    replicas.sort_by_key(|replica| health_rank(replica));
+    replicas.into_iter().take(block.unreachable as usize).map(|replica| replica.node).collect()
 }
 
 impl Site {
@@ -137,7 +137,7 @@ pub(super) async fn page(
     status: StatusCode,
     forms: FormState,
 ) -> Response {
-    let here = PathView::of(path);
+    let here = PathView::new(path);
     let is_file = attributes.kind == Kind::File;
     // The page must render even if the cluster fails. Owners are then shown as numbers.
     let users = client.user_names().await.unwrap_or_default();
@@ -166,7 +166,10 @@ pub(super) async fn page(
                 let cluster = site.cluster.assess().await;
                 let datanodes = cluster.as_deref().map_or(&[][..], datanodes);
                 (
-                    Ok(blocks.iter().map(|(block, stripe)| BlockView::of(block, stripe.as_ref(), datanodes)).collect()),
+                    Ok(blocks
+                        .iter()
+                        .map(|(block, stripe)| BlockView::new(block, stripe.as_ref(), datanodes))
+                        .collect()),
                     more,
                 )
             }
@@ -197,7 +200,7 @@ mod tests {
     fn unreachable_and_damaged_replicas_are_marked() {
         let mut datanodes = healthy().datanodes.expect("the sample has datanodes");
         datanodes[1].liveness = Liveness::Dead;
-        let place = |node: u64| ReplicaPlace {
+        let replica_on = |node: u64| ReplicaPlace {
             node: NodeId::new(node),
             host: format!("dn{node}"),
             address: format!("127.0.0.1:986{node}"),
@@ -211,20 +214,20 @@ mod tests {
             wanted: 3,
             live: 1,
             unreachable: 1,
-            replicas: vec![place(1), place(2)],
-            bad: vec![place(3)],
+            replicas: vec![replica_on(1), replica_on(2)],
+            bad: vec![replica_on(3)],
             found_bad: Vec::new(),
             unverified: Vec::new(),
         };
         let replica_states = |block: &CheckedBlock, datanodes: &[DatanodeReport]| -> Vec<_> {
             let state_of = |replica: ReplicaView| (replica.host, replica.tone, replica.problem);
-            BlockView::of(block, None, datanodes).replicas.into_iter().map(state_of).collect()
+            BlockView::new(block, None, datanodes).replicas.into_iter().map(state_of).collect()
         };
-        let [one, two, three] = ["dn1", "dn2", "dn3"].map(str::to_owned);
-        let expected = [(one.clone(), "good", ""), (two, "", "unreachable"), (three, "bad", "damaged")];
+        let [dn1, dn2, dn3] = ["dn1", "dn2", "dn3"].map(str::to_owned);
+        let expected = [(dn1.clone(), "good", ""), (dn2, "", "unreachable"), (dn3, "bad", "damaged")];
         assert_eq!(replica_states(&block, &datanodes), expected);
         datanodes[0].storages[0].failed = true;
         block.unreachable = 2;
-        assert_eq!(replica_states(&block, &datanodes)[0], (one, "", "unreachable"), "its volume has failed");
+        assert_eq!(replica_states(&block, &datanodes)[0], (dn1, "", "unreachable"), "the volume of dn1 has failed");
     }
 }

@@ -17,7 +17,7 @@ use crate::site::target::RequestPath;
 impl Site {
     /// Returns a client that acts as the session's user (invariant 2). Fails if the session's key could not be
     /// confirmed.
-    pub(super) async fn client_of(&self, session: &WebSession) -> Result<Client, PageError> {
+    pub(super) async fn client_for(&self, session: &WebSession) -> Result<Client, PageError> {
         session.check_confirmed()?;
         Ok(self.superuser().await?.as_user(session.user.clone()))
     }
@@ -28,14 +28,14 @@ pub(super) async fn root(state: State<Arc<Site>>, session: WebSession, uri: Uri)
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
-    match RequestPath::of(&uri, "/files/") {
-        Ok(target) => show(&site, &session, target, StatusCode::OK, FormState::default()).await,
+    match RequestPath::from_uri(&uri, "/files/") {
+        Ok(target) => render_page(&site, &session, target, StatusCode::OK, FormState::default()).await,
         Err(failure) => failure.page(&session),
     }
 }
 
 /// Renders the page of a path. After a rejected form it does so even if the path cannot be read, to preserve the input.
-pub(super) async fn show(
+pub(super) async fn render_page(
     site: &Site,
     session: &WebSession,
     target: RequestPath,
@@ -46,7 +46,7 @@ pub(super) async fn show(
         true => Err(failure.message),
         false => Ok(failure.page_at(session, &target.path, ancestor)),
     };
-    let response = match site.client_of(session).await {
+    let response = match site.client_for(session).await {
         Ok(client) => match client.lstat(&target.path).await {
             Ok(attributes) if attributes.is_directory() => {
                 return directory::page(&client, session, &target, &attributes, status, forms).await;
@@ -58,7 +58,7 @@ pub(super) async fn show(
         },
         Err(failure) => error_page(failure, &Path::root()),
     };
-    response.unwrap_or_else(|reason| directory::show(session, &target, Err(reason), status, forms))
+    response.unwrap_or_else(|reason| directory::render_page(session, &target, Err(reason), status, forms))
 }
 
 /// Returns the longest prefix of `path` that is an existing directory.

@@ -1,4 +1,4 @@
-//! The findings of the cluster, as far as a user may see them.
+//! The health findings, filtered by the permissions of the user.
 
 use client::health::{Assessment, Cause, DetailedOverview, HealthFinding, Severity};
 
@@ -6,10 +6,10 @@ use super::page::{printable, tone};
 use super::session::WebSession;
 
 /// The causes whose findings name files or directories.
-const NAMING_PATHS: [Cause; 5] =
+const CAUSES_WITH_PATHS: [Cause; 5] =
     [Cause::StuckFile, Cause::LostWrites, Cause::KeptWrites, Cause::LateSnapshot, Cause::LateMirror];
 
-/// A finding with its remedy, in the words of `ashlar admin doctor`.
+/// A finding and its remedy, as `ashlar admin doctor` reports them.
 pub(super) struct FindingCard {
     pub(super) cause: &'static str,
     pub(super) severity: &'static str,
@@ -32,7 +32,7 @@ impl From<&HealthFinding> for FindingCard {
             evidence: text(&finding.what),
             consequences: finding.explains.iter().map(text).collect(),
             remedy: text(&finding.way_out),
-            // They are quoted for a shell already, and must stay exact to be copied.
+            // The commands are already shell-quoted. Escaping them would break copy and paste.
             commands: finding.commands.clone(),
         }
     }
@@ -48,7 +48,7 @@ pub(super) fn visible_overview(cluster: &Assessment, session: &WebSession) -> De
 }
 
 fn remove_paths(DetailedOverview { overview, findings, .. }: &mut DetailedOverview) {
-    for finding in findings.iter_mut().filter(|finding| NAMING_PATHS.contains(&finding.cause)) {
+    for finding in findings.iter_mut().filter(|finding| CAUSES_WITH_PATHS.contains(&finding.cause)) {
         let summary = format!("{}; ashlar admin doctor has the details", finding.cause.name());
         for reason in overview.reasons.iter_mut().filter(|reason| **reason == finding.what) {
             reason.clone_from(&summary);
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn paths_are_removed_from_reasons_and_remedies() {
-        for cause in NAMING_PATHS {
+        for cause in CAUSES_WITH_PATHS {
             let mut overview = coded(&[(0, 1)]).detailed_overview();
             let finding = &mut overview.findings[0];
             finding.cause = cause;
@@ -76,7 +76,7 @@ mod tests {
             finding.commands = vec!["ashlar fs recover /private".to_owned()];
             overview.overview.reasons = vec![finding.what.clone()];
             remove_paths(&mut overview);
-            let json = serde_json::to_string(&overview).expect("plain data");
+            let json = serde_json::to_string(&overview).expect("the overview is serializable");
             assert!(!json.contains("/private") && json.contains(cause.name()), "{json}");
         }
     }

@@ -12,7 +12,7 @@ use types::Path;
 
 use super::Site;
 use super::failure::PageError;
-use super::files::show;
+use super::files::render_page;
 use super::page::printable;
 use super::path::encode;
 use super::session::WebSession;
@@ -42,7 +42,7 @@ pub(super) async fn make_directory(
     uri: Uri,
     Form(form): Form<MkdirForm>,
 ) -> Response {
-    let mut target = match RequestPath::of(&uri, "/make-directory/") {
+    let mut target = match RequestPath::from_uri(&uri, "/make-directory/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
@@ -50,7 +50,7 @@ pub(super) async fn make_directory(
         session.check(&form.form_token)?;
         form.directory.as_deref().map_or(Ok(()), |directory| target.set_path(directory))?;
         let path = child(&target.path, form.name.as_bytes())?;
-        let client = site.client_of(&session).await?;
+        let client = site.client_for(&session).await?;
         client.mkdir(&path, MkdirOptions { mode: 0o755, ..MkdirOptions::default() }).await?;
         Ok::<_, PageError>(path)
     };
@@ -64,7 +64,7 @@ pub(super) async fn make_directory(
                 _ => message,
             };
             let forms = FormState { new_directory: Some(reason), name: form.name, ..FormState::default() };
-            show(&site, &session, target, status, forms).await
+            render_page(&site, &session, target, status, forms).await
         }
     }
 }
@@ -81,18 +81,19 @@ pub(super) async fn take_snapshot(
     uri: Uri,
     Form(form): Form<SnapshotForm>,
 ) -> Response {
-    let target = match RequestPath::of(&uri, "/take-snapshot/") {
+    let target = match RequestPath::from_uri(&uri, "/take-snapshot/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
     let created = async {
         session.check(&form.form_token)?;
-        Ok::<_, PageError>(site.client_of(&session).await?.create_snapshot(&target.path, &form.name).await?)
+        Ok::<_, PageError>(site.client_for(&session).await?.create_snapshot(&target.path, &form.name).await?)
     };
     match created.await {
         Ok(_) => redirect_to(&target.path),
         Err(PageError { status, message }) => {
-            show(&site, &session, target, status, FormState { snapshot: Some(message), ..FormState::default() }).await
+            render_page(&site, &session, target, status, FormState { snapshot: Some(message), ..FormState::default() })
+                .await
         }
     }
 }
@@ -110,7 +111,7 @@ pub(super) async fn rename(
     uri: Uri,
     Form(form): Form<RenameForm>,
 ) -> Response {
-    let target = match RequestPath::of(&uri, "/rename/") {
+    let target = match RequestPath::from_uri(&uri, "/rename/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
@@ -119,7 +120,7 @@ pub(super) async fn rename(
         let bad_request =
             |error| PageError::new(StatusCode::BAD_REQUEST, format!("{}: {error}", printable(form.to.as_bytes())));
         let to = Path::parse(form.to.as_bytes()).map_err(bad_request)?;
-        site.client_of(&session).await?.rename(&target.path, &to, false).await?;
+        site.client_for(&session).await?.rename(&target.path, &to, false).await?;
         Ok::<_, PageError>(to)
     };
     match moved.await {
@@ -132,7 +133,7 @@ pub(super) async fn rename(
                 _ => message,
             };
             let forms = FormState { change: Some(reason), to: Some(form.to), ..FormState::default() };
-            show(&site, &session, target, status, forms).await
+            render_page(&site, &session, target, status, forms).await
         }
     }
 }
@@ -149,19 +150,20 @@ pub(super) async fn remove(
     uri: Uri,
     Form(form): Form<RemoveForm>,
 ) -> Response {
-    let target = match RequestPath::of(&uri, "/remove/") {
+    let target = match RequestPath::from_uri(&uri, "/remove/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
     let removed = async {
         session.check(&form.form_token)?;
-        site.client_of(&session).await?.trash(&target.path, true).await?;
+        site.client_for(&session).await?.trash(&target.path, true).await?;
         Ok::<_, PageError>(target.path.split_last().map_or_else(Path::root, |(parent, _)| parent))
     };
     match removed.await {
         Ok(parent) => redirect_to(&parent),
         Err(PageError { status, message }) => {
-            show(&site, &session, target, status, FormState { change: Some(message), ..FormState::default() }).await
+            render_page(&site, &session, target, status, FormState { change: Some(message), ..FormState::default() })
+                .await
         }
     }
 }

@@ -38,7 +38,7 @@ struct JobCard {
     state: &'static str,
     tone: &'static str,
     paused: bool,
-    /// Whether it can be paused.
+    /// Whether the job can be paused.
     is_pausable: bool,
     /// The consequence of cancelling, shown in the confirmation.
     if_cancelled: &'static str,
@@ -126,10 +126,10 @@ impl Site {
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
-    show(&site, &session, None).await
+    render_page(&site, &session, None).await
 }
 
-async fn show(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
+async fn render_page(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
     let (jobs, tasks) = tokio::join!(site.jobs(), TasksCard::read(site));
     let jobs = match jobs {
         Ok(jobs) => jobs,
@@ -140,7 +140,7 @@ async fn show(site: &Site, session: &WebSession, alert: Option<PageError>) -> Re
     let page = JobsPage {
         frame: PageFrame::new("Jobs", "jobs", session),
         running: running.into_iter().map(JobCard::from).collect(),
-        // The newest first.
+        // Show the newest first.
         ended: ended.into_iter().rev().map(JobCard::from).collect(),
         tasks: tasks.map_err(|error| error.message),
         may_control: session.superuser,
@@ -160,7 +160,7 @@ pub(super) struct JobForm {
 pub(super) async fn control(State(site): State<Arc<Site>>, session: WebSession, Form(form): Form<JobForm>) -> Response {
     match form.execute(&site, &session).await {
         Ok(()) => Redirect::to("/jobs").into_response(),
-        Err(failure) => show(&site, &session, Some(failure)).await,
+        Err(failure) => render_page(&site, &session, Some(failure)).await,
     }
 }
 
@@ -217,8 +217,8 @@ mod tests {
             (card.percent, card.progress.as_str(), card.eta.as_deref()),
             (25, "1.00MiB of 4.00MiB", Some("61 s"))
         );
-        let leaving = Job { plan: JobPlan::Decommission { node: NodeId::new(3) }, done: 1000, total: 0, ..job };
-        let card = JobCard::from(&leaving);
+        let decommission = Job { plan: JobPlan::Decommission { node: NodeId::new(3) }, done: 1000, total: 0, ..job };
+        let card = JobCard::from(&decommission);
         assert_eq!(
             (card.description.as_str(), card.percent, card.progress.as_str()),
             ("decommission datanode 3", 0, "")

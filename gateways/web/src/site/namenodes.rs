@@ -44,11 +44,11 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
     let Some(cluster) = site.cluster.assess().await else { return PageError::stopping().page(&session) };
     let facts = &cluster.facts;
     let leader = facts.leader();
-    let group = leader.or_else(|| facts.namenodes.iter().find_map(|answer| answer.status.as_ref().ok()));
-    let member = |answer: &Answer| {
-        let address = answer.address.clone();
+    let group = leader.or_else(|| facts.namenodes.iter().find_map(|namenode| namenode.status.as_ref().ok()));
+    let member = |namenode: &Answer| {
+        let address = namenode.address.clone();
         let configured = group.and_then(|group| group.members.iter().find(|member| member.address == address));
-        match &answer.status {
+        match &namenode.status {
             Ok(status) => {
                 let is_leader = facts.claimed_leader().is_some_and(|leader| leader.node == status.node);
                 let votes = group.and_then(|group| group.members.iter().find(|member| member.node == status.node));
@@ -100,7 +100,7 @@ pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> 
         term: facts
             .namenodes
             .iter()
-            .filter_map(|answer| answer.status.as_ref().ok())
+            .filter_map(|namenode| namenode.status.as_ref().ok())
             .map(|s| s.term)
             .max()
             .unwrap_or(0),

@@ -101,8 +101,8 @@ pub(super) fn interval(interval: Duration) -> String {
 
 /// Formats a time as `2026-05-14 09:30:21 UTC`.
 pub(super) fn format_time(time: Timestamp) -> String {
-    let at = std::time::UNIX_EPOCH + Duration::from_nanos(time.nanos());
-    let text = humantime::format_rfc3339_seconds(at).to_string();
+    let system_time = std::time::UNIX_EPOCH + Duration::from_nanos(time.nanos());
+    let text = humantime::format_rfc3339_seconds(system_time).to_string();
     text.replace('T', " ").replace('Z', " UTC")
 }
 
@@ -110,10 +110,10 @@ pub(super) fn format_time(time: Timestamp) -> String {
 pub(super) fn mode(mode: u32) -> String {
     let special = [(0o4000, 2, 's', 'S'), (0o2000, 5, 's', 'S'), (0o1000, 8, 't', 'T')];
     let mut text: Vec<char> =
-        (0..9).map(|at| if mode & (0o400 >> at) == 0 { '-' } else { ['r', 'w', 'x'][at % 3] }).collect();
-    for (bit, at, with, without) in special {
+        (0..9).map(|index| if mode & (0o400 >> index) == 0 { '-' } else { ['r', 'w', 'x'][index % 3] }).collect();
+    for (bit, index, executable, not_executable) in special {
         if mode & bit != 0 {
-            text[at] = if text[at] == 'x' { with } else { without };
+            text[index] = if text[index] == 'x' { executable } else { not_executable };
         }
     }
     text.into_iter().collect()

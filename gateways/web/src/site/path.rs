@@ -60,7 +60,7 @@ mod tests {
         for bytes in
             [&b"/a/b c"[..], b"/<script>alert(1)</script>", b"/\xff\xfe/%41", "/\u{e9}\u{20ac}?#&\"'".as_bytes()]
         {
-            let path = Path::parse(bytes).expect("legal");
+            let path = Path::parse(bytes).expect("valid path");
             let url = encode(&path);
             assert!(url.bytes().all(|byte| is_unreserved(byte) || b"%/".contains(&byte)), "{url}");
             assert_eq!(Path::parse(&[b"/", &decode(&url)[..]].concat()), Ok(path));

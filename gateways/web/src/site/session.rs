@@ -58,16 +58,16 @@ impl fmt::Debug for WebSession {
 impl WebSession {
     /// Returns a session for one request that carries an access key. It has no form token, so it cannot change
     /// anything.
-    pub(super) fn of_request(user: User, access_key: String, superuser: bool) -> Self {
+    pub(super) fn for_request(user: User, access_key: String, superuser: bool) -> Self {
         Self { user, access_key, form_token: String::new(), superuser, unconfirmed: None, last_used: Instant::now() }
     }
 
     /// Rejects a form that lacks this session's token (invariant 3 of the site).
     pub(super) fn check(&self, form_token: &str) -> Result<(), PageError> {
-        if self.has_form_token(form_token) { Ok(()) } else { Err(PageError::forged()) }
+        if self.has_form_token(form_token) { Ok(()) } else { Err(PageError::invalid_form_token()) }
     }
 
-    /// Refuses unless the key was found valid for this request (invariant 6 of the site).
+    /// Fails unless the key was validated for this request (invariant 6 of the site).
     pub(super) fn check_confirmed(&self) -> Result<(), PageError> {
         self.unconfirmed.clone().map_or(Ok(()), |reason| Err(PageError::new(StatusCode::SERVICE_UNAVAILABLE, reason)))
     }
@@ -138,11 +138,12 @@ impl SessionStore {
 }
 
 impl Site {
-    /// Returns the session of a request, with the present rights of its key. Ends it if the key is gone or its user is disabled.
-    pub(super) async fn session_of(&self, parts: &Parts) -> Option<WebSession> {
+    /// Returns the session of a request, with the current permissions of its key. Ends the session if the key was
+    /// deleted or its user is disabled.
+    pub(super) async fn find_session(&self, parts: &Parts) -> Option<WebSession> {
         let encrypted = parts.extensions.get::<RequestOrigin>()?.encrypted;
         let session = self.sessions.find(&parts.headers, encrypted)?;
-        match self.rights_of(&session.access_key).await {
+        match self.look_up_key(&session.access_key).await {
             Ok(Some((user, superuser))) => Some(WebSession { user, superuser, ..session }),
             Ok(None) => {
                 self.sessions.end(&parts.headers, encrypted);
@@ -153,7 +154,7 @@ impl Site {
     }
 
     /// Returns the user of a valid key, and whether that is a superuser.
-    async fn rights_of(&self, id: &str) -> Result<Option<(User, bool)>, client::Error> {
+    async fn look_up_key(&self, id: &str) -> Result<Option<(User, bool)>, client::Error> {
         match self.superuser().await?.with_op_timeout(KEY_LOOKUP_TIMEOUT).objects().access_key(id).await {
             Ok(key) if key.disabled => Ok(None),
             Ok(key) => Ok(Some((key.user.clone(), self.is_superuser(&key.user).await?))),
@@ -170,7 +171,7 @@ fn cookie_name(encrypted: bool) -> &'static str {
 fn cookie(token: &str, encrypted: bool, rest: &str) -> HeaderValue {
     let secure = if encrypted { "; Secure" } else { "" };
     let text = format!("{}={token}; Path=/; SameSite=Strict; HttpOnly{secure}{rest}", cookie_name(encrypted));
-    HeaderValue::from_str(&text).expect("hexadecimal digits are legal in a header")
+    HeaderValue::from_str(&text).expect("the cookie is a valid header value")
 }
 
 fn token(headers: &HeaderMap, encrypted: bool) -> Option<String> {
@@ -191,7 +192,7 @@ impl FromRequestParts<Arc<Site>> for WebSession {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Self, Response> {
-        site.session_of(parts).await.ok_or_else(|| {
+        site.find_session(parts).await.ok_or_else(|| {
             let return_to = match parts.method {
                 Method::GET | Method::HEAD => parts.uri.path_and_query().map(|path| path.as_str().to_owned()),
                 // Return to the page that contains the form.
@@ -206,7 +207,7 @@ impl OptionalFromRequestParts<Arc<Site>> for WebSession {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, site: &Arc<Site>) -> Result<Option<Self>, Response> {
-        Ok(site.session_of(parts).await)
+        Ok(site.find_session(parts).await)
     }
 }
 
@@ -238,9 +239,9 @@ mod tests {
     }
 
     fn headers(cookie: &HeaderValue) -> HeaderMap {
-        let pair = cookie.to_str().expect("text").split(';').next().expect("a pair").to_owned();
+        let pair = cookie.to_str().expect("ASCII header").split(';').next().expect("a name-value pair").to_owned();
         let mut headers = HeaderMap::new();
-        headers.insert(COOKIE, format!("other=1; {pair}").parse().expect("legal"));
+        headers.insert(COOKIE, format!("other=1; {pair}").parse().expect("valid header"));
         headers
     }
 
@@ -248,7 +249,7 @@ mod tests {
     fn cookie_identifies_session_until_sign_out() {
         let sessions = SessionStore::new(Duration::from_secs(60));
         let cookie = sessions.begin(user(), "K".to_owned(), false, false).expect("random bytes");
-        let text = cookie.to_str().expect("text");
+        let text = cookie.to_str().expect("ASCII header");
         assert!(text.contains("HttpOnly") && text.contains("SameSite=Strict") && text.contains("Path=/"), "{text}");
         let headers = headers(&cookie);
         let session = sessions.find(&headers, false).expect("signed in");
@@ -256,22 +257,24 @@ mod tests {
         assert!(
             session.has_form_token(&session.form_token) && !session.has_form_token("") && !session.has_form_token("x")
         );
-        assert!(!format!("{session:?}").contains(&session.form_token), "tokens are not for logs");
-        assert!(sessions.end(&headers, false).to_str().expect("text").contains("Max-Age=0"));
+        assert!(!format!("{session:?}").contains(&session.form_token), "debug output must not contain the token");
+        assert!(sessions.end(&headers, false).to_str().expect("ASCII header").contains("Max-Age=0"));
         assert!(sessions.find(&headers, false).is_none());
         assert!(sessions.find(&HeaderMap::new(), false).is_none());
     }
 
-    /// Another host of the domain can set a cookie with the plain name.
+    /// Another host of the domain can set a cookie without the `__Host-` prefix.
     #[test]
     fn tls_cookie_is_secure_and_host_only() {
         let sessions = SessionStore::new(Duration::from_secs(60));
         let cookie = sessions.begin(user(), "K".to_owned(), false, true).expect("random bytes");
-        let text = cookie.to_str().expect("text");
+        let text = cookie.to_str().expect("ASCII header");
         assert!(text.starts_with("__Host-ashlar_session=") && text.contains("; Secure"), "{text}");
         assert!(sessions.find(&headers(&cookie), true).is_some());
-        let plain = HeaderValue::from_str(text.trim_start_matches("__Host-")).expect("legal");
-        assert!(sessions.find(&headers(&plain), true).is_none() && sessions.find(&headers(&cookie), false).is_none());
+        let unprefixed = HeaderValue::from_str(text.trim_start_matches("__Host-")).expect("valid header");
+        assert!(
+            sessions.find(&headers(&unprefixed), true).is_none() && sessions.find(&headers(&cookie), false).is_none()
+        );
     }
 
     #[test]

@@ -188,7 +188,7 @@ pub(super) async fn sign_out(
     Form(form): Form<SignOutForm>,
 ) -> Response {
     if !session.has_form_token(&form.form_token) {
-        return PageError::forged().page(&session);
+        return PageError::invalid_form_token().page(&session);
     }
     with_cookie(Redirect::to("/sign-in").into_response(), site.sessions.end(&headers, origin.encrypted))
 }

@@ -19,7 +19,7 @@ pub(super) struct PathView {
 }
 
 impl PathView {
-    pub(super) fn of(path: &Path) -> Self {
+    pub(super) fn new(path: &Path) -> Self {
         let mut crumbs = vec![("/".to_owned(), "/files/".to_owned())];
         let mut prefix = Path::root();
         for name in path.names() {
@@ -34,7 +34,7 @@ impl PathView {
     }
 }
 
-/// Returns the address of the versions of a path, if it lies in a bucket with versioning.
+/// Returns the URL of the version listing of a path, if it is in a versioned bucket.
 pub(super) async fn versions_link(client: &Client, path: &Path) -> Option<String> {
     client.objects().versioned_bucket_of(path).await.ok()?.map(|_| format!("/versions/{}", encode(path)))
 }
@@ -57,7 +57,7 @@ pub(super) struct RequestPath {
 }
 
 impl RequestPath {
-    pub(super) fn of(uri: &Uri, prefix: &str) -> Result<Self, PageError> {
+    pub(super) fn from_uri(uri: &Uri, prefix: &str) -> Result<Self, PageError> {
         let rest = uri.path().strip_prefix(prefix).unwrap_or_default();
         let after =
             uri.query().into_iter().flat_map(|query| query.split('&')).find_map(|pair| pair.strip_prefix("after="));

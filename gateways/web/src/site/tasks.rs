@@ -1,4 +1,4 @@
-//! The background tasks of the leader, for the page of jobs.
+//! The background tasks of the leader, as shown on `/jobs`.
 
 use client::BackgroundTask;
 use client::health::Assessment;
@@ -12,7 +12,7 @@ use super::page::{age, format_time, printable, size};
 pub(super) struct TasksCard {
     /// The time since the leader's election, which the counters cover.
     pub(super) period: String,
-    /// The tasks, those that are paused, blocked or have work left first; empty without a leader.
+    /// The tasks, with paused, blocked and busy ones first; empty without a leader.
     pub(super) rows: Vec<TaskRow>,
     /// The data that lacks redundancy or waits to be coded. A task may not be able to work on it yet.
     pub(super) backlog: Vec<String>,
@@ -66,7 +66,7 @@ impl TaskRow {
 }
 
 fn backlog(cluster: &Assessment) -> Vec<String> {
-    let nonzero = |number, one, many| (number > 0).then(|| count(number, one, many));
+    let nonzero = |number, singular, plural| (number > 0).then(|| count(number, singular, plural));
     let mut lines = Vec::new();
     if let Some(blocks) = cluster.overview().redundancy {
         lines.extend(nonzero(blocks.missing, "missing block", "missing blocks"));

@@ -12,7 +12,7 @@ use crate::origin::RequestOrigin;
 
 /// Returns a site whose cluster is unreachable.
 fn site() -> Arc<Site> {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let sealing = SealingKey::create(&dir.path().join("secrets.key")).expect("a key");
     // Nothing listens on port 1.
     let op_timeout = Duration::from_millis(20);
@@ -29,7 +29,7 @@ fn origin() -> RequestOrigin {
 fn sign_in(site: &Site, uid: u32) -> (String, String) {
     let user = User { uid, gid: uid, groups: Vec::new() };
     let cookie = site.sessions.begin(user, "KEY".to_owned(), uid == 0, false).expect("random bytes");
-    let cookie = cookie.to_str().expect("text").split(';').next().expect("a pair").to_owned();
+    let cookie = cookie.to_str().expect("valid UTF-8").split(';').next().expect("a name-value pair").to_owned();
     let mut headers = HeaderMap::new();
     headers.insert(COOKIE, cookie.parse().expect("valid"));
     let token = site.sessions.find(&headers, false).expect("signed in").form_token;
@@ -46,13 +46,13 @@ async fn send(site: &Arc<Site>, method: &str, path: &str, cookie: Option<&str>, 
         .body(Body::from(form.to_owned()))
         .expect("valid");
     request.extensions_mut().insert(origin());
-    let response = router(Arc::clone(site)).oneshot(request).await.expect("never fails");
+    let response = router(Arc::clone(site)).oneshot(request).await.expect("the router is infallible");
     (response.status(), response)
 }
 
 async fn text(response: Response) -> String {
     let bytes = response.into_body().collect().await.expect("a body").to_bytes();
-    String::from_utf8(bytes.to_vec()).expect("text")
+    String::from_utf8(bytes.to_vec()).expect("valid UTF-8")
 }
 
 /// Checks invariant 1 for every route and method.
@@ -60,18 +60,18 @@ async fn text(response: Response) -> String {
 async fn every_route_requires_a_session() {
     let other = site();
     let site = site();
-    let (ended, token) = sign_in(&site, 0);
-    send(&site, "POST", "/sign-out", Some(&ended), &format!("form_token={token}")).await;
-    let invented = format!("ashlar_session={}", "0".repeat(64));
+    let (signed_out, token) = sign_in(&site, 0);
+    send(&site, "POST", "/sign-out", Some(&signed_out), &format!("form_token={token}")).await;
+    let forged = format!("ashlar_session={}", "0".repeat(64));
     let (foreign, _) = sign_in(&other, 0);
     let paths = routes().into_iter().map(|(path, _)| path.replace("{*path}", "a/b"));
     for path in paths.filter(|path| path != "/sign-in" && !path.starts_with("/assets/")) {
-        for cookie in [None, Some(&*invented), Some(&*ended), Some(&*foreign)] {
+        for cookie in [None, Some(&*forged), Some(&*signed_out), Some(&*foreign)] {
             for method in ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"] {
                 let (status, response) =
                     send(&site, method, &path, cookie, &format!("form_token={token}&name=d")).await;
-                let is_refused = match response.headers().get(LOCATION).map(|to| to.to_str().expect("text")) {
-                    // Loading the address of a form again leads to its page.
+                let is_refused = match response.headers().get(LOCATION).map(|to| to.to_str().expect("valid UTF-8")) {
+                    // A GET of a form's URL redirects to the page that contains the form.
                     Some(to) => to.starts_with("/sign-in") || (method != "POST" && to.starts_with("/files")),
                     None => [StatusCode::UNAUTHORIZED, StatusCode::METHOD_NOT_ALLOWED].contains(&status),
                 };
@@ -94,25 +94,25 @@ async fn changes_require_the_form_token() {
     }
     let (status, response) = send(&site, "POST", "/sign-out", Some(&cookie), &format!("form_token={token}")).await;
     let expired_cookie =
-        response.headers().get(SET_COOKIE).expect("the cookie is deleted").to_str().expect("text").to_owned();
+        response.headers().get(SET_COOKIE).expect("the cookie is deleted").to_str().expect("valid UTF-8").to_owned();
     assert!(status.is_redirection() && expired_cookie.contains("Max-Age=0"), "{expired_cookie}");
     let (status, _) = send(&site, "GET", "/sign-in", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::OK, "the session has ended");
 }
 
 #[tokio::test]
-async fn audit_is_for_superusers() {
+async fn audit_page_requires_superuser() {
     let site = site();
     let (cookie, _) = sign_in(&site, 1000);
     let (status, response) = send(&site, "GET", "/audit", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::FORBIDDEN);
-    assert!(!text(response).await.contains("href=\"/audit\""), "and there is no tab for it");
+    assert!(!text(response).await.contains("href=\"/audit\""), "the audit tab must be hidden");
     let (status, _) = send(&site, "GET", "/api/v1/audit", Some(&cookie), "").await;
     assert_eq!(status, StatusCode::FORBIDDEN);
 }
 
 #[tokio::test]
-async fn clients_are_for_superusers() {
+async fn clients_page_requires_superuser() {
     let site = site();
     let (cookie, _) = sign_in(&site, 1000);
     let (status, response) = send(&site, "GET", "/clients", Some(&cookie), "").await;
@@ -121,7 +121,7 @@ async fn clients_are_for_superusers() {
 }
 
 #[tokio::test]
-async fn clients_of_unreachable_cluster_are_unknown_not_absent() {
+async fn unreachable_cluster_shows_clients_as_unknown() {
     let site = site();
     let (cookie, _) = sign_in(&site, 0);
     let (status, response) = send(&site, "GET", "/clients", Some(&cookie), "").await;
@@ -153,13 +153,13 @@ async fn responses_carry_security_headers() {
     let (cookie, _) = sign_in(&site, 0);
     for path in ["/sign-in", "/", "/no/such", "/assets/page.js"] {
         let (_, response) = send(&site, "GET", path, Some(&cookie), "").await;
-        let policy = response.headers().get(CONTENT_SECURITY_POLICY).expect("a policy").to_str().expect("text");
+        let policy = response.headers().get(CONTENT_SECURITY_POLICY).expect("a policy").to_str().expect("valid UTF-8");
         assert!(policy.contains("default-src 'none'") && !policy.contains("unsafe"), "{path}: {policy}");
-        assert_eq!(response.headers().get(X_CONTENT_TYPE_OPTIONS).expect("set"), "nosniff");
+        assert_eq!(response.headers().get(X_CONTENT_TYPE_OPTIONS).expect("the header is set"), "nosniff");
     }
     // Responses to a signed-in user must not be cached.
     let (_, response) = send(&site, "GET", "/", Some(&cookie), "").await;
-    assert_eq!(response.headers().get(CACHE_CONTROL).expect("set"), "no-store");
+    assert_eq!(response.headers().get(CACHE_CONTROL).expect("the header is set"), "no-store");
 }
 
 #[tokio::test]
@@ -204,17 +204,21 @@ async fn rejected_form_keeps_path_and_input() {
         assert!(page.contains(part), "{part} is not in {page}");
     }
     let (_, response) = send(&site, "GET", "/make-directory/photos/2026", Some(&cookie), "").await;
-    assert_eq!(response.headers().get(LOCATION).expect("a redirect"), "/files/photos/2026", "after a reload");
+    assert_eq!(
+        response.headers().get(LOCATION).expect("a redirect"),
+        "/files/photos/2026",
+        "a reload must redirect to the directory"
+    );
     let (_, response) = send(&site, "GET", "/files/photos/2026", Some(&cookie), "").await;
     assert!(text(response).await.contains("href=\"/files/photos\""), "the parent is linked");
 }
 
 #[tokio::test]
-async fn sign_in_returns_to_the_page_of_the_form() {
+async fn sign_in_redirects_back_to_form_page() {
     let site = site();
     let mut request = Request::post("/make-directory/a").body(Body::empty()).expect("valid");
     request.headers_mut().insert("referer", "http://127.0.0.1:8030/files/a?after=b".parse().expect("valid"));
     request.extensions_mut().insert(origin());
-    let response = router(site).oneshot(request).await.expect("never fails");
+    let response = router(site).oneshot(request).await.expect("the router is infallible");
     assert_eq!(response.headers().get(LOCATION).expect("a redirect"), "/sign-in?next=%2Ffiles%2Fa%3Fafter%3Db");
 }

@@ -14,7 +14,7 @@ use types::{Path, count};
 
 use super::Site;
 use super::failure::PageError;
-use super::files::show;
+use super::files::render_page;
 use super::page::printable;
 use super::path::{decode, encode, encode_query};
 use super::session::WebSession;
@@ -28,8 +28,8 @@ const MAX_LISTED_ERRORS: usize = 10;
 
 pub(super) async fn download(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
     let opened = async {
-        let RequestPath { path, .. } = RequestPath::of(&uri, "/download/")?;
-        let reader = site.client_of(&session).await?.open_pinned(&path).await?;
+        let RequestPath { path, .. } = RequestPath::from_uri(&uri, "/download/")?;
+        let reader = site.client_for(&session).await?.open_pinned(&path).await?;
         Ok::<_, PageError>((path, reader))
     };
     match opened.await {
@@ -48,7 +48,7 @@ fn file_response(path: &Path, reader: FileReader) -> Response {
     attachment(name, length, Body::from_stream(chunks))
 }
 
-/// Returns a download. Whatever it contains, the browser shows none of it as a page of this site.
+/// Returns a download response, with headers that prevent the browser from rendering it as a page of this site.
 pub(super) fn attachment(name: &[u8], length: u64, body: Body) -> Response {
     let mut response = Response::new(body);
     let headers = response.headers_mut();
@@ -63,10 +63,10 @@ pub(super) fn attachment(name: &[u8], length: u64, body: Body) -> Response {
 /// bytes with a placeholder.
 fn disposition(name: &[u8]) -> HeaderValue {
     let text = String::from_utf8_lossy(name);
-    let is_plain = |character: char| (character.is_ascii_graphic() || character == ' ') && !"\"\\%".contains(character);
-    let plain: String = text.chars().map(|character| if is_plain(character) { character } else { '_' }).collect();
-    let header = format!("attachment; filename=\"{plain}\"; filename*=UTF-8''{}", encode_query(text.as_bytes()));
-    HeaderValue::from_str(&header).expect("printable ASCII is legal in a header")
+    let is_safe = |character: char| (character.is_ascii_graphic() || character == ' ') && !"\"\\%".contains(character);
+    let fallback: String = text.chars().map(|character| if is_safe(character) { character } else { '_' }).collect();
+    let header = format!("attachment; filename=\"{fallback}\"; filename*=UTF-8''{}", encode_query(text.as_bytes()));
+    HeaderValue::from_str(&header).expect("printable ASCII is a valid header value")
 }
 
 fn read_error(error: &MultipartError) -> PageError {
@@ -85,7 +85,7 @@ struct UploadForm {
 /// Handles an upload form: `form_token`, optionally `directory` and `overwrite`, then the files, each optionally
 /// preceded by a `name`.
 pub(super) async fn upload(State(site): State<Arc<Site>>, session: WebSession, uri: Uri, form: Multipart) -> Response {
-    let mut target = match RequestPath::of(&uri, "/upload/") {
+    let mut target = match RequestPath::from_uri(&uri, "/upload/") {
         Ok(target) => target,
         Err(failure) => return failure.page(&session),
     };
@@ -107,7 +107,7 @@ pub(super) async fn upload(State(site): State<Arc<Site>>, session: WebSession, u
     if stored > 0 {
         errors.push(format!("{} stored", count(stored, "other file is", "other files are")));
     }
-    show(&site, &session, target, status, FormState { upload: errors, overwrite, ..FormState::default() }).await
+    render_page(&site, &session, target, status, FormState { upload: errors, overwrite, ..FormState::default() }).await
 }
 
 impl UploadForm {
@@ -154,13 +154,13 @@ impl UploadForm {
     ) -> Result<(), PageError> {
         // The token must be checked before any byte is stored (invariant 3).
         if !self.has_valid_token {
-            return Err(PageError::forged());
+            return Err(PageError::invalid_form_token());
         }
         if name.is_empty() {
             return Err(PageError::new(StatusCode::BAD_REQUEST, "no file was selected"));
         }
         let path = child(directory, name)?;
-        let stored = store(&site.client_of(session).await?, &path, self.overwrite, field).await;
+        let stored = store(&site.client_for(session).await?, &path, self.overwrite, field).await;
         stored.map_err(|failure| match failure.status {
             StatusCode::CONFLICT if !self.overwrite => {
                 let remedy = "to overwrite it, select the replace option and upload it again";
@@ -174,12 +174,12 @@ impl UploadForm {
 /// Returns the file name of a multipart field. Without a script, browsers encode only quotation marks (`%22`) and line
 /// ends (`%0D`, `%0A`). Some also send the directory, which is removed.
 fn file_name(headers: &HeaderMap) -> Vec<u8> {
-    const MARK: &[u8] = b"filename=\"";
+    const MARKER: &[u8] = b"filename=\"";
     let header = headers.get(CONTENT_DISPOSITION).map_or(&b""[..], HeaderValue::as_bytes);
-    let Some(start) = header.windows(MARK.len()).position(|bytes| bytes.eq_ignore_ascii_case(MARK)) else {
+    let Some(start) = header.windows(MARKER.len()).position(|bytes| bytes.eq_ignore_ascii_case(MARKER)) else {
         return Vec::new();
     };
-    let name = &header[start + MARK.len()..];
+    let name = &header[start + MARKER.len()..];
     let name = &name[..name.iter().rposition(|byte| *byte == b'"').unwrap_or(name.len())];
     let name = name.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
     let mut decoded = Vec::with_capacity(name.len());
@@ -242,7 +242,7 @@ mod tests {
         let parse = |name: &str| {
             let mut headers = HeaderMap::new();
             let value = format!("form-data; name=\"file\"; filename=\"{name}\"");
-            headers.insert(CONTENT_DISPOSITION, HeaderValue::from_bytes(value.as_bytes()).expect("legal"));
+            headers.insert(CONTENT_DISPOSITION, HeaderValue::from_bytes(value.as_bytes()).expect("valid header"));
             file_name(&headers)
         };
         for (name, expected) in [

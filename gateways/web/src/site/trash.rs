@@ -51,8 +51,8 @@ impl From<&TrashItem> for TrashItemView {
 }
 
 impl Site {
-    async fn trash_of(&self, session: &WebSession) -> Result<Vec<TrashItem>, PageError> {
-        let client = self.client_of(session).await?;
+    async fn list_trash(&self, session: &WebSession) -> Result<Vec<TrashItem>, PageError> {
+        let client = self.client_for(session).await?;
         let (mut items, mut more) = client.trash_page(Some(session.user.uid), None).await?;
         while more {
             let (mut page, has_more) = client.trash_page(Some(session.user.uid), items.last()).await?;
@@ -64,11 +64,11 @@ impl Site {
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession) -> Response {
-    show(&site, &session, None).await
+    render_page(&site, &session, None).await
 }
 
-async fn show(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
-    let items = match site.trash_of(session).await {
+async fn render_page(site: &Site, session: &WebSession, alert: Option<PageError>) -> Response {
+    let items = match site.list_trash(session).await {
         Ok(items) => items,
         Err(failure) => return alert.unwrap_or(failure).page(session),
     };
@@ -98,11 +98,11 @@ pub(super) async fn control(
 ) -> Response {
     let outcome = async {
         session.check(&form.form_token)?;
-        let client = site.client_of(&session).await?;
+        let client = site.client_for(&session).await?;
         let uid = session.user.uid;
         match (form.action.as_str(), form.item) {
             ("restore", Some(item)) => {
-                let items = site.trash_of(&session).await?;
+                let items = site.list_trash(&session).await?;
                 client.restore_trash(uid, TrashId::new(item), None, true).await?;
                 let from =
                     items.iter().find(|candidate| candidate.item.get() == item).and_then(|item| item.from.path());
@@ -118,6 +118,6 @@ pub(super) async fn control(
     };
     match outcome.await {
         Ok(next) => Redirect::to(&next).into_response(),
-        Err(failure) => show(&site, &session, Some(failure)).await,
+        Err(failure) => render_page(&site, &session, Some(failure)).await,
     }
 }

@@ -48,7 +48,7 @@ struct VersionView {
 }
 
 impl VersionView {
-    fn of(item: &VersionItem) -> Option<Self> {
+    fn from_item(item: &VersionItem) -> Option<Self> {
         let version = item.version?;
         Some(Self {
             key: printable(&item.key),
@@ -92,13 +92,13 @@ fn parse_id(text: &str) -> Result<VersionId, PageError> {
 }
 
 pub(super) async fn page(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
-    show(&site, &session, &uri, None).await
+    render_page(&site, &session, &uri, None).await
 }
 
-async fn show(site: &Site, session: &WebSession, uri: &Uri, alert: Option<PageError>) -> Response {
+async fn render_page(site: &Site, session: &WebSession, uri: &Uri, alert: Option<PageError>) -> Response {
     let listed = async {
-        let RequestPath { path, after } = RequestPath::of(uri, PREFIX)?;
-        let client = site.client_of(session).await?;
+        let RequestPath { path, after } = RequestPath::from_uri(uri, PREFIX)?;
+        let client = site.client_for(session).await?;
         let (bucket, key) = bucket_of(&client, &path).await?;
         let is_directory = client.lstat(&path).await.is_ok_and(|found| found.is_directory());
         let prefix = if is_directory && !key.is_empty() { [&key[..], b"/"].concat() } else { key.clone() };
@@ -119,8 +119,8 @@ async fn show(site: &Site, session: &WebSession, uri: &Uri, alert: Option<PageEr
         Ok(listed) => listed,
         Err(failure) => return alert.unwrap_or(failure).page(session),
     };
-    let here = PathView::of(&path);
-    let rows: Vec<VersionView> = page.items.iter().filter_map(VersionView::of).collect();
+    let here = PathView::new(&path);
+    let rows: Vec<VersionView> = page.items.iter().filter_map(VersionView::from_item).collect();
     let next = rows
         .last()
         .filter(|_| page.more)
@@ -133,7 +133,7 @@ async fn show(site: &Site, session: &WebSession, uri: &Uri, alert: Option<PageEr
 #[derive(Deserialize)]
 pub(super) struct RestoreForm {
     form_token: String,
-    /// Percent-encoded, because a key need not be text.
+    /// The key, percent-encoded because it may not be UTF-8.
     key: String,
     version: String,
 }
@@ -146,24 +146,24 @@ pub(super) async fn restore(
 ) -> Response {
     let restored = async {
         session.check(&form.form_token)?;
-        let RequestPath { path, .. } = RequestPath::of(&uri, PREFIX)?;
-        let client = site.client_of(&session).await?;
+        let RequestPath { path, .. } = RequestPath::from_uri(&uri, PREFIX)?;
+        let client = site.client_for(&session).await?;
         let (bucket, _) = bucket_of(&client, &path).await?;
         client.objects().restore_version(&bucket, &decode(&form.key), Some(parse_id(&form.version)?)).await?;
         Ok::<_, PageError>(path)
     };
     match restored.await {
         Ok(path) => Redirect::to(&format!("{PREFIX}{}", encode(&path))).into_response(),
-        Err(failure) => show(&site, &session, &uri, Some(failure)).await,
+        Err(failure) => render_page(&site, &session, &uri, Some(failure)).await,
     }
 }
 
 pub(super) async fn download(State(site): State<Arc<Site>>, session: WebSession, uri: Uri) -> Response {
     let key = decode(parameter(&uri, "key").unwrap_or_default());
     let opened = async {
-        let RequestPath { path, .. } = RequestPath::of(&uri, "/download-version/")?;
+        let RequestPath { path, .. } = RequestPath::from_uri(&uri, "/download-version/")?;
         let id = parse_id(parameter(&uri, "version").unwrap_or_default())?;
-        let client = site.client_of(&session).await?;
+        let client = site.client_for(&session).await?;
         let (bucket, _) = bucket_of(&client, &path).await?;
         let found = client.objects().open_version(&bucket, &key, Some(id), false).await?;
         found.value.ok_or_else(|| {
