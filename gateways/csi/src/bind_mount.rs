@@ -32,9 +32,9 @@ impl DirectoryId {
 
 /// Returns the identity of a directory, and whether it is a mount point.
 pub(crate) fn identify(path: &Path) -> Result<(DirectoryId, bool), Errno> {
-    let found = rustix::fs::statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW | AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
-    let id = DirectoryId(found.stx_dev_major, found.stx_dev_minor, found.stx_ino);
-    Ok((id, found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)))
+    let stat = rustix::fs::statx(CWD, path, AtFlags::SYMLINK_NOFOLLOW | AtFlags::STATX_DONT_SYNC, StatxFlags::INO)?;
+    let id = DirectoryId(stat.stx_dev_major, stat.stx_dev_minor, stat.stx_ino);
+    Ok((id, stat.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)))
 }
 
 pub(crate) fn state(path: &Path) -> io::Result<MountState> {

@@ -29,7 +29,7 @@ const EXPAND_VOLUME: i32 = 9;
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 /// The time between two queries of the cluster's default replication.
 const REPLICATION_POLL: Duration = Duration::from_secs(30);
-/// The volumes whose records are applied at a time.
+/// The maximum number of volumes whose records are applied concurrently.
 const CONCURRENT_VOLUMES: usize = 16;
 
 /// A validated request to create a volume.
@@ -78,7 +78,7 @@ impl VolumeSpec {
 pub struct ControllerService {
     store: VolumeStore,
     pending: PendingOperations,
-    /// The default replication with which all records were applied at the start, unless that failed for some.
+    /// The default replication with which the records were applied at startup; `None` if any of them failed.
     applied_at_start: Option<u8>,
 }
 
@@ -91,7 +91,7 @@ impl ControllerService {
         Ok(Self { applied_at_start: service.apply_records(None).await?, ..service })
     }
 
-    /// Applies all records again whenever the default replication changes, and repeats that after failures. It never ends.
+    /// Reapplies all records whenever the default replication changes, and retries after failures. Never returns.
     pub(crate) async fn maintain(self) {
         let mut applied = self.applied_at_start;
         loop {
@@ -158,7 +158,7 @@ impl ControllerService {
                 let lock = self.lock_snapshot(id)?;
                 let missing = || Status::not_found(format!("snapshot {id} does not exist"));
                 let SnapshotRecord { volume, capacity } = self.store.snapshot(id).await?.ok_or_else(missing)?;
-                self.store.taken_snapshot(id, &volume).await?.ok_or_else(missing)?;
+                self.store.cluster_snapshot(id, &volume).await?.ok_or_else(missing)?;
                 Ok((lock, volume, capacity))
             }
         }
@@ -219,7 +219,7 @@ impl ControllerService {
         if record.as_ref().is_some_and(|record| record.volume != volume) {
             return Err(Status::already_exists(format!("snapshot {id} exists for another volume")));
         }
-        let (capacity, snapshot) = match record.zip(self.store.taken_snapshot(&id, &volume).await?) {
+        let (capacity, snapshot) = match record.zip(self.store.cluster_snapshot(&id, &volume).await?) {
             Some((record, snapshot)) => (record.capacity, snapshot),
             None => {
                 let capacity = self.existing_volume(&volume).await?.capacity;
@@ -255,7 +255,7 @@ impl ControllerService {
 #[tonic::async_trait]
 impl Controller for ControllerService {
     async fn controller_get_capabilities(&self, _: Request<Empty>) -> RpcResult<ServiceCapabilities> {
-        Ok(Response::new(ServiceCapabilities::of(&[
+        Ok(Response::new(ServiceCapabilities::new(&[
             CREATE_DELETE_VOLUME,
             CREATE_DELETE_SNAPSHOT,
             CLONE_VOLUME,
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_creation_gets_the_code_of_the_specification() {
+    fn invalid_create_request_returns_csi_error_code() {
         let writer = VolumeCapability::file_system(1, &[]);
         let block = VolumeCapability { mount: None, ..writer };
         for (request, expected) in [
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn repeated_creation_accepts_only_a_compatible_volume() {
+    fn repeated_create_requires_compatible_volume() {
         for (request, capacity, expected) in [
             (valid(), 5, Ok(5)),
             (valid(), 9, Ok(9)),

@@ -8,7 +8,7 @@ use tonic::Status;
 
 const MAX_LENGTH: usize = 128;
 
-/// The directory of a volume that its users see. Snapshots are taken of its parent, out of their reach.
+/// The subdirectory of a volume that pods see. Snapshots are taken of its parent, which pods cannot access.
 pub(crate) const DATA_DIRECTORY: &str = "data";
 
 /// An ID that is safe as a file name.
@@ -17,7 +17,8 @@ pub(crate) const DATA_DIRECTORY: &str = "data";
 pub(crate) struct ResourceId(String);
 
 impl ResourceId {
-    /// Returns the ID for a name that the caller has chosen: the name itself if it is plain, and otherwise its hash.
+    /// Returns the ID for a caller-chosen name: the name itself if it is a valid ID without a leading `_`, and
+    /// otherwise its hash.
     pub(crate) fn for_name(name: &str) -> Result<Self, Status> {
         Ok(match Self::parse("name", name)? {
             Some(id) if !name.starts_with('_') => id,
@@ -33,7 +34,7 @@ impl ResourceId {
         Ok(text.to_owned().try_into().ok())
     }
 
-    /// Parses a required field that must name something that exists.
+    /// Parses a required field that refers to an existing resource. Fails with `NOT_FOUND` for an invalid ID.
     pub(crate) fn existing(field: &str, text: &str) -> Result<Self, Status> {
         Self::parse(field, text)?.ok_or_else(|| Status::not_found(format!("the {field} is not one of this driver")))
     }
@@ -47,8 +48,8 @@ impl TryFrom<String> for ResourceId {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
-        if is_plain && (1..=MAX_LENGTH).contains(&text.len()) { Ok(Self(text)) } else { Err("not an ID") }
+        let has_valid_chars = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-' || byte == b'_');
+        if has_valid_chars && (1..=MAX_LENGTH).contains(&text.len()) { Ok(Self(text)) } else { Err("not an ID") }
     }
 }
 
@@ -63,19 +64,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_leaves_the_directory_or_collides_with_a_hash() {
-        assert_eq!(ResourceId::for_name("pvc-1").expect("an ID").as_str(), "pvc-1");
+    fn unsafe_names_are_hashed_without_collisions() {
+        assert_eq!(ResourceId::for_name("pvc-1").expect("valid name").as_str(), "pvc-1");
         for name in ["..", "a/b", ".snapshot", "a\0", "ä", &"x".repeat(129)] {
             assert_eq!(ResourceId::parse("ID", name).expect("not empty"), None);
-            let hashed = ResourceId::for_name(name).expect("an ID");
+            let hashed = ResourceId::for_name(name).expect("valid name");
             assert_eq!(ResourceId::existing("ID", hashed.as_str()).expect("valid"), hashed);
-            assert_ne!(ResourceId::for_name(hashed.as_str()).expect("an ID"), hashed);
+            assert_ne!(ResourceId::for_name(hashed.as_str()).expect("valid name"), hashed);
         }
     }
 
     #[test]
-    fn ids_keep_their_format() {
-        let id = |name: &str| ResourceId::for_name(name).expect("an ID").0;
+    fn id_format_is_stable() {
+        let id = |name: &str| ResourceId::for_name(name).expect("valid name").0;
         assert_eq!(id(&"x".repeat(128)), "x".repeat(128));
         assert_eq!(id("a/b"), "_c14cddc033f64b9dea80ea675cf280a015e672516090a5626781153dc68fea11");
     }

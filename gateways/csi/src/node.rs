@@ -35,7 +35,7 @@ pub struct NodeService {
 struct NodeMounts {
     volumes: PathBuf,
     paths: NodePaths,
-    /// Shared while a mount on demand may have no bind yet, and exclusive while those without one are released.
+    /// Held for reading between attaching a mount and binding it, and for writing while unused mounts are released.
     binding: tokio::sync::RwLock<()>,
 }
 
@@ -63,7 +63,7 @@ impl NodeService {
 #[tonic::async_trait]
 impl Node for NodeService {
     async fn node_get_capabilities(&self, _: Request<Empty>) -> RpcResult<ServiceCapabilities> {
-        Ok(Response::new(ServiceCapabilities::of(&[GET_VOLUME_STATS])))
+        Ok(Response::new(ServiceCapabilities::new(&[GET_VOLUME_STATS])))
     }
 
     async fn node_get_info(&self, _: Request<Empty>) -> RpcResult<NodeInfo> {
@@ -92,7 +92,7 @@ impl Node for NodeService {
         let target = required_path(&path)?;
         ResourceId::parse("volume ID", &volume_id)?;
         let work = move |mounts: &NodeMounts| {
-            unpublish(&target).map_err(|error| failed(&target, &error))?;
+            unpublish(&target).map_err(|error| io_status(&target, &error))?;
             mounts.release_unused();
             Ok(Empty {})
         };
@@ -112,7 +112,7 @@ impl Node for NodeService {
 }
 
 impl NodeMounts {
-    /// Binds a volume, or without an ID the root of its mount.
+    /// Bind-mounts a volume at `target`, or the root of the mount if `id` is `None`.
     fn publish(
         &self,
         spec: MountSpec,
@@ -129,8 +129,8 @@ impl NodeMounts {
             point
         };
         let (source, directory) = locate(&point, id)?;
-        let at_target = |error| failed(target, &error);
-        match bind_mount::state(target).map_err(at_target)? {
+        let target_error = |error| io_status(target, &error);
+        match bind_mount::state(target).map_err(target_error)? {
             state if state == MountState::Mounted(directory, options) => return Ok(()),
             MountState::Mounted(..) => {
                 return Err(Status::already_exists(format!(
@@ -138,15 +138,15 @@ impl NodeMounts {
                     target.display()
                 )));
             }
-            MountState::Dead => bind_mount::unmount(target).map_err(at_target)?,
-            MountState::Unmounted => std::fs::create_dir_all(target).map_err(at_target)?,
+            MountState::Dead => bind_mount::unmount(target).map_err(target_error)?,
+            MountState::Unmounted => std::fs::create_dir_all(target).map_err(target_error)?,
         }
-        bind_mount::bind(&source, target, options).map_err(at_target)?;
+        bind_mount::bind(&source, target, options).map_err(target_error)?;
         info!(source = %source.display(), target = %target.display(), "volume published");
         Ok(())
     }
 
-    /// Ends the mounts on demand that no pod uses. Any that it misses are found by the next call.
+    /// Releases the on-demand mounts that no pod uses. This is best effort: the next call retries.
     fn release_unused(&self) {
         // The table is read under the lock, so it has the bind of every mount that was attached.
         let Ok(_binding) = self.binding.try_write() else { return };
@@ -158,24 +158,25 @@ impl NodeMounts {
         }
     }
 
-    /// Fails unless the volume is at `target`. The lookup also shows a resumed mount which quota is above the volume.
+    /// Fails unless the volume is published at `target`. The lookup also lets a resumed mount discover the volume's
+    /// quota.
     fn check_published(&self, id: Option<&ResourceId>, target: &Path) -> Result<(), Status> {
-        let elsewhere = || Status::not_found(format!("the volume is not published at {}", target.display()));
-        let found = match bind_mount::state(target).map_err(|error| failed(target, &error))? {
-            MountState::Mounted(found, _) => found,
+        let not_published = || Status::not_found(format!("the volume is not published at {}", target.display()));
+        let mounted = match bind_mount::state(target).map_err(|error| io_status(target, &error))? {
+            MountState::Mounted(mounted, _) => mounted,
             MountState::Dead => {
                 let advice = "start the mounts of the node, or restart its pod";
                 return Err(Status::unavailable(format!("the mount of {} has ended; {advice}", target.display())));
             }
-            MountState::Unmounted => return Err(elsewhere()),
+            MountState::Unmounted => return Err(not_published()),
         };
-        let table = MountTable::read().map_err(|error| failed(target, &error))?;
-        let on_demand = table.name_of(&found.device()).map(|name| self.paths.directory().join(name));
-        if on_demand.as_ref().is_some_and(|point| bind_mount::identify(point).is_ok_and(|(root, _)| root == found)) {
+        let table = MountTable::read().map_err(|error| io_status(target, &error))?;
+        let on_demand = table.name_of(&mounted.device()).map(|name| self.paths.directory().join(name));
+        if on_demand.as_ref().is_some_and(|point| bind_mount::identify(point).is_ok_and(|(root, _)| root == mounted)) {
             return Ok(());
         }
-        let (_, directory) = locate(on_demand.as_ref().unwrap_or(&self.volumes), Some(id.ok_or_else(elsewhere)?))?;
-        if directory == found { Ok(()) } else { Err(elsewhere()) }
+        let (_, directory) = locate(on_demand.as_ref().unwrap_or(&self.volumes), Some(id.ok_or_else(not_published)?))?;
+        if directory == mounted { Ok(()) } else { Err(not_published()) }
     }
 }
 
@@ -183,13 +184,13 @@ fn required_path(text: &str) -> Result<PathBuf, Status> {
     if text.is_empty() { Err(Status::invalid_argument("the path is missing")) } else { Ok(text.into()) }
 }
 
-fn failed(path: &Path, error: &io::Error) -> Status {
+fn io_status(path: &Path, error: &io::Error) -> Status {
     Status::internal(format!("{}: {}", path.display(), io_reason(error)))
 }
 
-/// Finds the directory of a volume on a mount, or without an ID the root of that.
+/// Returns the directory of a volume on a mount, or the root of the mount if `id` is `None`.
 fn locate(point: &Path, id: Option<&ResourceId>) -> Result<(PathBuf, DirectoryId), Status> {
-    let MountState::Mounted(root, _) = bind_mount::state(point).map_err(|error| failed(point, &error))? else {
+    let MountState::Mounted(root, _) = bind_mount::state(point).map_err(|error| io_status(point, &error))? else {
         return Err(Status::unavailable(format!(
             "{} is not mounted; do the mounts of this node run?",
             point.display()
@@ -202,7 +203,7 @@ fn locate(point: &Path, id: Option<&ResourceId>) -> Result<(PathBuf, DirectoryId
         Err(Errno::NOENT) => Err(Status::not_found(format!(
             "volume {id} does not exist; for an existing directory, give the volume the attribute `path`"
         ))),
-        Err(error) => Err(failed(&source, &error.into())),
+        Err(error) => Err(io_status(&source, &error.into())),
     }
 }
 
@@ -213,7 +214,7 @@ fn unpublish(target: &Path) -> io::Result<()> {
 }
 
 fn statistics(target: &Path) -> Result<VolumeStatistics, Status> {
-    let space = rustix::fs::statvfs(target).map_err(|error| failed(target, &error.into()))?;
+    let space = rustix::fs::statvfs(target).map_err(|error| io_status(target, &error.into()))?;
     let usage = |unit: Unit, total: u64, available: u64| {
         let [total, available] = [total, available].map(|amount| i64::try_from(amount).unwrap_or(i64::MAX));
         Usage { available, total, used: (total - available).max(0), unit: unit.into() }
@@ -241,7 +242,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn failed_publish_gets_the_code_of_the_specification() {
+    async fn failed_publish_returns_csi_error_code() {
         let (node, target) = node_without_mounts();
         let volume = |id: &str| PublishRequest {
             volume_id: id.to_owned(),

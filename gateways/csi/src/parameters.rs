@@ -10,7 +10,7 @@ use tonic::Status;
 const RESERVED_PREFIX: &str = "csi.storage.k8s.io/";
 const MAX_CLASS_NAME: usize = 255;
 
-/// The settings of a volume. Without one, the volume inherits that of the driver's directory.
+/// The settings of a volume. Unset ones are inherited from the driver's directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VolumeParameters {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_parameter_is_named() {
+    fn error_names_invalid_parameter() {
         assert_eq!(parse("replication", "2").expect("valid").replication, NonZeroU8::new(2));
         assert_eq!(parse("csi.storage.k8s.io/pv/name", "a").expect("valid"), VolumeParameters::default());
         let long = "x".repeat(MAX_CLASS_NAME + 1);
@@ -73,8 +73,8 @@ mod tests {
             ("storageClass", long.as_str()),
             ("replicas", "2"),
         ] {
-            let refusal = parse(key, value).expect_err("invalid");
-            assert!(refusal.code() == tonic::Code::InvalidArgument && refusal.message().contains(key), "{refusal}");
+            let error = parse(key, value).expect_err("invalid");
+            assert!(error.code() == tonic::Code::InvalidArgument && error.message().contains(key), "{error}");
         }
     }
 }

@@ -42,11 +42,11 @@ mod tests {
     #[test]
     fn busy_subject_is_aborted_until_its_operation_ends() {
         let pending = PendingOperations::default();
-        let refusal = |subject: &str| pending.clone().begin(subject.to_owned()).err().map(|status| status.code());
-        let first = pending.begin("a".to_owned()).expect("free");
+        let error_code = |subject: &str| pending.clone().begin(subject.to_owned()).err().map(|status| status.code());
+        let first = pending.begin("a".to_owned()).expect("no operation is pending");
         // The second attempt shows that a refusal does not release the subject.
-        assert_eq!(["a", "a", "b"].map(refusal), [Some(Code::Aborted), Some(Code::Aborted), None]);
+        assert_eq!(["a", "a", "b"].map(error_code), [Some(Code::Aborted), Some(Code::Aborted), None]);
         drop(first);
-        assert_eq!(refusal("a"), None);
+        assert_eq!(error_code("a"), None);
     }
 }

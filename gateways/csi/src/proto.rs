@@ -4,7 +4,7 @@
 tonic::include_proto!("csi.v1");
 
 impl ServiceCapabilities {
-    pub(crate) fn of(numbers: &[i32]) -> Self {
+    pub(crate) fn new(numbers: &[i32]) -> Self {
         let capability = |&number| service_capabilities::Capability { method: Some(CapabilityNumber { number }) };
         Self { capabilities: numbers.iter().map(capability).collect() }
     }

@@ -1,4 +1,4 @@
-//! Validates the parts of requests.
+//! Validation of request fields.
 
 use std::collections::HashMap;
 
@@ -32,7 +32,7 @@ const FUSE_OPTIONS: [&str; 11] = [
     "timeout",
     "write_memory",
 ];
-/// A squashed user cannot pass the private directory of the volumes, so this is only for existing directories.
+/// This option requires an existing directory, because a squashed user cannot traverse the private volume directory.
 const ROOT_SQUASH: &str = "root_squash";
 const MAX_FUSE_OPTIONS: usize = 32;
 
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn capacity_is_the_least_that_fits() {
+    fn smallest_sufficient_capacity_is_chosen() {
         for (required_bytes, limit_bytes, minimum, expected) in [
             (0, 0, 0, Ok(DEFAULT_CAPACITY)),
             (0, 9, 0, Ok(9)),
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn existing_directory_is_a_plain_absolute_path() {
+    fn existing_directory_must_be_valid_absolute_path() {
         let directory = |path: &str| existing_directory(&[("path".to_owned(), path.to_owned())].into());
         assert_eq!(directory("/a b").expect("valid").as_deref(), Some("/a b"));
         for path in ["", "a", "/a/..", "/a\0"] {

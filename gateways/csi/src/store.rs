@@ -31,7 +31,7 @@ pub(crate) enum VolumeSource {
     Volume(ResourceId),
 }
 
-/// The proof that a volume exists.
+/// The stored record of a volume. A volume exists if and only if it has one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct VolumeRecord {
     pub(crate) capacity: u64,
@@ -40,7 +40,7 @@ pub(crate) struct VolumeRecord {
     pub(crate) parameters: VolumeParameters,
 }
 
-/// The place of a snapshot, and the capacity of its volume when it was taken.
+/// The stored record of a snapshot: its volume, and the capacity of that volume when the snapshot was taken.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct SnapshotRecord {
     pub(crate) volume: ResourceId,
@@ -55,37 +55,38 @@ pub(crate) struct VolumeStore {
 }
 
 impl VolumeStore {
-    /// Creates the directories if they are missing. Only the superuser may enter that of the volumes, in which all files are shared.
+    /// Creates the directories if they are missing. They are restricted to the superuser, because the volumes in them
+    /// are world-writable.
     pub(crate) async fn open(client: Client, root: Path) -> Result<Self, Status> {
         let store = Self { client, root };
         store
             .client
             .mkdir(&store.root, MkdirOptions { parents: true, ..MkdirOptions::default() })
             .await
-            .map_err(status)?;
+            .map_err(to_status)?;
         for name in [VOLUMES, VOLUME_RECORDS, SNAPSHOT_RECORDS] {
             let private = MkdirOptions { parents: true, mode: 0o700, ..MkdirOptions::default() };
-            store.client.mkdir(store.path(&[name])?, private).await.map_err(status)?;
+            store.client.mkdir(store.path(&[name])?, private).await.map_err(to_status)?;
         }
         // Pods reach their volumes through bind mounts, and could not pass the private directory above them.
         let volumes = store.path(&[VOLUMES])?;
-        store.client.set_xattr(volumes, PATH_CHECKS_ATTRIBUTE, b"kernel", XattrMode::Any).await.map_err(status)?;
+        store.client.set_xattr(volumes, PATH_CHECKS_ATTRIBUTE, b"kernel", XattrMode::Any).await.map_err(to_status)?;
         Ok(store)
     }
 
     /// Returns the IDs of all volumes.
     pub(crate) async fn volumes(&self) -> Result<Vec<ResourceId>, Status> {
-        let mut listing = self.client.list(self.path(&[VOLUME_RECORDS])?).await.map_err(status)?;
+        let mut listing = self.client.list(self.path(&[VOLUME_RECORDS])?).await.map_err(to_status)?;
         let mut ids = Vec::new();
-        while let Some(page) = listing.next_page().await.map_err(status)? {
+        while let Some(page) = listing.next_page().await.map_err(to_status)? {
             ids.extend(page.iter().filter_map(|entry| ResourceId::try_from(entry.name.to_string()).ok()));
         }
         Ok(ids)
     }
 
-    /// Returns the present default of the cluster. That of the client is from the time of its connection.
+    /// Queries the cluster's current default replication. The client's cached value may be stale.
     pub(crate) async fn default_replication(&self) -> Result<u8, Status> {
-        Ok(self.client.admin().writable(None).await.map_err(status)?.replication)
+        Ok(self.client.admin().writable(None).await.map_err(to_status)?.replication)
     }
 
     pub(crate) async fn volume(&self, id: &ResourceId) -> Result<Option<VolumeRecord>, Status> {
@@ -108,11 +109,11 @@ impl VolumeStore {
         self.client
             .mkdir(&directory, MkdirOptions { parents: true, ..MkdirOptions::default() })
             .await
-            .map_err(status)?;
-        if let Err(refusal) = self.apply_settings(&directory, &record.parameters).await {
+            .map_err(to_status)?;
+        if let Err(error) = self.apply_settings(&directory, &record.parameters).await {
             // The caller does not delete a volume whose creation was refused.
             self.remove_unused_directory(id).await?;
-            return Err(refusal);
+            return Err(error);
         }
         if_exists(self.client.delete(&data, true).await)?;
         match record.source.as_ref().zip(origin) {
@@ -121,7 +122,7 @@ impl VolumeStore {
                 self.client
                     .mkdir(&data, MkdirOptions { mode: 0o777, ..MkdirOptions::default() })
                     .await
-                    .map_err(status)?,
+                    .map_err(to_status)?,
             ),
         }
         self.save_volume(id, record).await
@@ -133,7 +134,8 @@ impl VolumeStore {
         self.write_record(VOLUME_RECORDS, id, record).await
     }
 
-    /// Gives a volume all that its record implies. A mirror or a copy of the driver's directory lacks some of that.
+    /// Applies the settings and quota in a volume's record. A mirror or copy of the driver's directory lacks some of
+    /// them.
     pub(crate) async fn apply_record(&self, id: &ResourceId, default_replication: u8) -> Result<(), Status> {
         let Some(record) = self.volume(id).await? else { return Ok(()) };
         let directory = self.directory(id)?;
@@ -142,36 +144,36 @@ impl VolumeStore {
     }
 
     async fn apply_settings(&self, directory: &Path, parameters: &VolumeParameters) -> Result<(), Status> {
-        let refused = |parameter: &str, error: client::Error| match error.code() {
+        let parameter_error = |parameter: &str, error: client::Error| match error.code() {
             Code::InvalidArgument | Code::NotFound => Status::invalid_argument(format!("{parameter}: {error}")),
-            _ => status(error),
+            _ => to_status(error),
         };
-        if self.client.snapshots(directory).await.map_err(status)?.is_none() {
-            self.client.allow_snapshots(directory, MAX_SNAPSHOTS).await.map_err(status)?;
+        if self.client.snapshots(directory).await.map_err(to_status)?.is_none() {
+            self.client.allow_snapshots(directory, MAX_SNAPSHOTS).await.map_err(to_status)?;
         }
         if let Some(count) = parameters.replication {
             let setting = DirectorySetting::Replication(Some(count.get()));
             self.client
                 .set_directory_policy(directory, setting)
                 .await
-                .map_err(|error| refused("replication", error))?;
+                .map_err(|error| parameter_error("replication", error))?;
         }
         if let Some(class) = &parameters.storage_class {
             self.client
                 .set_directory_class(directory, Some(class))
                 .await
-                .map_err(|error| refused("storageClass", error))?;
+                .map_err(|error| parameter_error("storageClass", error))?;
         }
         Ok(())
     }
 
-    /// Makes room for a capacity. It never lowers a quota, because existing files keep their replicas.
+    /// Raises the quota to fit `capacity`. It is never lowered, because existing files keep their replicas.
     async fn raise_quota(&self, directory: &Path, capacity: u64, default_replication: u8) -> Result<(), Status> {
-        let policy = self.client.directory_policy(directory).await.map_err(status)?;
+        let policy = self.client.directory_policy(directory).await.map_err(to_status)?;
         let replicas = policy.replication.map_or(default_replication, |(count, _)| count);
-        let present = self.client.stat(directory).await.map_err(status)?.quota;
-        if let Some(quota) = raised_quota(present.unwrap_or_default(), capacity, replicas) {
-            self.client.set_quota(directory, quota).await.map_err(status)?;
+        let current = self.client.stat(directory).await.map_err(to_status)?.quota;
+        if let Some(quota) = raised_quota(current.unwrap_or_default(), capacity, replicas) {
+            self.client.set_quota(directory, quota).await.map_err(to_status)?;
         }
         Ok(())
     }
@@ -184,7 +186,7 @@ impl VolumeStore {
     }
 
     /// Returns the snapshot of the cluster for an ID. It may be missing although its record exists.
-    pub(crate) async fn taken_snapshot(
+    pub(crate) async fn cluster_snapshot(
         &self,
         id: &ResourceId,
         volume: &ResourceId,
@@ -194,7 +196,7 @@ impl VolumeStore {
 
     pub(crate) async fn create_snapshot(&self, id: &ResourceId, record: &SnapshotRecord) -> Result<Snapshot, Status> {
         self.write_record(SNAPSHOT_RECORDS, id, record).await?;
-        self.client.create_snapshot(self.directory(&record.volume)?, id.as_str()).await.map_err(status)
+        self.client.create_snapshot(self.directory(&record.volume)?, id.as_str()).await.map_err(to_status)
     }
 
     pub(crate) async fn delete_snapshot(&self, id: &ResourceId, volume: &ResourceId) -> Result<(), Status> {
@@ -205,23 +207,23 @@ impl VolumeStore {
         if_exists(self.client.delete(self.path(&[SNAPSHOT_RECORDS, id.as_str()])?, false).await).map(drop)
     }
 
-    /// Copies from a snapshot, so that the clone of a volume in use is that of one instant.
+    /// Copies from a snapshot, so that the clone of a volume in use is consistent at one point in time.
     async fn copy(&self, source: &VolumeSource, origin: &Path, target: &Path) -> Result<(), Status> {
         let snapshot = match source {
-            VolumeSource::Snapshot(id) => self.client.snapshot(origin, id.as_str()).await.map_err(status)?,
+            VolumeSource::Snapshot(id) => self.client.snapshot(origin, id.as_str()).await.map_err(to_status)?,
             VolumeSource::Volume(_) => self.temporary_snapshot(origin).await?,
         };
         let empty = self.temporary_snapshot(target).await?;
         let copied = self.client.clone_snapshot(&snapshot, &empty, &TransferProgress::default()).await;
         for temporary in [snapshot, empty].iter().filter(|snapshot| snapshot.name == CLONE_SNAPSHOT) {
-            self.client.delete_snapshot(temporary.directory, CLONE_SNAPSHOT).await.map_err(status)?;
+            self.client.delete_snapshot(temporary.directory, CLONE_SNAPSHOT).await.map_err(to_status)?;
         }
-        copied.map_err(status)
+        copied.map_err(to_status)
     }
 
     async fn temporary_snapshot(&self, directory: &Path) -> Result<Snapshot, Status> {
         if_exists(self.client.delete_snapshot(directory, CLONE_SNAPSHOT).await)?;
-        self.client.create_snapshot(directory, CLONE_SNAPSHOT).await.map_err(status)
+        self.client.create_snapshot(directory, CLONE_SNAPSHOT).await.map_err(to_status)
     }
 
     /// Removes the directory of a deleted volume, unless it has snapshots.
@@ -238,7 +240,7 @@ impl VolumeStore {
         let path = self.path(&[kind, id.as_str()])?;
         let Some(file) = if_exists(self.client.open(&path).await)? else { return Ok(None) };
         let mut content = vec![0; MAX_RECORD];
-        let length = file.read_at(0, &mut content).await.map_err(status)?;
+        let length = file.read_at(0, &mut content).await.map_err(to_status)?;
         serde_json::from_slice(&content[..length])
             .map(Some)
             .map_err(|error| Status::internal(format!("{path} is damaged: {error}")))
@@ -247,7 +249,7 @@ impl VolumeStore {
     async fn write_record(&self, kind: &str, id: &ResourceId, record: &impl Serialize) -> Result<(), Status> {
         let content = serde_json::to_vec(record).expect("a record has only strings and numbers");
         let options = CreateOptions { overwrite: true, atomic: true, ..CreateOptions::default() };
-        self.client.put(self.path(&[kind, id.as_str()])?, content.into(), options).await.map(drop).map_err(status)
+        self.client.put(self.path(&[kind, id.as_str()])?, content.into(), options).await.map(drop).map_err(to_status)
     }
 
     fn directory(&self, id: &ResourceId) -> Result<Path, Status> {
@@ -260,20 +262,20 @@ impl VolumeStore {
     }
 }
 
-/// Returns the quota for all replicas of a capacity, or `None` if the present one is at least as large.
-fn raised_quota(present: Quota, capacity: u64, replicas: u8) -> Option<Quota> {
+/// Returns the quota for `capacity` with all replicas, or `None` if the current quota is at least as large.
+fn raised_quota(current: Quota, capacity: u64, replicas: u8) -> Option<Quota> {
     let raw_bytes = Some(capacity.saturating_mul(replicas.into()));
-    (present.raw_bytes < raw_bytes).then_some(Quota { raw_bytes, ..present })
+    (current.raw_bytes < raw_bytes).then_some(Quota { raw_bytes, ..current })
 }
 
 fn if_exists<T>(result: Result<T, client::Error>) -> Result<Option<T>, Status> {
     match result {
         Err(error) if error.code() == Code::NotFound || error.reason() == Some(Reason::SnapshotsNotAllowed) => Ok(None),
-        result => result.map(Some).map_err(status),
+        result => result.map(Some).map_err(to_status),
     }
 }
 
-fn status(error: client::Error) -> Status {
+fn to_status(error: client::Error) -> Status {
     Status::new(status_code(error.class()), error.to_string())
 }
 
@@ -293,8 +295,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn records_keep_their_format() {
-        let id = |name| ResourceId::for_name(name).expect("an ID");
+    fn record_format_is_stable() {
+        let id = |name| ResourceId::for_name(name).expect("valid name");
         let parameters = VolumeParameters { replication: 2.try_into().ok(), storage_class: Some("COLD".to_owned()) };
         for (source, parameters, text) in [
             (
@@ -316,7 +318,7 @@ mod tests {
     #[test]
     fn quota_counts_replicas_and_is_never_lowered() {
         let quota = |raw_bytes| Quota { raw_bytes, inodes: Some(7) };
-        let raised = |present| raised_quota(quota(present), 10, 3);
+        let raised = |current| raised_quota(quota(current), 10, 3);
         assert_eq!([None, Some(29)].map(raised), [Some(quota(Some(30))); 2]);
         assert_eq!([Some(30), Some(31)].map(raised), [None; 2]);
     }

@@ -1,4 +1,4 @@
-//! One `ashlar mount`, which is started again whenever it ends.
+//! Runs one `ashlar mount` process, and restarts it whenever it exits.
 
 use std::io::{self, BufRead as _, BufReader, Read, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 use types::text::io_reason;
 
-const RESTART_PAUSE: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum MountPhase {
@@ -35,14 +35,14 @@ struct MountExit {
 pub(super) struct MountProcess {
     point: PathBuf,
     control: Mutex<ProcessControl>,
-    /// It changes to `Starting` only under the lock.
+    /// The current phase. It changes to `Starting` only while `control` is locked.
     phase: watch::Receiver<MountPhase>,
 }
 
 #[derive(Debug)]
 struct ProcessControl {
-    is_wanted: bool,
-    /// It is reaped only after it is taken from here, so a signal cannot reach another process.
+    should_run: bool,
+    /// The running process. It is reaped only after removal from this field, so a signal cannot reach a reused pid.
     child: Option<Child>,
 }
 
@@ -53,9 +53,9 @@ impl MountProcess {
         unsafe { command.pre_exec(|| Ok(set_parent_process_death_signal(Some(Signal::TERM))?)) };
         let (sender, phase) = watch::channel(MountPhase::Starting);
         let process =
-            Arc::new(Self { point, control: Mutex::new(ProcessControl { is_wanted: true, child: None }), phase });
-        let own = process.clone();
-        std::thread::Builder::new().name("mount".to_owned()).spawn(move || own.supervise(&mut command, &sender))?;
+            Arc::new(Self { point, control: Mutex::new(ProcessControl { should_run: true, child: None }), phase });
+        let handle = process.clone();
+        std::thread::Builder::new().name("mount".to_owned()).spawn(move || handle.supervise(&mut command, &sender))?;
         Ok(process)
     }
 
@@ -63,28 +63,28 @@ impl MountProcess {
         let not_started = |error| Some(MountExit { reason: io_reason(&error).to_string(), may_have_lost_data: false });
         while let Some(exit) = self.run(command, phase).unwrap_or_else(not_started) {
             phase.send_replace(MountPhase::Ended(exit.clone()));
-            if !self.control.lock().is_wanted {
+            if !self.control.lock().should_run {
                 return;
             }
             warn!(point = %self.point.display(), reason = exit.reason, "a mount has ended");
-            std::thread::sleep(RESTART_PAUSE);
+            std::thread::sleep(RESTART_DELAY);
         }
     }
 
     /// Runs the mount once, until it ends. Returns `None` if it has been stopped or retired.
     fn run(&self, command: &mut Command, phase: &watch::Sender<MountPhase>) -> io::Result<Option<MountExit>> {
         let mut control = self.control.lock();
-        if !control.is_wanted {
+        if !control.should_run {
             return Ok(None);
         }
         phase.send_replace(MountPhase::Starting);
-        // `create_dir_all` would examine an existing mount, which does not answer before its successor runs.
+        // `create_dir_all` would stat an existing mount, which blocks until the new process serves it.
         std::fs::create_dir(&self.point).or_else(|error| match error.kind() {
             io::ErrorKind::AlreadyExists => Ok(()),
             _ => Err(error),
         })?;
         let child = control.child.insert(command.spawn()?);
-        let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).expect("both are piped");
+        let (stdout, stderr) = child.stdout.take().zip(child.stderr.take()).expect("stdout and stderr are piped");
         drop(control);
         let last_error = std::thread::scope(|scope| {
             scope.spawn(|| {
@@ -96,12 +96,12 @@ impl MountProcess {
             forward_log(stderr)
         });
         let child = self.control.lock().child.take();
-        let status = child.expect("only this thread takes it").wait()?;
+        let status = child.expect("only this thread takes the child").wait()?;
         let may_have_lost_data = !status.success() && *phase.borrow() == MountPhase::Ready;
         Ok(Some(MountExit { reason: last_error.unwrap_or_else(|| status.to_string()), may_have_lost_data }))
     }
 
-    /// Waits for the outcome of the present start.
+    /// Waits until the current start attempt has succeeded or failed.
     pub(super) async fn ready(&self) -> Result<(), String> {
         match self.phase.clone().wait_for(|phase| *phase != MountPhase::Starting).await.as_deref() {
             Ok(MountPhase::Ready) => Ok(()),
@@ -110,18 +110,18 @@ impl MountProcess {
         }
     }
 
-    /// Prevents further starts, and returns true, unless one is in progress.
+    /// Disables restarts and returns `true`. Returns `false` without a change while the mount is starting.
     pub(super) fn retire(&self) -> bool {
         let mut control = self.control.lock();
-        control.is_wanted &= *self.phase.borrow() == MountPhase::Starting;
-        !control.is_wanted
+        control.should_run &= *self.phase.borrow() == MountPhase::Starting;
+        !control.should_run
     }
 
-    /// Signals the mount to hand over to a successor, and waits for its end. Fails if it may have lost data.
+    /// Signals the mount to hand over to a successor, and waits for it to exit. Fails if it may have lost data.
     pub(super) async fn stop(&self) -> Result<(), String> {
         {
             let mut control = self.control.lock();
-            control.is_wanted = false;
+            control.should_run = false;
             // A process that has ended needs no signal.
             control.child.iter().for_each(|child| _ = kill_process(Pid::from_child(child), Signal::TERM));
         }
@@ -136,7 +136,7 @@ impl MountProcess {
     }
 }
 
-/// Copies a log to the standard error, and returns the line with which the program has explained its failure.
+/// Copies a log to stderr, and returns its last error line.
 fn forward_log(log: impl Read) -> Option<String> {
     let lines = BufReader::new(log).split(b'\n').map_while(Result::ok);
     let lines = lines.inspect(|line| _ = io::stderr().write_all(&[line, &b"\n"[..]].concat()));
@@ -151,7 +151,7 @@ mod tests {
     fn start(script: &str) -> Arc<MountProcess> {
         let mut command = Command::new("sh");
         command.args(["-c", script]);
-        MountProcess::start("/".into(), command).expect("a thread")
+        MountProcess::start("/".into(), command).expect("the thread starts")
     }
 
     #[tokio::test]
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn failed_start_has_a_reason_and_loses_nothing() {
+    async fn failed_start_reports_error_without_data_loss() {
         let mount = start("echo ashlar: refused >&2; echo other >&2; exit 1");
         assert_eq!(mount.ready().await, Err("ashlar: refused".to_owned()));
         assert_eq!(mount.stop().await, Ok(()));

@@ -12,9 +12,9 @@ use tonic::Status;
 use types::text::io_reason;
 
 pub(super) const MAX_MESSAGE: u64 = 64 << 10;
-/// The start of the name of each mount on demand.
+/// The name prefix of on-demand mounts.
 pub(super) const NAME_PREFIX: &str = "ashlar-mount-";
-/// Less than the two minutes for which a kubelet waits.
+/// The timeout of a request, which is below the kubelet's timeout of two minutes.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// The files of a node, which are named after the socket of its node service.
@@ -36,7 +36,7 @@ impl NodePaths {
         self.0.with_added_extension("mounts")
     }
 
-    /// Returns the directory with the mounts on demand and their records.
+    /// Returns the directory of the on-demand mounts and their records.
     pub(crate) fn directory(&self) -> PathBuf {
         self.0.with_added_extension("d")
     }
@@ -45,7 +45,7 @@ impl NodePaths {
 /// A mount. The default value is the one for all ordinary volumes.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct MountSpec {
-    /// The directory of the cluster. `None` is that of the controller's volumes.
+    /// The cluster directory to mount, or `None` for the controller's volume directory.
     pub(crate) directory: Option<String>,
     pub(crate) options: Vec<String>,
 }
@@ -53,7 +53,7 @@ pub(crate) struct MountSpec {
 impl MountSpec {
     /// Returns the name of the mount point.
     pub(crate) fn name(&self) -> String {
-        let digest = Sha256::digest(serde_json::to_vec(self).expect("it has only strings"));
+        let digest = Sha256::digest(serde_json::to_vec(self).expect("a mount spec is serializable"));
         format!("{NAME_PREFIX}{}", hex::encode(&digest[..16]))
     }
 }
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_and_names_keep_their_format() {
+    fn request_and_name_formats_are_stable() {
         let spec = MountSpec { directory: Some("/a".to_owned()), options: vec!["sync".to_owned()] };
         assert_eq!(spec.name(), "ashlar-mount-9ef24627efe111a4d0bbf89839f550e8");
         for (request, text) in [

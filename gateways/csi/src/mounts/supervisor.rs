@@ -1,4 +1,4 @@
-//! Runs the mounts of a node. A mount on demand has a record, from which the next supervisor resumes it.
+//! Runs the mounts of a node. Each on-demand mount has a record, from which a restarted supervisor resumes it.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -22,7 +22,7 @@ use types::text::io_reason;
 use super::process::MountProcess;
 use super::protocol::{MAX_MESSAGE, MountRequest, MountSpec, NodePaths};
 
-/// Each is a process with its own session and buffers.
+/// The maximum number of on-demand mounts. Each is a process with its own session and buffers.
 const MAX_MOUNTS: usize = 256;
 
 /// The part of the command line that all mounts share.
@@ -47,7 +47,7 @@ pub struct MountSupervisor {
 impl MountSupervisor {
     /// Starts the mount for ordinary volumes on `volumes`, and all that have a record.
     pub fn start(paths: NodePaths, volumes: PathBuf, command: MountCommand) -> io::Result<Arc<Self>> {
-        // The mounts do not check the directories above theirs, so no other user of the node may reach them.
+        // Mounts skip the permission checks of ancestor directories, so other local users must not reach them.
         DirBuilder::new().recursive(true).mode(0o700).create(paths.directory())?;
         let supervisor = Arc::new(Self { paths, command, mounts: Mutex::default() });
         supervisor.ensure(volumes, &MountSpec::default())?;
@@ -63,7 +63,7 @@ impl MountSupervisor {
         Ok(supervisor)
     }
 
-    /// Answers the node service until the socket fails.
+    /// Serves requests from the node service until the socket fails.
     pub async fn serve(self: &Arc<Self>, listener: UnixListener) -> io::Error {
         loop {
             let stream = match listener.accept().await {
@@ -133,23 +133,23 @@ impl MountSupervisor {
     async fn attach(&self, spec: &MountSpec) -> Result<(), String> {
         let point = self.paths.directory().join(spec.name());
         let record = point.with_extension("json");
-        let failed = |error: io::Error| format!("{}: {}", point.display(), io_reason(&error));
-        let ready = self.ensure(point.clone(), spec).map_err(failed)?.ready().await;
+        let describe_error = |error: io::Error| format!("{}: {}", point.display(), io_reason(&error));
+        let ready = self.ensure(point.clone(), spec).map_err(describe_error)?.ready().await;
         match ready {
-            // No sync is needed: the mounts end with the machine.
+            // No fsync is needed, because mounts do not survive a reboot.
             Ok(()) if !record.exists() => {
                 let partial = point.with_extension("new");
-                let content = serde_json::to_vec(spec).expect("it has only strings");
-                fs::write(&partial, content).and_then(|()| fs::rename(&partial, &record)).map_err(failed)?;
+                let content = serde_json::to_vec(spec).expect("a mount spec is serializable");
+                fs::write(&partial, content).and_then(|()| fs::rename(&partial, &record)).map_err(describe_error)?;
             }
-            // It has never worked, so no pod waits for its return.
+            // The mount has never started successfully, so no pod depends on it.
             Err(_) if !record.exists() => self.release(&spec.name())?,
             Ok(()) | Err(_) => {}
         }
         ready
     }
 
-    /// The process ends by itself when the last user of the mount has gone.
+    /// Detaches a mount and removes its record. The process exits once the mount is no longer in use.
     fn release(&self, name: &str) -> Result<(), String> {
         let point = self.paths.directory().join(Path::new(name).file_name().ok_or("the name is malformed")?);
         let mut mounts = self.mounts.lock();
@@ -197,14 +197,14 @@ mod tests {
         let ensure = |number: usize| supervisor.ensure(format!("/dev/null/{number}").into(), &MountSpec::default());
         // The mount for ordinary volumes does not count.
         assert!((0..=MAX_MOUNTS).all(|number| ensure(number).is_ok()));
-        let refusal = ensure(MAX_MOUNTS + 1).expect_err("the node is full");
-        assert!(refusal.to_string().contains("at most 256"), "{refusal}");
+        let error = ensure(MAX_MOUNTS + 1).expect_err("the node is full");
+        assert!(error.to_string().contains("at most 256"), "{error}");
         assert!(ensure(1).is_ok());
         assert_eq!(supervisor.stop().await, Ok(()));
     }
 
     #[tokio::test]
-    async fn malformed_request_gets_an_error_and_a_probe_no_reply() -> io::Result<()> {
+    async fn malformed_request_fails_and_probe_gets_no_reply() -> io::Result<()> {
         for (request, expected) in [
             ("", ""),
             ("rubbish", r#"{"Err":"the request is malformed"#),

@@ -1,11 +1,11 @@
-//! Finds the mounts on demand in the mount table of the kernel.
+//! Finds on-demand mounts in the kernel's mount table.
 
 use std::collections::BTreeSet;
 use std::io;
 
 use super::protocol::NAME_PREFIX;
 
-/// The device number and the last name of the mount point of each mount.
+/// The device number and the final path component of each mount point.
 #[derive(Debug)]
 pub(crate) struct MountTable(Vec<(String, String)>);
 
@@ -26,12 +26,12 @@ impl MountTable {
         self.0.iter().filter(|(_, name)| name.starts_with(NAME_PREFIX))
     }
 
-    /// Returns the name of the mount on demand with this device number.
+    /// Returns the name of the on-demand mount with this device number.
     pub(crate) fn name_of(&self, device: &str) -> Option<&str> {
         self.on_demand().find(|(number, _)| number == device).map(|(_, name)| name.as_str())
     }
 
-    /// Returns the names of the mounts on demand of which nothing is bound elsewhere.
+    /// Returns the names of the on-demand mounts that have no bind mount.
     pub(crate) fn unused(&self) -> BTreeSet<&str> {
         let binds = self.0.iter().filter(|(_, name)| !name.starts_with(NAME_PREFIX));
         let bound: BTreeSet<_> = binds.map(|(device, _)| device).collect();
@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mount_is_unused_unless_a_device_of_its_name_is_bound() {
+    fn mount_without_bind_is_unused() {
         let table = MountTable::parse(
             "1 0 8:1 / / rw - ext4 /dev/sda rw\n\
              2 1 0:40 / /plugin/d/ashlar-mount-a rw - fuse.ashlar a rw\n\
