@@ -1,4 +1,4 @@
-//! Records which clients have unflushed writes, where a restarted server finds it.
+//! Records which clients have unflushed writes, so that a restarted server can detect lost writes.
 //!
 //! QEMU can reconnect to a restarted server, and does not repeat acknowledged writes. Its next flush must therefore fail if the old server
 //! had any in memory. A record is a file in shared memory with one [`PeerIdentity`] on each line. Its name is

@@ -17,13 +17,13 @@ use crate::lease::{DiskLease, DiskLock};
 use crate::protocol::allocation::{self, AllocationExtent};
 use crate::protocol::failure::{ErrorCode, RequestError};
 
-/// The most written bytes that a disk buffers.
-const BUFFER: u64 = 256 << 20;
-/// Writes are buffered in pieces of this size, so that none waits for a large share of the buffer.
-const PIECE: usize = 1 << 20;
+/// The maximum number of bytes that a disk buffers for writing.
+const BUFFER_SIZE: u64 = 256 << 20;
+/// The size of the chunks in which a write is buffered, so that it never waits for a large share of the buffer.
+const CHUNK_SIZE: usize = 1 << 20;
 /// The time after which the block map is fetched again, to find replicas that have moved.
 const BLOCK_MAP_LIFETIME: Duration = Duration::from_secs(5);
-/// Adjacent stored extents become one extent of a reply, so a request for one fetches several.
+/// The minimum number of extents per fetch. Adjacent ones are merged, so one reply extent may need several.
 const MIN_FETCHED_EXTENTS: u32 = 64;
 
 /// The settings that all disks of a server share.
@@ -68,9 +68,9 @@ pub(crate) struct Disk {
     client: Client,
     engine: Arc<WriteBack>,
     file: Arc<BufferedFile>,
-    /// A file in a snapshot cannot change, and needs no lock.
+    /// The lease; `None` for a file in a snapshot, which cannot change.
     lease: Option<Arc<DiskLease>>,
-    /// The engine reports lost data once, but every connection must learn of it.
+    /// The latest data loss. The engine reports it only once, but flushes must fail on every connection.
     loss: Mutex<Option<DiskError>>,
 }
 
@@ -97,7 +97,8 @@ impl Disk {
             (attributes, _) => attributes?,
         };
         let tickets = Arc::new(TicketCounter::default());
-        let engine = WriteBack::new(&client, tickets, Outage::new(&client), ByteSize::new(BUFFER), context.timeout);
+        let engine =
+            WriteBack::new(&client, tickets, Outage::new(&client), ByteSize::new(BUFFER_SIZE), context.timeout);
         if let Some(lease) = &lease {
             engine.renew_sessions_with(lease.clone());
         }
@@ -125,11 +126,11 @@ impl Disk {
     /// Fails unless this server may acknowledge a request that has just completed.
     pub(crate) async fn check_lease(&self) -> Result<(), DiskError> {
         let Some(lease) = &self.lease else { return Ok(()) };
-        lease.check(self.file.last_commit()).await.map_err(|error| self.failed(&error.into()))
+        lease.check(self.file.last_commit()).await.map_err(|error| self.convert_error(&error.into()))
     }
 
     pub(crate) async fn read(&self, offset: u64, length: u32) -> Result<Bytes, DiskError> {
-        let data = self.file.read(offset, length).await.map_err(|error| self.failed(&error))?;
+        let data = self.file.read(offset, length).await.map_err(|error| self.convert_error(&error))?;
         if data.len() < length as usize {
             let error = RequestError::new(ErrorCode::Io, "the file was truncated while it was served");
             return Err(DiskError::Permanent(error));
@@ -139,33 +140,36 @@ impl Disk {
 
     pub(crate) async fn write(&self, offset: u64, data: &Bytes) -> Result<(), DiskError> {
         let origin = self.begin_change().await;
-        for start in (0..data.len()).step_by(PIECE) {
-            let piece = data.slice(start..data.len().min(start + PIECE));
-            self.file.write(offset + start as u64, &piece, origin).await.map_err(|error| self.failed(&error))?;
+        for start in (0..data.len()).step_by(CHUNK_SIZE) {
+            let chunk = data.slice(start..data.len().min(start + CHUNK_SIZE));
+            self.file.write(offset + start as u64, &chunk, origin).await.map_err(|error| self.convert_error(&error))?;
         }
         Ok(())
     }
 
     pub(crate) async fn write_zeros(&self, offset: u64, length: u32) -> Result<(), DiskError> {
         let length = length as usize;
-        let zeros = Bytes::from(vec![0; length.min(PIECE)]);
-        for start in (0..length).step_by(PIECE) {
-            self.write(offset + start as u64, &zeros.slice(..PIECE.min(length - start))).await?;
+        let zeros = Bytes::from(vec![0; length.min(CHUNK_SIZE)]);
+        for start in (0..length).step_by(CHUNK_SIZE) {
+            self.write(offset + start as u64, &zeros.slice(..CHUNK_SIZE.min(length - start))).await?;
         }
         Ok(())
     }
 
     pub(crate) async fn punch(&self, offset: u64, length: u32) -> Result<(), DiskError> {
         let origin = self.begin_change().await;
-        self.file.write_hole(offset..offset + u64::from(length), origin).await.map_err(|error| self.failed(&error))
+        self.file
+            .write_hole(offset..offset + u64::from(length), origin)
+            .await
+            .map_err(|error| self.convert_error(&error))
     }
 
     /// Makes all completed writes durable.
     pub(crate) async fn flush(&self) -> Result<(), DiskError> {
-        let synced = self.file.sync().await.map_err(|error| self.failed(&error));
+        let synced = self.file.sync().await.map_err(|error| self.convert_error(&error));
         let mut loss = self.loss.lock();
         if let Err(error) = self.engine.losses().barrier() {
-            *loss = Some(self.failed(&error));
+            *loss = Some(self.convert_error(&error));
         }
         loss.clone().map_or(synced, Err)
     }
@@ -179,7 +183,7 @@ impl Disk {
     ) -> Result<Vec<AllocationExtent>, DiskError> {
         let limit = u32::try_from(max_extents).unwrap_or(u32::MAX).max(MIN_FETCHED_EXTENTS);
         let range = offset..offset + u64::from(length);
-        let map = self.file.data_map(range, limit).await.map_err(|error| self.failed(&error))?;
+        let map = self.file.data_map(range, limit).await.map_err(|error| self.convert_error(&error))?;
         let mut extents = allocation::describe(offset..map.end, &map.data, true);
         extents.truncate(max_extents);
         Ok(extents)
@@ -220,7 +224,7 @@ impl Disk {
     }
 
     /// Converts an error of the engine, and fences the server if the session has ended.
-    fn failed(&self, error: &write_back::Error) -> DiskError {
+    fn convert_error(&self, error: &write_back::Error) -> DiskError {
         if let Some(lease) = &self.lease {
             lease.observe(error.cause().class().code());
         }

@@ -11,7 +11,7 @@ use crate::protocol::reply::DiskResponse;
 use crate::protocol::request::{DiskCommand, RequestHeader};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The most that a suspension of this process takes from the time of a request.
+/// The granularity of the deadline. A suspension of this process counts for at most one step.
 const DEADLINE_STEP: Duration = Duration::from_secs(1);
 
 /// Executes a request. At the deadline it fails with the last cause, and a change may have been applied in part.

@@ -17,7 +17,7 @@ use crate::disk::DiskContext;
 use crate::error::ExportError;
 use crate::served_disk::ServedDisk;
 
-/// The most exports that a listing returns.
+/// The maximum number of exports in a listing.
 const MAX_LISTED: usize = 10_000;
 
 /// The disk of an inode, if it is open. The lock is held while it opens and closes.
@@ -133,15 +133,15 @@ impl Exports {
         let shared = open.as_mut().expect("an attached disk is open");
         shared.connections -= 1;
         if shared.connections == 0 && !stop.is_cancelled() {
-            self.settle(open, &served, stop).await;
+            self.drain_idle_disk(open, &served, stop).await;
         } else {
             drop(open);
         }
         self.remove_unused_slots();
     }
 
-    /// Waits until the writes of a disk without connections are stored, and then closes it if it is one of a directory.
-    async fn settle(
+    /// Waits until the writes of a disk without connections are stored. In a directory export, it then closes the disk.
+    async fn drain_idle_disk(
         &self,
         mut open: OwnedMutexGuard<Option<SharedDisk>>,
         served: &Arc<ServedDisk>,
@@ -180,11 +180,12 @@ impl Exports {
         !self.has_lost_writes.load(Ordering::Relaxed)
     }
 
-    /// Attaches to the single file. If the path names another file than `current`, the first connection moves the server to that one.
+    /// Attaches to the single file. If the path no longer refers to `current` and no client is connected, switches to
+    /// the new file.
     async fn attach_to_file(&self, current: &mut InodeId, name: &[u8]) -> Result<Attachment, ExportError> {
-        let named = self.resolve_file(name).await?.inode;
-        if named == *current {
-            return self.attach_to(self.path.clone(), named).await;
+        let resolved = self.resolve_file(name).await?.inode;
+        if resolved == *current {
+            return self.attach_to(self.path.clone(), resolved).await;
         }
         let mut previous = self.slot(*current).lock_owned().await;
         // The connections of one client must not see different files.
@@ -194,8 +195,8 @@ impl Exports {
         if previous.as_ref().is_some_and(|shared| shared.served.disk.is_blocked()) {
             return Err(ExportError::ReplacedWithKeptWrites(self.path.clone()));
         }
-        let attachment = self.attach_to(self.path.clone(), named).await?;
-        *current = named;
+        let attachment = self.attach_to(self.path.clone(), resolved).await?;
+        *current = resolved;
         if let Some(shared) = previous.take() {
             self.close_disk(&shared.served).await;
         }
@@ -228,7 +229,7 @@ impl Exports {
 
     /// Finds the file that the path of a single export names.
     async fn resolve_file(&self, name: &[u8]) -> Result<Attributes, ExportError> {
-        if !name.is_empty() && self.path.last().is_none_or(|own| own.as_bytes() != name) {
+        if !name.is_empty() && self.path.last().is_none_or(|file_name| file_name.as_bytes() != name) {
             return Err(ExportError::unknown(name));
         }
         let attributes = self.context.client.stat(&self.path).await?;

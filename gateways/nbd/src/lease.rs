@@ -110,7 +110,7 @@ pub(crate) struct DiskLease {
 }
 
 impl DiskLease {
-    /// Acquires a lock, with `wait` once it is free. `fenced` is cancelled when it is found to be lost.
+    /// Acquires a lock, waiting for it if `wait` is set. `fenced` is cancelled when the loss of the lock is detected.
     pub(crate) async fn acquire(lock: DiskLock, wait: bool, fenced: CancellationToken) -> Result<Self, ExportError> {
         let session = Mutex::new(lock.acquire(wait).await?);
         let now = Instant::now();
@@ -137,10 +137,10 @@ impl DiskLease {
         }
         let requested = Instant::now();
         match self.lock.client.confirm_session(self.session()).await {
-            Err(ended) if ended.code() == Code::SessionExpired => {
-                if !Box::pin(self.lock_again(expiry.elapsed() + LEASE, last_commit)).await? {
+            Err(error) if error.code() == Code::SessionExpired => {
+                if !Box::pin(self.reacquire(expiry.elapsed() + LEASE, last_commit)).await? {
                     self.fenced.cancel();
-                    return Err(ended);
+                    return Err(error);
                 }
             }
             confirmed => confirmed?,
@@ -149,10 +149,11 @@ impl DiskLease {
         Ok(())
     }
 
-    /// Tries to replace a session that has ended at most `silence` after its last confirmation. Returns whether it did.
-    async fn lock_again(&self, silence: Duration, last_commit: Timestamp) -> Result<bool, client::Error> {
+    /// Tries to reacquire the lock under a new session, and returns whether it succeeded. `since_confirmed` is the time
+    /// since the old session was last confirmed.
+    async fn reacquire(&self, since_confirmed: Duration, last_commit: Timestamp) -> Result<bool, client::Error> {
         // A session that cannot have expired was ended by an operator, who wants the server to stop.
-        if self.fenced.is_cancelled() || silence < self.lock.client.defaults().session_timeout {
+        if self.fenced.is_cancelled() || since_confirmed < self.lock.client.defaults().session_timeout {
             return Ok(false);
         }
         let Some(session) = self.lock.acquire_unchanged(last_commit).await? else { return Ok(false) };

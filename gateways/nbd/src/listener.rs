@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 
 use crate::peer::{NbdPeer, PeerIdentity};
 
-/// The silence after which a TCP connection is probed. A dead client would otherwise keep its disk locked.
+/// The idle time after which a TCP connection is probed. A dead client would otherwise keep its disk locked.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -82,7 +82,7 @@ impl AcceptedSocket {
         let (identity, socket) = match self {
             Self::Tcp(stream) => (PeerIdentity::Address(stream.peer_addr()?.ip().to_canonical()), stream.as_fd()),
             Self::Unix(stream) => {
-                (stream.peer_cred()?.pid().map_or(PeerIdentity::Hidden, PeerIdentity::of_process), stream.as_fd())
+                (stream.peer_cred()?.pid().map_or(PeerIdentity::Hidden, PeerIdentity::from_pid), stream.as_fd())
             }
         };
         Ok(NbdPeer { identity, socket: socket.try_clone_to_owned()? })
@@ -129,7 +129,7 @@ impl NbdListener {
 impl Drop for NbdListener {
     fn drop(&mut self) {
         if let Self::Unix(_, path) = self {
-            // The next server removes a file that is left.
+            // If this fails, the next server removes the stale file.
             drop(std::fs::remove_file(path));
         }
     }

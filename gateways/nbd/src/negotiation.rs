@@ -67,13 +67,13 @@ impl<'a> Negotiation<'a> {
         }
     }
 
-    /// Returns `None` if the client leaves without an export. The future must not be dropped.
+    /// Runs the negotiation. Returns `None` if the client aborts it. The future must not be dropped.
     pub(crate) async fn run(mut self, mut stream: Connection) -> io::Result<Option<SelectedExport>> {
         self.send(&mut stream, option::GREETING).await?;
-        let flags = self.limited(stream.read_u32()).await?;
+        let flags = self.with_deadline(stream.read_u32()).await?;
         let flags = ClientFlags::parse(flags).ok_or_else(|| io::Error::other("the client has set unknown flags"))?;
         loop {
-            let (header, option) = self.limited(read_option(&mut stream)).await?;
+            let (header, option) = self.with_deadline(read_option(&mut stream)).await?;
             if header.selects_contexts() {
                 self.allocation_export = None;
             }
@@ -87,12 +87,12 @@ impl<'a> Negotiation<'a> {
                 OptionOutcome::Abort => {
                     // Clients need not wait for the reply.
                     drop(self.send(&mut stream, &header.encode(&[OptionReply::Done])).await);
-                    drop(self.limited(stream.shutdown()).await);
+                    drop(self.with_deadline(stream.shutdown()).await);
                     return Ok(None);
                 }
                 OptionOutcome::StartTls(acceptor) => {
                     self.send(&mut stream, &header.encode(&[OptionReply::Done])).await?;
-                    stream = Box::new(self.limited(acceptor.accept(stream)).await?);
+                    stream = Box::new(self.with_deadline(acceptor.accept(stream)).await?);
                     self.is_encrypted = true;
                 }
                 OptionOutcome::Select(attachment, capabilities) => {
@@ -161,12 +161,12 @@ impl<'a> Negotiation<'a> {
     }
 
     async fn send(&self, stream: &mut Connection, bytes: &[u8]) -> io::Result<()> {
-        self.limited(stream.write_all(bytes)).await?;
-        self.limited(stream.flush()).await
+        self.with_deadline(stream.write_all(bytes)).await?;
+        self.with_deadline(stream.flush()).await
     }
 
     /// Runs IO until the deadline, or until the server stops.
-    async fn limited<T>(&self, io: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    async fn with_deadline<T>(&self, io: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         tokio::select! {
             biased;
             () = self.stop.cancelled() => Err(io::Error::other("the server is stopping")),
@@ -190,7 +190,7 @@ async fn read_option(stream: &mut Connection) -> io::Result<(OptionHeader, Resul
     Ok((header, ClientOption::parse(header.code, &data)))
 }
 
-/// Logs the error too, because some clients do not show the message.
+/// Converts an export error and logs it, because some clients do not display the message.
 fn unavailable(error: ExportError) -> OptionError {
     info!(%error, "export refused");
     OptionError::Unavailable(error.to_string())

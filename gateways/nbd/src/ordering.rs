@@ -35,7 +35,7 @@ impl ConnectionOrder {
         let next = TaskTracker::new();
         let token = next.token();
         let ended = CancellationToken::new();
-        // Held throughout, so that both orders agree.
+        // Hold the lock throughout, so that connections and change trackers are ordered consistently.
         let mut connections = self.connections.lock();
         connections.retain(|(_, ended)| !ended.is_cancelled());
         let changes = std::mem::replace(&mut *self.changes.lock(), next);
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn connection_waits_for_the_end_of_a_closed_one() {
+    fn new_connection_waits_for_closed_predecessor() {
         let order = ConnectionOrder::default();
         let (dead, dead_client) = connect();
         let (_, dead_guard) = order.join(&dead);

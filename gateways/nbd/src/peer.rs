@@ -35,7 +35,7 @@ pub(crate) enum PeerIdentity {
 }
 
 impl PeerIdentity {
-    pub(crate) fn of_process(pid: i32) -> Self {
+    pub(crate) fn from_pid(pid: i32) -> Self {
         let stat = Process::new(pid).and_then(|process| process.stat());
         stat.map_or(Self::Hidden, |stat| Self::Process { pid, start_time: stat.starttime })
     }
@@ -54,7 +54,7 @@ impl PeerIdentity {
 
     /// Returns whether the client is known to have ended.
     pub(crate) fn has_exited(self) -> bool {
-        matches!(self, Self::Process { pid, .. } if Self::of_process(pid) != self)
+        matches!(self, Self::Process { pid, .. } if Self::from_pid(pid) != self)
     }
 }
 
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn identities_have_a_stable_text() {
+    fn identity_format_is_stable() {
         for (text, identity) in [
             ("process 7 1234", PeerIdentity::Process { pid: 7, start_time: 1234 }),
             ("address ::1", PeerIdentity::Address(std::net::Ipv6Addr::LOCALHOST.into())),
@@ -82,15 +82,15 @@ mod tests {
             assert_eq!(identity.to_string(), text);
             assert_eq!(PeerIdentity::parse(text), Some(identity));
         }
-        for rubbish in ["", "process 7", "process x 1", "address 1.2", "hidden 1"] {
-            assert_eq!(PeerIdentity::parse(rubbish), None);
+        for invalid in ["", "process 7", "process x 1", "address 1.2", "hidden 1"] {
+            assert_eq!(PeerIdentity::parse(invalid), None);
         }
     }
 
     #[test]
     fn reused_pid_is_another_process() {
         let pid = rustix::process::getpid().as_raw_nonzero().get();
-        assert!(!PeerIdentity::of_process(pid).has_exited());
+        assert!(!PeerIdentity::from_pid(pid).has_exited());
         assert!(PeerIdentity::Process { pid, start_time: u64::MAX }.has_exited());
     }
 }

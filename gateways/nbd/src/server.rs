@@ -1,4 +1,4 @@
-//! The server: admits connections, and stops when it is asked to or has lost its lease.
+//! The server, which accepts connections until it is shut down or loses its lease.
 
 use std::io;
 use std::sync::Arc;
@@ -25,11 +25,11 @@ use crate::negotiation::{Negotiation, SelectedExport};
 use crate::transmission;
 
 const MAX_CONNECTIONS: usize = 64;
-/// The most further connections that negotiate in order to receive a refusal. Others are closed.
+/// The maximum number of excess connections that negotiate only to receive an error. Further ones are closed.
 const MAX_REFUSED_CONNECTIONS: usize = 64;
 /// The pause after a failed `accept`, which fails again at once if file descriptors have run out.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
-/// The longest wait to send the end of a TLS stream.
+/// The timeout for closing a TLS stream.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The settings of a [`NbdServer`].
@@ -45,7 +45,7 @@ pub struct ServerSettings {
     pub timeout: Duration,
     /// If set, clients must use TLS.
     pub tls: Option<ServerConfig>,
-    /// `tls` requires a certificate from each client. Otherwise, only local users can connect.
+    /// Whether `tls` requires client certificates. Otherwise, only local users can connect.
     pub authenticates_clients: bool,
 }
 
@@ -177,12 +177,12 @@ fn check_address(listen: &ListenAddress, authenticates_clients: bool) -> Result<
 }
 
 /// Admits only root and the user of this process, because any local user can reach a loopback port.
-fn check_owner(owner: Result<u32, OwnerError>, own: u32) -> Result<(), String> {
+fn check_owner(owner: Result<u32, OwnerError>, server_uid: u32) -> Result<(), String> {
     match owner {
-        Ok(uid) if uid == 0 || uid == own => Ok(()),
-        Ok(uid) => {
-            Err(format!("user {uid} may not use the server of user {own}; use a Unix socket or client certificates"))
-        }
+        Ok(uid) if uid == 0 || uid == server_uid => Ok(()),
+        Ok(uid) => Err(format!(
+            "user {uid} may not use the server of user {server_uid}; use a Unix socket or client certificates"
+        )),
         Err(error) => Err(format!("cannot identify the user: {error}; use a Unix socket or client certificates")),
     }
 }

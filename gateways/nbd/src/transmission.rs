@@ -17,9 +17,9 @@ use crate::protocol::reply::EncodedReply;
 use crate::protocol::request::{self, DiskCommand, ExportCapabilities, RequestHeader};
 use crate::served_disk::{DiskUser, ServedDisk};
 
-/// The most bytes that the requests and unsent replies of one connection hold.
+/// The maximum number of bytes held by the requests and unsent replies of one connection.
 const MEMORY_BUDGET: u32 = 64 << 20;
-/// The least share of the budget that a request takes. It limits the number of requests.
+/// The minimum share of the budget per request, which limits the number of requests.
 const MIN_REQUEST_COST: u32 = 256 << 10;
 const SOCKET_BUFFER: usize = 64 << 10;
 /// The time for which a stopping server still sends replies after the last request has ended.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 pub(super) const CONTEXT_NAME: &[u8] = b"base:allocation";
 pub(super) const CONTEXT_ID: u32 = 1;
-/// The most extents in one reply.
+/// The maximum number of extents in one reply.
 pub(super) const MAX_EXTENTS: usize = 4096;
 
 /// Holes consist of whole sectors, because QEMU takes the state of a sector from its first byte.

@@ -3,12 +3,12 @@
 use bytes::{Buf as _, BufMut as _};
 
 use super::request::ExportCapabilities;
-use super::{MAX_PAYLOAD, MAX_STRING, allocation, length_of, limited};
+use super::{MAX_PAYLOAD, MAX_STRING, allocation, length_of, truncate_message};
 
 /// The two magic numbers, and the flags for fixed newstyle and for no padding.
 pub(crate) const GREETING: &[u8] = b"NBDMAGICIHAVEOPT\x00\x03";
 pub(crate) const HEADER_LENGTH: usize = 16;
-/// The most data of one option.
+/// The maximum data length of one option in bytes.
 pub(crate) const MAX_DATA: u32 = 64 << 10;
 
 const OPTION_MAGIC: u64 = u64::from_be_bytes(*b"IHAVEOPT");
@@ -88,7 +88,7 @@ impl OptionHeader {
 /// An option that this server supports.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ClientOption {
-    /// Selects an export, in the way of old clients.
+    /// Selects an export. Only legacy clients use this option.
     ExportName(Vec<u8>),
     Abort,
     List,
@@ -222,7 +222,7 @@ impl OptionReply {
                 4
             }
             Self::Error(error) => {
-                data.put_slice(limited(&error.to_string()));
+                data.put_slice(truncate_message(&error.to_string()));
                 error.code()
             }
         };
@@ -235,14 +235,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_truncation_or_extension_of_an_option_is_invalid() {
+    fn option_with_wrong_length_is_invalid() {
         let go = b"\0\0\0\x02vm\0\x01\0\x03".as_slice();
         let context = b"\0\0\0\x02vm\0\0\0\x01\0\0\0\x0fbase:allocation".as_slice();
         for (code, data) in [(7, go), (10, context)] {
             assert!(ClientOption::parse(code, data).is_ok());
             let longer = [data, b"x"].concat();
-            for wrong in (0..data.len()).map(|length| &data[..length]).chain([longer.as_slice()]) {
-                assert!(matches!(ClientOption::parse(code, wrong), Err(OptionError::Invalid(_))), "{wrong:?}");
+            for malformed in (0..data.len()).map(|length| &data[..length]).chain([longer.as_slice()]) {
+                assert!(matches!(ClientOption::parse(code, malformed), Err(OptionError::Invalid(_))), "{malformed:?}");
             }
         }
     }
@@ -277,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn replies_have_the_bytes_of_the_specification() {
+    fn reply_encoding_matches_specification() {
         for (reply, kind, data) in [
             (OptionReply::ExportName(b"vm".to_vec()), 2, &b"\0\0\0\x02vm"[..]),
             (OptionReply::Export(EXPORT), 3, &[0, 0, 0, 0, 0, 0, 0, 0, 2, 0, 1, 7]),

@@ -5,7 +5,7 @@ use bytes::{BufMut as _, Bytes};
 use super::allocation::{self, AllocationExtent};
 use super::failure::RequestError;
 use super::request::RequestHeader;
-use super::{length_of, limited};
+use super::{length_of, truncate_message};
 
 const SIMPLE_MAGIC: u32 = 0x6744_6698;
 const STRUCTURED_MAGIC: u32 = 0x668e_33ef;
@@ -65,9 +65,9 @@ impl EncodedReply {
                 (CHUNK_BLOCK_STATUS, Bytes::new())
             }
             Err(error) => {
-                let message = limited(&error.message);
+                let message = truncate_message(&error.message);
                 fields.put_u32(error.code as u32);
-                fields.put_u16(u16::try_from(message.len()).expect("messages are limited"));
+                fields.put_u16(u16::try_from(message.len()).expect("the message is truncated to MAX_STRING"));
                 fields.put_slice(message);
                 (CHUNK_ERROR, Bytes::new())
             }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn long_message_is_cut_between_characters() {
+    fn long_message_is_truncated_at_char_boundary() {
         let reply = encode(Err(RequestError::new(ErrorCode::Io, "€".repeat(30_000))), true);
         assert_eq!(reply[24..26], 4095_u16.to_be_bytes());
         assert_eq!(&reply[26..], "€".repeat(1365).as_bytes());

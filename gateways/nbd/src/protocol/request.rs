@@ -42,11 +42,11 @@ impl ExportCapabilities {
         const CAN_TRIM: u16 = 1 << 5;
         const CAN_ZERO: u16 = 1 << 6;
         const CAN_READ_UNFRAGMENTED: u16 = 1 << 7;
-        const CAN_CONNECT_AGAIN: u16 = 1 << 8;
+        const CAN_MULTI_CONN: u16 = 1 << 8;
         const CAN_ZERO_FAST: u16 = 1 << 11;
         let writes = if self.is_read_only { READ_ONLY } else { CAN_FUA | CAN_TRIM | CAN_ZERO | CAN_ZERO_FAST };
         let reads = if self.is_structured { CAN_READ_UNFRAGMENTED } else { 0 };
-        HAS_FLAGS | CAN_FLUSH | CAN_CONNECT_AGAIN | writes | reads
+        HAS_FLAGS | CAN_FLUSH | CAN_MULTI_CONN | writes | reads
     }
 }
 
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_requests_get_the_error_of_the_specification() {
+    fn invalid_requests_return_specified_errors() {
         let end = EXPORT.size;
         assert_eq!(check(&EXPORT, READ, 0, end - 1, 1), Ok(DiskCommand::Read));
         for (kind, flags, offset, length, expected) in [
