@@ -43,7 +43,7 @@ pub enum HdfsStartError {
 pub struct HdfsGateway {
     address: SocketAddr,
     stop: CancellationToken,
-    accepting: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
     client: Client,
 }
 
@@ -75,11 +75,11 @@ impl HdfsGateway {
             stop: stop.clone(),
         });
         tokio::spawn(stop.clone().run_until_cancelled_owned(watch_peers(state.clone(), address)));
-        let counted = state.metrics.connections.clone();
+        let metrics = state.metrics.connections.clone();
         let serve = move |stream, client| serve(state.clone(), stream, client);
-        let accepting = tokio::spawn(http_listener::accept(listener, limits, counted, stop.clone(), serve));
+        let accept_task = tokio::spawn(http_listener::accept(listener, limits, metrics, stop.clone(), serve));
         info!(%address, "HDFS gateway started");
-        Ok(Self { address, stop, accepting, client })
+        Ok(Self { address, stop, accept_task, client })
     }
 
     pub fn address(&self) -> SocketAddr {
@@ -90,7 +90,7 @@ impl HdfsGateway {
     pub async fn shutdown(self) {
         self.stop.cancel();
         // A panic of the task has been reported by the runtime.
-        self.accepting.await.ok();
+        self.accept_task.await.ok();
         if let Err(error) = self.client.close().await {
             debug!(%error, "session did not close cleanly");
         }

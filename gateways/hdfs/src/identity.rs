@@ -125,7 +125,7 @@ impl<A: AccountLookup> NamePolicy<'_, A> {
     }
 
     async fn matches(&self, patterns: &[String], name: &str) -> Result<bool> {
-        let has = |wanted: &str| patterns.iter().any(|pattern| pattern == wanted);
+        let has = |expected: &str| patterns.iter().any(|pattern| pattern == expected);
         Ok(has(name) || (has("*") && !self.accounts.is_superuser(name).await?))
     }
 }

@@ -85,7 +85,7 @@ impl Call {
         Ok(self.relay.open_flushed(file.attributes().inode, length).await.map_err(|error| error.about(path))?)
     }
 
-    /// Returns a client for the steps that prepare the one change which the id of the call stands for.
+    /// Returns a client without the call id, for the steps that precede the call's one deduplicated change.
     fn client_without_id(&self) -> Client {
         self.relay.acting_for(self.client().acting_user().clone(), None).client().clone()
     }

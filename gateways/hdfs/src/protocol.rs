@@ -12,7 +12,7 @@ pub(crate) mod messages {
     include!(concat!(env!("OUT_DIR"), "/hdfs.rs"));
 }
 
-/// Returns the present time in the unit of the protocols, milliseconds since 1970.
+/// Returns the current time in milliseconds since the Unix epoch.
 pub(crate) fn now_ms() -> u64 {
     u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap_or(0)
 }

@@ -20,7 +20,7 @@ use crate::protocol::frames::{self, RPC_VERSION};
 use crate::protocol::messages::{CallHeader, ErrorDetail, MethodHeader, ReplyHeader, ReplyStatus};
 use crate::protocol::reader::{self, FrameReader, FrameWriter};
 
-/// The most calls of one connection that run at a time. Further ones wait in the socket.
+/// The maximum number of concurrent calls per connection. Further ones wait in the socket.
 const CONCURRENT_CALLS: usize = 64;
 const CLIENT_PROTOCOL: &str = "org.apache.hadoop.hdfs.protocol.ClientProtocol";
 /// The number of a reply that ends the connection.

@@ -18,7 +18,7 @@ pub struct HdfsSettings {
     pub key_file: PathBuf,
     /// The other gateways, as `host:port`. The list may include this one.
     pub peers: Vec<String>,
-    /// The most gateways that are listed for a new block.
+    /// The maximum number of gateways that are listed for a new block.
     pub write_locations: usize,
     /// Names that stand for the gateway's own user.
     pub superusers: Vec<String>,
@@ -33,9 +33,9 @@ pub struct HdfsSettings {
     /// The time for the first request of a connection, including its authentication.
     #[serde(with = "types::duration")]
     pub header_timeout: Duration,
-    /// Connections at a time; further ones wait.
+    /// The maximum number of connections. Further ones wait.
     pub connections: usize,
-    /// Connections of one address at a time; further ones are closed.
+    /// The maximum number of connections from one address. Further ones are closed.
     pub connections_per_address: usize,
     /// The networks that may read metrics, beside this machine.
     pub metrics_from: Networks,
@@ -67,8 +67,8 @@ impl KerberosSettings {
     /// Returns the service, host and realm of the principal.
     pub(crate) fn parts(&self) -> Result<(&str, &str, &str), String> {
         let parts = self.principal.split_once('/').and_then(|(service, rest)| Some((service, rest.split_once('@')?)));
-        let wrong = || format!("kerberos.principal {:?} must have the form service/host@REALM", self.principal);
-        parts.map(|(service, (host, realm))| (service, host, realm)).ok_or_else(wrong)
+        let malformed = || format!("kerberos.principal {:?} must have the form service/host@REALM", self.principal);
+        parts.map(|(service, (host, realm))| (service, host, realm)).ok_or_else(malformed)
     }
 }
 

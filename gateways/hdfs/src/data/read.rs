@@ -18,15 +18,15 @@ use crate::protocol::messages::{
 
 /// The longest chunk that all clients accept.
 const CHUNK: usize = 4096;
-/// For this time, further reads with the same token on a connection do not open the file again.
-const REUSE: Duration = Duration::from_secs(1);
+/// The time for which reads with the same token on a connection reuse the open file.
+const REUSE_TIME: Duration = Duration::from_secs(1);
 
 /// A block that is open for reading.
 pub(super) struct OpenBlock {
     header: BlockHeader,
     claims: BlockClaims,
     file: FileReader,
-    since: Instant,
+    opened_at: Instant,
 }
 
 impl OpenBlock {
@@ -63,7 +63,8 @@ pub(crate) async fn digest(file: &mut FileReader, range: Range<u64>, kind: Block
 
 impl DataConnection<'_> {
     async fn open(&mut self, header: BlockHeader) -> Result<OpenBlock> {
-        if let Some(block) = self.last_read.take().filter(|last| last.header == header && last.since.elapsed() < REUSE)
+        if let Some(block) =
+            self.last_read.take().filter(|last| last.header == header && last.opened_at.elapsed() < REUSE_TIME)
         {
             return Ok(block);
         }
@@ -74,11 +75,12 @@ impl DataConnection<'_> {
         let file = match &claims.content {
             Some(content) => relay.open_content(content).await?,
             None => {
-                let at = claims.path.as_deref().map_or_else(|| Ok(Place::from(InodeId::new(claims.inode))), place)?;
-                relay.open_flushed(at, claims.start.saturating_add(claims.length)).await?
+                let target =
+                    claims.path.as_deref().map_or_else(|| Ok(Place::from(InodeId::new(claims.inode))), place)?;
+                relay.open_flushed(target, claims.start.saturating_add(claims.length)).await?
             }
         };
-        Ok(OpenBlock { file, header, claims, since: Instant::now() })
+        Ok(OpenBlock { file, header, claims, opened_at: Instant::now() })
     }
 
     /// Returns whether the client has read everything and keeps the connection.
@@ -90,7 +92,7 @@ impl DataConnection<'_> {
         let available = block.claims.length.min(block.file.attributes().length.get() - block.claims.start);
         let range = block.range(offset, end.next_multiple_of(CHUNK as u64).min(available))?;
         select(&mut block.file, range);
-        // Before the response, so that the client gets the reason why a block is unreadable.
+        // Read the first chunk before responding, so that a read error reaches the client.
         let first = block.file.next_chunk().await?;
         let read = ReadInfo { checksum: ChunkChecksum { kind: kind.into(), chunk: CHUNK as u32 }, offset };
         self.respond(Status::Success, BlockResponse { read: Some(read), ..BlockResponse::default() }).await?;

@@ -17,9 +17,9 @@ use crate::protocol::messages::{BlockClaims, BlockResponse, ChunkChecksum, Packe
 
 /// Half of the packets that Hadoop's client sends without an acknowledgement.
 const PACKETS_PER_FLUSH: usize = 40;
-/// A shorter packet ends with a flush of the client.
+/// The minimum size of a full packet. A shorter one indicates that the client has flushed.
 const FULL_PACKET: usize = 32 << 10;
-/// The wait for the successor of a full packet.
+/// The time to wait for another packet after a full one.
 const BATCH_DELAY: Duration = Duration::from_millis(2);
 const READ_SIZE: usize = 256 << 10;
 const HEARTBEAT: i64 = -1;
@@ -31,7 +31,7 @@ struct FileTail {
     /// The length of the file, with the bytes that are not flushed.
     end: u64,
     inline_max: u64,
-    /// Opened when the file outgrows its inode.
+    /// The block stream, which is opened once the file is too large to be inline.
     stream: Option<FileWriter>,
 }
 

@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_unchanged_token_of_the_same_key_is_valid() {
+    fn token_requires_intact_signature_and_same_key() {
         let key = SigningKey::new(b"one");
         for for_sasl in [false, true] {
             let token =

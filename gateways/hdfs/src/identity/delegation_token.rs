@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn identifier_has_the_bytes_of_hadoop() {
+    fn identifier_encoding_matches_hadoop() {
         let identifier =
             TokenIdentifier { expires_ms: 256, sequence: 9, ..verify(&key(), &token(), 5).expect("valid") };
         let bytes = b"\0\x03ann\x04yarn\x03hue\x05\x8e\x01\0\x09\0";

@@ -40,9 +40,9 @@ fn entries_of(acl: &Acl) -> Entries {
 }
 
 /// Applies an edit to one list. The mask is computed unless the request sets it, and missing base entries come from `fallback`.
-fn edit(mut list: Entries, how: AclEdit, request: &Entries, fallback: Option<&Acl>) -> Result<Option<Acl>> {
-    let needs_mask = list.contains_key(&MASK) && how != AclEdit::Replace && !request.contains_key(&MASK);
-    match how {
+fn edit(mut list: Entries, operation: AclEdit, request: &Entries, fallback: Option<&Acl>) -> Result<Option<Acl>> {
+    let needs_mask = list.contains_key(&MASK) && operation != AclEdit::Replace && !request.contains_key(&MASK);
+    match operation {
         AclEdit::Replace => list.clone_from(request),
         AclEdit::Merge => list.extend(request),
         AclEdit::Remove => list.retain(|key, _| !request.contains_key(key)),
@@ -50,11 +50,11 @@ fn edit(mut list: Entries, how: AclEdit, request: &Entries, fallback: Option<&Ac
     if list.is_empty() && fallback.is_some() {
         return Ok(None);
     }
-    let named = |wanted: AclKind| -> Vec<Named> {
-        let of_kind = list.iter().filter(|((kind, _), _)| *kind == wanted);
+    let named = |selected: AclKind| -> Vec<Named> {
+        let of_kind = list.iter().filter(|((kind, _), _)| *kind == selected);
         of_kind.filter_map(|((_, id), permissions)| Some(Named { id: (*id)?, permissions: *permissions })).collect()
     };
-    let base = |key, of: fn(&Acl) -> Permissions| list.get(&key).copied().or(fallback.map(of));
+    let base = |key, getter: fn(&Acl) -> Permissions| list.get(&key).copied().or(fallback.map(getter));
     let owner = base(OWNER, Acl::owner);
     let group = base(GROUP, Acl::group);
     let others = base(OTHER, Acl::others);
@@ -104,16 +104,17 @@ impl Call {
         Ok(lists)
     }
 
-    async fn edit_acl(&self, request: AclRequest, how: AclEdit) -> Result<Empty> {
+    async fn edit_acl(&self, request: AclRequest, operation: AclEdit) -> Result<Empty> {
         let [for_access, for_default] = self.parse_entries(&request.entries).await?;
         let (file, access, default) = self.lists(&request.path).await?;
-        if !for_default.is_empty() && !file.is_directory() && how != AclEdit::Remove {
+        if !for_default.is_empty() && !file.is_directory() && operation != AclEdit::Remove {
             return Err(ExceptionClass::Acl.with("Invalid ACL: only directories may have a default ACL"));
         }
-        let new_access = if for_access.is_empty() { None } else { edit(entries_of(&access), how, &for_access, None)? };
+        let new_access =
+            if for_access.is_empty() { None } else { edit(entries_of(&access), operation, &for_access, None)? };
         let fallback = Some(new_access.as_ref().unwrap_or(&access));
         let new_default = (!for_default.is_empty() && file.is_directory())
-            .then(|| edit(default.as_ref().map(entries_of).unwrap_or_default(), how, &for_default, fallback))
+            .then(|| edit(default.as_ref().map(entries_of).unwrap_or_default(), operation, &for_default, fallback))
             .transpose()?;
         self.store_lists(&request.path, &file, new_access, new_default).await
     }
@@ -188,9 +189,9 @@ mod tests {
 
     const ANN: EntryKey = (AclKind::User, Some(1001));
 
-    fn apply(acl: &Acl, how: AclEdit, request: &[(EntryKey, u32)]) -> Result<Acl> {
+    fn apply(acl: &Acl, operation: AclEdit, request: &[(EntryKey, u32)]) -> Result<Acl> {
         let request = request.iter().map(|(key, bits)| (*key, Permissions::of_bits(*bits))).collect();
-        edit(entries_of(acl), how, &request, None).map(|acl| acl.expect("an access list"))
+        edit(entries_of(acl), operation, &request, None).map(|acl| acl.expect("an access list"))
     }
 
     #[test]

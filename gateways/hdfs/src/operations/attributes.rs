@@ -20,12 +20,12 @@ pub(super) fn replication(count: u64) -> Result<u8> {
 }
 
 /// Converts a quota of HDFS to a limit of the cluster. `own` is the amount that HDFS counts for the directory itself.
-fn quota_limit(given: i64, present: Option<u64>, own: i64) -> Result<Option<u64>> {
-    match given {
-        UNCHANGED => Ok(present),
+fn quota_limit(requested: i64, current: Option<u64>, own: i64) -> Result<Option<u64>> {
+    match requested {
+        UNCHANGED => Ok(current),
         UNLIMITED => Ok(None),
-        _ if given >= own => Ok(Some((given - own).unsigned_abs())),
-        _ => Err(ExceptionClass::IllegalArgument.with(format!("Illegal value for a quota: {given}"))),
+        _ if requested >= own => Ok(Some((requested - own).unsigned_abs())),
+        _ => Err(ExceptionClass::IllegalArgument.with(format!("Illegal value for a quota: {requested}"))),
     }
 }
 
@@ -46,10 +46,10 @@ impl Call {
 
     pub(crate) async fn set_permission(&self, request: SetPermissionRequest) -> Result<Empty> {
         // Clients of HDFS cannot see the setgid bit, by which a directory passes on its group.
-        let present = self.client().stat(place(&request.path)?).await?;
-        let kept = if present.is_directory() { present.mode & !MODE_BITS } else { 0 };
+        let current = self.client().stat(place(&request.path)?).await?;
+        let kept = if current.is_directory() { current.mode & !MODE_BITS } else { 0 };
         let change = AttrChange { mode: Some(request.permission.mode & MODE_BITS | kept), ..AttrChange::default() };
-        let changed = self.client().set_attr(present.inode, change).await;
+        let changed = self.client().set_attr(current.inode, change).await;
         Ok(changed.map(|_| Empty {}).map_err(|error| error.about(&request.path))?)
     }
 
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn quota_is_kept_cleared_or_set_without_the_directory() {
         let illegal = Err(ExceptionClass::IllegalArgument);
-        for (given, own, expected) in [
+        for (requested, own, expected) in [
             (i64::MAX, 1, Ok(Some(7))),
             (-1, 1, Ok(None)),
             (1, 1, Ok(Some(0))),
@@ -149,7 +149,7 @@ mod tests {
             (0, 1, illegal),
             (-2, 0, illegal),
         ] {
-            assert_eq!(quota_limit(given, Some(7), own).map_err(|error| error.class), expected, "{given}");
+            assert_eq!(quota_limit(requested, Some(7), own).map_err(|error| error.class), expected, "{requested}");
         }
     }
 }

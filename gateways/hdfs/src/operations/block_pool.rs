@@ -17,7 +17,7 @@ pub(super) struct BlockPool {
 
 impl BlockPool {
     /// Returns the pool of a block that a gateway has described.
-    pub(super) fn of(block: &Block) -> Result<Self> {
+    pub(super) fn from_block(block: &Block) -> Result<Self> {
         let mut parts = block.pool.rsplit('-');
         let foreign = || ExceptionClass::Io.with(format!("the block pool {:?} is not of this cluster", block.pool));
         let inode = parts.next().and_then(|inode| inode.parse().ok()).map(InodeId::new).ok_or_else(foreign)?;
@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     fn parse(pool: &str) -> Option<BlockPool> {
-        BlockPool::of(&Block { pool: pool.to_owned(), ..Block::default() }).ok()
+        BlockPool::from_block(&Block { pool: pool.to_owned(), ..Block::default() }).ok()
     }
 
     #[test]

@@ -49,7 +49,7 @@ impl Call {
             .filter(|node| node.liveness != Liveness::Dead)
             .map(describe)
             .collect();
-        let sum = |of: fn(&Node) -> u64| nodes.iter().map(of).sum();
+        let sum = |getter: fn(&Node) -> u64| nodes.iter().map(getter).sum();
         let (under_replicated, corrupt, missing) = self.redundancy().await;
         let capacity = sum(Node::capacity);
         let used = sum(Node::used);
@@ -114,13 +114,13 @@ impl Call {
         Ok(NumberResponse { number: HA_ACTIVE })
     }
 
-    /// Answers `msync`, because every read is current, and the queries for keys and policies that do not exist.
-    pub(crate) async fn nothing(&self, _: Empty) -> Result<Empty> {
+    /// Returns an empty response: for `msync`, because reads are always current, and for unsupported keys and policies.
+    pub(crate) async fn empty_response(&self, _: Empty) -> Result<Empty> {
         Ok(Empty {})
     }
 
-    /// Answers a question about a feature that no path has.
-    pub(crate) async fn nothing_at(&self, request: PathRequest) -> Result<Empty> {
+    /// Returns an empty response if the path exists, for queries about unsupported features.
+    pub(crate) async fn empty_response_for_path(&self, request: PathRequest) -> Result<Empty> {
         Ok(self.client().stat(place(&request.path)?).await.map(|_| Empty {})?)
     }
 
@@ -137,8 +137,8 @@ fn describe(report: &DatanodeReport) -> Node {
     let (ip, port) = report.transfer.rsplit_once(':').unwrap_or((&report.transfer, ""));
     let uuid = report.node.get().to_string();
     let data_port = port.parse().unwrap_or(0);
-    let sum = |of: fn(&client::StorageReport) -> u64| {
-        report.storages.iter().filter(|storage| !storage.failed).map(of).sum::<u64>()
+    let sum = |getter: fn(&client::StorageReport) -> u64| {
+        report.storages.iter().filter(|storage| !storage.failed).map(getter).sum::<u64>()
     };
     let capacity = sum(|storage| storage.capacity.get());
     let used = sum(|storage| storage.used.get());

@@ -27,7 +27,7 @@ pub(super) fn millis(time: Timestamp) -> u64 {
     time.signed_nanos().div_euclid(1_000_000) as u64
 }
 
-/// Treats a path that does not exist as a result.
+/// Converts the error for a missing path to `None`.
 pub(super) fn existing<T>(result: Result<T, client::Error>) -> Result<Option<T>> {
     match result {
         Err(error) if matches!(error.code(), Code::NotFound | Code::NotDirectory) => Ok(None),

@@ -16,9 +16,9 @@ use crate::protocol::messages::{
 
 pub(super) const FIRST_GENERATION: u64 = 1001;
 pub(super) const STORAGE_DISK: u32 = 1;
-/// The most locations of a block for reading.
+/// The maximum number of locations of a block for reading.
 const READ_LOCATIONS: usize = 3;
-/// Bounds a reply. With blocks of 128 MiB, this is a range of 12 TiB.
+/// The maximum number of blocks in a reply. With blocks of 128 MiB, this is a range of 12 TiB.
 const MAX_BLOCKS: u64 = 100_000;
 /// The bytes of a token that its block map and its path may take. With SASL, a token in Base64 is part of a message of at most 4 KiB.
 const TOKEN_MAP: usize = 2048;
@@ -105,7 +105,7 @@ impl Call {
     ) -> Result<LocatedBlocks> {
         let extents = located.map_or(&[][..], |located| &located.extents);
         let content = located.map(|located| &located.content);
-        // Older gateways ignore the content of a token, and would read the present file of this number.
+        // Older gateways ignore the content in a token, and would read the live file with this inode number.
         let snapshot_path = client::is_in_snapshot(file.inode).then_some(path);
         let map_limit = map_limit.saturating_sub(snapshot_path.map_or(0, str::len));
         let length = file.length.get();
@@ -178,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn hosts_get_their_own_gateways_and_the_others_follow() {
+    fn hosts_prefer_colocated_gateways() {
         let gateway =
             |host: &str, last| GatewayAddress { address: ([10, 0, 0, last], 9820).into(), host: host.to_owned() };
         let gateways = [gateway("edge", 1), gateway("b", 2), gateway("c", 3)];

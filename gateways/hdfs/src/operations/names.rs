@@ -40,7 +40,7 @@ impl Call {
     pub(crate) async fn mkdirs(&self, request: MkdirsRequest) -> Result<BoolResponse> {
         let path = paths::path(&request.path)?;
         let (mode, umask) = mode_and_umask(request.masked, request.unmasked);
-        // Jobs create their directories again and again, and a query is cheaper than a change.
+        // Jobs often recreate existing directories, and a query is cheaper than a change.
         if request.parents && self.is_directory(&path).await? {
             return Ok(BoolResponse { result: true });
         }

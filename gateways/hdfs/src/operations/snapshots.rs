@@ -12,8 +12,8 @@ use crate::protocol::messages::{
     Snapshots, SnapshotsResponse, TextMessage,
 };
 
-/// The most snapshots that a directory can have.
-const LIMIT: u32 = 1024;
+/// The maximum number of snapshots of a directory.
+const MAX_SNAPSHOTS: u32 = 1024;
 const MAX_CHANGES: usize = 500_000;
 
 fn snapshot_error(error: client::Error) -> Exception {
@@ -31,7 +31,7 @@ impl Call {
     pub(crate) async fn allow_snapshots(&self, request: PathRequest) -> Result<Empty> {
         self.check_superuser()?;
         if self.client().snapshots(place(&request.path)?).await?.is_none() {
-            self.client().allow_snapshots(place(&request.path)?, LIMIT).await.map_err(snapshot_error)?;
+            self.client().allow_snapshots(place(&request.path)?, MAX_SNAPSHOTS).await.map_err(snapshot_error)?;
         }
         Ok(Empty {})
     }
@@ -69,7 +69,7 @@ impl Call {
             if self.is_superuser || attributes.uid == self.client().acting_user().uid {
                 let (parent, name) = directory
                     .path
-                    .split_at(directory.path.iter().rposition(|byte| *byte == b'/').map_or(0, |at| at + 1));
+                    .split_at(directory.path.iter().rposition(|byte| *byte == b'/').map_or(0, |index| index + 1));
                 let status = self.status_of(name, &attributes).await?;
                 let parent = parent.strip_suffix(b"/").filter(|parent| !parent.is_empty()).unwrap_or(parent).to_vec();
                 directories.push(SnapshotDirectory { status, limit: directory.limit, count: directory.count, parent });

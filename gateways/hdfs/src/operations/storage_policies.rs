@@ -174,7 +174,7 @@ impl Call {
     async fn change_directory(&self, found: &InodeStatus, own: Option<String>, new: Option<String>) -> Result<()> {
         let directory = found.attributes.inode;
         let client = self.client();
-        // Setting the present value again checks the rights and the cluster level before any file changes.
+        // Setting the current value again checks the permissions and the cluster level before any file changes.
         client.set_directory_class(directory, found.storage_class.as_deref()).await?;
         self.change_tree(ClassInheritance { directory, old: self.class_in_force(found).await?, new }, false).await?;
         Ok(client.set_directory_class(directory, own.as_deref()).await?)
@@ -245,8 +245,8 @@ mod tests {
         let catalog = catalog(&["ALL_SSD", "FAST"]);
         assert_eq!(policies(&catalog), ["HOT 7 [1]", "STANDARD_IA 17 [1]", "ALL_SSD 12 [2]", "FAST 19 [2]"]);
         assert_eq!(class_of(&catalog, "hot").as_deref(), Ok(STANDARD));
-        let refused = class_of(&catalog, "COLD").expect_err("it is not defined");
-        assert!(refused.message.contains("name COLD; use one of HOT, STANDARD_IA, ALL_SSD, FAST"), "{refused}");
+        let error = class_of(&catalog, "COLD").expect_err("the class is not defined");
+        assert!(error.message.contains("name COLD; use one of HOT, STANDARD_IA, ALL_SSD, FAST"), "{error}");
     }
 
     #[test]

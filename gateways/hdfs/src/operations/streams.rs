@@ -47,7 +47,7 @@ impl OpenStreams {
         self.entries().get(&inode).is_some_and(|newest| newest.grant == Some(grant))
     }
 
-    /// Asks the present stream of a file to end, and waits until it has.
+    /// Cancels the current stream of a file, and waits for it to end.
     pub(crate) async fn take_over(&self, inode: InodeId, grant: Option<u64>) -> StreamTurn<'_> {
         let replaced = CancellationToken::new();
         let commit_requested = Arc::default();
@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn newer_stream_waits_for_the_one_that_it_replaces() {
+    async fn new_stream_waits_for_replaced_stream() {
         let streams = OpenStreams::default();
         let inode = InodeId::new(7);
         let first = streams.take_over(inode, None).await;

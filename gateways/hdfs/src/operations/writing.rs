@@ -1,4 +1,4 @@
-//! The life of a file that is written: its lease, its blocks, and its end.
+//! The methods that write a file: leases, block allocation and completion.
 //!
 //! The cluster does not know the blocks of HDFS. A new block is a token for the bytes from the present end of the file, so the methods
 //! for blocks only check the lease. All streams of a client have the same name, so each block and token also names the grant of its lease.
@@ -71,22 +71,22 @@ impl Call {
     }
 
     pub(crate) async fn create(&self, request: CreateRequest) -> Result<StatusResponse> {
-        let at = place(&request.path)?;
+        let target = place(&request.path)?;
         if request.flags & CREATE == 0 {
-            self.client().stat(&at).await?;
+            self.client().stat(&target).await?;
         }
         let mut writer = self.writer(&request.writer);
         if let Some(class) = self.class_for_new_file(request.storage_policy()).await? {
             writer = writer.with_storage_class(&class).await?;
         }
-        match writer.create(&at, &Self::create_options(&request)?).await {
+        match writer.create(&target, &Self::create_options(&request)?).await {
             Ok(file) => Ok(StatusResponse { status: Some(self.status_of(b"", &file).await?) }),
             Err(error)
                 if error.code() == Code::Exists
-                    && existing(self.client().stat(&at).await)?.is_some_and(|file| file.writing) =>
+                    && existing(self.client().stat(&target).await)?.is_some_and(|file| file.writing) =>
             {
                 Err(ExceptionClass::AlreadyBeingCreated
-                    .with(format!("Failed to CREATE_FILE {at}: another client is writing it")))
+                    .with(format!("Failed to CREATE_FILE {target}: another client is writing it")))
             }
             Err(error) => Err(creation_error(error)),
         }
@@ -131,11 +131,11 @@ impl Call {
     pub(crate) async fn add_block(&self, request: AddBlockRequest) -> Result<BlockLocationResponse> {
         let inode = self.inode(&request.path, request.id).await?;
         let writer = self.writer_in(&request.writer, pool_of(inode, request.previous.as_ref()));
-        let granted = writer.file_and_grant(inode, true).await.map_err(|error| error.about(&request.path))?;
-        let file = &granted.0;
+        let granted_file = writer.file_and_grant(inode, true).await.map_err(|error| error.about(&request.path))?;
+        let file = &granted_file.0;
         match &request.previous {
             Some(previous) => check_end(&request.path, file, Some(previous))?,
-            None => check_unwritten(&request.path, &granted)?,
+            None => check_unwritten(&request.path, &granted_file)?,
         }
         let mut gateways = self.gateways();
         let own = gateways[0].clone();
@@ -145,11 +145,11 @@ impl Call {
         gateways.extend(gateways.is_empty().then_some(own));
         let nodes = gateways.iter().map(|gateway| node(gateway, &gateway.host)).collect();
         let block = Block { id: file.length.get(), generation: FIRST_GENERATION, ..Block::default() };
-        Ok(self.writable_block(&granted, request.writer, &block, nodes))
+        Ok(self.writable_block(&granted_file, request.writer, &block, nodes))
     }
 
     async fn file_of_block(&self, writer: &str, block: &Block) -> Result<GrantedFile> {
-        let pool = BlockPool::of(block)?;
+        let pool = BlockPool::from_block(block)?;
         Ok(self.writer_in(writer, pool).file_and_grant(pool.inode, false).await?)
     }
 
@@ -241,11 +241,11 @@ impl Call {
 
     /// Refuses to close a file without a block while another stream writes it. A client does that after its own stream has failed.
     async fn check_no_stream(&self, path: &str, writer: &NamedWriter, inode: InodeId) -> Result<()> {
-        let Ok(granted) = writer.file_and_grant(inode, false).await else { return Ok(()) };
-        if granted.1.is_some_and(|grant| self.state.streams.has_grant(inode, grant.number)) {
+        let Ok(granted_file) = writer.file_and_grant(inode, false).await else { return Ok(()) };
+        if granted_file.1.is_some_and(|grant| self.state.streams.has_grant(inode, grant.number)) {
             return Err(written_by_another_stream(path));
         }
-        check_unwritten(path, &granted)
+        check_unwritten(path, &granted_file)
     }
 
     pub(crate) async fn renew_lease(&self, writer: TextMessage) -> Result<Empty> {
@@ -325,10 +325,11 @@ impl Call {
 
 /// Returns the pool of a stream from its last block, if it has one.
 fn pool_of(inode: InodeId, last: Option<&Block>) -> BlockPool {
-    BlockPool { inode, grant: last.and_then(|block| BlockPool::of(block).ok()?.grant) }
+    BlockPool { inode, grant: last.and_then(|block| BlockPool::from_block(block).ok()?.grant) }
 }
 
-/// Refuses a stream without a block, which cannot name its grant, if another stream has written under the present one.
+/// Rejects a stream without a block, which cannot name its grant, if another stream has written under the current
+/// grant.
 fn check_unwritten(path: &str, (file, grant): &GrantedFile) -> Result<()> {
     match grant {
         Some(grant) if grant.has_streamed || grant.start != file.length.get() => Err(written_by_another_stream(path)),

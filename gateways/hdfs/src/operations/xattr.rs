@@ -68,7 +68,7 @@ impl Call {
 
     /// Returns the values of the named attributes, or of all.
     pub(crate) async fn get_xattrs(&self, request: XattrRequest) -> Result<XattrResponse> {
-        let at = &place(&request.path)?;
+        let target = &place(&request.path)?;
         let mut xattrs = request.xattrs;
         if xattrs.is_empty() {
             xattrs = self.list_xattrs(PathRequest { path: request.path }).await?.xattrs;
@@ -77,7 +77,7 @@ impl Call {
         xattrs.sort_by(|one, other| (one.namespace, &one.name).cmp(&(other.namespace, &other.name)));
         xattrs.dedup_by(|one, other| (one.namespace, &one.name) == (other.namespace, &other.name));
         let values = xattrs.into_iter().map(|xattr| async move {
-            let value = self.client().xattr(at, xattr.full_name()?.as_bytes()).await.map_err(xattr_error)?;
+            let value = self.client().xattr(target, xattr.full_name()?.as_bytes()).await.map_err(xattr_error)?;
             Ok::<_, Exception>(Xattr { value: Some(value), ..xattr })
         });
         Ok(XattrResponse { xattrs: try_join_all(values).await? })

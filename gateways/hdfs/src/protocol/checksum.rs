@@ -66,10 +66,10 @@ mod tests {
 
     #[test]
     fn chunk_checksums_match_the_check_values() {
-        let of = |kind| of_chunks(kind, 9, b"123456789").map(u32::from_be_bytes).collect::<Vec<_>>();
-        assert_eq!(of(ChecksumType::Crc32), [0xcbf4_3926]);
-        assert_eq!(of(ChecksumType::Crc32c), [0xe306_9283]);
-        assert!(of(ChecksumType::None).is_empty());
+        let checksums = |kind| of_chunks(kind, 9, b"123456789").map(u32::from_be_bytes).collect::<Vec<_>>();
+        assert_eq!(checksums(ChecksumType::Crc32), [0xcbf4_3926]);
+        assert_eq!(checksums(ChecksumType::Crc32c), [0xe306_9283]);
+        assert!(checksums(ChecksumType::None).is_empty());
     }
 
     #[test]

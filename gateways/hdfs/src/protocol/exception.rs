@@ -74,13 +74,13 @@ pub(crate) type Result<T, E = Exception> = std::result::Result<T, E>;
 
 impl From<client::Error> for Exception {
     fn from(error: client::Error) -> Self {
-        Self::of_cluster(error.class(), error.subject(), error.brief())
+        Self::from_cluster(error.class(), error.subject(), error.brief())
     }
 }
 
 impl Exception {
     /// Converts an error of the cluster about `subject`, which is usually a path.
-    fn of_cluster(error: ErrorClass, subject: &str, message: String) -> Self {
+    fn from_cluster(error: ErrorClass, subject: &str, message: String) -> Self {
         match error.reason() {
             Some(Reason::SafeMode) => return ExceptionClass::SafeMode.with(message),
             Some(Reason::ReadOnlySnapshot) => return ExceptionClass::SnapshotAccess.with(message),
@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     fn convert(error: impl Into<ErrorClass>) -> Exception {
-        Exception::of_cluster(error.into(), "/a", "cause".to_owned())
+        Exception::from_cluster(error.into(), "/a", "cause".to_owned())
     }
 
     #[test]

@@ -50,10 +50,10 @@ pub(crate) fn rpc_reply(header: &ReplyHeader, body: &[u8]) -> Vec<u8> {
     [&length.to_be_bytes()[..], &header, body].concat()
 }
 
-fn check_length(what: &str, length: usize, limit: usize) -> Result<()> {
+fn check_length(kind: &str, length: usize, limit: usize) -> Result<()> {
     match length <= limit {
         true => Ok(()),
-        false => Err(ExceptionClass::Protocol.with(format!("a {what} of {length} bytes exceeds the limit of {limit}"))),
+        false => Err(ExceptionClass::Protocol.with(format!("a {kind} of {length} bytes exceeds the limit of {limit}"))),
     }
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn packet_head(header: &PacketHeader, checksums: &[u8]) -> Vec<u8> {
     let mut head = Vec::with_capacity(6 + header.encoded_len() + checksums.len());
     head.put_i32(4 + checksums.len() as i32 + header.length);
     head.put_u16(header.encoded_len() as u16);
-    header.encode(&mut head).expect("a vector grows");
+    header.encode(&mut head).expect("encoding into a Vec cannot fail");
     head.extend_from_slice(checksums);
     head
 }

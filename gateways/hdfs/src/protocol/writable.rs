@@ -41,7 +41,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn numbers_have_the_bytes_of_hadoop() {
+    fn number_encoding_matches_hadoop() {
         for (value, encoded) in [(0, &[0][..]), (127, &[127]), (128, &[0x8f, 128]), (65_536, &[0x8d, 1, 0, 0])] {
             let mut output = Vec::new();
             put_number(&mut output, value);

@@ -96,9 +96,9 @@ fn redirect(query: &WebHdfsQuery, request: &Request<Incoming>) -> Result<Respons
     Ok(response)
 }
 
-/// The file appears when it is complete, so an upload that breaks leaves nothing.
+/// Creates a file atomically, so that an interrupted upload leaves nothing behind.
 async fn create(call: &Call, query: &WebHdfsQuery) -> Result<FileWriter> {
-    let at = place(&query.path)?;
+    let target = place(&query.path)?;
     let defaults = call.client().defaults();
     let overwrite = query.flag("overwrite")?
         || query.get("createflag").is_some_and(|flags| flags.to_uppercase().contains("OVERWRITE"));
@@ -111,9 +111,9 @@ async fn create(call: &Call, query: &WebHdfsQuery) -> Result<FileWriter> {
         block_size: query.value("blocksize")?.unwrap_or(defaults.block_size.get()),
         ..CreateRequest::default()
     })?;
-    if !overwrite && call.client().lstat(&at).await.is_ok() {
-        return Err(ExceptionClass::FileAlreadyExists.with(format!("{at} already exists")));
+    if !overwrite && call.client().lstat(&target).await.is_ok() {
+        return Err(ExceptionClass::FileAlreadyExists.with(format!("{target} already exists")));
     }
     let replication = options.replication.filter(|_| query.get("replication").is_some());
-    call.client().create(at, CreateOptions { atomic: true, replication, ..options }).await.map_err(creation_error)
+    call.client().create(target, CreateOptions { atomic: true, replication, ..options }).await.map_err(creation_error)
 }

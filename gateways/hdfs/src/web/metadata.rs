@@ -23,7 +23,7 @@ pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Resu
         return get(call, query).await.map(|result| Some(result).filter(|result| !result.is_null()));
     }
     let path = query.path.clone();
-    let done = |Empty {}| None;
+    let empty = |Empty {}| None;
     let boolean = |BoolResponse { result }| Some(json!({"boolean": result}));
     let acl = || query.acl().map(|entries| AclRequest { path: query.path.clone(), entries });
     let snapshot = PathAndName { path: path.clone(), name: query.text("snapshotname") };
@@ -37,7 +37,7 @@ pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Resu
         ("PUT", "RENAME") => {
             let overwrite = query.get("renameoptions").map(|options| options.to_uppercase().contains("OVERWRITE"));
             let request = RenameRequest { from: path, to: query.required("destination")?, overwrite };
-            if overwrite.is_some() { done(call.rename2(request).await?) } else { boolean(call.rename(request).await?) }
+            if overwrite.is_some() { empty(call.rename2(request).await?) } else { boolean(call.rename(request).await?) }
         }
         ("DELETE", "DELETE") => {
             boolean(call.delete(DeleteRequest { path, recursive: query.flag("recursive")? }).await?)
@@ -45,14 +45,14 @@ pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Resu
         ("PUT", "CREATESYMLINK") => {
             let target = query.required("destination")?;
             let parents = query.flag("createparent")?;
-            done(call.create_symlink(SymlinkRequest { target, path, parents }).await?)
+            empty(call.create_symlink(SymlinkRequest { target, path, parents }).await?)
         }
-        ("PUT", "SETOWNER") => {
-            done(call.set_owner(SetOwnerRequest { path, user: query.text("owner"), group: query.text("group") }).await?)
-        }
+        ("PUT", "SETOWNER") => empty(
+            call.set_owner(SetOwnerRequest { path, user: query.text("owner"), group: query.text("group") }).await?,
+        ),
         ("PUT", "SETPERMISSION") => {
             let permission = query.permission("permission")?.unwrap_or(DIRECTORY_MODE);
-            done(call.set_permission(SetPermissionRequest { path, permission }).await?)
+            empty(call.set_permission(SetPermissionRequest { path, permission }).await?)
         }
         ("PUT", "SETREPLICATION") => {
             let number = query.value("replication")?.unwrap_or(call.client().defaults().replication.into());
@@ -61,13 +61,13 @@ pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Resu
         ("PUT", "SETTIMES") => {
             let modified = query.value("modificationtime")?.unwrap_or(-1);
             let accessed = query.value("accesstime")?.unwrap_or(-1);
-            done(call.set_times(SetTimesRequest { path, modified, accessed }).await?)
+            empty(call.set_times(SetTimesRequest { path, modified, accessed }).await?)
         }
         ("PUT", "SETQUOTA") => {
             let limit = |name| query.value(name).map(|limit| limit.unwrap_or(i64::MAX));
             let quota = limit("namespacequota")?;
             let space_quota = limit("storagespacequota")?;
-            done(call.set_quota(SetQuotaRequest { path, quota, space_quota, storage_type: None }).await?)
+            empty(call.set_quota(SetQuotaRequest { path, quota, space_quota, storage_type: None }).await?)
         }
         ("POST", "TRUNCATE") => {
             let missing = || ExceptionClass::IllegalArgument.with("newlength parameter is missing");
@@ -77,36 +77,36 @@ pub(super) async fn run(call: &Call, method: &str, query: &WebHdfsQuery) -> Resu
         }
         ("POST", "CONCAT") => {
             let sources = query.required("sources")?.split(',').map(str::to_owned).collect();
-            done(call.concat(ConcatRequest { target: path, sources }).await?)
+            empty(call.concat(ConcatRequest { target: path, sources }).await?)
         }
-        ("PUT", "SETACL") => done(call.set_acl(acl()?).await?),
-        ("PUT", "MODIFYACLENTRIES") => done(call.modify_acl_entries(acl()?).await?),
-        ("PUT", "REMOVEACLENTRIES") => done(call.remove_acl_entries(acl()?).await?),
-        ("PUT", "REMOVEDEFAULTACL") => done(call.remove_default_acl(query.path_request()).await?),
-        ("PUT", "REMOVEACL") => done(call.remove_acl(query.path_request()).await?),
+        ("PUT", "SETACL") => empty(call.set_acl(acl()?).await?),
+        ("PUT", "MODIFYACLENTRIES") => empty(call.modify_acl_entries(acl()?).await?),
+        ("PUT", "REMOVEACLENTRIES") => empty(call.remove_acl_entries(acl()?).await?),
+        ("PUT", "REMOVEDEFAULTACL") => empty(call.remove_default_acl(query.path_request()).await?),
+        ("PUT", "REMOVEACL") => empty(call.remove_acl(query.path_request()).await?),
         ("PUT", "SETXATTR") => {
             let has = |flag| u32::from(query.get("flag").is_some_and(|flags| flags.to_uppercase().contains(flag)));
             let flags = Some(has("CREATE") | has("REPLACE") << 1);
-            done(call.set_xattr(XattrRequest { path, xattrs: query.xattrs()?, flags }).await?)
+            empty(call.set_xattr(XattrRequest { path, xattrs: query.xattrs()?, flags }).await?)
         }
         ("PUT", "REMOVEXATTR") => {
-            done(call.remove_xattr(XattrRequest { path, xattrs: query.xattrs()?, flags: None }).await?)
+            empty(call.remove_xattr(XattrRequest { path, xattrs: query.xattrs()?, flags: None }).await?)
         }
-        ("PUT", "ALLOWSNAPSHOT") => done(call.allow_snapshots(query.path_request()).await?),
-        ("PUT", "DISALLOWSNAPSHOT") => done(call.disallow_snapshots(query.path_request()).await?),
+        ("PUT", "ALLOWSNAPSHOT") => empty(call.allow_snapshots(query.path_request()).await?),
+        ("PUT", "DISALLOWSNAPSHOT") => empty(call.disallow_snapshots(query.path_request()).await?),
         ("PUT", "CREATESNAPSHOT") => Some(json!({"Path": call.create_snapshot(snapshot).await?.text})),
         ("PUT", "RENAMESNAPSHOT") => {
             let [from, to] = ["oldsnapshotname", "snapshotname"].map(|name| query.text(name).unwrap_or_default());
-            done(call.rename_snapshot(RenameSnapshotRequest { path, from, to }).await?)
+            empty(call.rename_snapshot(RenameSnapshotRequest { path, from, to }).await?)
         }
-        ("DELETE", "DELETESNAPSHOT") => done(call.delete_snapshot(snapshot).await?),
+        ("DELETE", "DELETESNAPSHOT") => empty(call.delete_snapshot(snapshot).await?),
         ("PUT", "SETSTORAGEPOLICY") => {
-            done(call.set_storage_policy(PathAndName { path, name: Some(query.required("storagepolicy")?) }).await?)
+            empty(call.set_storage_policy(PathAndName { path, name: Some(query.required("storagepolicy")?) }).await?)
         }
-        ("POST", "UNSETSTORAGEPOLICY") => done(call.unset_storage_policy(query.path_request()).await?),
-        ("PUT", "SATISFYSTORAGEPOLICY") => done(call.satisfy_storage_policy(query.path_request()).await?),
+        ("POST", "UNSETSTORAGEPOLICY") => empty(call.unset_storage_policy(query.path_request()).await?),
+        ("PUT", "SATISFYSTORAGEPOLICY") => empty(call.satisfy_storage_policy(query.path_request()).await?),
         ("PUT", "RENEWDELEGATIONTOKEN") => Some(json!({"long": call.renew_token(token()?).await?.number})),
-        ("PUT", "CANCELDELEGATIONTOKEN") => done(call.cancel_token(token()?).await?),
+        ("PUT", "CANCELDELEGATIONTOKEN") => empty(call.cancel_token(token()?).await?),
         _ => return Err(unknown(method, query)),
     })
 }
